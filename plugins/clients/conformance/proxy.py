@@ -122,8 +122,7 @@ class Proxy:
 
     async def _answer(self, connection: int, head: str, data: bytes) -> bytes:
         async def forward() -> Json:
-            # An older node refuses the whole batch, so its operations must not use up any rule.
-            if call.verb == "batch" and Node.takes_independent_batches:
+            if call.verb == "batch":
                 return await self._serve_operations(call, data)
             call.answer, http = await self._ask_node(head, data)
             return call.answer | http

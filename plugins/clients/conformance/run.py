@@ -50,7 +50,7 @@ async def play(node: Node, name: str, commands: dict[str, str], is_full: bool) -
 def is_chosen(name: str, options: argparse.Namespace) -> bool:
     if options.no_namespaces and name in NEED_NAMESPACES:
         return False
-    if options.short and name in ALONE and name not in TOGETHER:
+    if options.short and name in ALONE:
         return False
     subject = SCENARIOS[name].__module__.removeprefix("scenarios.")
     path = f"{subject}/{name}"
@@ -92,7 +92,6 @@ async def main(options: argparse.Namespace, home: Path) -> list[bool]:
     on_clusters = [it for it in side_by_side if it[0] in WITH_A_CLUSTER]
     try:
         await node.ready()
-        await node.try_an_independent_batch()
         # Compiles the policies while the machine is idle.
         await node.command(
             "policy", "bind", "first", "--pattern", "first", "--policy", "ttl-limits"

@@ -8,7 +8,7 @@ import signal
 import time
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, ClassVar
+from typing import Any
 
 from local_node import LocalNode, free_port
 
@@ -55,9 +55,6 @@ def header(head: str, name: str) -> str:
 
 
 class Node(LocalNode):
-    # All nodes run the same binary, so the first one answers for all.
-    takes_independent_batches: ClassVar[bool] = False
-
     def __init__(self, binary: str, home: Path, *flags: object) -> None:
         # The port stays reserved, so no other scenario can answer in the place of a killed node.
         self.port = free_port()
@@ -68,14 +65,6 @@ class Node(LocalNode):
 
     async def ready(self) -> None:
         await asyncio.to_thread(self.wait_until_ready)
-
-    async def try_an_independent_batch(self) -> None:
-        release = {"op": "release", "resource": "never-held", "token": 1}
-        answer = await self.call("/v1/batch", independent=True, operations=[release])
-        Node.takes_independent_batches = "results" in answer
-        # Another failure must not pass for an older node, on which the scenarios expect less.
-        is_older = answer.get("field") == "independent"
-        assert Node.takes_independent_batches or is_older, f"a batch has failed: {answer}"
 
     async def leader(self) -> int:
         """Waits for the end of an election, which a busy machine can cause at any time."""

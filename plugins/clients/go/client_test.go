@@ -21,7 +21,7 @@ func TestACancelledAcquireReturnsBeforeItsCleanUp(t *testing.T) {
 	node.next(acquirePath, interrupt(cancel))
 	node.next(withdrawPath, func(w http.ResponseWriter, r *http.Request) {
 		<-hasReturned
-		olderNode(w, r)
+		noSuchRoute(w, r)
 	})
 	_, err := client.Acquire(caller, "a", patient)
 	close(hasReturned)
@@ -177,4 +177,16 @@ func TestABadOptionIsNamed(t *testing.T) {
 		expect.Is(t, err, leasehold.ErrInvalid)
 		expect.Contains(t, err.Error(), part)
 	}
+}
+
+func TestAnErrorHasTheFieldsOfTheServicesAnswer(t *testing.T) {
+	node, client := start(t)
+	node.next(acquirePath, answer(403, `{"type":"urn:leasehold:problem:x","code":"policy_denied",
+		"detail":"frozen","reason":"rule","how":"forced","policy":"freeze","retry_after_ms":7}`))
+	denied := expect.As[*leasehold.Error](t, client.Do(ctx, "a", once, nothing))
+	expect.Equal(t, denied.Detail, "frozen")
+	expect.Equal(t, denied.Reason, "rule")
+	expect.Equal(t, denied.How, "forced")
+	expect.Equal(t, denied.Policy, "freeze")
+	expect.Equal(t, denied.RetryAfterMs, 7)
 }

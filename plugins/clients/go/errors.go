@@ -88,11 +88,6 @@ func neverAcquiredError() error { return NewError(ErrLost, "", "the lock was nev
 func publicError(err error) error {
 	switch err := err.(type) {
 	case *api.Problem:
-		if err.Status == http.StatusBadRequest && err.Field == "permits" {
-			// The client has checked the value, so it is the field that the service refuses.
-			return problemError(ErrInvalid, err,
-				"semaphores need every node upgraded to 0.4.0 or newer: "+err.Detail)
-		}
 		return problemError(kindOf(err.Status), err, err.Detail)
 	case *api.NoAnswerError:
 		return &Error{

@@ -53,7 +53,7 @@ func TestARepeatedCleanUpDoesNotRenewTheGrantThatItHasFound(t *testing.T) {
 	node, client := start(t)
 	caller, cancel := context.WithCancel(ctx)
 	node.next(acquirePath, interrupt(cancel))
-	node.next(withdrawPath, olderNode)
+	node.next(withdrawPath, noSuchRoute)
 	node.next(releasePath, notFound)
 	expect.Is(t, client.Do(caller, "a", once, nothing), context.Canceled)
 	expect.NoError(t, client.Close(ctx))

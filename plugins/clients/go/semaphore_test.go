@@ -31,14 +31,10 @@ func TestAPermitHasTheLowestFreeSlot(t *testing.T) {
 }
 
 func TestASemaphoreNeverLosesItsLimit(t *testing.T) {
-	n, client := start(t)
+	_, client := start(t)
 	for _, permits := range []int{-1, 0, 1025} {
 		expect.Is(t, client.Do(ctx, "a", withPermits(permits), nothing), leasehold.ErrInvalid)
 	}
-	unknownField := `{"type":"urn:leasehold:problem:x","code":"invalid_request","field":"permits"}`
-	n.next(acquirePath, answer(400, unknownField))
-	expect.Contains(t, client.Do(ctx, "a", withPermits(2), nothing).Error(), "every node upgraded")
-	expect.Equal(t, len(n.seen(acquirePath)), 1)
 	// This node's grants have no slot.
 	expect.Is(t, client.Do(ctx, "a", withPermits(2), nothing), leasehold.ErrUnavailable)
 }

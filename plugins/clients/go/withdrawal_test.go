@@ -11,7 +11,7 @@ import (
 	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/expect"
 )
 
-var olderNode = problem(404, "not_found", 0)
+var noSuchRoute = problem(404, "not_found", 0)
 
 // abandonAcquire returns the log, once the clean-up has ended.
 func abandonAcquire(t *testing.T, n *node) string {
@@ -37,7 +37,7 @@ func TestACleanUpWithdrawsItsRequestAndAsksForNoLock(t *testing.T) {
 
 func TestWithoutTheRouteACleanUpTakesThreeStepsAndLogsNothing(t *testing.T) {
 	for name, unknown := range map[string]http.HandlerFunc{
-		"older node":  olderNode,
+		"not_found":   noSuchRoute,
 		"gateway 403": answer(403, ""),
 		"gateway 404": answer(404, ""),
 		"gateway 405": answer(405, ""),

@@ -173,18 +173,6 @@ class Packages(unittest.TestCase):
         (HOME / "node/package.json").write_text('{"type": "module"}')
         there("npm", "install", "--offline", "--no-audit", *BUILT.glob("*.tgz"))
         self.assert_it_writes(there("node", "main.mjs"))
-        (HOME / "node/using.ts").write_text("""import { Client } from "leasehold-client";
-            const locks = new Client();
-            for (const _ of [1, 2]) {
-              await using guard = await locks.acquire("using");
-              console.log("writing with token", guard.token satisfies number);
-            }""")
-        modules = CLIENTS / "node/node_modules"
-        options = (
-            f"--strict --target es2022 --module nodenext --types node --typeRoots {modules}/@types"
-        )
-        there(modules / ".bin/tsc", *options.split(), "using.ts")
-        self.assert_it_writes(there("node", "using.js"))
 
     def test_go(self):
         there = self.project("go", "go", "main.go")

@@ -1,8 +1,7 @@
 """Concurrent calls share requests, and each caller fares as it would alone.
 
 Timing decides which calls travel together. So a scenario repeats a round of concurrent calls, each
-time for new locks, until the proxy has seen the batch that it needs. An older node refuses the
-first batch, and then the callers must fare the same with single calls.
+time for new locks, until the proxy has seen the batch that it needs.
 """
 
 import asyncio
@@ -12,11 +11,11 @@ from collections.abc import Iterator
 
 from proxy import CONTINUE_ALONE, Call, Proxy, Rule, page, pass_on, problem
 from scene import HOUR_MS, TTL_MS, Scene, scenario
-from stage import Driver, Json, Node, header, until
+from stage import Driver, Json, header, until
 
 CALLERS = 16
 ROUNDS_MAX = 30
-# A client's first batch may be this small, because an older node counts it as refusals.
+# A client's first batch may be this small, because it is a trial that may be refused.
 TRIAL_OPERATIONS = 2
 NO_SUCH_ROUTE = "<h1>No such route</h1>"
 _round_numbers = itertools.count()
@@ -68,10 +67,6 @@ async def play_round(s: Scene, client: Driver, names: list[str]) -> None:
     await check_and_release(s, client, names)
 
 
-def has_tried_an_older_node(proxy: Proxy) -> bool:
-    return bool(proxy.batches) and not Node.takes_independent_batches
-
-
 @scenario
 async def concurrent_calls_share_requests_and_get_their_own_answers(s: Scene) -> None:
     def verbs_in_large_batches() -> set[str]:
@@ -81,7 +76,7 @@ async def concurrent_calls_share_requests_and_get_their_own_answers(s: Scene) ->
     proxy, client = await s.begin()
     for names in rounds(s):
         await play_round(s, client, names)
-        if verbs_in_large_batches() == {"acquire", "release"} or has_tried_an_older_node(proxy):
+        if verbs_in_large_batches() == {"acquire", "release"}:
             break
     # A client that ignored the results would still get its grants, by repeating each call.
     granted = [call.body["resource"] for call in proxy.seen("acquire") if "token" in call.answer]
@@ -117,8 +112,7 @@ async def a_refused_or_waiting_call_does_not_affect_its_neighbours(s: Scene) -> 
         assert not client.has_answered(awaited)
         await s.free(rival)
         assert (await client.hear(awaited, event="acquired"))["token"] > rival["token"]
-        has_seen_all = statuses_beside_a_grant() >= {403, 409, CONTINUE_ALONE}
-        if has_seen_all or has_tried_an_older_node(proxy):
+        if statuses_beside_a_grant() >= {403, 409, CONTINUE_ALONE}:
             break
 
 
@@ -176,7 +170,7 @@ async def cancel_in_an_open_batch(
 @scenario
 async def a_cancel_before_the_batch_is_answered_frees_only_its_own_grant(s: Scene) -> None:
     ends = await cancel_in_an_open_batch(s, is_delivered_first=True)
-    assert ends == (["passed_on"] if Node.takes_independent_batches else [])
+    assert ends == ["passed_on"]
 
 
 @scenario
@@ -192,7 +186,7 @@ async def a_cancelled_call_is_withdrawn_again_after_its_batch(s: Scene) -> None:
         return call.answer | {"status": 200}
 
     ends = await cancel_in_an_open_batch(s, is_delivered_first=False, first_withdrawal=forget)
-    assert ends == (["passed_on"] if Node.takes_independent_batches else [])
+    assert ends == ["passed_on"]
 
 
 async def go_on_without_batches(s: Scene, refusal: Rule) -> None:
@@ -205,8 +199,7 @@ async def go_on_without_batches(s: Scene, refusal: Rule) -> None:
 
 @scenario
 async def a_cluster_without_independent_batches_causes_no_error(s: Scene) -> None:
-    as_an_older_node = problem(400, "invalid_request")
-    await go_on_without_batches(s, as_an_older_node if Node.takes_independent_batches else pass_on)
+    await go_on_without_batches(s, problem(400, "invalid_request"))
 
 
 @scenario
@@ -231,5 +224,5 @@ async def releases_go_alone_if_a_gateway_begins_to_refuse_batches(s: Scene) -> N
     proxy.next("batch", refuse_releases, times=ROUNDS_MAX * CALLERS)
     for names in rounds(s):
         await play_round(s, client, names)
-        if refused or has_tried_an_older_node(proxy):
+        if refused:
             break

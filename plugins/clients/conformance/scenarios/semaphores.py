@@ -1,6 +1,6 @@
 """A semaphore admits its number of holders, and never turns into a plain shared lock."""
 
-from proxy import Call, problem
+from proxy import Call
 from scene import HOUR_MS, Scene, scenario
 from stage import Json
 
@@ -61,15 +61,6 @@ async def bad_permits_are_refused_before_anything_is_sent(s: Scene) -> None:
         assert "permits" in detail.lower() and str(permits) in detail, detail
     assert not proxy.calls
     await client.ask("acquire", **s.ask(permits=MOST_PERMITS))
-
-
-@scenario
-async def the_refusal_of_an_old_node_asks_for_an_upgrade(s: Scene) -> None:
-    proxy, client = await s.begin()
-    proxy.next("acquire", problem(400, "invalid_request", field="permits"))
-    client.tell("acquire", **s.ask(permits=2, wait_ms=20_000))
-    assert "upgrade" in (await client.hear(kind="invalid"))["detail"].lower()
-    assert len(proxy.seen("acquire")) == 1
 
 
 @scenario

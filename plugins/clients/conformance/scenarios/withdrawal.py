@@ -1,7 +1,4 @@
-"""A clean-up frees what its request has got, and takes nothing itself.
-
-The scenarios whose names end in `makes_no_grant` need a node that has `/v1/withdraw`.
-"""
+"""A clean-up frees what its request has got, and takes nothing itself."""
 
 from proxy import (
     BAD_GATEWAY,
@@ -101,7 +98,7 @@ async def a_withdrawal_that_fails_at_first_makes_no_grant(s: Scene) -> None:
 
 
 @scenario
-async def a_clean_up_after_an_upgrade_of_the_cluster_makes_no_grant(s: Scene) -> None:
+async def a_clean_up_after_the_route_has_appeared_makes_no_grant(s: Scene) -> None:
     proxy, client = await s.begin()
     proxy.next("withdraw", NO_SUCH_ROUTE, ALWAYS)
     await cancel_unanswered(s, proxy, client)
@@ -157,7 +154,7 @@ async def clean_up_without_the_route(s: Scene, *refusals: Rule) -> None:
 
 
 @scenario
-async def nothing_is_left_on_a_cluster_that_cannot_withdraw(s: Scene) -> None:
+async def nothing_is_left_if_the_route_is_not_found(s: Scene) -> None:
     await clean_up_without_the_route(s, NO_SUCH_ROUTE)
 
 

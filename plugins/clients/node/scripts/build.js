@@ -14,4 +14,5 @@ writeFileSync("dist/cjs/package.json", '{ "type": "commonjs" }\n');
 
 // Bundlers take this for both, by the export condition `module`. With CommonJS alone, a bundle
 // that is an ES module would fail at its first `require` of a built-in module.
-compile("dist/bundler", "--module es2022");
+// The first compilation has checked the types.
+compile("dist/bundler", "--module es2022 --noCheck");

@@ -65,47 +65,25 @@ export class Client implements AsyncDisposable {
     this.#service = this.#scheduler.service;
   }
 
-  // The overloads of `request`, `runIfFree` and `acquire` also admit code that knows only Guard:
-  // - An override fits, because the compiler ignores type parameters when it compares overloads.
-  // - A stub's parameters are inferred only if all overloads have the same type parameters.
-  // - A stub's task has the union of their types, which takes a Guard only if one of them is `any`.
-  // - A variable that has held a permit takes the result of a plain `acquire`, which infers G.
-
   /** Runs the task under a permit of the semaphore. */
-  request<T, P extends Permit = Permit>(
-    resource: string,
-    options: PermitOptions,
-    task: Task<T, P>,
-  ): Promise<T>;
-  /** Not for calls. It lets a stub pass any guard to its task. */
-  request<T, _P extends Permit = Permit>(resource: never, options: never, task: any): Promise<T>;
+  request<T>(resource: string, options: PermitOptions, task: Task<T, Permit>): Promise<T>;
   /**
    * Runs the task under the lock. Throws NotAcquired, Denied or Unavailable without running it, and
    * LockLost after it unless the task has thrown.
    */
-  request<T, _P extends Permit = Permit>(
-    resource: string,
-    options: LockOptions,
-    task: Task<T>,
-  ): Promise<T>;
-  async request<T>(resource: string, options: LockOptions, task: Task<T>): Promise<T> {
+  request<T>(resource: string, options: LockOptions, task: Task<T>): Promise<T>;
+  async request<T>(resource: string, options: LockOptions, task: Task<T, Permit>): Promise<T> {
     if (typeof task !== "function") {
       throw new TypeError("task is not a function: call request(resource, options, task)");
     }
-    return await this.#run(await this.acquire(resource, options), task, 0);
+    return await this.#run(await this.acquire(resource, options), task as Task<T>, 0);
   }
 
   /** Runs the task if the semaphore has a permit for it. */
-  runIfFree<P extends Permit = Permit>(
+  runIfFree(
     resource: string,
     options: PermitOptions & { atLeastMs: number },
-    task: Task<unknown, P>,
-  ): Promise<boolean>;
-  /** Not for calls. It lets a stub pass any guard to its task. */
-  runIfFree<_P extends Permit = Permit>(
-    resource: never,
-    options: never,
-    task: any,
+    task: Task<unknown, Permit>,
   ): Promise<boolean>;
   /**
    * Runs the task unless the lock is held, and returns whether it did. Nobody gets the lock until
@@ -115,7 +93,7 @@ export class Client implements AsyncDisposable {
    * An exclusive try that took a second or more reads the lock's history, and returns false if
    * another run's `atLeastMs` reached into that time. If that read fails, it throws the error.
    */
-  runIfFree<_P extends Permit = Permit>(
+  runIfFree(
     resource: string,
     options: LockOptions & { atLeastMs: number },
     task: Task<unknown>,
@@ -123,7 +101,7 @@ export class Client implements AsyncDisposable {
   async runIfFree(
     resource: string,
     options: LockOptions & { atLeastMs: number },
-    task: Task<unknown>,
+    task: Task<unknown, Permit>,
   ): Promise<boolean> {
     const { atLeastMs, ...lockOptions } = jobOptions(options);
     if (typeof task !== "function") {
@@ -143,25 +121,14 @@ export class Client implements AsyncDisposable {
     const readGapMs = () =>
       this.#untilClosed(options.signal, (signal) => this.#service.gapMs(guard, signal));
     if (!(await jobTry.confirm(guard, readGapMs))) return false;
-    await this.#run(guard, task, atLeastMs);
+    await this.#run(guard, task as Task<unknown>, atLeastMs);
     return true;
   }
 
   /** Takes a permit of the semaphore. */
-  acquire<P extends Permit = Permit, _G extends Guard = Guard>(
-    resource: string,
-    options: PermitOptions,
-  ): Promise<P>;
+  acquire(resource: string, options: PermitOptions): Promise<Permit>;
   /** Takes the lock for `await using`. Without that, the caller must release it. */
-  acquire<_P extends Permit = Permit, G extends Guard = Guard>(
-    resource: string,
-    options?: LockOptions,
-  ): Promise<G>;
-  /** Not for calls. The last overload gives a stub its result type. */
-  acquire<_P extends Permit = Permit, _G extends Guard = Guard>(
-    resource: string,
-    options?: LockOptions,
-  ): Promise<Guard>;
+  acquire(resource: string, options?: LockOptions): Promise<Guard>;
   async acquire(resource: string, options: LockOptions = {}): Promise<Guard> {
     const hold = await this.#take(lockRequest(resource, options), options.signal);
     return new LockGuard(hold, this.#scheduler);

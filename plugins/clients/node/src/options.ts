@@ -1,6 +1,6 @@
 // The options, and their checks.
 //
-// Programs rely on a RangeError for every wrong name or duration, also one of the wrong type.
+// The guide promises a RangeError for every wrong name or duration, also one of the wrong type.
 
 import type { SecureContextOptions } from "node:tls";
 import { inspect } from "node:util";
@@ -123,7 +123,7 @@ export function checkClientOptions(options: ClientOptions): void {
 
 /** @internal */
 export function callTimeoutMs(options: ClientOptions): number {
-  return coercedDuration("timeoutMs", options.timeoutMs ?? DEFAULT_TIMEOUT_MS, 1);
+  return duration("timeoutMs", options.timeoutMs ?? DEFAULT_TIMEOUT_MS, 1);
 }
 
 /** @internal */
@@ -159,7 +159,7 @@ export function lockRequest(resource: string, options: LockOptions): LockRequest
 /** @internal */
 export function jobOptions(options: LockOptions & { atLeastMs: number }): typeof options {
   const { atLeastMs: askedAtLeastMs, ...lockOptions } = options;
-  const atLeastMs = coercedDuration("atLeastMs", askedAtLeastMs, 0);
+  const atLeastMs = duration("atLeastMs", askedAtLeastMs);
   const ttlMs = Math.max(options.ttlMs ?? DEFAULT_TTL_MS, atLeastMs * AT_LEAST_MARGIN);
   return { ...lockOptions, ttlMs, atLeastMs };
 }
@@ -243,12 +243,6 @@ function heldGuards(holding: readonly Guard[]): Guard[] {
 function duration(name: string, value: unknown, minMs = 0): number {
   if (typeof value === "number" && value >= minMs) return value;
   throw new RangeError(`${name} is ${inspect(value)}, and must be a number of at least ${minMs}`);
-}
-
-/** Programs pass some durations as text, straight from a variable. */
-function coercedDuration(name: string, value: unknown, minMs: number): number {
-  const ms = Number(value);
-  return duration(name, Number.isNaN(ms) ? value : ms, minMs);
 }
 
 /** @internal A misspelt `ttl` must not pass for the default. */

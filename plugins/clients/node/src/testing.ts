@@ -23,9 +23,6 @@ export class FakeClient extends Client {
   readonly #service: MemoryService;
   readonly #scheduler: Scheduler;
 
-  // The first overload lets the class fit any factory, such as `new (name: string) => Client`.
-  constructor();
-  constructor(options?: FakeOptions);
   constructor(options?: FakeOptions) {
     const service = new MemoryService(options?.clockTokens);
     const scheduler = new Scheduler(service, createLog());

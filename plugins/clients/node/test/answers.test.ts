@@ -115,3 +115,10 @@ test("a refused TTL is named by the option behind it", async (t) => {
     assert.equal(typeof node.calls.at(-1)!.body.ttl_ms, "number");
   }
 });
+
+test("an error has the service's code and its advice on when to retry", async (t) => {
+  const node = await MockNode.start(t);
+  node.next("acquire-lock", answer(403, problem("policy_denied", { retry_after_ms: 7 })));
+  const denied = { name: "Denied", code: "policy_denied", retryAfterMs: 7 };
+  await assert.rejects(new Client({ servers: node.url }).acquire("r"), denied);
+});

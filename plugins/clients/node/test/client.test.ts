@@ -159,6 +159,9 @@ test("bad input is named, and nothing is sent", async (t) => {
   const acquire = (options: object) => client.acquire("r", options);
   await assert.rejects(acquire({ ttl: 1 }), /RangeError: the option "ttl" is unknown/);
   await assert.rejects(acquire({ ttlMs: "5s" }), /RangeError: ttlMs is '5s'/);
+  const job = client.runIfFree("r", { atLeastMs: "5" as never }, () => {});
+  await assert.rejects(job, /RangeError: atLeastMs is '5'/);
+  assert.throws(() => new Client({ timeoutMs: "5" as never }), /RangeError: timeoutMs is '5'/);
   await assert.rejects(acquire({ waitMs: NaN }), /RangeError: waitMs is NaN/);
   await assert.rejects(acquire({ holding: ["a"] }), /TypeError: holding is \[ 'a' \]/);
   await assert.rejects(client.runIfFree("r", { atLeastMs: 1 }, null as never), TypeError);

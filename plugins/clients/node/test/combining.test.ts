@@ -475,7 +475,7 @@ describe("a batch that fails", () => {
 });
 
 describe("the fallback", () => {
-  test("costs an older node two operations, and the rest goes alone meanwhile", async (t) => {
+  test("tries a batch of two operations, and the rest goes alone meanwhile", async (t) => {
     const rig = new Rig(await startNode(t));
     rig.node.next("batch", silence);
     const trial = rig.takeAll("a", "b");
@@ -489,7 +489,7 @@ describe("the fallback", () => {
   });
 
   for (const [name, rule, isInDoubt] of [
-    ["an older node's 400", answer(400, problem("invalid")), false],
+    ["the service's 400", answer(400, problem("invalid")), false],
     ...[302, 401, 403, 404, 405, 413, 501].map(
       (status) => [`a gateway's ${status}`, answer(status, ""), false] as const,
     ),

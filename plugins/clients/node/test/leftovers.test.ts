@@ -10,7 +10,7 @@ import { answer, type Call, HOUR, MockNode, problem, silence } from "./mock-node
 
 const PATIENT = { timeoutMs: 60_000 };
 const NOT_FOUND = answer(404, "<h1>Not Found</h1>");
-const OLDER_NODE = Array.from({ length: 100 }, () => answer(404, problem("not_found")));
+const NO_SUCH_ROUTE = Array.from({ length: 100 }, () => answer(404, problem("not_found")));
 
 function warningsIn(lines: string[]): Logger {
   return { debug: () => {}, info: () => {}, warn: (line) => lines.push(line) };
@@ -89,7 +89,7 @@ describe("the repeats", { concurrency: true, timeout: 120_000 }, () => {
     const node = await MockNode.start(t);
     const notInLine = answer(200, { cancelled: false });
     node.next("acquire-lock", answer(502, ""), NOT_FOUND, answer(429, problem("shed")));
-    node.next("withdraw", ...OLDER_NODE);
+    node.next("withdraw", ...NO_SUCH_ROUTE);
     node.next("cancel-wait", NOT_FOUND, ...Array.from({ length: 100 }, () => notInLine));
     node.next("release-lock", NOT_FOUND);
     const client = new Client({ servers: node.url });
@@ -114,7 +114,7 @@ describe("the repeats", { concurrency: true, timeout: 120_000 }, () => {
     const node = await MockNode.start(t);
     const trap = answer(503, problem("policy_unavailable", { reason: "trap" }));
     node.next("acquire-lock", trap, trap, trap);
-    node.next("withdraw", ...OLDER_NODE);
+    node.next("withdraw", ...NO_SUCH_ROUTE);
     node.next("cancel-wait", ...Array.from({ length: 3 }, () => answer(200, { cancelled: false })));
     const client = new Client({ servers: node.url });
     await assert.rejects(client.acquire("r"), Unavailable);

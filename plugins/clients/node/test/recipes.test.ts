@@ -84,8 +84,6 @@ test("a permit has the lowest free slot", async () => {
 test("a semaphore never loses its limit", async (t) => {
   const node = await MockNode.start(t);
   await using locks = new Client({ servers: node.url });
-  node.next("acquire-lock", answer(400, problem("invalid_request", { field: "permits" })));
-  await assert.rejects(locks.acquire("r", { permits: 2 }), /every node upgraded/);
   for (const slot of [undefined, -1, 2]) {
     node.next("acquire-lock", (call) => call.reply(200, { ...call.usual, slot }));
     await assert.rejects(locks.acquire("r", { permits: 2 }), Unavailable);

@@ -28,7 +28,7 @@ describe("a clean-up", () => {
   });
 
   for (const [name, unknown] of Object.entries({
-    "an older node's not_found": answer(404, problem("not_found")),
+    "the problem not_found": answer(404, problem("not_found")),
     "a gateway's 403": answer(403, ""),
     "a gateway's 404": answer(404, ""),
     "a gateway's 405": answer(405, ""),

@@ -162,7 +162,7 @@ class Acquisition:
         )
 
     def _withdraw(self, call: Call) -> Steps[None]:
-        """Each turn asks anew, since the cluster may have been upgraded meanwhile."""
+        """Each turn asks anew, because a gateway's routes may have changed meanwhile."""
         if self._unwanted_grant:
             yield from self._service.call(Release(self._unwanted_grant), call)
             return
@@ -172,7 +172,7 @@ class Acquisition:
         try:
             yield from self._service.call(withdraw, call)
         except NoSuchRoute:
-            # On a slow way to an older cluster, the other steps need all of the time.
+            # On a slow network, the other steps need all of the time.
             call.deadline += boot() - began
             yield from self._cancel_or_release(call)
 

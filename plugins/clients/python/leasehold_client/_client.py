@@ -5,7 +5,7 @@ import ssl
 import sys
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
 from ._blocks import current_guard
 from ._combiner import CombiningTransport
@@ -121,7 +121,7 @@ class Client:
         at_least = seconds("at_least", at_least, least=0)
         options = LockOptions(
             resource=resource,
-            ttl=_ttl_covering(ttl, at_least),
+            ttl=max(seconds("ttl", ttl), at_least * AT_LEAST_MARGIN),
             at_least=at_least,
             wait=seconds("wait", wait, least=0),
             shared=bool(shared or permits),
@@ -209,7 +209,6 @@ class Client:
             raise
         if not job_try.confirm(guard):
             return False
-        _keep_at_least(guard, at_least)
         with guard:
             result = task(guard)
             if inspect.isawaitable(result):
@@ -241,7 +240,6 @@ class Client:
             raise
         if not await job_try.confirm_async(guard):
             return False
-        _keep_at_least(guard, at_least)
         async with guard:
             await task(guard)
         return True
@@ -305,13 +303,14 @@ class Client:
         await self.shutdown_async()
 
     def _job_lock(self, resource: str, at_least: float, options: JobOptions) -> Lock:
-        """An override of `lock` that was written for release 0.3.0 gets only a raised TTL."""
-        owners = [each for each in (self, *type(self).__mro__) if each is not Client]
-        overrides = [getattr(each, "lock", None) for each in owners if "lock" in vars(each)]
-        if all(map(_takes_at_least, filter(callable, overrides))):
-            return self.lock(resource, at_least=at_least, **options)
-        options["ttl"] = _ttl_covering(options.get("ttl", DEFAULT_TTL), at_least)
-        return self.lock(resource, **options)
+        """Refuses an override of `lock` with which another machine could repeat the job."""
+        lock = self.lock(resource, at_least=at_least, **options)
+        if not isinstance(lock, Lock) or lock._options.at_least < at_least:
+            raise TypeError(
+                f"{type(self).__name__}.lock() must pass at_least on to Client.lock() and return "
+                "its result, or the job could run twice"
+            )
+        return lock
 
     def _candidate(
         self, resource: str, ttl: Duration, metadata: Mapping[str, str] | None
@@ -331,21 +330,6 @@ class Client:
     def _new_service(self, process: Process) -> Service:
         transport = CombiningTransport if self._combine else Transport
         return transport(self._settings, self._extra_headers, process)
-
-
-def _ttl_covering(ttl: Duration, at_least: float) -> float:
-    return max(seconds("ttl", ttl), at_least * AT_LEAST_MARGIN)
-
-
-def _takes_at_least(method: Callable[..., Any]) -> bool:
-    parameters = inspect.signature(method).parameters.values()
-    return any(each.name == "at_least" or each.kind is each.VAR_KEYWORD for each in parameters)
-
-
-def _keep_at_least(guard: object, at_least: float) -> None:
-    """An override of `lock` may have dropped the option, or made up a guard of its own."""
-    if isinstance(guard, Guard):
-        guard._keep_at_least(at_least)
 
 
 def _check_resource(resource: object) -> None:

@@ -53,9 +53,9 @@ QUEUE_WAIT_MAX = 0.1
 OPERATIONS_MAX = 128
 # A larger call goes alone. That keeps a full batch under 200 KiB, which gateways accept.
 OPERATION_BYTES_MAX = 1536
-# An older node records its refusal for each lock in the batch, so the first batch is small.
+# A service that refuses a batch counts each lock in it, so a trial batch is small.
 TRIAL_OPERATIONS = 2
-# After a refused batch, calls go alone for this long. Then the cluster may have been upgraded.
+# After a refused batch, calls go alone for this long. Then batches may be accepted again.
 PAUSE = 600.0
 # A gateway may refuse batches with what looks like an outage, so failed trials back off too.
 TRIAL_PAUSE_FIRST = 5.0

@@ -106,7 +106,7 @@ class Connection:
         self.address = address
         self.opened_at = boot()
         self.is_reusable = True
-        #: Whether its answers come without a correlation id, as from a node of 0.3.0.
+        #: Whether its answers come without a correlation id, which a gateway may strip.
         self.lacks_echo = False
         self.keeps_waiting: KeepsWaiting | None = None
         # Once it is closed, the descriptor's number may be that of any socket of the application.

@@ -29,7 +29,7 @@ class NotAcquired(LeaseholdError):
         return [holder["client_id"] for holder in self.problem.get("holders", [])]
 
 
-class Reentered(NotAcquired, RuntimeError):
+class Reentered(NotAcquired):
     """A `Lock` is entered inside its own block."""
 
 
@@ -63,9 +63,6 @@ def refusal(problem: Json) -> Exception:
         return Denied(detail, problem)
     if status in (409, 410, 429):
         return NotAcquired(detail, problem)
-    if status == 400 and problem.get("field") == "permits":
-        # The client has checked the number, so it is the field itself that is refused.
-        return ValueError(f"semaphores need every node upgraded to 0.4.0 or newer: {detail}")
     if status in (400, 413, 422):
         return ValueError(detail)
     return Unavailable(detail, problem)

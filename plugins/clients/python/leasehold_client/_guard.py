@@ -159,10 +159,6 @@ class BaseGuard(ABC):
             if loss := hold.renewal.loss:
                 raise LockLost(str(loss), loss.problem) from loss.__cause__
 
-    def _keep_at_least(self, at_least: float) -> None:
-        for hold in self._holds:
-            self._keeper.keep_at_least(hold, at_least)
-
     def _leave_block(self) -> None:
         while self._blocks:
             self._blocks.pop().leave()

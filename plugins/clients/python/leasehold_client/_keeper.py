@@ -82,10 +82,6 @@ class Keeper:
             self._holds.add(hold)
             self._plan(hold, at)
 
-    def keep_at_least(self, hold: Hold, at_least: float) -> None:
-        with self._mutex:
-            hold.renewal.keep_at_least(at_least)
-
     def remaining(self, hold: Hold) -> float:
         with self._mutex:
             remaining = hold.renewal.remaining(self._service.now())

@@ -54,8 +54,7 @@ class JobTry:
         return may_run
 
     def _needs_history(self, delay: float) -> bool:
-        # An override of `Client.lock` may have made up a lock of its own.
-        if delay < LATE_AFTER or not self._at_least or not isinstance(self._lock, Lock):
+        if delay < LATE_AFTER or not self._at_least:
             return False
         options = self._lock._options
         return not options.wait and not options.shared

@@ -70,10 +70,6 @@ class Renewal:
         """Whether no release can follow."""
         return self.state is State.ENDED or (self.state is State.EXPIRING and self.has_work_ended)
 
-    def keep_at_least(self, at_least: float) -> None:
-        self._keep_until = max(self._keep_until, self._began.boot + at_least)
-        self._release_at = max(self._release_at, self._keep_until)
-
     def remaining(self, at: Instant) -> float:
         """How long the work may rely on the lock."""
         self.advance(at)

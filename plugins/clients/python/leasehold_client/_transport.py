@@ -356,7 +356,7 @@ def _headers(correlation_id: str, credential: str, timeout_ms: int) -> dict[str,
 def _decode(exchange: Exchange) -> object:
     if exchange.answer is not None:
         return exchange.answer
-    # A node of 0.3.0 echoes nothing.
+    # An answer without the echo is accepted, because a gateway may strip the header.
     echo = exchange.response.headers.get("leasehold-correlation-id")
     if echo not in (None, exchange.correlation_id):
         raise MisdirectedAnswer

@@ -7,7 +7,7 @@ from leasehold_client import Client, LockLost, Unavailable
 from scripted import HOUR, PATIENCE, Rule, Scripted, Seen, altered, http, problem, reply
 
 NOT_FOUND = reply(404, "<h1>Not Found</h1>")
-OLDER_NODE = problem(404, "not_found")
+NO_SUCH_ROUTE = problem(404, "not_found")
 
 
 def released(server: Scripted) -> list[str]:
@@ -93,7 +93,7 @@ def test_a_block_that_has_lost_its_lock_releases_it_after_at_least(
 def test_a_clean_up_goes_on_from_the_step_that_has_failed(server: Scripted, client: Client) -> None:
     not_in_line = reply(200, {"cancelled": False})
     server.script("acquire", reply(502, ""), NOT_FOUND, problem(429, "shed"))
-    server.script("withdraw", *[OLDER_NODE] * 3)
+    server.script("withdraw", *[NO_SUCH_ROUTE] * 3)
     server.script("cancel-wait", NOT_FOUND, not_in_line, not_in_line)
     server.script("release", NOT_FOUND)
     with pytest.raises(Unavailable):
@@ -117,7 +117,7 @@ def test_a_request_that_breaks_a_policy_is_not_sent_for_ever(
     server: Scripted, client: Client
 ) -> None:
     server.script("acquire", *[problem(503, "policy_unavailable", reason="trap")] * 2)
-    server.script("withdraw", *[OLDER_NODE] * 2)
+    server.script("withdraw", *[NO_SUCH_ROUTE] * 2)
     server.script("cancel-wait", *[reply(200, {"cancelled": False})] * 2)
     with pytest.raises(Unavailable):
         client.lock("a", ttl=HOUR).acquire()

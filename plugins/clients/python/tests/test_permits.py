@@ -5,13 +5,13 @@ from typing import Any
 import pytest
 from leasehold_client import Client, NotAcquired, Unavailable
 from leasehold_client.testing import FakeClient
-from scripted import PATIENCE, Rule, Scripted, altered, problem
+from scripted import PATIENCE, Rule, Scripted, altered
 
 
 def test_a_permit_is_shared_and_has_a_slot(server: Scripted, client: Client) -> None:
     server.script("acquire", altered(slot=1))
     with client.lock("pool", permits=2) as permit:
-        assert permit.slot == 1
+        assert permit.shared and permit.slot == 1
     body = server.seen["acquire"][0].body
     assert (body["mode"], body["permits"]) == ("shared", 2)
 
@@ -36,14 +36,6 @@ def test_a_grant_without_a_valid_slot_is_foreign(
     server.script("acquire", rule)
     with pytest.raises(Unavailable, match="not from Leasehold"):
         client.lock("pool", permits=2).acquire()
-
-
-def test_an_old_node_is_asked_once(server: Scripted, client: Client) -> None:
-    server.script("acquire", problem(400, "invalid_request", field="permits"))
-    with pytest.raises(ValueError, match="every node upgraded"):
-        client.lock("pool", permits=2).acquire()
-    client.close()
-    assert len(server.seen["acquire"]) == 1
 
 
 def test_the_fake_counts_all_holders_and_gives_the_lowest_slot() -> None:

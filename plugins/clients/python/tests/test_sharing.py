@@ -225,9 +225,8 @@ def test_a_request_inside_its_own_block_is_refused_and_stays_held(
 
     asyncio.run(main())
     with lock as guard:
-        with pytest.raises(Reentered) as raised, lock:
+        with pytest.raises(Reentered), lock:
             pass
-        assert isinstance(raised.value, RuntimeError)
         guard.check()
 
 

@@ -1,9 +1,10 @@
-"""An application's subclass keeps working, whichever release it was written for."""
+"""A job goes through an override of `lock`, which must not lose the job's `at_least`."""
 
 import asyncio
 import functools
 from collections.abc import Callable
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from leasehold_client import Client, Guard, Lock
@@ -15,14 +16,19 @@ class WithFixedParameters(Client):
         return super().lock(f"app/{resource}", ttl=ttl, wait=wait)
 
 
-class PassingOnToFixedParameters(WithFixedParameters):
-    def lock(self, resource: str, **options: Any) -> Lock:
-        return super().lock(resource, **options)
-
-
 class DroppingOtherOptions(Client):
     def lock(self, resource: str, ttl: float = 2 * HOUR, **_: Any) -> Lock:
         return super().lock(f"app/{resource}", ttl=ttl)
+
+
+class ShorteningAtLeast(Client):
+    def lock(self, resource: str, **options: Any) -> Lock:
+        return super().lock(resource, **options | {"at_least": 1})
+
+
+class WrappingTheLock(Client):
+    def lock(self, resource: str, **options: Any) -> Any:
+        return Mock(wraps=super().lock(resource, **options))
 
 
 class WithItsOwnTtl(Client):
@@ -46,16 +52,7 @@ def run_async(client: Client) -> bool:
 
 
 @pytest.mark.parametrize("run", [run, run_async])
-@pytest.mark.parametrize(
-    "kind",
-    [
-        WithFixedParameters,
-        PassingOnToFixedParameters,
-        DroppingOtherOptions,
-        WithItsOwnTtl,
-        WithAPartialMethod,
-    ],
-)
+@pytest.mark.parametrize("kind", [WithItsOwnTtl, WithAPartialMethod])
 def test_a_job_goes_through_an_override_of_lock_and_keeps_its_at_least(
     server: Scripted, kind: type[Client], run: Callable[[Client], bool]
 ) -> None:
@@ -65,3 +62,15 @@ def test_a_job_goes_through_an_override_of_lock_and_keeps_its_at_least(
     assert acquire.body["resource"] == "app/job"
     assert acquire.body["ttl_ms"] > HOUR * 1000
     assert not server.seen["release"]
+
+
+@pytest.mark.parametrize("run", [run, run_async])
+@pytest.mark.parametrize(
+    "kind", [WithFixedParameters, DroppingOtherOptions, ShorteningAtLeast, WrappingTheLock]
+)
+def test_a_job_does_not_run_if_an_override_could_lose_its_at_least(
+    server: Scripted, kind: type[Client], run: Callable[[Client], bool]
+) -> None:
+    with kind(server.url) as client, pytest.raises(TypeError, match="at_least"):
+        run(client)
+    assert not server.seen["acquire"]

@@ -10,11 +10,6 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 PATIENCE_S = 180
-# Release 0.5.0, whose starter sets and reads markers without a date.
-RELEASE = "6ee8f9ba"
-BOTH_MODULES = """<project><modelVersion>4.0.0</modelVersion><packaging>pom</packaging>
-  <groupId>leasehold</groupId><artifactId>release</artifactId><version>0</version>
-  <modules><module>java</module><module>spring</module></modules></project>"""
 
 
 def until(what: str, has_happened: Callable[[], object]) -> None:
@@ -23,18 +18,6 @@ def until(what: str, has_happened: Callable[[], object]) -> None:
         if time.monotonic() > deadline:
             raise TimeoutError(f"not within {PATIENCE_S} s: {what}")
         time.sleep(0.1)
-
-
-def build_release(home: Path, maven_repository: Path) -> str:
-    """Builds its starter and its client from the history, and returns their class path."""
-    home.mkdir()
-    modules = ["spring", "java"]
-    archive = subprocess.check_output(["git", "archive", RELEASE, *modules], cwd=HERE.parents[1])
-    subprocess.run(["tar", "-x", "-C", home], input=archive, check=True)
-    (home / "pom.xml").write_text(BOTH_MODULES)
-    maven = ["mvn", "-B", "-q", f"-Dmaven.repo.local={maven_repository}", "-f", str(home)]
-    subprocess.run([*maven, "compile"], stdout=sys.stderr, check=True)
-    return os.pathsep.join(str(home / module / "target/classes") for module in modules)
 
 
 def build(home: Path, maven_repository: Path, ours: str, profiles: list[str]) -> str:

@@ -57,7 +57,7 @@ class Side:
     def __init__(
         self,
         store: Store,
-        class_paths: list[str],
+        class_path: str,
         clean_up: contextlib.ExitStack,
         threads: int = len(TICKS),
     ) -> None:
@@ -67,7 +67,7 @@ class Side:
         store.start()
         self.links = [Link(store.port), Link(store.port)]
         self.instances: list[Instance] = []
-        for number, (link, class_path) in enumerate(zip(self.links, class_paths, strict=True)):
+        for number, link in enumerate(self.links):
             settings = SETTINGS | store.settings(link.port)
             settings["spring.task.scheduling.pool.size"] = str(threads)
             instance = Instance(store.home / f"instance-{number}.log", class_path, settings)
@@ -209,8 +209,8 @@ def longest_excess_s(played: Round, ours: Side, jdbc: Side) -> float:
 
 def compare(home: Path, binary: Path, class_path: str) -> bool:
     with contextlib.ExitStack() as clean_up:
-        ours = Side(Leasehold(home, binary), [class_path, class_path], clean_up)
-        jdbc = Side(Postgres(home), [class_path, class_path], clean_up)
+        ours = Side(Leasehold(home, binary), class_path, clean_up)
+        jdbc = Side(Postgres(home), class_path, clean_up)
         ours.warm_up()
         jdbc.warm_up()
         rounds = [play(fault, ours, jdbc) for fault in FAULTS]

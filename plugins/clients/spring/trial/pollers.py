@@ -32,7 +32,7 @@ def check(home: Path, binary: Path, class_path: str) -> bool:
     """Returns whether both pollers have kept running, and each tick has run once."""
     home.mkdir()
     with contextlib.ExitStack() as clean_up:
-        side = Side(Leasehold(home, binary), [class_path, class_path], clean_up, threads=1)
+        side = Side(Leasehold(home, binary), class_path, clean_up, threads=1)
         side.warm_up()
         began = time.time()
         for rank, instance in enumerate(side.instances):

@@ -149,11 +149,11 @@ def judge(stalls: list[Stall], all_ticks: list[Tick], outcome: Outcome) -> bool:
     return has_passed
 
 
-def check(home: Path, binary: Path, class_paths: list[str], stalls: list[str]) -> bool:
-    """Takes the class paths of the two instances. If they differ, owed ticks may be skipped."""
+def check(home: Path, binary: Path, class_path: str, stalls: list[str]) -> bool:
+    """Returns whether each owed tick has run, and no tick has run twice."""
     home.mkdir()
     with contextlib.ExitStack() as clean_up:
-        side = Side(Leasehold(home, binary), class_paths, clean_up)
+        side = Side(Leasehold(home, binary), class_path, clean_up)
         side.warm_up()
         begins = time.time() + 1
         # The first round has no stall, so that each job has a last run.
@@ -168,5 +168,4 @@ def check(home: Path, binary: Path, class_paths: list[str], stalls: list[str]) -
     repeated = [name for name, count in outcome.runs.items() if count > 1]
     if repeated:
         print("These ticks ran twice:", *repeated)
-    is_mixed = len(set(class_paths)) > 1
-    return not repeated and (has_run_all_owed or is_mixed)
+    return has_run_all_owed and not repeated

@@ -11,7 +11,7 @@ import actuator
 import faults
 import pollers
 import recurring
-from application import HERE, build, build_release
+from application import HERE, build
 
 TOP = HERE.parents[3]
 BUILT = [TOP / f"plugins/clients/{name}/target/classes" for name in ("spring", "java")]
@@ -27,9 +27,7 @@ def read_options() -> argparse.Namespace:
         help="the class path of the starter and the client; by default their Maven builds",
     )
     parser.add_argument("--maven-repository", type=Path, default=TOP / "target/tools/maven")
-    parser.add_argument(
-        "--only", choices=["compile", "faults", "recurring", "pollers", "mixed", "actuator"]
-    )
+    parser.add_argument("--only", choices=["faults", "recurring", "pollers", "actuator"])
     parser.add_argument(
         "--stalls",
         nargs="+",
@@ -59,15 +57,10 @@ def run(options: argparse.Namespace, home: Path) -> bool:
         has_passed &= faults.compare(home / "faults", binary, plain)
     if options.only in (None, "recurring"):
         print("Recurring jobs:")
-        has_passed &= recurring.check(home / "recurring", binary, [plain, plain], options.stalls)
+        has_passed &= recurring.check(home / "recurring", binary, plain, options.stalls)
     if options.only in (None, "pollers"):
         print("Pollers on a scheduler with one thread:")
         has_passed &= pollers.check(home / "pollers", binary, plain)
-    if options.only in (None, "mixed"):
-        print("Recurring jobs beside an instance of 0.5.0, where only a second run is a failure:")
-        starter = build_release(home / "release", options.maven_repository)
-        released = build(home / "release/application", options.maven_repository, starter, [])
-        has_passed &= recurring.check(home / "mixed", binary, [plain, released], options.stalls)
     return has_passed
 
 

@@ -68,7 +68,7 @@ async function startNode() {
   server.unref();
   const deadline = performance.now() + PATIENCE_MS;
   while (server.exitCode === null && performance.now() < deadline) {
-    const announcement = /listening on (http:\S+)\s/.exec(readFileSync(log, "utf8"));
+    const announcement = /^leasehold \S+ listening on (\S+)\n/m.exec(readFileSync(log, "utf8"));
     if (announcement) return announcement[1];
     await setTimeout(50);
   }
@@ -113,19 +113,6 @@ for (const { module, resolution, source } of TYPESCRIPT) {
     assert.equal(run("node", source.replace(/ts$/, "js")), "done\n");
   });
 }
-
-test("the forms of earlier releases compile with the package and with this TypeScript", () => {
-  const tests = join(HERE, "../../../../plugins/clients/node/test");
-  const sources = readdirSync(tests).filter((name) => name.startsWith("forms-"));
-  for (const source of sources) {
-    const text = readFileSync(join(tests, source), "utf8");
-    const withPackage = text
-      .replace("../src/index.js", "leasehold-client")
-      .replace("../src/testing.js", "leasehold-client/testing");
-    writeFileSync(join(project, source), withPackage);
-  }
-  compile("--module", "nodenext", "--noEmit", ...sources);
-});
 
 for (const [format, bundle] of Object.entries({ cjs: "bundle.cjs", esm: "bundle.mjs" })) {
   test(`a minified ${format} bundle has one copy of each class, with its name`, () => {

@@ -16,7 +16,7 @@ const (
 	CodeGrantEnded    = "grant_ended"
 )
 
-// ErrUnknownRoute means that the node or its gateway is older than the route.
+// ErrUnknownRoute means that a gateway does not pass the route on.
 var ErrUnknownRoute = errors.New("the server does not know the route")
 
 // Holder is a client that holds a lock.

@@ -23,7 +23,7 @@ const (
 	maxRiders     = 128
 	// A larger call goes alone, which keeps a full batch under 200 KiB.
 	maxOperationBytes = 1536
-	// An older node records a batch as a refusal of each lock in it, so a trial batch is small.
+	// A service that refuses a batch counts each lock in it, so a trial batch is small.
 	trialRiders       = 2
 	pauseAfterRefusal = 10 * time.Minute
 	// A gateway may refuse batches with what looks like an outage, so failed trials back off too.

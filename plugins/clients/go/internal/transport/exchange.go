@@ -162,7 +162,7 @@ func (s *server) roundTrip(
 }
 
 func (c *call) readAnswer(request *http.Request, response *http.Response, data []byte) error {
-	// A node of release 0.3.0 echoes nothing.
+	// An answer without the echo is accepted, because a gateway may strip the header.
 	echo := response.Header.Get(correlationHeader)
 	if echo != "" && echo != request.Header.Get(correlationHeader) {
 		return errMismatch

@@ -54,7 +54,7 @@ func isLasting(err error) bool {
 	return errors.As(err, &unverified) || isCertificateRefused(err)
 }
 
-// saysRouteIsUnknown knows the answers of an older node, and of a gateway with a list of routes.
+// saysRouteIsUnknown recognises the answers of a gateway that passes on only some routes.
 func saysRouteIsUnknown(failure error, status int) bool {
 	if problem, ok := api.AsProblem(failure); ok {
 		return problem.Code == "not_found"
@@ -64,7 +64,7 @@ func saysRouteIsUnknown(failure error, status int) bool {
 		status == http.StatusMethodNotAllowed
 }
 
-// refusesBatches knows the answers of an older node, and of a gateway with a list of routes.
+// refusesBatches reports whether single requests may succeed where a batch was refused.
 // A gateway's own 401 or redirect counts, because a call would not be retried after it.
 func refusesBatches(failure error, status int) bool {
 	_, isOwn := api.AsProblem(failure)

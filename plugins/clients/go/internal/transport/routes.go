@@ -17,7 +17,7 @@ type call struct {
 	// decode checks and keeps an answer with the status 200.
 	decode   func(data []byte) error
 	delivery api.Delivery
-	// mayBeUnknown is set if older nodes and gateways lack the route.
+	// mayBeUnknown is set if the client has a fallback for gateways that lack the route.
 	mayBeUnknown bool
 	// overdue is nil unless the attempt runs on after a first time-out.
 	overdue *overdueWatch

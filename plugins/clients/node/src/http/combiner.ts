@@ -23,9 +23,9 @@ const LONE_CALLS_MAX = 4;
 const OPERATIONS_MAX = 128;
 /** A larger call goes alone. That keeps a full batch under 200 KiB, which gateways accept. */
 const OPERATION_BYTES_MAX = 1536;
-/** An older node records its refusal for each lock in the batch, so the first batch is small. */
+/** A service that refuses a batch counts each lock in it, so a trial batch is small. */
 const TRIAL_OPERATIONS = 2;
-/** After a refused batch, calls go alone for so long. Then the cluster may have been upgraded. */
+/** After a refused batch, calls go alone for so long. Then batches may be accepted again. */
 const PAUSE_MS = 600_000;
 /** A gateway may refuse batches with what looks like an outage, so failed trials back off too. */
 const TRIAL_PAUSE_FIRST_MS = 5000;

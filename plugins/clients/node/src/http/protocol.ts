@@ -51,7 +51,7 @@ export interface ApiRequest<T> {
   /** The body as JSON, in place of `body`. */
   readonly text?: string;
   readonly waitMs?: number;
-  /** Recognizes an older node or gateway, for which the call throws an UnknownRoute. */
+  /** Recognizes the refusal of the route itself, for which the call throws an UnknownRoute. */
   isUnknown?(status: number, json: Json): boolean;
   /** Reads a 200. Returns undefined if that lacks the fields of the route. */
   read(json: Json, sent: Instant): T | undefined;
@@ -169,7 +169,7 @@ export function readAnswer<T>(
   sent: Instant,
 ): Answer<T> {
   const { status, headers, text } = response;
-  // A node of release 0.3.0 sends no echo.
+  // An answer without the echo is accepted, because a gateway may strip the header.
   const echo = headers["leasehold-correlation-id"];
   if (echo !== undefined && echo !== correlationId) {
     throw new AttemptFailure(
@@ -196,10 +196,6 @@ export function refusalError(status: number, problem: Problem): Error {
   const detail = detailOf(problem);
   if ([401, 403].includes(status)) return new Denied(detail, problem);
   if ([409, 410, 429].includes(status)) return new NotAcquired(detail, problem);
-  if (status === 400 && problem.field === "permits") {
-    // The client has checked the value, so it is the field that the service refuses.
-    return new RangeError(`semaphores need every node upgraded to 0.4.0 or newer: ${detail}`);
-  }
   if (status === 400 && problem.field === "ttl_ms" && isText(problem.allowed)) {
     return new TtlRefused(detail, problem.allowed);
   }

@@ -1,7 +1,7 @@
 // The same code takes the client or the fake, and a guard or a stand-in.
 
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
-import { Client, type Guard, type LockOptions, NotAcquired } from "leasehold-client";
+import { Client, type Guard, NotAcquired } from "leasehold-client";
 import { FakeClient } from "leasehold-client/testing";
 
 const standIn: Guard = {
@@ -41,36 +41,9 @@ async function render(locks: Client): Promise<number[]> {
   return slots;
 }
 
-/** It was written before permits had a type of their own. */
-class Overriding extends Client {
-  override acquire(resource: string, options?: LockOptions): Promise<Guard> {
-    return super.acquire(resource, options);
-  }
-
-  override request<T>(
-    resource: string,
-    options: LockOptions,
-    task: (guard: Guard) => T | Promise<T>,
-  ): Promise<T> {
-    return super.request(resource, options, task);
-  }
-
-  override runIfFree(
-    resource: string,
-    options: LockOptions & { atLeastMs: number },
-    task: (guard: Guard) => unknown,
-  ): Promise<boolean> {
-    return super.runIfFree(resource, options, task);
-  }
-}
-
-function create(kind: new (name: string) => Client): Client {
-  return new kind("typed");
-}
-
 async function main(): Promise<void> {
-  await using client = new Overriding({ logger: console });
-  for (const locks of [client, create(FakeClient)]) {
+  await using client = new Client({ logger: console });
+  for (const locks of [client, new FakeClient()]) {
     const first = await update(locks);
     ok((await update(locks)) > first);
     deepEqual(await render(locks), [0, 1, 1]);

@@ -248,7 +248,7 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
     return isInDoubt ? sends > 0 : sendsOfPart > 1;
   }
 
-  /** One turn of the clean-up. Each asks anew, because a cluster may be upgraded at any time. */
+  /** One turn of the clean-up. Each asks anew, because a gateway's routes may change. */
   private CompletableFuture<Boolean> withdraw(Caller caller) {
     var withdraw = new Request.Withdraw(options.terms(), requestId);
     return call(withdraw, caller, Moment.steadyMs() + CLEAN_UP_MS)
@@ -258,8 +258,8 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
   }
 
   /**
-   * Leaves the queue of an older cluster. If the request is not there, a repeat finds its grant, or
-   * makes one.
+   * Leaves the queue if a gateway lacks the route for withdrawals. If the request is not in the
+   * queue, a repeat finds its grant, or makes one.
    */
   private CompletableFuture<Boolean> cancelWait(Caller caller) {
     long untilMs = Moment.steadyMs() + CLEAN_UP_MS;

@@ -179,7 +179,7 @@ final class Attempt<T> {
   }
 
   private void read(Response response) {
-    // A node of 0.3.0 sends no echo.
+    // An answer without the echo is accepted, because a gateway may strip the header.
     String echo = response.header("Leasehold-Correlation-Id").orElse(correlationId);
     if (!echo.equals(correlationId)) {
       throw AttemptFailure.ofMismatch();
@@ -222,7 +222,7 @@ final class Attempt<T> {
 
   private boolean lacksRoute(int status, boolean isUnknown) {
     if (request instanceof Request.Independent) {
-      // A node of 0.6.0 answers 400. A gateway may answer anything, even an unreadable 200.
+      // A gateway that refuses batches may answer anything, even an unreadable 200.
       return status == 501 || (status < 500 && !FAILS_ANY_ROUTE.contains(status));
     }
     return isUnknown && request.withoutRoute().isPresent();

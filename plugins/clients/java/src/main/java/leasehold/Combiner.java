@@ -24,7 +24,7 @@ final class Combiner {
   /** A larger call goes alone. That keeps a full batch under 200 KiB, which gateways accept. */
   private static final int OPERATION_BYTES_MAX = 1_536;
 
-  /** An older node records its refusal for each lock in the batch, so a trial batch is small. */
+  /** A service that refuses a batch counts each lock in it, so a trial batch is small. */
   private static final int TRIAL_RIDERS = 2;
 
   /** A gateway may refuse batches with what looks like an outage, so failed trials back off too. */

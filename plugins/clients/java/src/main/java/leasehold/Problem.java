@@ -11,7 +11,6 @@ record Problem(
     String reason,
     String how,
     String policy,
-    String field,
     List<String> holders,
     long retryAfterMs) {
   static final Problem NONE = of("");
@@ -47,7 +46,6 @@ record Problem(
         "",
         "",
         "",
-        "",
         List.copyOf(holders),
         retryAfterMs);
   }
@@ -63,7 +61,6 @@ record Problem(
         json.text("reason"),
         json.text("how"),
         json.text("policy"),
-        json.text("field"),
         holders,
         retryAfterMs);
   }
@@ -106,18 +103,11 @@ record Problem(
     return POLICY_FAILURES.contains(reason);
   }
 
-  /** The client has checked the number of permits, so only an older node refuses that field. */
-  private String explainInvalid() {
-    return field.equals("permits")
-        ? "semaphores need every node upgraded to 0.4.0 or newer: " + detail
-        : detail;
-  }
-
   RuntimeException toException(int status) {
     return switch (status) {
       case 401, 403 -> new DeniedException(detail, this, null);
       case 409, 410, 429 -> new NotAcquiredException(detail, this);
-      case 400, 413, 422 -> new IllegalArgumentException(explainInvalid());
+      case 400, 413, 422 -> new IllegalArgumentException(detail);
       default -> new UnavailableException(detail, this, null);
     };
   }

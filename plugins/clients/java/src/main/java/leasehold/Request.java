@@ -198,7 +198,7 @@ sealed interface Request<T> {
     }
   }
 
-  /** Its answer is false if the route is unknown, as it is to 0.5.0. */
+  /** Its answer is false if a gateway lacks the route. */
   record Withdraw(Terms terms, String requestId) implements Request<Boolean> {
     @Override
     public String path() {

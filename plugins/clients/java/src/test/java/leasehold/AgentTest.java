@@ -127,7 +127,7 @@ class AgentTest extends WithServer {
     return call.headers().getOrDefault("traceparent", "00-none").split("-")[1];
   }
 
-  /** It uses only what release 0.3.0 had, and knows nothing of tracing. */
+  /** This application has no code for tracing. */
   static final class Application {
     private static final Map<String, CompletableFuture<Guard>> GUARDS = new ConcurrentHashMap<>();
 

@@ -76,6 +76,15 @@ class FakeServiceTest {
   }
 
   @Test
+  void anErrorThatATestMakesHasItsCodeAndItsAdvice() {
+    assertEquals("expired", new LockLostException("lost", "expired", null).code());
+    assertEquals("no_leader", new UnavailableException("down", "no_leader", null).code());
+    assertEquals(Duration.ZERO, new DeniedException("no").retryAfter());
+    var shed = new NotAcquiredException("busy", "shed", List.of(), ofSeconds(1));
+    assertEquals(ofSeconds(1), shed.retryAfter());
+  }
+
+  @Test
   void aLockIsLostWhenLoseReturns() throws Exception {
     Guard guard = client.lock("a").acquire();
     fake.lose("a");

@@ -66,7 +66,7 @@ class RenewalTest {
   @Test
   void anOlderAnswerCountsFromItsOwnSendingAndEndsNoDrain() {
     renewal.beginOperation(at(3_000));
-    var draining = new Problem("conflict", "", "draining", "", "", "", List.of(), 0);
+    var draining = new Problem("conflict", "", "draining", "", "", List.of(), 0);
     answer(new Operation.Failed("draining", draining, null), 5_000);
     renewal.onOutcome(RENEWED, at(3_000), at(6_000), 0);
     assertEquals(6_000, renewal.remainingMs(at(6_000)));
@@ -160,7 +160,7 @@ class RenewalTest {
   void anExpiryAtTheReleaseIsALossOnlyWithinTheValidity(long atMs, boolean isLoss) {
     renewal.endWork(at(8_000));
     renewal.onReleaseFailed(
-        new Problem("grant_ended", "", "", "expired", "", "", List.of(), 0), at(atMs));
+        new Problem("grant_ended", "", "", "expired", "", List.of(), 0), at(atMs));
     assertEquals(isLoss, renewal.loss().isPresent());
   }
 

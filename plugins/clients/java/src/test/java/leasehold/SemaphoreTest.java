@@ -60,13 +60,4 @@ class SemaphoreTest extends WithServer {
     last.grant(Map.of("mode", "shared", "slot", 1));
     assertEquals(1, call.get().slot());
   }
-
-  @Test
-  void theRefusalOfAnOlderNodeAsksForAnUpgrade() throws Exception {
-    var call = client.lock("pool").permits(2).acquireAsync();
-    String code = "invalid_request";
-    var problem = Map.of("type", "urn:leasehold:problem:" + code, "code", code, "field", "permits");
-    server.next().answer(400, problem);
-    assertTrue(failure(IllegalArgumentException.class, call).getMessage().contains("upgraded"));
-  }
 }

@@ -75,6 +75,19 @@ class SeveralLocksTest extends WithServer {
   }
 
   @Test
+  void oneLossInterruptsTheThreadThatAskedForIt() throws Exception {
+    MultiGuard held = locks.lockAll(BOTH).acquire();
+    var work =
+        onThread(
+            () -> {
+              held.interruptOnLoss();
+              fake.lose("b");
+              return new CompletableFuture<Void>().get();
+            });
+    failure(InterruptedException.class, work);
+  }
+
+  @Test
   void aCancellationFreesTheGrantAndLeavesTheQueue() throws Exception {
     var call = client.lockAll(BOTH).waitUpTo(ofHours(1)).acquireAsync();
     var first = server.next();

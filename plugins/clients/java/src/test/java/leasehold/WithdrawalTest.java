@@ -13,7 +13,7 @@ import org.junit.jupiter.params.provider.ValueSource;
 
 class WithdrawalTest extends WithServer {
   @Test
-  void anOlderClusterGetsTheOlderStepsAndIsAskedAgainNextTime() throws Exception {
+  void anUnknownRouteIsAvoidedOnceAndTriedAgainNextTime() throws Exception {
     abandonWait().refuse(404, "not_found");
     expect("/v1/cancel-wait").answer(200, Map.of("cancelled", false));
     expect("/v1/acquire-lock").grant();
@@ -25,7 +25,7 @@ class WithdrawalTest extends WithServer {
 
   @ParameterizedTest
   @ValueSource(ints = {403, 404, 405})
-  void aGatewayWithoutTheRouteGetsTheOlderSteps(int status) throws Exception {
+  void behindAGatewayWithoutTheRouteTheWaitIsCancelled(int status) throws Exception {
     abandonWait().answer(status, Map.of());
     expect("/v1/cancel-wait").answer(200, Map.of("cancelled", true));
     assertNothingIsLeft();

@@ -3,7 +3,6 @@ package leasehold.spring;
 import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.time.Instant;
-import java.util.Optional;
 import leasehold.DeniedException;
 import leasehold.UnavailableException;
 
@@ -22,11 +21,11 @@ final class Admission {
   private enum LastRun {
     EARLIER_TICK,
     THIS_TICK_OR_LATER,
-    /** There is no dated record, or an older starter may have run the job since. */
+    /** There is no record with a usable date, or it cannot be read. */
     UNKNOWN
   }
 
-  /** The starter of 0.5.0 relies on this time. Half of it is twice the default time-out. */
+  /** All instances must agree on this time. Half of it is twice the default time-out. */
   private static final Duration JUST_RAN_TIME = Duration.ofMinutes(1);
 
   /** A shorter time cannot tell the ticks of two machines apart, and its markers would pile up. */
@@ -119,14 +118,7 @@ final class Admission {
   }
 
   private LastRun lastRun() throws InterruptedException {
-    Optional<Markers.Note> note = markers.lastNote(justRan);
-    LastRun noted = note.map(Markers.Note::date).map(this::compare).orElse(LastRun.UNKNOWN);
-    if (noted != LastRun.EARLIER_TICK) {
-      return noted;
-    }
-    // An older starter can run without a note, but not without an undated check of this marker.
-    boolean isLast = markers.hasOnlyDatedChecksSince(resource + Markers.AT_LEAST, note.get());
-    return isLast ? LastRun.EARLIER_TICK : LastRun.UNKNOWN;
+    return markers.lastDate(justRan).map(this::compare).orElse(LastRun.UNKNOWN);
   }
 
   private LastRun compare(Instant lastTick) {

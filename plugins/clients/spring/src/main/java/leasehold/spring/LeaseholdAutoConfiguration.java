@@ -6,10 +6,7 @@ import leasehold.Client;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
 import org.springframework.boot.context.properties.EnableConfigurationProperties;
-import org.springframework.boot.context.properties.bind.Bindable;
-import org.springframework.boot.context.properties.bind.Binder;
 import org.springframework.context.annotation.Bean;
-import org.springframework.core.env.Environment;
 import org.springframework.util.StringUtils;
 
 /** Makes a {@link Client} from the properties, unless the application has its own. */
@@ -27,7 +24,7 @@ public class LeaseholdAutoConfiguration {
   /** {@link Shutdown} closes it after the beans that depend on it, which can so release locks. */
   @Bean(name = CLIENT_BEAN, destroyMethod = "")
   @ConditionalOnMissingBean
-  Client leaseholdClient(LeaseholdProperties properties, Environment environment) {
+  Client leaseholdClient(LeaseholdProperties properties) {
     Client.Builder builder = Client.builder();
     if (properties.servers() != null) {
       builder.servers(properties.servers().toArray(String[]::new));
@@ -40,12 +37,8 @@ public class LeaseholdAutoConfiguration {
         .map(File::toPath)
         .ifPresent(builder::credentialFile);
     text(properties.credential()).ifPresent(builder::credential);
-    // A further component would change the released constructor of LeaseholdProperties.
-    // The name is not "headers", which Spring would fill with the commands' LEASEHOLD_HEADERS.
-    Binder.get(environment)
-        .bind("leasehold.request-headers", Bindable.mapOf(String.class, String.class))
-        .ifBound(builder::headers);
-    Binder.get(environment).bind("leasehold.combine", Boolean.class).ifBound(builder::combine);
+    Optional.ofNullable(properties.requestHeaders()).ifPresent(builder::headers);
+    Optional.ofNullable(properties.combine()).ifPresent(builder::combine);
     return builder.build();
   }
 

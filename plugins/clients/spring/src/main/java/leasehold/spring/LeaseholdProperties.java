@@ -3,6 +3,7 @@ package leasehold.spring;
 import java.io.File;
 import java.time.Duration;
 import java.util.List;
+import java.util.Map;
 import org.springframework.boot.context.properties.ConfigurationProperties;
 
 /**
@@ -15,6 +16,8 @@ import org.springframework.boot.context.properties.ConfigurationProperties;
  * @param caFile CA certificates to trust, in PEM. By default LEASEHOLD_SERVER_CA, or the JVM's.
  * @param proxy URL of an HTTP proxy. The JVM's proxy settings are ignored.
  * @param timeout Limit of a call with its retries, beyond its wait. By default 15 seconds.
+ * @param requestHeaders Headers that go with every request, such as a key for a gateway.
+ * @param combine Whether concurrent acquires and releases share requests. Off by default.
  */
 @ConfigurationProperties("leasehold")
 public record LeaseholdProperties(
@@ -24,9 +27,12 @@ public record LeaseholdProperties(
     File credentialFile,
     File caFile,
     String proxy,
-    Duration timeout) {
+    Duration timeout,
+    // The name is not "headers", which Spring would fill with the commands' LEASEHOLD_HEADERS.
+    Map<String, String> requestHeaders,
+    Boolean combine) {
 
-  /** Leaves out the credential and the URLs, which may have a password. */
+  /** Leaves out the credential, the headers and the URLs, which may have a password. */
   @Override
   public String toString() {
     return "LeaseholdProperties[clientId=" + clientId + "]";

@@ -6,7 +6,6 @@ import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.Comparator;
-import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
@@ -28,9 +27,6 @@ final class Markers {
   interface Scheduler {
     void schedule(Duration delay, Runnable task);
   }
-
-  /** The date in a marker, and the token of its grant. */
-  record Note(Instant date, long token) {}
 
   /** Covers what is left of {@code lockAtLeastFor} after the job. */
   static final String AT_LEAST = "#at-least";
@@ -82,7 +78,12 @@ final class Markers {
     return !client.lock(marker).runIfFree(Duration.ZERO, guard -> {});
   }
 
-  /** Dates the grant that the check leaves, unless a policy or a quota refuses metadata. */
+  /**
+   * Dates the grant that the check leaves, unless a policy or a quota refuses metadata.
+   *
+   * <p>This starter never reads that date, but instances of 0.6.0 and 0.7.0 may run beside it. They
+   * take a check without a date for a run that left no record, and then skip delayed ticks.
+   */
   boolean isSet(String marker, Instant date) throws InterruptedException {
     LockRequest check = client.lock(marker).metadata(Map.of(DATE_KEY, date.toString()));
     try {
@@ -92,29 +93,14 @@ final class Markers {
     }
   }
 
-  /** Whether each check that found the marker free after the note has a date. False in doubt. */
-  boolean hasOnlyDatedChecksSince(String marker, Note note) throws InterruptedException {
-    try {
-      List<RecentGrant> grants = client.recentGrants(marker);
-      List<RecentGrant> checks = grants.stream().filter(grant -> !grant.isShared()).toList();
-      List<RecentGrant> later =
-          checks.stream().filter(check -> check.token() > note.token()).toList();
-      boolean isComplete = grants.size() < RecentGrant.COUNT_MAX || later.size() < checks.size();
-      return isComplete && later.stream().allMatch(check -> check.metadata().containsKey(DATE_KEY));
-    } catch (RuntimeException error) {
-      LOG.log(Level.DEBUG, "cannot read the checks of \"" + marker + "\": " + error);
-      return false;
-    }
-  }
-
-  /** The note with which the marker was last set, even if it has ended. Empty if it is unknown. */
-  Optional<Note> lastNote(String marker) throws InterruptedException {
+  /** The date with which the marker was last set, even if it has ended. Empty if it is unknown. */
+  Optional<Instant> lastDate(String marker) throws InterruptedException {
     try {
       return client.recentGrants(marker).stream()
           .filter(RecentGrant::isShared)
           .max(Comparator.comparingLong(RecentGrant::token))
-          .filter(last -> last.metadata().containsKey(DATE_KEY))
-          .map(last -> new Note(Instant.parse(last.metadata().get(DATE_KEY)), last.token()));
+          .map(last -> last.metadata().get(DATE_KEY))
+          .map(Instant::parse);
     } catch (RuntimeException error) {
       LOG.log(Level.DEBUG, "cannot read the date of \"" + marker + "\": " + error);
       return Optional.empty();

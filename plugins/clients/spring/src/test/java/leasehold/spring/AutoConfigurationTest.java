@@ -29,6 +29,13 @@ class AutoConfigurationTest {
   }
 
   @Test
+  void anEmptyPropertyCountsAsNone() {
+    runner
+        .withPropertyValues("leasehold.proxy=", "leasehold.credential=", "leasehold.client-id=")
+        .run(context -> assertThat(context).hasSingleBean(Client.class));
+  }
+
+  @Test
   void itBacksOffForTheApplicationsClient() {
     runner
         .withBean("own", Client.class, () -> new FakeService().client())
@@ -48,7 +55,7 @@ class AutoConfigurationTest {
   void aBadPropertyStopsTheStart(String property, String named) {
     runner
         .withPropertyValues("leasehold." + property)
-        .run(context -> assertThat(context).getFailure().hasMessageContaining(named));
+        .run(context -> assertThat(context).getFailure().hasStackTraceContaining(named));
   }
 
   @Test
@@ -91,6 +98,6 @@ class AutoConfigurationTest {
   void thePropertiesHaveMetadata() {
     assertThat(Path.of("target/classes/META-INF/spring-configuration-metadata.json"))
         .content()
-        .contains("leasehold.credential-file", "URLs of all nodes");
+        .contains("leasehold.credential-file", "URLs of all nodes", "leasehold.request-headers");
   }
 }

@@ -6,6 +6,7 @@ import static java.time.Duration.ofMinutes;
 import static java.time.Duration.ofSeconds;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatCode;
+import static org.assertj.core.api.Assertions.tuple;
 
 import java.nio.file.Path;
 import java.time.Duration;
@@ -16,6 +17,7 @@ import java.util.Map;
 import java.util.Queue;
 import leasehold.Client;
 import leasehold.FakeService;
+import leasehold.RecentGrant;
 import leasehold.UnavailableException;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
@@ -73,13 +75,38 @@ class MarkersTest {
       Instant date = Instant.ofEpochSecond(30);
       var older = client.lock("m").shared().acquire();
       client.lock("m").shared().metadata(Map.of("tick", date.toString())).acquire().close();
-      assertThat(markers.lastNote("m")).map(Markers.Note::date).contains(date);
+      assertThat(markers.lastDate("m")).contains(date);
+
+      assertThat(client.recentGrants("m"))
+          .as("a live grant comes before a newer one that has ended")
+          .extracting(RecentGrant::token)
+          .hasSize(2)
+          .startsWith(older.token());
 
       older.close();
       // This check leaves a grant of its own.
       assertThat(markers.isSet("m")).isFalse();
-      assertThat(markers.lastNote("m")).map(Markers.Note::date).contains(date);
-      assertThat(markers.lastNote("outside-the-scope")).isEmpty();
+      assertThat(markers.lastDate("m")).contains(date);
+      assertThat(markers.lastDate("outside-the-scope")).isEmpty();
+    }
+  }
+
+  /** Instances of the last release read both dates. */
+  @Test
+  void aRunLeavesItsTickOnTheMarkerAndOnTheCheck(@TempDir Path data) throws Exception {
+    try (Node node = Node.start(data);
+        Client client = node.client()) {
+      assertThat(client.recentGrants("a#just-ran")).isEmpty();
+      Tick tick = Tick.now();
+      assertThat(new Admission(markersOf(client), "a", ofSeconds(50), tick).admit()).isTrue();
+
+      Map<String, String> dated = Map.of("tick", tick.date().toString());
+      assertThat(client.recentGrants("a#just-ran"))
+          .extracting(RecentGrant::isShared, RecentGrant::metadata)
+          .containsExactly(tuple(true, dated));
+      assertThat(client.recentGrants("a#at-least"))
+          .extracting(RecentGrant::isShared, RecentGrant::metadata)
+          .containsExactly(tuple(false, dated));
     }
   }
 
@@ -91,7 +118,7 @@ class MarkersTest {
       assertThat(markers.isSet("m", Instant.EPOCH)).isFalse();
       markers.setDated("m", ofMinutes(1), Instant.EPOCH);
       assertThat(markers.isSet("m")).isTrue();
-      assertThat(markers.lastNote("m")).isEmpty();
+      assertThat(markers.lastDate("m")).isEmpty();
     }
   }
 

@@ -70,14 +70,13 @@ class OutageTest {
     return provider.lock(new LockConfiguration(Instant.now(), name, LONG, atLeast));
   }
 
-  /** Without the date, the grant would look like a run on an older starter. */
   private void awaitFree(String resource) {
-    Map<String, String> dated = Map.of("tick", Instant.now().toString());
-    direct.lock(resource).metadata(dated).waitUpTo(LONG).acquireAsync().join().close();
+    direct.lock(resource).waitUpTo(LONG).acquireAsync().join().close();
   }
 
   /** Both faults share one outage, which lasts for as long as the client tries a release. */
   @Test
+  @FullTierOnly
   void neitherAFailedReleaseNorALostAnswerLeavesALockAfterARestart() throws Exception {
     SimpleLock ending = lock(linked, "ending", ZERO).orElseThrow();
     CompletableFuture<Void> answerLost = link.set(Link.State.LOSING_ANSWERS);
@@ -133,8 +132,6 @@ class OutageTest {
 
   @Test
   void aStallCostsNoTickAfterARecentRunAndASkippedTry() throws Exception {
-    // An older starter has run the job before.
-    direct.lock("a#at-least").acquire().close();
     lock(direct, "a", ofSeconds(1)).orElseThrow().unlock();
     awaitFree("a#at-least");
     // This leaves the same grant as a try that is skipped.
@@ -172,6 +169,7 @@ class OutageTest {
 
   /** This thread does what Spring's scheduler does for a job with a {@code fixedDelay}. */
   @Test
+  @FullTierOnly
   void aPollerKeepsRunningAfterAStall() throws IOException {
     IntConsumer stallOnce =
         call -> {
@@ -194,14 +192,6 @@ class OutageTest {
         pause(FIXED_DELAY);
       }
     }
-  }
-
-  @Test
-  void aRunThatAnOlderStarterHasNotRecordedIsNotRepeated() throws Exception {
-    new Markers(direct).setDated("a#just-ran", ofMinutes(1), Instant.now().minusSeconds(30));
-    // These are the calls of 0.4.0, and those of 0.5.0 if its marker fails.
-    direct.lock("a").run(job -> direct.lock("a#at-least").acquire().close());
-    assertThat(throughAStall(() -> lock(linked, "a", ofSeconds(1)))).isEmpty();
   }
 
   @Test

@@ -48,6 +48,13 @@ class ProviderTest {
   }
 
   @Test
+  void theHeadersOfAJobCarryItsToken() {
+    lock("a", LONG, ZERO);
+    JobLock job = JobLock.current();
+    assertThat(job.headers()).containsEntry("Fencing-Token", Long.toString(job.token()));
+  }
+
+  @Test
   void aLossInterruptsTheJobAndRefusesAnExtension() {
     SimpleLock lock = lock("a", LONG, ZERO);
     JobLock job = JobLock.current();

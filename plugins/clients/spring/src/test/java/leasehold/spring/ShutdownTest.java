@@ -107,6 +107,7 @@ class ShutdownTest {
   /** This is what happens with virtual threads, for which Spring does not wait. */
   @Test
   @ExtendWith(OutputCaptureExtension.class)
+  @FullTierOnly
   void theApplicationsLogNamesAJobThatOutlastsTheShutdown(@TempDir Path data, CapturedOutput log)
       throws IOException {
     var lock = new CompletableFuture<SimpleLock>();

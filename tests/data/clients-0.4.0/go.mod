@@ -1,7 +1,0 @@
-module released
-
-go 1.22
-
-require leasehold.invalid/leasehold.git/plugins/clients/go v0.4.0
-
-replace leasehold.invalid/leasehold.git/plugins/clients/go => ../../../plugins/clients/go

@@ -1,0 +1,106 @@
+"""A program that follows the Python guide of release 0.7.0.
+
+Do not edit it to make it pass: if it fails, the client has broken what that guide shows.
+"""
+
+import asyncio
+import os
+import ssl
+from collections.abc import Callable
+from datetime import timedelta
+from typing import TypeVar
+
+from leasehold_client import (
+    Client,
+    Denied,
+    Guard,
+    LockLost,
+    NotAcquired,
+    Reentered,
+    Unavailable,
+    is_stale_token,
+)
+from leasehold_client.testing import FakeClient
+
+HOUR = timedelta(hours=1)
+E = TypeVar("E", bound=Exception)
+
+
+def raised(kind: type[E], call: Callable[[], object]) -> E:
+    try:
+        call()
+    except kind as error:
+        return error
+    raise AssertionError(f"{kind.__name__} was not raised")
+
+
+def one_lock(locks: Client, rival: Client) -> None:
+    invoice = locks.lock("python/invoice", ttl=HOUR, wait=60, shed_early=True, max_hold=HOUR)
+    with invoice as guard:
+        guard.check()
+        assert locks.current_guard() is guard
+        assert raised(NotAcquired, rival.lock(guard.resource).acquire).code == "held"
+        raised(Reentered, invoice.__enter__)
+        inner = locks.lock(guard.resource, wait=60, holding=[guard])
+        assert raised(NotAcquired, inner.acquire).code == "would_deadlock"
+
+    successor = invoice.acquire()
+    assert successor.token > guard.token
+    assert locks.release(successor.resource, successor.token)
+    raised(LockLost, successor.release)
+    raised(Denied, locks.lock("outside/1").acquire)
+
+
+def recipes(locks: Client, rival: Client) -> None:
+    assert locks.run_if_free("python/nightly", Guard.check, at_least=HOUR)
+    assert not rival.run_if_free("python/nightly", Guard.check, at_least=HOUR)
+
+    with locks.lock_all(["python/7", "python/3"], ttl=HOUR, wait=30) as held:
+        assert held["python/3"].token < held["python/7"].token
+    with locks.lock("python/pool", ttl=HOUR, permits=4) as permit:
+        assert permit.slot == 0
+
+    url = {"url": "http://worker-7:8000"}
+    leader = locks.lead("python/leader", lambda term: rival.leader(term.resource), metadata=url)
+    assert leader is not None and (leader.client_id, leader.metadata) == ("billing", url)
+
+
+async def with_asyncio() -> None:
+    async with Client() as locks, locks.lock("python/ledger", ttl=HOUR, shared=True) as guard:
+        assert await asyncio.to_thread(locks.current_guard) is guard
+        assert await locks.leader_async(guard.resource) is None
+
+
+def fake() -> None:
+    locks = FakeClient(clock_tokens=True)
+    locks.refuse("nightly", Unavailable("down"))
+    assert not is_stale_token(raised(Unavailable, locks.lock("nightly").acquire))
+    locks.allow("nightly")
+    guard = locks.lock("nightly").acquire()
+    assert locks.held() == {"nightly"}
+    locks.lose("nightly")
+    assert guard.wait_lost(60) and guard.state == "lost"
+    raised(LockLost, guard.check)
+
+
+def main() -> None:
+    locks = Client(
+        [os.environ["DEAD_SERVER"], os.environ["LEASEHOLD_SERVER"]],
+        client_id="billing",
+        credential_file=os.environ["LEASEHOLD_CREDENTIAL_FILE"],
+        tls=ssl.create_default_context(cafile=os.environ["LEASEHOLD_SERVER_CA"]),
+        timeout=60,
+        headers={"X-Api-Key": "key"},
+        combine=False,
+    )
+    with Client() as rival:
+        one_lock(locks, rival)
+        recipes(locks, rival)
+    assert locks.shutdown(timeout=60)
+    asyncio.run(with_asyncio())
+    fake()
+    print("done")
+
+
+if __name__ == "__main__":
+    main()
