@@ -1,6 +1,6 @@
 //! Upgrades from the releases below command version 7, beside which this release does not serve.
 
-use leasehold_harness::{Cluster, Value, ask, eventually, json, with};
+use leasehold_harness::{Cluster, Value, ask, json, with};
 
 use super::{
     OUTDATED, PATIENCE, RELEASE, THIS, assert_too_old, at_level, await_log, files, nodes,
@@ -58,11 +58,9 @@ fn one_new_node_does_not_disturb_the_old_ones_and_can_go_back() {
     let old = cluster.others(new);
     cluster.kill9(new);
     begin_as(&mut cluster, new, THIS);
+    // It refuses the calls of the old nodes, and ends its own calls to them.
     await_log(&cluster, new, "a peer was rejected at the handshake");
-    eventually("it says what it waits for", || {
-        let waits_for = cluster.client(new).get("/readyz").json().to_string();
-        waits_for.contains("a release before 0.6.0")
-    });
+    await_log(&cluster, new, "failed: a peer runs a release before 0.6.0");
     let leader = cluster.leader_among(&old);
     let between = cluster.client(leader).acquire(&ask("between", "a", HOUR_MS)).token();
     for id in &old {
@@ -146,4 +144,11 @@ fn a_node_that_is_held_below_version_7_exits_before_it_changes_its_data() {
     restart_as(&mut cluster, 1, THIS);
     await_log(&cluster, 1, "already above --command-version-max");
     assert_eq!(cluster.client(1).holders("held"), [held]);
+}
+
+#[test]
+fn an_empty_node_starts_under_a_maximum_that_was_forgotten() {
+    let cluster = nodes(THIS).flag("--command-version-max", 6).start(1);
+    await_log(&cluster, 1, "already above --command-version-max");
+    assert_eq!(command_version(&cluster, 1), 7);
 }

@@ -307,8 +307,7 @@ impl Bootstrapper<'_> {
                         Unwelcome::OtherInitialMembers
                         | Unwelcome::OtherNode(_)
                         | Unwelcome::OtherCluster { .. }
-                        | Unwelcome::Protocol(..)
-                        | Unwelcome::TooOld,
+                        | Unwelcome::Protocol(..),
                     ..
                 },
             ) => Err(StartError::Unwelcome { id: self.replica.id, cause: cause.to_string() }),
@@ -416,10 +415,8 @@ impl Bootstrapper<'_> {
         }
         let unhealthy =
             unhealthy.iter().map(|(id, why)| format!("; node {id} is reachable, but {why}"));
-        let causes = silent.iter().filter_map(|id| round.get(id)?.reply.clone().err());
         format!(
-            "a quorum of the {count} voters: nodes {silent:?} are unreachable ({}){}",
-            Vec::from_iter(causes).join("; "),
+            "a quorum of the {count} voters: nodes {silent:?} are unreachable{}",
             unhealthy.collect::<String>()
         )
     }

@@ -225,8 +225,8 @@ impl Node {
             tracing::warn!(
                 max,
                 level = table.command_version(),
-                "the cluster's command version is already above --command-version-max: only a \
-                 restore from a backup can lower it"
+                "the cluster's command version is already above --command-version-max, and \
+                 cannot fall: remove that setting"
             );
         }
         let in_force = Limits::clone(table.limits());

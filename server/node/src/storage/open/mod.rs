@@ -215,7 +215,8 @@ pub(crate) fn open(setup: Setup) -> Result<Opened, OpenError> {
 /// Refuses to open data that the operator wants to keep below [`Command::OLDEST_SERVED`].
 ///
 /// As the leader, this node would raise the version all the same, and so close the way back that
-/// the operator meant to keep open. If the version has risen already, the setting can do no harm.
+/// the operator meant to keep open. If the version has risen already, there is no such way. Nor
+/// is there for an empty node, which may be replacing a member under a setting that was forgotten.
 fn check_command_version_max(
     setup: &Setup,
     log: &log::Found,
@@ -223,8 +224,9 @@ fn check_command_version_max(
 ) -> Result<(), OpenError> {
     let of_snapshot = state.snapshot.as_ref().map_or(0, |(head, _)| head.command_version);
     let stored = log.contents.needs().max(of_snapshot);
+    let is_old = (Command::FIRST..Command::OLDEST_SERVED).contains(&stored);
     match setup.command_version_max {
-        Some(max) if max.max(stored) < Command::OLDEST_SERVED => Err(OpenError::HeldBack { max }),
+        Some(max) if is_old && max < Command::OLDEST_SERVED => Err(OpenError::HeldBack { max }),
         _ => Ok(()),
     }
 }
