@@ -38,7 +38,7 @@ const WARNINGS_MAX: usize = 16;
 
 const CORRELATION_ID: HeaderName = HeaderName::from_static("leasehold-correlation-id");
 const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
-/// The `User-Agent`. Without one, a node leaves out of a backup what the first release cannot read.
+/// The `User-Agent`.
 const AGENT: &str = concat!("leasehold/", env!("CARGO_PKG_VERSION"));
 
 type Pool = legacy::Client<tls::Connector<Route>, Full<Bytes>>;

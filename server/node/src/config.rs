@@ -96,7 +96,7 @@ pub struct PeerConfig {
 
 /// Raft's timing, in milliseconds. The values depend on each other, so a profile sets them.
 /// The order of fields is the encoded format.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Timing {
     /// Between two heartbeats of the leader.
     pub heartbeat_ms: u64,
@@ -104,6 +104,12 @@ pub struct Timing {
     pub election_min_ms: u64,
     /// And at most this long.
     pub election_max_ms: u64,
+}
+
+impl Default for Timing {
+    fn default() -> Self {
+        Self::LAN
+    }
 }
 
 impl Timing {

@@ -168,7 +168,7 @@ impl<'a> Cause<'a> {
         let foreign = subjects.iter().find(|subject| subject.is_outside(scope));
         let Subject { mut resource, client } =
             foreign.or(subjects.first()).cloned().unwrap_or_default();
-        // Among the names, it would take the room of another team, and release 0.5.0 would show it there.
+        // Among the names, it would take the room of another team.
         if let Some(lock) = resource.take_if(|_lock| foreign.is_some()) {
             entry.reason = OUT_OF_SCOPE.into();
             entry.push_name(lock.as_str());

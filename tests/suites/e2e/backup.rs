@@ -402,8 +402,12 @@ fn a_directory_keeps_the_newest_backups_and_the_service_hears_only_of_saved_ones
 
     // The one of the future was made before the clock went back.
     let stay = ["leasehold-20030101T000000Z.backup", "leasehold-29990101T000000Z.backup"];
-    let others = ["leasehold-monday.backup", "leasehold-20020101T000000Z.backup.part"];
-    let go = ["leasehold-20021231T235959Z.backup", "leasehold-20010101T000000Z.backup.part"];
+    let others =
+        ["leasehold-monday.backup", "leasehold-20020101T000000Z.backup.00000000000000000007.part"];
+    let go = [
+        "leasehold-20021231T235959Z.backup",
+        "leasehold-20010101T000000Z.backup.00000000000000000007.part",
+    ];
     for name in [stay, others, go].concat() {
         fs::write(dir.path().join(name), "").expect("it is written");
     }

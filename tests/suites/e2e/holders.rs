@@ -138,20 +138,21 @@ fn a_job_may_name_the_lock_of_its_exec_as_held() {
 
 #[test]
 #[ignore = "needs curl"]
-fn a_backup_has_addresses_unless_the_first_release_asks_for_it() {
+fn a_backup_has_addresses_also_if_its_request_has_no_user_agent() {
     let (server, dir) = (server(), tempfile::tempdir().expect("a directory"));
     let mut client = server.client();
     let token = client.acquire(&ask("ended", "a", 60_000)).token();
     client.let_go("ended", token);
     client.acquire(&ask("live", "a", 60_000)).token();
-    let [whole, first] = ["whole", "first"].map(|name| dir.path().join(name).display().to_string());
-    expect_ok(&server, &["backup", &whole]);
+    let [saved, fetched] =
+        ["saved", "fetched"].map(|name| dir.path().join(name).display().to_string());
+    expect_ok(&server, &["backup", &saved]);
     let url = format!("http://{}/v1/backup", server.addr());
-    let curl = clean_command("curl").args(["-fsSH", "User-Agent:", "-o", &first, &url]).status();
+    let curl = clean_command("curl").args(["-fsSH", "User-Agent:", "-o", &fetched, &url]).status();
     assert!(curl.expect("curl is there").success());
 
     let mut restored = server;
-    for (file, address, floor) in [(whole, json!("127.0.0.1"), "9"), (first, Value::Null, "99")] {
+    for (file, floor) in [(saved, "9"), (fetched, "99")] {
         let data = format!("{file}.data");
         expect_ok(&restored, &["restore", &file, "--data-dir", &data, "--token-floor", floor]);
         restored.kill9();
@@ -160,6 +161,6 @@ fn a_backup_has_addresses_unless_the_first_release_asks_for_it() {
         restored.restart();
         let grants = restored.client().get("/v1/grants").ok();
         let found = grants["items"].as_array().expect("a page").iter().map(|one| &one["address"]);
-        assert_eq!(found.collect::<Vec<_>>(), [&address, &address]);
+        assert_eq!(found.collect::<Vec<_>>(), ["127.0.0.1"; 2]);
     }
 }

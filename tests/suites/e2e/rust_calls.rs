@@ -107,7 +107,8 @@ async fn an_admin_operates_a_node_that_requires_credentials() -> Result<(), Erro
     let token = worker.acquire("stuck").ttl(HOUR).grant().await?.token;
     admin.revoke_credential(&created.credential.id, Some("it has leaked")).await?;
     assert_eq!(code_of(worker.acquire("other").await), Some(Code::Unauthenticated));
-    admin.end_sessions("jwt:pod-7", Some("it has left")).await?;
+    let signed_out = admin.end_sessions("jwt:pod-7", Some("it has left")).await;
+    assert_eq!(code_of(signed_out), Some(Code::NotFound), "no rule admits that principal");
 
     let force = ForceRelease {
         resource: "stuck".into(),

@@ -19,7 +19,7 @@ pub(super) const TEAM: &str = "team/";
 pub(super) const WASM: &str = "wasm/";
 pub(super) const RETIRED: &str = "retired";
 
-/// Marks the binding of an operator without a scope. Release 0.3.0 takes it for a team's.
+/// Marks the binding of an operator without a scope.
 pub(super) const OF_OPERATOR: &[u8] = b"operator";
 
 /// The largest value that the replicated map takes.

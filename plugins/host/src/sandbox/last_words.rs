@@ -8,7 +8,7 @@
 use super::errors::{Failure, FailureKind, LastWords, MESSAGE_BYTES, clean};
 use super::values::{self, NOTE_BYTES, NOTES, wit};
 
-/// A node of an earlier release takes it for a denial, which is the safe way to misread it.
+/// The code of the denial with which a policy reports an exception.
 const EXCEPTION_CODE: &str = "leasehold:exception";
 /// UTF-8 has no byte 0xFF, so no request can plant a mark.
 const PANIC_MARK: &[u8; 8] = b"\xffpanic:\xff";

@@ -10,7 +10,7 @@
 //! fuel is its limit. A call that times out is retried once, so that load on the machine makes no
 //! policy fail. An upload that is one core module is called without its component (`direct`).
 //!
-//! Version 0.2.0 of the interface only adds exports, so an older member can still run such a policy.
+//! Version 0.2.0 of the interface only adds exports to version 0.1.0.
 //! What its `prepare` returns stays in each node's memory, so that is no stored format.
 
 mod cache;

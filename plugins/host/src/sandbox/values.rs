@@ -31,8 +31,7 @@ pub(super) const NOTES: usize = 8;
 pub(super) const NOTE_BYTES: usize = 256;
 /// A client that obeys a longer pause would be gone for good.
 const RETRY_MS_MAX: u32 = 3_600_000;
-/// The code of a denial that holds only for a time. A policy appends `:` and the milliseconds. A node
-/// of an earlier release takes it for any other denial.
+/// The code of a denial that holds only for a time. A policy appends `:` and the milliseconds.
 const NOT_YET_CODE: &str = "leasehold:not_yet";
 const SETTINGS: usize = 32;
 const SETTINGS_BYTES: usize = 4 << 10;

@@ -154,11 +154,17 @@ async fn a_backup_is_the_whole_state_with_its_approvals_and_its_calendar() {
         approval: Approval::new(1, Covers::GrantNow),
         ..acquire(&node, "busy/1")
     };
+    let release = GrantRef {
+        resource: waiter.resource.clone(),
+        token: Token(held),
+        caller: Caller { principal: waiter.owner.principal.clone(), client: None },
+    };
     // The clock is an hour ahead for one entry, and is then set back.
     let now_ms = crate::runtime::wall_clock_ms();
     let entries = [
         (now_ms + 3_600_000, Command::WriteCatalog(Box::new(bind))),
         (now_ms, Command::Acquire(waiter.into())),
+        (now_ms, Command::Release(release)),
     ];
     for (at_ms, command) in entries {
         let batch = Batch { proposer: 0, seq: 0, at_ms, commands: vec![command] };
@@ -166,7 +172,7 @@ async fn a_backup_is_the_whole_state_with_its_approvals_and_its_calendar() {
     }
     let state = node.table().freeze();
     assert_ne!(state.head().calendar, Calendar::default());
-    assert!(node.table().tickets().any(|ticket| ticket.approval.covers == Covers::GrantNow));
+    assert!(node.table().tickets().any(|ticket| ticket.called));
     let file = home.path().join("backup");
     fs::write(&file, bytes_of(&node).await).expect("writable");
     stop(node).await;
@@ -176,7 +182,7 @@ async fn a_backup_is_the_whole_state_with_its_approvals_and_its_calendar() {
     let node = start(&dir).await;
     assert_eq!(node.table().freeze().head().calendar, state.head().calendar);
     assert_eq!(node.catalog(), *state.catalog());
-    assert_eq!(how_it_ended(&node, held).await, Some(EndedHow::Restored));
+    assert_eq!(how_it_ended(&node, held).await, Some(EndedHow::Released));
     assert!(take(&node, "busy/1", 60_000).await.expect("nobody waits") > held + JUMP);
     stop(node).await;
 }

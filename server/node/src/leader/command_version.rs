@@ -7,8 +7,8 @@
 //!
 //! That round is only for versions above `Command::OLDEST_SERVED`. A new leader commits that version
 //! among its [prerequisites](super::prerequisites) without asking anybody, so it never has to
-//! propose commands in an older form. A node does not talk to a release that lacks the version, so
-//! the quorum that has elected the leader knows it.
+//! propose commands in an older form. A node calls no peer that lacks the version or is held below
+//! it, so the quorum that has elected the leader knows it.
 //!
 //! The command version never falls. A node whose release does not support it stops without changing
 //! its data. The node checks this when it opens its files, in the peer handshake, and when it

@@ -91,8 +91,8 @@ impl Node {
         Ok(AtRevision { value: self.retention(), revision: self.revision() })
     }
 
-    /// Uses two commands that earlier releases apply too. The audit record goes first, so that a
-    /// leader which dies between them has deleted nothing without a trace.
+    /// Proposes the audit record before the new limits, so that a leader which dies between
+    /// the two commands has deleted nothing without a trace.
     async fn change_retention(
         &self,
         operator: Operator,

@@ -10,7 +10,7 @@ use std::ops::Range;
 /// The code of the concern of a node that has no leader.
 pub(crate) const NO_LEADER: &str = "no_leader";
 
-// The reasons of a failed access. It has no kind of its own, which release 0.5.0 could not read.
+// The reasons of a failed access. Stored journals have no kind for it, only these reasons.
 pub(crate) const UNAUTHENTICATED: &str = "unauthenticated";
 pub(crate) const NOT_PERMITTED: &str = "not_permitted";
 pub(crate) const OUT_OF_SCOPE: &str = "out_of_scope";

@@ -204,9 +204,9 @@ impl Coverage {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct CoverageGap {
-    /// The machine-readable reason: `restarted`, `silent`, `removed` or `old_release` for a member.
-    /// A binding also has `capped`, and a back-test `nothing_recorded`, `evicted`, `out_of_time`, `other_leader` and
-    /// `missing_facts`. Later releases may add codes.
+    /// The machine-readable reason: `restarted`, `silent` or `removed` for a member. A binding also
+    /// has `capped` and `old_release`, and a back-test `nothing_recorded`, `evicted`, `out_of_time`,
+    /// `other_leader` and `missing_facts`. Later releases may add codes.
     pub code: String,
     /// A human-readable explanation of the gap.
     pub message: String,

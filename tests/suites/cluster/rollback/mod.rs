@@ -172,20 +172,6 @@ fn an_operator_switches_the_jump_on_and_off() {
 }
 
 #[test]
-fn the_jump_is_not_switched_on_while_the_release_of_a_member_is_unknown() {
-    let mut cluster = nodes().flag("--token-jump", "off").start(3);
-    let away = cluster.follower();
-    cluster.kill9(away);
-    let mut client = cluster.client(cluster.leader());
-    let refused = client.post("/v1/cluster/token-jump", &json!({"enabled": true}));
-    refused.problem(409, "conflict");
-    assert!(refused.json()["detail"].to_string().contains(&format!("[{away}]")), "{refused:?}");
-
-    cluster.restart(away);
-    run(cluster.node(away), "cluster token-jump on");
-}
-
-#[test]
 fn a_restore_keeps_the_setting() {
     for (setting, is_on) in [("on", true), ("off", false)] {
         let home = tempfile::tempdir().expect("a directory");

@@ -1,8 +1,6 @@
 //! A rule holds at the moment of the grant.
 
-use leasehold_harness::{
-    Client, Server, Value, ask_on, enforced, json, padded_guest, with,
-};
+use leasehold_harness::{Client, Server, Value, ask_on, enforced, json, padded_guest, with};
 
 use super::{TTL_MS, force, plain, waiter};
 use crate::cli::expect_ok;

@@ -447,7 +447,10 @@ mod tests {
         let (stream, _) = listener.accept().await.expect("somebody calls");
         let mut frames = framed(stream);
         frames.next().await.expect("a greeting").expect("a frame");
-        let info = samples::hello().caller;
+        let info = codec::NodeInfo {
+            commands: leasehold_core::Command::NEWEST,
+            ..samples::hello().caller
+        };
         let membership_view = MembershipView { empty: true, cluster: None, member: false };
         let welcome = Welcome::Protocol { version: 1, info, membership_view };
         frames.send(Bytes::from(codec::encode_welcome(&welcome))).await.expect("it listens");

@@ -172,6 +172,7 @@ pub(crate) fn encode_welcome(welcome: &Welcome) -> Vec<u8> {
     message(WELCOME, welcome, &tail)
 }
 
+/// Old releases send no tail. Their greeting is still read, so that it gets a refusal.
 pub(crate) fn decode_hello(bytes: &[u8]) -> Result<Hello, DecodeError> {
     let (mut hello, mut tail): (Hello, _) = read_head(open_kind(HELLO, bytes)?)?;
     let moved_from: Option<(u64, u64, u32)>;

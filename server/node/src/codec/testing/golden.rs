@@ -10,7 +10,7 @@ use std::path::PathBuf;
 const REWRITE: &str = "LEASEHOLD_REWRITE_GOLDEN";
 
 /// Releases store and send these bytes, so they are never rewritten.
-const RELEASED: [&str; 12] = [
+const RELEASED: [&str; 13] = [
     "backup.hex",
     "changes.hex",
     "entry.hex",
@@ -22,6 +22,7 @@ const RELEASED: [&str; 12] = [
     "row.hex",
     "second.hex",
     "seventh.hex",
+    "status.hex",
     "third.hex",
 ];
 

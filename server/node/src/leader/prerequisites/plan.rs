@@ -58,7 +58,7 @@ impl Winner {
         let raise_to =
             |to| (table.command_version() < to).then_some(Command::RaiseCommandVersion { to });
 
-        // The pause and the floors need the fourth command version.
+        // The pause needs the fourth command version, and a floor the second.
         let mut commands = Vec::from_iter(raise_to(Command::FOURTH));
         if self.pause.is_pending(table) {
             commands.push(self.pause_grants());
@@ -67,7 +67,8 @@ impl Winner {
             commands.push(Command::RaiseTokenFloor { floor });
         }
         // This comes last, because the raise from version 6 grants locks to waiters. Before the
-        // pause or the floor, those grants could get tokens that were issued already.
+        // pause or the floor, those grants could get tokens that were issued already. A waiter
+        // that has lost its connection finds its grant by a repeat, as after any failover.
         commands.extend(raise_to(self.command_version_min));
         if commands.is_empty() { Plan::Serve } else { Plan::Commit(commands) }
     }
