@@ -36,6 +36,7 @@ class BaseLock(ABC, Generic[G]):
     async def acquire_async(self) -> G: ...
 
     def __enter__(self) -> G:
+        self._entries.note_attempt()
         self._refuse_reentry()
         guard = self.acquire()
         try:
@@ -52,6 +53,7 @@ class BaseLock(ABC, Generic[G]):
 
     async def __aenter__(self) -> G:
         """A loss cancels the block, which then raises LockLost."""
+        self._entries.note_attempt()
         self._refuse_reentry()
         guard = await self.acquire_async()
         try:

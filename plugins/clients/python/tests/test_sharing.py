@@ -133,8 +133,6 @@ def test_a_holder_that_has_lost_the_lock_does_not_free_its_successor(fake: FakeC
         fake.lose("a")
         successor = in_a_new_thread(lock.__enter__)
     successor.check()
-    lock.__exit__(None, None, None)
-    assert not fake.held()
 
 
 class PassingOn:
@@ -196,17 +194,113 @@ def test_an_exit_stack_frees_the_permits_of_its_own_thread(fake: FakeClient) -> 
     assert [permit.state for permit in (*own, other)] == ["lost", "lost", "held"]
 
 
-def test_an_exit_in_another_task_takes_the_only_block_and_never_guesses(fake: FakeClient) -> None:
-    semaphore = fake.lock("a", permits=2)
+def exit_in_vain(lock: Lock | MultiLock) -> None:
+    with pytest.raises(RuntimeError, match="released nothing"):
+        lock.__exit__(None, None, None)
+
+
+async def exit_in_vain_async(lock: Lock | MultiLock) -> None:
+    with pytest.raises(RuntimeError, match="released nothing"):
+        await lock.__aexit__(None, None, None)
+
+
+def failing_hooks(lock: Lock | MultiLock) -> None:
+    """Like a framework that calls its second hook although the first has failed."""
+    with pytest.raises(NotAcquired):
+        lock.__enter__()
+    exit_in_vain(lock)
+
+
+async def failing_hooks_async(lock: Lock | MultiLock) -> None:
+    with pytest.raises(NotAcquired):
+        await lock.__aenter__()
+    await exit_in_vain_async(lock)
+
+
+@pytest.mark.parametrize("make", EXCLUSIVE)
+@pytest.mark.parametrize("stray", [failing_hooks, exit_in_vain])
+def test_a_stray_exit_does_not_end_a_with_statement(
+    fake: FakeClient, make: Request, stray: Callable[[Lock | MultiLock], None]
+) -> None:
+    lock = make(fake)
+    with lock as guard:
+        fake.refuse("a")
+        in_a_new_thread(stray, lock)
+        stray(lock)
+        guard.check()
+    assert not fake.held()
+
+
+@pytest.mark.parametrize("stray", [failing_hooks_async, exit_in_vain_async])
+def test_a_stray_exit_does_not_end_an_async_with_statement(
+    fake: FakeClient, stray: Callable[[Lock], Any]
+) -> None:
+    lock = fake.lock("a")
 
     async def main() -> None:
-        await asyncio.create_task(semaphore.__aenter__())
-        await asyncio.create_task(semaphore.__aexit__(None, None, None))
+        async with lock as guard:
+            await asyncio.create_task(stray(lock))
+            await stray(lock)
+            guard.check()
+
+    asyncio.run(main())
+    assert not fake.held()
+
+
+def test_the_hooks_of_a_refused_thread_do_not_free_another_threads_lock(fake: FakeClient) -> None:
+    lock = fake.lock("a")
+    with contextlib.ExitStack() as stack:
+        guard = stack.enter_context(lock)
+        in_a_new_thread(failing_hooks, lock)
+        in_a_new_thread(exit_in_vain, lock)
+        guard.check()
+    assert not fake.held()
+
+
+def test_the_hooks_of_a_refused_task_do_not_free_another_tasks_lock(fake: FakeClient) -> None:
+    lock = fake.lock("a")
+
+    async def main() -> None:
+        async with contextlib.AsyncExitStack() as stack:
+            guard = await stack.enter_async_context(lock)
+            await asyncio.create_task(failing_hooks_async(lock))
+            guard.check()
+
+    asyncio.run(main())
+    assert not fake.held()
+
+
+def test_another_thread_may_exit_a_request_that_is_not_shared(fake: FakeClient) -> None:
+    lock = fake.lock("a")
+    for _ in range(2):
+        lock.__enter__()
+        in_a_new_thread(lock.__exit__, None, None, None)
         assert not fake.held()
-        permits = [await asyncio.create_task(semaphore.__aenter__()) for _ in range(2)]
-        with pytest.raises(RuntimeError, match="2 open blocks"):
-            await asyncio.create_task(semaphore.__aexit__(None, None, None))
-        assert [permit.state for permit in permits] == ["held", "held"]
+
+
+def test_a_wrapper_may_exit_in_a_method_of_its_own(fake: FakeClient) -> None:
+    class Closing(PassingOn):
+        def __exit__(self, *_: object) -> None:
+            self.close()
+
+        def close(self) -> None:
+            self._lock.__exit__(None, None, None)
+
+    with Closing(fake.lock("a")):
+        assert fake.held()
+    assert not fake.held()
+
+
+def test_another_task_may_exit_a_request_until_it_is_shared(fake: FakeClient) -> None:
+    lock = fake.lock("a")
+
+    async def main() -> None:
+        await asyncio.create_task(lock.__aenter__())
+        await asyncio.create_task(lock.__aexit__(None, None, None))
+        assert not fake.held()
+        guard = await asyncio.create_task(lock.__aenter__())
+        await exit_in_vain_async(lock)
+        guard.check()
 
     asyncio.run(main())
 
