@@ -63,7 +63,7 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
   private int sendsOfPart;
 
   Acquisition(Session session, Options options, Executor delivery) {
-    super(session, delivery);
+    super(session, new WaitFuture<>(), delivery);
     this.options = options;
     waitEndsMs = Moment.steadyMs() + options.waitMs();
     deadlineMs = waitEndsMs + session.timeoutMs();

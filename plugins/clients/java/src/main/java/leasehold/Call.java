@@ -13,7 +13,7 @@ abstract class Call<T> {
   final CompletableFuture<T> outcome = new CompletableFuture<>();
 
   /** The caller's future, which anybody may complete. */
-  final CompletableFuture<T> result = new CompletableFuture<>();
+  final CompletableFuture<T> result;
 
   /** Completes when the caller has the result, or the clean-up is over: with false if it failed. */
   final CompletableFuture<Boolean> finished = new CompletableFuture<>();
@@ -21,8 +21,9 @@ abstract class Call<T> {
   private final Executor delivery;
 
   /** The caller's future is completed through {@code delivery}. */
-  Call(Session session, Executor delivery) {
+  Call(Session session, CompletableFuture<T> result, Executor delivery) {
     this.session = session;
+    this.result = result;
     this.delivery = delivery;
   }
 

@@ -61,12 +61,12 @@ public final class Election {
     return new Campaign<>(session, request.blockingOptions(), task).run();
   }
 
-  /** Runs {@link #lead} on a daemon thread, which cancelling this future interrupts. */
+  /** Runs {@link #lead} on a daemon thread, which cancelling this future or a stage interrupts. */
   public <T> CompletableFuture<Optional<T>> leadAsync(Task<T, Exception> task) {
     var campaign = new Campaign<>(session, request.asyncOptions(), task);
     CompletableFuture<Optional<T>> outcome = new CompletableFuture<>();
     Thread thread = Futures.onNewThread("leasehold-election", campaign::run, outcome);
-    CompletableFuture<Optional<T>> result = new CompletableFuture<>();
+    CompletableFuture<Optional<T>> result = new WaitFuture<>();
     Futures.step(result, outcome, result::complete);
     Futures.always(
         result,

@@ -118,9 +118,10 @@ public final class LockRequest {
   }
 
   /**
-   * Like {@link #acquire()}, but no thread waits. Cancelling this future, or its {@code orTimeout},
-   * leaves neither a place in line nor a grant. Cancelling a stage derived from it has no effect on
-   * the wait. The stages run on a thread of the client that has no part in renewals.
+   * Like {@link #acquire()}, but no thread waits. If this future or a stage derived from it is
+   * cancelled or times out during the wait, that leaves neither a place in line nor a grant. After
+   * the grant, a stage that takes the guard runs even if it is cancelled. The stages run on a
+   * thread of the client that has no part in renewals.
    */
   public CompletableFuture<Guard> acquireAsync() {
     return session.acquire(asyncOptions(), session.workers().completions());

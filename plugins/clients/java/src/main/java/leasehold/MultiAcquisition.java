@@ -23,7 +23,7 @@ final class MultiAcquisition extends Call<MultiGuard> {
 
   MultiAcquisition(
       Session session, List<String> resources, Acquisition.Options options, Executor delivery) {
-    super(session, delivery);
+    super(session, new WaitFuture<>(), delivery);
     this.resources = resources;
     this.options = options;
     waitEndsMs = Moment.steadyMs() + options.waitMs();

@@ -1,5 +1,6 @@
 package leasehold;
 
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executor;
 
 /** A call that leaves nothing to clean up if it fails: a read, or a release by token. */
@@ -7,7 +8,7 @@ final class Query<T> extends Call<T> {
   private final Service.Source<T> source;
 
   Query(Session session, Request<T> request, Caller caller, Executor delivery) {
-    super(session, delivery);
+    super(session, new CompletableFuture<>(), delivery);
     source = new Service.Fixed<>(request, caller);
   }
 
