@@ -408,8 +408,10 @@ fn a_directory_keeps_the_newest_backups_and_the_service_hears_only_of_saved_ones
         "leasehold-20021231T235959Z.backup",
         "leasehold-20010101T000000Z.backup.00000000000000000007.part",
     ];
+    let own = server.client().get("/v1/backup").body;
     for name in [stay, others, go].concat() {
-        fs::write(dir.path().join(name), "").expect("it is written");
+        let content = if name.ends_with(".part") { &[][..] } else { &own };
+        fs::write(dir.path().join(name), content).expect("it is written");
     }
     let abandoned = fs::File::open(dir.path().join(go[1])).expect("it is there");
     abandoned.set_modified(std::time::UNIX_EPOCH).expect("it is ours");

@@ -175,6 +175,29 @@ fn concurrent_backups_all_succeed_and_remove_only_abandoned_parts() {
 }
 
 #[test]
+fn keep_counts_and_deletes_only_the_backups_of_its_own_cluster() {
+    let mut shell = Shell::new();
+    let of_year = |year: u32| format!("leasehold-{year}0101T000000Z.backup");
+    let [foreign, oldest, own, unreadable, newer_foreign] =
+        [2001, 2002, 2003, 2004, 2005].map(of_year);
+    shell.run(0, &format!("mkdir all; $L backup file; cp file all/{foreign}"));
+
+    // A restored cluster has much of its id in common with the original.
+    shell.server.kill9();
+    let data = shell.server.data_dir().display();
+    shell.run(0, &format!("rm -r '{data}'; $L restore file --data-dir '{data}' {FLOOR}"));
+    shell.server.restart();
+    shell.run(0, &format!("cd all; $L backup {oldest}; cp {oldest} {own}"));
+    shell.run(0, &format!("cd all; head -c 40 {own} >{unreadable}; cp {foreign} {newer_foreign}"));
+
+    let said = shell.run(0, "$L backup all --keep 2");
+    let files = entries(&shell.path("all"));
+    let kept = [foreign, own, unreadable, newer_foreign].map(|name| shell.path("all").join(name));
+    assert_eq!(files[..files.len() - 1], kept);
+    assert!(said.contains("found 3") && said.contains("delete them yourself"), "{said}");
+}
+
+#[test]
 #[ignore = "needs CAP_SYS_ADMIN"]
 fn a_full_volume_recovers_and_never_loses_its_newest_good_backup() {
     const VOLUME_BYTES: usize = 1 << 20;
@@ -183,16 +206,22 @@ fn a_full_volume_recovers_and_never_loses_its_newest_good_backup() {
     let dir = disk.path().display();
     let of_year = |year: u32| disk.path().join(format!("leasehold-{year}0101T000000Z.backup"));
     shell.run(0, &format!("$L backup '{}'", of_year(2002).display()));
-    fs::write(of_year(2003), "").expect("a damaged backup");
+    let mut damaged = fs::read(of_year(2002)).expect("it is there");
+    damaged.resize(VOLUME_BYTES, 1);
     let filler = disk.path().join("filler");
-    let filled = File::create(&filler).expect("a file").write_all(&vec![1; VOLUME_BYTES]);
-    filled.expect_err("the volume is full");
+    let mut file = File::create(&filler).expect("a file");
+    fs::hard_link(&filler, of_year(2003)).expect("a damaged backup whose removal frees no room");
+    file.write_all(&damaged).expect_err("the volume is full");
+    drop(file);
 
     let said = shell.run(1, &format!("$L backup '{dir}' --keep 1"));
     assert!(said.contains("No space"), "{said}");
     assert_eq!(entries(disk.path()), [filler.clone(), of_year(2002)]);
 
     fs::rename(&filler, of_year(2001)).expect("now an old backup fills it");
+    let said = Shell::new().run(1, &format!("$L backup '{dir}' --keep 1"));
+    assert!(said.contains("No space") && said.contains("another cluster"), "{said}");
+    assert_eq!(entries(disk.path()), [of_year(2001), of_year(2002)]);
     shell.run(1, &format!("$L backup '{dir}' --keep 3"));
     shell.run(0, &format!("$L backup '{dir}' --keep 2"));
     let files = entries(disk.path());

@@ -31,7 +31,7 @@ Store it away from the cluster's disks.
 
 If FILE is a directory, the backup is named leasehold-TIME.backup, with the time in UTC. Each saved
 backup is reported to the cluster, for the alert on backup age. If the volume is full, --keep deletes
-old backups first, but never the newest valid one.
+old backups first, but never the newest valid one. It never deletes a backup of another cluster.
 
 If FILE is -, /dev/stdout or a FIFO, the backup is streamed and the summary goes to standard error.
 Check the exit code to know that the stream is complete, and run --mark-saved once it is stored.
@@ -54,7 +54,7 @@ struct BackupArgs {
     /// Replace an existing regular file
     #[arg(long)]
     force: bool,
-    /// Keep the newest N backups in the directory, and delete older ones
+    /// Keep this cluster's newest N backups in the directory, and delete its older ones
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..))]
     keep: Option<u32>,
     /// Report to the cluster that a streamed backup was stored, without taking a new one
@@ -98,11 +98,13 @@ async fn save_in(service: &Service, dir: &Path, keep: Option<usize>) -> Result<(
     if let Some(keep) = keep
         && saved.as_ref().is_err_and(NotSaved::is_lack_of_space)
     {
-        rotation::make_room(&planned, keep).map_err(failed)?;
+        let cluster = service.client.stats().await?.value.cluster_id;
+        rotation::make_room(&planned, cluster.as_deref(), keep).map_err(failed)?;
         saved = save(service, &planned, publish).await;
     }
     let (file, checked) = saved.map_err(|why| explain(dir, why))?;
-    let pruned = keep.map_or(Ok(()), |keep| rotation::prune(&file, keep));
+    let cluster = checked.cluster_id.as_deref();
+    let pruned = keep.map_or(Ok(()), |keep| rotation::prune(&file, cluster, keep));
     report(service, &file, &checked).await?;
     pruned.map_err(failed)
 }

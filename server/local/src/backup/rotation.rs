@@ -2,12 +2,16 @@
 //!
 //! A run removes only names before its own, so the newest backup survives concurrent runs.
 //! After the clock has gone back, those that seem to be newer stay and do not count.
+//!
+//! Only backups of the same cluster count and are removed. Otherwise the empty cluster that starts
+//! after a loss of data would remove the backups that the restore needs.
 
 use super::part::Part;
+use leasehold_cli::notice;
 use leasehold_node::backup::{self, BackupError, BackupSummary};
 use leasehold_wire::api::Time;
 use std::fs::{self, File};
-use std::io::{self, BufReader};
+use std::io::{self, BufReader, Read as _};
 use std::path::{Path, PathBuf};
 
 /// More runs than this do not begin in one second.
@@ -36,15 +40,15 @@ pub(super) fn publish(part: &Part, dir: &Path, unix_seconds: u64) -> io::Result<
     Err(io::ErrorKind::AlreadyExists.into())
 }
 
-/// Leaves `keep` backups, of which `new` is one.
-pub(super) fn prune(new: &Path, keep: usize) -> io::Result<()> {
-    older_than(new)?.iter().skip(keep - 1).try_for_each(|path| remove(path))
+/// Leaves `keep` backups of `cluster`, of which `new` is one.
+pub(super) fn prune(new: &Path, cluster: Option<&str>, keep: usize) -> io::Result<()> {
+    older_of_cluster(new, cluster)?.iter().skip(keep - 1).try_for_each(|path| remove(path))
 }
 
 /// Prunes before `new` exists. It may never, so the newest backup that passes its check stays too.
-pub(super) fn make_room(new: &Path, keep: usize) -> io::Result<()> {
+pub(super) fn make_room(new: &Path, cluster: Option<&str>, keep: usize) -> io::Result<()> {
     let mut has_good = false;
-    for (newer, path) in older_than(new)?.iter().enumerate() {
+    for (newer, path) in older_of_cluster(new, cluster)?.iter().enumerate() {
         if !has_good {
             let checked = check(path);
             has_good = checked.is_ok();
@@ -70,6 +74,35 @@ fn is_damage(error: &BackupError) -> bool {
         error,
         BackupError::NoBackup | BackupError::CutOff { .. } | BackupError::Damaged { .. }
     )
+}
+
+/// The backups of `cluster` before `new`, the newest first. Warns of the others, which stay.
+fn older_of_cluster(new: &Path, cluster: Option<&str>) -> io::Result<Vec<PathBuf>> {
+    let is_own = |path: &PathBuf| cluster.is_some() && cluster_of(path).as_deref() == cluster;
+    let (own, mut others): (Vec<_>, Vec<_>) = older_than(new)?.into_iter().partition(is_own);
+    // Another run may have removed a file before it could be read.
+    others.retain(|path| path.exists());
+    if let Some(newest) = others.first() {
+        notice::warning(&format!(
+            "--keep leaves backups that are from another cluster or unreadable, and found {}, of \
+             which the newest is {}: delete them yourself once you no longer need them",
+            others.len(),
+            newest.display()
+        ));
+    }
+    Ok(own)
+}
+
+/// Reads the cluster id from the first frame, because [`check`] would read the whole file.
+///
+/// The id follows the file's header (20 bytes), the frame's length and checksum (8 bytes), and three
+/// bytes of 1: the frame's kind, its version, and the mark that there is an id.
+fn cluster_of(path: &Path) -> Option<String> {
+    let mut start = [0; 20 + 8 + 3 + 16];
+    File::open(path).ok()?.read_exact(&mut start).ok()?;
+    let (before, id) = start.split_last_chunk()?;
+    let is_known = before.starts_with(b"leasehold backup\x01\0\0\0") && before.ends_with(&[1; 3]);
+    is_known.then(|| format!("{:032x}", u128::from_be_bytes(*id)))
 }
 
 /// The newest comes first.
