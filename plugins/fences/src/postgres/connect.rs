@@ -3,9 +3,10 @@
 use crate::error::Error;
 use crate::tls;
 use leasehold_util::error_chain;
+use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
-use tokio_postgres::config::SslMode;
+use tokio_postgres::config::{Host, SslMode};
 use tokio_postgres::error::SqlState;
 use tokio_postgres::{Client, Config, SimpleQueryMessage};
 use tokio_postgres_rustls::MakeRustlsConnect;
@@ -37,8 +38,8 @@ impl std::fmt::Debug for Database {
 
 impl Database {
     /// Parses a URL or connection string. With `sslmode=require` or stricter, the certificate is
-    /// verified against `ca_file` or the system's authorities. With the default, `prefer`, it is
-    /// verified only if there is a `ca_file`.
+    /// verified against `ca_file` or the system's authorities. With `prefer`, it is verified only
+    /// if there is a `ca_file`. The default is `require`, or `prefer` for a server on this machine.
     pub fn new(address: &str, ca_file: Option<&Path>) -> Result<Self, Error> {
         // Here `require` already verifies fully.
         let address = ["verify-full", "verify-ca"].iter().fold(address.to_owned(), |text, mode| {
@@ -58,6 +59,9 @@ impl Database {
                  postgres://USER:PASSWORD@HOST:PORT/DATABASE, or host=HOST dbname=DATABASE"
             ))
         })?;
+        if omits_ssl_mode(&address) && !is_local(&config) {
+            config.ssl_mode(SslMode::Require);
+        }
         if config.get_connect_timeout().is_none() {
             config.connect_timeout(CONNECT_TIMEOUT);
         }
@@ -127,12 +131,35 @@ impl Database {
     }
 }
 
+/// The parser reports `Prefer` for an omitted mode too, so this parses the address again without
+/// that word. A search for `sslmode` could be misled by a password.
+fn omits_ssl_mode(address: &str) -> bool {
+    let parsed = address.replace("prefer", "disable").parse::<Config>();
+    parsed.ok().is_none_or(|config| config.get_ssl_mode() == SslMode::Prefer)
+}
+
+/// Whether every server is on loopback or a Unix socket. A `hostaddr` overrides its `host`.
+fn is_local(config: &Config) -> bool {
+    let is_loopback = |address: &IpAddr| address.to_canonical().is_loopback();
+    if !config.get_hostaddrs().is_empty() {
+        return config.get_hostaddrs().iter().all(is_loopback);
+    }
+    config.get_hosts().iter().all(|host| {
+        let Host::Tcp(name) = host else { return true };
+        name.eq_ignore_ascii_case("localhost") || name.parse().is_ok_and(|it| is_loopback(&it))
+    })
+}
+
 fn hint(error: &tokio_postgres::Error) -> &'static str {
     if error_chain(error).contains("CaUsedAsEndEntity") {
         "; the server's own certificate is marked as a CA: make one with `openssl req -x509 \
          -addext basicConstraints=CA:FALSE`, or set sslmode=prefer without --ca-file"
     } else if error_chain(error).contains("certificate") {
-        "; give the CA with --ca-file, or set sslmode=disable for a server without TLS"
+        "; give the CA with --ca-file, or set sslmode=prefer without --ca-file to accept any \
+         certificate"
+    } else if error_chain(error).contains("TLS") {
+        "; turn on TLS in the server and give its CA with --ca-file, or set sslmode=prefer to \
+         allow a connection that does not protect the password"
     } else {
         ""
     }
@@ -222,6 +249,27 @@ mod tests {
         let database = Database::new(&address, None).expect("an address");
         let error = database.connect().await.expect_err("nobody answers");
         assert_eq!(error.code(), "store_unavailable");
+    }
+
+    #[test]
+    fn tls_is_required_beyond_this_machine_unless_the_address_says_otherwise() {
+        for (address, is_required) in [
+            ("postgres://app@db/shop", true),
+            ("postgres://app@localhost,db/shop", true),
+            ("postgres://app@localhost.example/shop", true),
+            ("postgres://app:sslmode=prefer@db/shop?channel_binding=prefer", true),
+            ("host=localhost hostaddr=192.0.2.1", true),
+            ("postgres://app@localhost/shop?sslmode=require", true),
+            ("postgres://app@db/shop?sslmode=prefer", false),
+            ("postgres://app@db/shop?sslmode=disable", false),
+            ("host=db sslmode = 'prefer'", false),
+            ("postgres://app@localhost,127.0.0.2,[::1]/shop", false),
+            ("postgres:///shop?host=/run/postgresql", false),
+            ("host=db hostaddr=127.0.0.1", false),
+        ] {
+            let database = Database::new(address, None).expect(address);
+            assert_eq!(database.requires_tls(), is_required, "{address}");
+        }
     }
 
     #[test]

@@ -18,9 +18,9 @@ const AFTER: &str = "\
 A fence runs inside your database and refuses writes that carry a stale fencing token. If the URL
 contains a password, set it in the environment, so that it does not appear in the process list.
 
-PostgreSQL: sslmode=prefer, the default, accepts any certificate unless --ca-file is given;
-sslmode=require verifies it. install, status and remove work through PgBouncer in every mode; test
-needs a direct connection or session mode.
+PostgreSQL: a server on another machine must have TLS and a certificate that --ca-file or the system
+trusts, unless the URL sets sslmode=prefer or sslmode=disable. install, status and remove work
+through PgBouncer in every mode; test needs a direct connection or session mode.
 
 Example:
   leasehold fence install --postgres postgres://owner@db/shop --grant-to app

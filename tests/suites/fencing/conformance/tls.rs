@@ -33,6 +33,11 @@ fn distrusted(args: &[&str]) {
     }
 }
 
+/// A URL that reaches the server, although it has no loopback address.
+fn as_remote(server: &Postgres) -> String {
+    server.url().replace("127.0.0.1", "0.0.0.0")
+}
+
 const RACE: [&str; 4] = ["--rounds", "4", "--race", "paused-holder"];
 
 #[test]
@@ -96,6 +101,12 @@ fn a_store_that_does_not_speak_tls_is_not_spoken_to_without() {
     let (code, detail, exit) = refused(&["status", "--postgres", &url]);
     assert_eq!((code.as_str(), exit), ("store_unavailable", Some(69)), "{detail}");
     assert!(detail.contains("TLS"), "{detail}");
+    let remote = as_remote(&server);
+    let (_, detail, exit) = refused(&["install", "--postgres", &remote]);
+    assert_eq!(exit, Some(69), "{detail}");
+    assert!(detail.contains("--ca-file") && detail.contains("sslmode=prefer"), "{detail}");
+    let chosen = format!("{remote}?sslmode=prefer");
+    assert_eq!(run_json(&["install", "--postgres", &chosen]).1, Some(0));
     let server = Redis::start();
     let url = server.url().replace("redis://", "rediss://");
     let (code, detail, exit) = refused(&["status", "--redis", &url]);
@@ -116,6 +127,7 @@ fn prefer_accepts_any_certificate() {
     let data = server.authority().with_file_name("");
     let installs = |url: &str| assert_eq!(run_json(&["install", "--postgres", url]).1, Some(0));
     installs(&format!("{}?sslmode=prefer", server.url()));
+    distrusted(&["--postgres", &as_remote(&server)]);
     let version_1 = "openssl req -new -newkey rsa:2048 -nodes -keyout key.pem -subj /CN=db -out csr
         openssl x509 -req -in csr -signkey key.pem -out certificate.pem";
     for change in [version_1, "echo \"ssl_max_protocol_version = 'TLSv1.2'\" >> postgresql.conf"] {
