@@ -57,6 +57,7 @@ fn run(given: &ArgMatches) -> Result<(), Failure> {
     // Validate first, so that a failed start leaves nothing in the directory.
     Proxy::check(&settings).map_err(not_started)?;
     Service::new(given, None, ATTEMPT_MAX)?;
+    leasehold_process::owner::keep_new_files_private(&dir);
     let home = Home::open(&dir, &service::own_label());
     let home = home.map_err(not_started)?;
     let client = Service::new(given, Some(home.client_id().to_owned()), ATTEMPT_MAX)?.client;

@@ -7,8 +7,11 @@ use leasehold_harness::eventually;
 use leasehold_harness::nginx::Nginx;
 use leasehold_harness::process::signal;
 use rustix::process::Signal;
+use std::fs::{self, Permissions};
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::TcpStream;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+use std::path::Path;
 use std::time::Duration;
 
 #[test]
@@ -18,6 +21,24 @@ fn sighup_does_not_end_the_proxy() {
     signal(proxy.pid(), Signal::HUP);
     eventually("it reloads", || proxy.log().contains("SIGHUP: reloading"));
     assert_eq!(proxy.ops("/livez").status, 200);
+}
+
+#[test]
+fn the_data_is_private_unless_the_volume_is_shared_with_its_group() {
+    let mode = |path: &Path| fs::metadata(path).expect("it exists").mode() & 0o777;
+    let service = service();
+    let upstreams = [Scripted::start(), Scripted::start()];
+    let private = trusting(&service, &upstreams[0].url()).start();
+    assert_eq!(mode(&private.data()), 0o700);
+    assert_eq!(mode(&private.data().join("fence.redb")), 0o600);
+
+    let mut shared = trusting(&service, &upstreams[1].url()).unstarted();
+    fs::create_dir(shared.data()).expect("a directory");
+    let umask_admits_group = mode(&shared.data()) & 0o040 != 0;
+    fs::set_permissions(shared.data(), Permissions::from_mode(0o2770)).expect("it is ours");
+    shared.start_again();
+    let wanted = if umask_admits_group { 0o660 } else { 0o600 };
+    assert_eq!(mode(&shared.data().join("fence.redb")), wanted);
 }
 
 #[test]
