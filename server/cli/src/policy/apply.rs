@@ -159,6 +159,12 @@ async fn checked(
     old: Option<&Binding>,
     service: &Service,
 ) -> Result<SetBinding, Failure> {
+    // Keeping the old mode would be no remedy, because the file would no longer say what runs.
+    if !declared.has_mode && old.is_some_and(|old| old.current.mode == BindingMode::Enforce) {
+        let why = "it is enforced, but the file gives it no `mode`: add `mode = \"enforce\"`, or \
+                   `mode = \"shadow\"` to stop enforcing it";
+        return Err(Failure::Usage(why.to_owned()));
+    }
     let version = version(declared, service).await?;
     let binding = declared.bound_to(&version).map_err(Failure::Usage)?;
     // A policy that is broken or still compiling holds up neither its own end nor another binding.

@@ -53,7 +53,8 @@ node. A case has no settings, and can expect the `binding` that refuses it:
   leasehold policy test policies.toml --cases cases.json --module tickets=policy.wasm";
 
 const AFTER_APPLY: &str = "\
-The file has one table per binding. Omitted fields get their defaults; the default mode is shadow:
+The file has one table per binding. Omitted fields get their defaults; the default mode is shadow.
+A binding that is enforced now must state its mode, or the file is refused:
   [bindings.short]
   pattern = \"payments/**\"
   policy = \"ttl-limits\"

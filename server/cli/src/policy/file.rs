@@ -36,7 +36,7 @@ pub(super) struct Entry {
     #[serde(default, skip_serializing_if = "is_default")]
     sha256: Option<String>,
     #[serde(default)]
-    mode: BindingMode,
+    mode: Option<BindingMode>,
     #[serde(default, skip_serializing_if = "is_default")]
     role: BindingRole,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -90,7 +90,7 @@ impl Entry {
     fn into_rule(self, policy: String) -> SetBinding {
         let mut rule = SetBinding::new(self.pattern, policy);
         rule.except = Some(self.except);
-        rule.mode = Some(self.mode);
+        rule.mode = Some(self.mode.unwrap_or_default());
         rule.role = self.role;
         rule.order = self.order;
         rule.on_failure = self.on_failure;
@@ -115,7 +115,7 @@ impl From<SetBinding> for Entry {
             except: rule.except.unwrap_or_default(),
             policy: format!("{}@{}", rule.policy, rule.version.unwrap_or_default()),
             sha256: None,
-            mode: rule.mode.unwrap_or_default(),
+            mode: Some(rule.mode.unwrap_or_default()),
             role: rule.role,
             order: rule.order,
             on_failure: rule.on_failure,
@@ -139,6 +139,8 @@ pub struct Declared {
     pub policy: Named,
     /// The digest that the file of the policy must have.
     pub sha256: Option<String>,
+    /// Whether the file states its mode.
+    pub(super) has_mode: bool,
     /// It lacks the version, and its settings are as they were typed.
     written: SetBinding,
     path: PathBuf,
@@ -188,8 +190,10 @@ impl Declared {
         patterns.filter_map(|it| doubt(it)).for_each(|doubt| crate::notice::warning(&doubt));
         let policy = named(&entry.policy)?;
         let sha256 = entry.sha256.as_deref().map(digest).transpose()?;
+        let has_mode = entry.mode.is_some();
         let written = entry.into_rule(policy.name.clone());
-        Ok(Self { name: name.to_owned(), policy, sha256, written, path: path.to_owned(), line })
+        let name = name.to_owned();
+        Ok(Self { name, policy, sha256, has_mode, written, path: path.to_owned(), line })
     }
 
     /// The binding of this version, with its settings in the types that the version names.

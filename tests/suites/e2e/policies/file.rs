@@ -68,6 +68,24 @@ fn a_file_is_applied_once_and_deletes_only_with_prune() {
 }
 
 #[test]
+fn only_a_file_that_states_the_mode_changes_an_enforced_binding() {
+    let server = crate::server();
+    let mode = || server.client().get("/v1/bindings/jobs.quota").ok()["mode"].clone();
+    apply(&server, RULES, &[]);
+    expect_ok(&server, &["policy", "enforce", "jobs.quota"]);
+    for flags in [&[][..], &["--dry-run"]] {
+        let said = with_file(RULES, flags, |args| expect_exit(&server, args, 64));
+        assert!(said.contains("line 9: binding `jobs.quota`"), "{said}");
+        assert!(said.contains("add `mode = \"enforce\"`"), "{said}");
+    }
+    assert_eq!(mode(), "enforce");
+
+    assert_eq!(apply(&server, &format!("{RULES}mode = 'enforce'"), &[]), [""; 0]);
+    assert_eq!(apply(&server, &format!("{RULES}mode = 'shadow'"), &[]), ["change jobs.quota"]);
+    assert_eq!(mode(), "shadow");
+}
+
+#[test]
 fn a_wrong_file_names_its_line_and_changes_nothing() {
     let server = crate::server();
     for (right, wrong, said) in [
