@@ -136,6 +136,26 @@ fn a_replacement_ends_only_what_it_no_longer_permits() {
 }
 
 #[test]
+fn a_replacement_keeps_what_it_does_not_name_or_refuses() {
+    let files = Files::new();
+    let server = files.node().start();
+    let reader = json!({"role": "client", "scopes": ["a/", "b/"], "read_scopes": ["c/"]});
+    let id = Credential::new(&server, &with(reader, json!({"expires_in_ms": HOUR_MS}))).id;
+    let mut client = server.client();
+    let end = client.get("/v1/credentials").ok()["items"][0]["expires_at"].clone();
+    let narrower = json!({"role": "client", "scopes": ["a/"], "replace": id});
+    let mut replace = |more| client.post("/v1/credentials", &with(narrower.clone(), more));
+
+    let kept = replace(json!({"read_scopes": ["c/"]})).ok();
+    assert!(end.is_string() && kept["expires_at"] == end, "{kept}");
+    assert_eq!(kept["read_scopes"], json!(["c/"]));
+    assert_eq!(replace(json!({})).problem(400, "invalid_request")["field"], "read_scopes");
+    assert_eq!(replace(json!({"read_scopes": ["a/"]})).ok()["read_scopes"], json!([]));
+    let extended = replace(json!({"expires_in_ms": 2 * HOUR_MS})).ok();
+    assert!(extended["expires_at"].as_str() > end.as_str(), "{extended}");
+}
+
+#[test]
 fn a_credential_near_its_end_needs_attention() {
     let files = Files::new();
     let server = files.node().start();
@@ -146,6 +166,7 @@ fn a_credential_near_its_end_needs_attention() {
             .concern("credential_expires")
             .is_some_and(|it| it.to_string().contains(&brief.id))
     });
-    Credential::new(&server, &json!({"role": "viewer", "replace": brief.id}));
+    let longer = json!({"role": "viewer", "replace": brief.id, "expires_in_ms": HOUR_MS});
+    Credential::new(&server, &longer);
     eventually("it is settled", || server.client().concern("credential_expires").is_none());
 }

@@ -160,12 +160,21 @@ fn replacement(
         );
         return Err(Invalid::field("scopes", problem, "the whole new scope").into());
     }
+    if wanted.read_scopes.is_empty() && !old.credential.read_scopes.is_empty() && !wanted.unscoped {
+        let scopes = quoted(&old.credential.read_scopes.join(", "));
+        let problem = format!(
+            "is required, because the credential being replaced also reads {scopes}: repeat that \
+             (--read-scope), or remove it by giving one of `scopes` as the only read scope"
+        );
+        return Err(Invalid::field("read_scopes", problem, "the whole new read scope").into());
+    }
     // Its age decides between equal rules, so `created_at` stays too.
     let kept = &mut old.credential;
     kept.role = new.credential.role;
     kept.scopes = new.credential.scopes;
     kept.read_scopes = new.credential.read_scopes;
-    kept.expires_at = new.credential.expires_at;
+    kept.read_scopes.retain(|scope| !kept.scopes.contains(scope));
+    kept.expires_at = new.credential.expires_at.or(kept.expires_at);
     kept.created_by = new.credential.created_by;
     if let Some(principal) = &wanted.principal {
         kept.principal.clone_from(principal);

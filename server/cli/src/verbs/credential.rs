@@ -65,7 +65,7 @@ pub(crate) struct Create {
     /// the credential's ID]
     #[arg(long, value_name = "NAME")]
     principal: Option<String>,
-    /// The lifetime of the credential [default: until it is revoked]
+    /// The lifetime of the credential [default: until it is revoked; --replace keeps the old expiry]
     #[arg(long, value_name = "TIME", value_parser = duration)]
     expires_in: Option<Duration>,
     /// Authenticate with a JWT that has this subject
@@ -77,7 +77,8 @@ pub(crate) struct Create {
     /// The issuer of the JWTs: sso, jwt, or a name in --jwt-issuers-file
     #[arg(long, value_name = "NAME")]
     issuer: Option<String>,
-    /// Replace the role, scopes and expiry of this credential; it authenticates as before
+    /// Replace the role and scopes of this credential, and its expiry if you give one; it
+    /// authenticates as before
     #[arg(long, value_name = "ID")]
     replace: Option<String>,
     /// Authenticate with a client certificate (mTLS) that has this name
@@ -194,12 +195,13 @@ async fn create(given: &Create, service: &Service) -> Result<(), Failure> {
     wanted.replace = given.replace.clone();
     let made = service.client.create_credential(&wanted).await?.value;
     let CredentialCreated { credential, secret, .. } = &made;
-    let Credential { id, principal, role, scopes, read_scopes, .. } = credential;
+    let Credential { id, principal, role, scopes, read_scopes, expires_at, .. } = credential;
     let who = credential
         .rule()
         .map_or_else(|| principal.clone(), |rule| format!("{principal} with {rule}"));
+    let until = expires_at.map(|end| format!(" until {end}")).unwrap_or_default();
     let line = format!(
-        "{} gives {} the role {role} on {}",
+        "{} gives {} the role {role} on {}{until}",
         escape(id),
         escape(&who),
         reach(scopes, read_scopes)

@@ -55,7 +55,7 @@ pub(super) fn rows() -> Vec<Row> {
         .about(
             "Create a credential",
             "Creates or replaces a credential. A new secret is shown only once, in this response. \
-             The action is audited.",
+             A replacement without `expires_in_ms` keeps the old expiry. The action is audited.",
         )
         .takes::<api::CreateCredential>()
         .gives::<api::CredentialCreated>()
