@@ -366,30 +366,29 @@ fn domains_set_says_that_a_domain_is_new() {
     let server = server();
     let is_new = |args: &[&str]| expect_ok(&server, args).contains("This domain is new");
     assert!(is_new(&["domains", "set", "payments", "--share", "2"]));
-    assert!(!is_new(&["domains", "set", "payments", "--keep", "--long-waits"]));
-    assert!(is_new(&["domains", "set", "paymnets", "--keep", "--long-waits"]));
+    assert!(!is_new(&["domains", "set", "payments", "--long-waits"]));
+    assert!(is_new(&["domains", "set", "paymnets", "--long-waits"]));
 }
 
 #[test]
-fn domains_set_names_what_it_resets_and_keeps_it_on_request() {
+fn domains_set_changes_only_what_it_names() {
     let server = server();
     let set = |flags: &str| {
         let line = format!("domains set d {flags}");
         let output = leasehold(&server, &line.split(' ').collect::<Vec<_>>());
-        assert!(output.status.success(), "{}", text(&output.stderr));
-        text(&output.stderr)
+        assert!(output.status.success() && output.stderr.is_empty(), "{}", text(&output.stderr));
+        text(&output.stdout)
     };
-    assert_eq!(set("--keep --share 2 --strict-latency --long-waits"), "");
-    assert_eq!(set("--keep --queue-max 500"), "");
-    assert_eq!(set("--keep"), "");
-    let kept = expect_ok(&server, &["domains", "get", "d"]);
-    assert!(kept.contains("500 waiters per lock, a share of 2, strict latency, long"), "{kept}");
-
-    let said = set("--share 4");
-    assert!(said.contains("with --queue-max 500 --strict-latency --long-waits,"), "{said}");
-    let said = set("--queue-max 9");
-    assert!(said.contains("with --share 4,"), "{said}");
-    assert_eq!(set("--queue-max 8"), "");
+    set("--share 2 --strict-latency --long-waits");
+    for (flags, now) in [
+        ("--queue-max 500", "500 waiters per lock, a share of 2, strict latency, long waits ("),
+        ("--keep --share 4", "500 waiters per lock, a share of 4, strict latency, long waits ("),
+        ("--strict-latency=false", "500 waiters per lock, a share of 4, long waits ("),
+        ("--long-waits=false", "500 waiters per lock, a share of 4 ("),
+    ] {
+        let said = set(flags);
+        assert!(said.contains(now), "{flags}: {said}");
+    }
 }
 
 #[test]

@@ -4,7 +4,7 @@ use crate::failure::Failure;
 use crate::output::escape;
 use crate::service::Service;
 use crate::table::Table;
-use crate::{args, notice, pages};
+use crate::{args, pages};
 use leasehold_wire::api::{Code, Domain, SetDomain};
 
 const AFTER: &str = "\
@@ -12,7 +12,8 @@ The domain of a lock is the part before the first slash of its name, or `default
 
 Examples:
   leasehold domains set payments --queue-max 500 --share 4
-  leasehold domains set payments --keep --long-waits";
+  leasehold domains set payments --long-waits
+  leasehold domains set payments --long-waits=false";
 
 /// Manage the queue limits and overload settings of domains
 #[derive(Debug, clap::Subcommand)]
@@ -29,7 +30,7 @@ pub(crate) enum Action {
     Reset(Reset),
 }
 
-/// Configure a domain; without --keep, the settings that you omit return to their defaults
+/// Configure a domain; a setting that you omit is unchanged
 #[derive(Debug, clap::Args)]
 pub(crate) struct Set {
     /// The name of the domain
@@ -37,19 +38,21 @@ pub(crate) struct Set {
     /// The maximum number of waiters per lock
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     queue_max: Option<u64>,
-    /// The domain's weight when an overloaded cluster divides its capacity [default: 1]
+    /// The domain's weight when an overloaded cluster divides its capacity [initially: 1]
     #[arg(long, value_name = "N")]
     #[arg(value_parser = clap::value_parser!(u64).range(1..=SetDomain::SHARE_MAX))]
     share: Option<u64>,
     /// Keep this domain's latency low by throttling flooding domains harder
-    #[arg(long)]
-    strict_latency: bool,
+    #[arg(long, value_name = "true|false", hide_possible_values = true)]
+    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    strict_latency: Option<bool>,
     /// Do not report long waits in this domain as a problem
-    #[arg(long)]
-    long_waits: bool,
-    /// Change only the settings that you name, and keep the others
-    #[arg(long)]
-    keep: bool,
+    #[arg(long, value_name = "true|false", hide_possible_values = true)]
+    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    long_waits: Option<bool>,
+    /// Has no effect, and is accepted because scripts for release 0.7.0 pass it
+    #[arg(long = "keep", hide = true)]
+    _keep: bool,
     /// Fail unless the settings are still at this version [default: the current version]
     #[arg(long, value_name = "VERSION")]
     if_version: Option<String>,
@@ -87,54 +90,30 @@ pub(crate) async fn run(action: &Action, service: &Service) -> Result<(), Failur
 
 async fn set(given: &Set, service: &Service) -> Result<(), Failure> {
     let domain = given.domain.as_str();
-    let mut settings = SetDomain::default();
-    settings.queue_max = given.queue_max;
-    settings.share = given.share;
-    settings.strict_latency = given.strict_latency;
-    settings.long_waits = given.long_waits;
     let old = match service.client.domain(domain).await {
         Ok(found) => Some(found.value),
         Err(error) if error.code() == Some(Code::NotFound) => None,
         Err(error) => return Err(error.into()),
     };
-    if given.keep
-        && let Some(old) = &old
-    {
-        settings.queue_max = given.queue_max.or(old.queue_max);
-        settings.share = given.share.or(old.share);
-        settings.strict_latency |= old.strict_latency;
-        settings.long_waits |= old.long_waits;
+    let mut settings = SetDomain::default();
+    if let Some(old) = &old {
+        settings.queue_max = old.queue_max;
+        settings.share = old.share;
+        settings.strict_latency = old.strict_latency;
+        settings.long_waits = old.long_waits;
     }
+    settings.queue_max = given.queue_max.or(settings.queue_max);
+    settings.share = given.share.or(settings.share);
+    settings.strict_latency = given.strict_latency.unwrap_or(settings.strict_latency);
+    settings.long_waits = given.long_waits.unwrap_or(settings.long_waits);
     let current = old.as_ref().map(|old| &*old.version);
     let version = given.if_version.as_deref().or(current);
     let reason = given.reason.text();
     let now = service.client.set_domain(domain, &settings, version, reason).await?;
-    let omitted = old.as_ref().map(|old| omitted_flags(old, &settings)).unwrap_or_default();
-    if !omitted.is_empty() {
-        notice::warning(&format!(
-            "the settings that you omitted were reset; to restore them, run the command again \
-             with {omitted}, and use --keep to change only what you name"
-        ));
-    }
     // Any name is accepted, so only this remark shows that a name is misspelt.
     let remark =
         if old.is_none() { "\nThis domain is new: it had no settings before." } else { "" };
     service.output.show(&now.value, |now| render(now) + remark)
-}
-
-/// The flags for the `old` settings that `new` resets.
-fn omitted_flags(old: &Domain<'_>, new: &SetDomain) -> String {
-    let omitted = |flag: &str, was: Option<u64>, is: Option<u64>| match (was, is) {
-        (Some(value), None) => Some(format!("{flag} {value}")),
-        _ => None,
-    };
-    let flags = [
-        omitted("--queue-max", old.queue_max, new.queue_max),
-        omitted("--share", old.share, new.share),
-        (old.strict_latency && !new.strict_latency).then(|| "--strict-latency".to_owned()),
-        (old.long_waits && !new.long_waits).then(|| "--long-waits".to_owned()),
-    ];
-    flags.into_iter().flatten().collect::<Vec<_>>().join(" ")
 }
 
 async fn reset(given: &Reset, service: &Service) -> Result<(), Failure> {
