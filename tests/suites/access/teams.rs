@@ -26,7 +26,7 @@ fn limit(pattern: &str) -> Value {
 }
 
 fn revoke(client: &mut Client, lease: &str) -> u16 {
-    client.call("DELETE", &format!("/v1/leases/{lease}?reason=r"), &[], b"").status
+    client.call("DELETE", &format!("/v1/leases/{lease}?reason=r&now=true"), &[], b"").status
 }
 
 fn audited(client: &mut Client) -> Vec<Value> {

@@ -30,9 +30,9 @@ fn a_field_in_the_query_of_a_post_is_refused() {
 fn a_lease_is_not_revoked_under_the_id_of_another_client() {
     let server = server();
     let mut client = server.client();
-    for query in ["reason=x&client_id=a", "reason=x"] {
+    for query in ["reason=x&now=true&client_id=a", "reason=x&now=true"] {
         let lease = format!("/v1/leases/{}", client.open_lease("a", 60_000));
-        let mistaken = format!("{lease}?reason=x&client_id=b");
+        let mistaken = format!("{lease}?reason=x&now=true&client_id=b");
         client.call("DELETE", &mistaken, &[], b"").problem(403, "forbidden");
         client.get(&lease).ok();
         client.call("DELETE", &format!("{lease}?{query}"), &[], b"").ok();

@@ -131,13 +131,19 @@ fn a_revoked_lease_ends_with_all_that_is_on_it() {
     let mut client = server.client();
     let lease = client.open_lease("a", 60_000);
     let tokens = ["r", "s"].map(|resource| client.acquire(&ask_on(resource, "a", &lease)).token());
-    let path = format!("/v1/leases/{lease}?reason=left+the+company");
+    for query in ["reason=stuck", "reason=stuck&now=false"] {
+        let refused = client.call("DELETE", &format!("/v1/leases/{lease}?{query}"), &[], b"");
+        let detail = refused.problem(400, "invalid_request")["detail"].to_string();
+        assert!(detail.contains("now=true") && detail.contains("force-release"), "{detail}");
+    }
+    client.keep_alive(&lease).ok();
+    let path = format!("/v1/leases/{lease}?reason=left+the+company&now=true");
     client.call("DELETE", &path, &[], b"").ok();
     assert_eq!(client.renew("r", tokens[0]).problem(410, "grant_ended")["how"], "revoked");
     client.keep_alive(&lease).problem(410, "lease_ended");
     assert_eq!(client.lock("s")["state"], "free");
     client.call("DELETE", &path, &[], b"").problem(410, "lease_ended");
-    let unknown = format!("/v1/leases/{}?reason=typo", "0".repeat(32));
+    let unknown = format!("/v1/leases/{}?reason=typo&now=true", "0".repeat(32));
     client.call("DELETE", &unknown, &[], b"").problem(404, "not_found");
     let short = format!("{}..", &lease[..8]);
     assert_eq!(

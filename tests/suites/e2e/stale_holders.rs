@@ -77,7 +77,7 @@ fn a_repeated_release_and_an_invented_token_are_not_stale() {
 fn a_lost_lease_counts_for_the_grants_that_ended_with_it() {
     let server = server();
     let mut client = server.client();
-    for (name, query) in [("tidy", ""), ("lost", "?reason=stuck")] {
+    for (name, query) in [("tidy", ""), ("lost", "?reason=stuck&now=true")] {
         let lease = client.open_lease(name, HOUR_MS);
         client.acquire(&ask_on("pay/kept", name, &lease)).token();
         let done = client.acquire(&ask_on("pay/done", name, &lease)).token();

@@ -172,6 +172,9 @@ def fit_query(path, query):
     if path.endswith("/why") and "request_id" not in query:
         # The route needs client_id or request_id.
         query.setdefault("client_id", "somebody")
+    if path == "/v1/leases/{id}" and "reason" in query:
+        # A revocation must be confirmed.
+        query["now"] = "true"
     # Opaque: only one from a page is valid.
     query.pop("cursor", None)
     if "token" in query:

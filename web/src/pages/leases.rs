@@ -28,7 +28,9 @@ pub(super) async fn revoke(cx: &Context<'_>) -> Reply {
     let path = format!("/v1/leases/{}", segment(cx.required("lease_id")?));
     // Without a reason the API would end the lease as its owner, with no audit record.
     let action = async {
-        cx.delete(&path).query("reason", cx.required("reason")?).send::<api::LeaseEnded>().await
+        let call = cx.delete(&path).query("reason", cx.required("reason")?);
+        // The form has told the operator that the locks pass on at once.
+        call.query("now", true).send::<api::LeaseEnded>().await
     };
     if cx.attempt(action).await.is_some() {
         return cx.done(link("leases"), Notice::Revoked);

@@ -195,6 +195,12 @@ fn an_odd_name_goes_from_the_list_to_its_release_and_back() {
 }
 
 #[test]
+fn a_confirmed_revocation_says_that_it_is_meant_now() {
+    let done = visit(submit("revoke", REASON), healthy);
+    assert!(done.writes()[0].query.ends_with("&now=true"));
+}
+
+#[test]
 fn a_removed_node_does_not_redirect_to_itself() {
     let api =
         |call: &Request| if call.method == "GET" { healthy(call) } else { answer(&json!({})) };

@@ -12,7 +12,7 @@ use leasehold_core::{LeaseId, Refusal};
 use leasehold_evaluation::Verdict;
 use leasehold_node::{Failure, LeasesFilter, Opened, Renewed};
 use leasehold_statistics::{Measure, Subject};
-use leasehold_wire::api::{self, KeptAlive};
+use leasehold_wire::api::{self, Invalid, KeptAlive};
 
 /// `POST /v1/leases`
 pub(crate) async fn open(app: &App, request: &Request<'_>) -> Answered {
@@ -121,13 +121,14 @@ pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
     Ok(reading.stamp(Answer::json(&shape), page.revision))
 }
 
-/// `DELETE /v1/leases/{id}`: by its owner, or with a reason by an operator.
+/// `DELETE /v1/leases/{id}`: by its owner, or with a reason and `now` by an operator.
 pub(crate) async fn end(app: &App, request: &Request<'_>) -> Answered {
     let query = request.query()?;
     let lease = from_wire::lease_id(request.segment(0))?;
     may_use(app, &request.caller, || Some(lease))?;
+    let now = query.choice("now", &[("true", true), ("false", false)])?.unwrap_or(false);
     if let Some(reason) = query.text("reason") {
-        return revoke(app, request, lease, reason).await;
+        return revoke(app, request, lease, reason, now).await;
     }
     let caller = from_wire::acting_for(query.text("client_id"), request.caller.sender())?;
     let ended = app.node.end_lease(request.call, caller, lease).await?;
@@ -162,9 +163,21 @@ fn may_operate(app: &App, caller: &Caller, lease: LeaseId) -> Result<(), Denied>
     caller.within(&caller.scope, is_within, || "all locks of the lease".to_owned())
 }
 
-async fn revoke(app: &App, request: &Request<'_>, lease: LeaseId, reason: &str) -> Answered {
+async fn revoke(
+    app: &App,
+    request: &Request<'_>,
+    lease: LeaseId,
+    reason: &str,
+    now: bool,
+) -> Answered {
     may_operate(app, &request.caller, lease)?;
     let operator = request.caller.operator(from_wire::reason(reason)?);
+    if !now {
+        let problem = "must be `true` to revoke a lease, because its locks pass on at once, while \
+                       their holder may still be working: add `now=true`, or let each lock drain \
+                       with `leasehold force-release` (POST /v1/lock/force-release)";
+        return Err(Invalid::field("now", problem, "true").into());
+    }
     let client = request.query()?.client()?;
     // A lease never changes its client, so this check need not be in the log.
     if let Some(client) = client

@@ -1,11 +1,14 @@
 //! The routes of leases.
 
-use super::parameters::{client_filter, client_id, consistency, cursor, lease_id, limit, reason};
+use super::parameters::{
+    client_filter, client_id, consistency, cursor, lease_id, limit, query, reason,
+};
 use crate::app::Row;
 use crate::handlers::leases;
 use crate::router::{Class, Mark, Route};
 use leasehold_access::Permission;
 use leasehold_wire::api::{self, Code};
+use serde_json::json;
 
 pub(super) fn rows() -> Vec<Row> {
     vec![
@@ -64,8 +67,14 @@ pub(super) fn rows() -> Vec<Row> {
                 lease_id(),
                 client_id("The client id. If given, it must match the lease's."),
                 reason(
-                    "The reason, for the audit log. With it, an operator can end another \
-                     client's lease.",
+                    "The reason, for the audit log. With it and `now`, an operator can revoke \
+                     another client's lease.",
+                ),
+                query(
+                    "now",
+                    "Must be `true` if `reason` is given. It confirms that the locks pass on at \
+                     once, although their holder may still be working.",
+                    json!({ "type": "boolean" }),
                 ),
             ])
             .gives::<api::LeaseEnded>()
