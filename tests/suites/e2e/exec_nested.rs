@@ -7,7 +7,7 @@ use leasehold_harness::process::{finish, first_line, text};
 use leasehold_harness::{Server, ask, eventually, leasehold_bin};
 
 use crate::exec::{exec, run};
-use crate::server;
+use crate::{configured, server};
 
 /// `exec` of a script in which `$L` is the binary.
 fn outer(server: &Server, flags: &[&str], script: &str) -> Command {
@@ -47,7 +47,8 @@ fn asking_for_an_enclosing_lock_is_a_deadlock() {
 
 #[test]
 fn other_locks_and_other_services_are_no_deadlock() {
-    let (server, other) = (server(), server());
+    // Without the jump, both services begin at the same token.
+    let [server, other] = [(); 2].map(|()| configured().flag("--token-jump", "off").start());
     let flags = ["-r", "r", "--client-id", "me", "--mode", "shared"];
     // The first grant of both services: the same resource, label and token.
     other.client().acquire(&ask("r", "me", 60_000)).token();

@@ -3,7 +3,9 @@
 use std::fs;
 use std::process::{Child, Stdio};
 
-use leasehold_harness::process::{children, client_of, finish, lives, signal, state};
+use leasehold_harness::process::{
+    children, clean_command, client_of, finish, lives, signal, state,
+};
 use leasehold_harness::{Server, ask, eventually, leasehold_bin};
 use rustix::process::Signal;
 use tempfile::TempDir;
@@ -237,6 +239,99 @@ fn orphans_of_a_running_job_are_reaped() {
     signal(orphan, Signal::KILL);
     eventually("it is no zombie", || state(orphan).is_none());
     assert_eq!(run.end_drain(), Some(0));
+}
+
+/// Runs a script of bash, which has `>(...)`.
+fn bash(server: &Server, flags: &[&str], script: &str) -> Run {
+    Run::start(server, flags, &format!("exec bash -c '{script}'"))
+}
+
+#[test]
+fn a_reader_of_the_output_and_its_children_finish_under_the_lock() {
+    let server = server();
+    // The reader sleeps with a closed input, like an upload that waits for its answer. It gets to
+    // that point only when the leftover, which keeps its pipe open, has been stopped.
+    let script = "mkfifo answer; echo \"echo \\$\\$ > child; read x < answer\" > upload
+        exec > >(cat > part; exec <&-; sh upload && mv part whole)
+        sh step leftover &
+        until [ -s leftover ]; do sleep 0.02; done; echo data";
+    let mut run = bash(&server, &["-r", "r", "--ttl", "3s"], script);
+    let child = run.pid("child");
+    assert!(!lives(run.pid("leftover")));
+    let mut client = server.client();
+    let route = [("route", "renew-lock")];
+    let mut renewals = || client.get("/metrics").total("leasehold_http_requests_total", &route);
+    // That takes longer than the TTL, and than a sleeping server would be spared.
+    let enough = renewals() + 5;
+    eventually("the lock is renewed", || renewals() >= enough || !lives(child));
+    assert!(lives(child), "{}", run.read("errors"));
+    assert_eq!(server.client().lock("r")["state"], "held");
+
+    fs::write(run.dir.path().join("answer"), "\n").expect("the child reads it");
+    assert_eq!((run.exit_code(), run.read("whole").as_str()), (Some(0), "data\n"));
+    assert_eq!(server.client().lock("r")["state"], "free");
+}
+
+#[test]
+fn a_compressor_writes_its_whole_file_and_nothing_is_said() {
+    let server = server();
+    let script = "head -c 4000000 /dev/urandom | tee plain >(sleep 0.3; gzip > packed) > /dev/null";
+    let mut run = bash(&server, &["-r", "r"], script);
+    assert_eq!((run.exit_code(), run.read("errors").as_str()), (Some(0), ""));
+    let mut compare = clean_command("sh");
+    compare.args(["-c", "gunzip < packed | cmp - plain"]).current_dir(&run.dir);
+    assert!(compare.status().expect("it starts").success());
+}
+
+#[test]
+fn a_reader_that_is_stopped_before_its_end_is_no_success() {
+    let server = server();
+    // Only `exec` ends the leftover, so by then it has seen the reader.
+    let script = "echo data > >(sh step reader); sh step leftover &
+        until [ -s reader -a -s leftover ]; do sleep 0.02; done";
+    for (name, code) in [("terminated", 74), ("forced", 76)] {
+        let mut run = bash(&server, &["-r", name, "--ttl", "3s"], script);
+        let [reader, leftover] = ["reader", "leftover"].map(|it| run.pid(it));
+        eventually("the leftover is stopped", || !lives(leftover));
+        match name {
+            "terminated" => signal(run.exec.id(), Signal::TERM),
+            _ => force(&server, name, "now"),
+        }
+        assert_eq!(run.exit_code(), Some(code), "{}", run.read("errors"));
+        assert!(!lives(reader));
+        assert_eq!(run.read("errors").contains("unfinished: "), code == 74);
+    }
+}
+
+/// To wait for any of these would take ten minutes.
+#[test]
+fn a_reader_that_would_never_end_does_not_keep_the_lock() {
+    const LISTENER: &str = "env --default-signal perl -MIO::Socket::INET -e \
+        \"\\$s = IO::Socket::INET->new(Listen => 1, LocalAddr => q(127.0.0.1)); sleep 900\"";
+    let listener = format!("echo x | {LISTENER} &");
+    let scripts = [
+        ("logger", "touch log; tail -f log | cat &"),
+        ("server", "echo x | sleep 900 &"),
+        ("server-that-has-read", "echo x | { read x; sleep 900; } &"),
+        ("server-that-hears-interrupts", &listener),
+        ("daemon", "exec > >(tee log); setsid -f sh step daemon; echo line"),
+        ("input-of-exec", "env --default-signal sleep 900 <&0 &"),
+    ];
+    let server = server();
+    let mut runs = scripts.map(|(name, script)| (name, bash(&server, &["-r", name], script)));
+    for (_, run) in &mut runs {
+        drop(run.exec.stdin.take());
+    }
+    for (name, mut run) in runs {
+        assert_eq!(run.exit_code(), Some(0), "{name}: {}", run.read("errors"));
+        assert!(run.read("errors").contains("stopped: "), "{name}: {}", run.read("errors"));
+        assert_eq!(server.client().lock(name)["state"], "free");
+        if name == "daemon" {
+            assert!(lives(run.pid("daemon")));
+            signal(run.pid("daemon"), Signal::KILL);
+            assert_eq!(run.read("log"), "line\n");
+        }
+    }
 }
 
 #[test]

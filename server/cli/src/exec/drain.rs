@@ -15,6 +15,8 @@ pub(crate) struct Drain {
     asked: BTreeSet<Identity>,
     /// The process groups to which `exec` or the guardian has sent a SIGTERM of its own.
     pub(crate) terminated: BTreeSet<i32>,
+    /// The processes to which `exec` has sent one apart from their group.
+    pub(crate) terminated_alone: BTreeSet<Identity>,
 }
 
 /// SIGHUP is not among these, because daemons reload at it.
@@ -47,6 +49,13 @@ impl Drain {
 
     pub(crate) fn is_draining(&self, process: &Process) -> bool {
         process.state == State::Running && self.asked.contains(&process.id)
+    }
+
+    /// Whether it has had a signal that asks it to end.
+    pub(crate) fn is_stopping(&self, process: &Process) -> bool {
+        self.asked.contains(&process.id)
+            || self.terminated.contains(&process.group)
+            || self.terminated_alone.contains(&process.id)
     }
 
     /// The orphans that have ignored an interrupt. A process that drains may wait for their output.

@@ -17,7 +17,7 @@
 //! | `supervisor` | watches job, lock and signals, and decides the outcome |
 //! | `guardian`, `starter` | the other two processes |
 //! | `link`, `message` | their socket and messages |
-//! | `job`, `drain` | which processes belong to the job, and how they end |
+//! | `job`, `drain`, `readers` | which processes belong to the job, and how they end |
 //! | `process`, `group`, `signals`, `terminal` | processes and the terminal |
 //!
 //! Invariants:
@@ -42,6 +42,7 @@ mod link;
 mod locks;
 mod message;
 mod process;
+mod readers;
 mod renewal;
 mod request;
 mod signals;
@@ -267,8 +268,8 @@ async fn conclude(
                 notice::coded(
                     "stopped",
                     &format!(
-                        "{resource}: terminated {leftovers}, left running by the job; use `setsid -f` \
-                         for processes that must outlive the lock"
+                        "{resource}: terminated {leftovers}, left running by the job; end the job \
+                         with `wait` if they must finish, or use `setsid -f` if they must outlive the lock"
                     ),
                 );
             }

@@ -10,6 +10,8 @@ pub(crate) struct Process {
     pub(crate) id: Identity,
     pub(crate) name: String,
     pub(crate) state: State,
+    /// It computes or waits for a disk, and does not sleep.
+    pub(crate) is_busy: bool,
     pub(crate) parent: i32,
     pub(crate) group: i32,
     pub(crate) session: i32,
@@ -76,6 +78,7 @@ impl Process {
             id: Identity { started: field(22)?.parse().ok()?, pid: pid.parse().ok()? },
             name: name.to_owned(),
             state,
+            is_busy: matches!(field(3)?, "R" | "D"),
             parent: field(4)?.parse().ok()?,
             group: field(5)?.parse().ok()?,
             session: field(6)?.parse().ok()?,

@@ -45,7 +45,10 @@ impl Supervisor<'_> {
             }
             _ => {}
         }
-        self.drain.is_requested |= asks_to_stop(signal);
+        if asks_to_stop(signal) {
+            self.drain.is_requested = true;
+            self.readers.give_up();
+        }
         let members = self.members();
         // A reload that ends no parent must not cost a daemon that the job will leave behind.
         let is_parent = |process: &&Process| members.iter().any(|it| it.parent == process.id.pid);
@@ -84,8 +87,8 @@ impl Supervisor<'_> {
         }
     }
 
-    /// Ends the rest of the job. After a lost lock it has until the margin ends. Says which processes
-    /// remain, if we may not signal them.
+    /// Waits for the readers of the job's output, and ends the rest of the job. After a lost lock it
+    /// has until the margin ends. Says which processes remain, if we may not signal them.
     pub(super) async fn clear_away(&mut self) -> Option<String> {
         let begun = BootInstant::now();
         let grace = begun.saturating_add(LEFTOVER_GRACE);
@@ -102,8 +105,15 @@ impl Supervisor<'_> {
                 terminal.take_back_if_unused();
             }
             let now = BootInstant::now();
-            if now >= grace {
+            let is_stopping = |it: &Process| self.stopped || self.drain.is_stopping(it);
+            let spared = self.readers.spare(&members, is_stopping, now);
+            if now >= grace && self.readers.were_seen() {
+                self.terminate_all_but(&spared, &members);
+            } else if now >= grace {
                 self.terminate_leftovers(&members);
+            }
+            if !spared.is_empty() {
+                kill_at = now.saturating_add(LEFTOVER_PATIENCE);
             }
             if members.iter().any(|it| self.drain.is_draining(it)) {
                 kill_at = now.saturating_add(LEFTOVER_PATIENCE);
@@ -159,6 +169,28 @@ impl Supervisor<'_> {
         }
     }
 
+    /// Signals one process after the other, because readers share their group with other leftovers.
+    fn terminate_all_but(&mut self, spared: &[Process], members: &[Process]) {
+        let groups = self.drain.due(members);
+        // A process that is stopping may start others to clean up.
+        let stopping = members.iter().filter(|it| self.drain.is_stopping(it));
+        let stopping: Vec<i32> = stopping.map(|it| it.id.pid).collect();
+        let mut due = members.to_vec();
+        due.retain(|it| groups.contains(&it.group) && !spared.contains(it));
+        due.retain(|it| !stopping.contains(&it.id.pid) && !stopping.contains(&it.parent));
+        if !due.is_empty() {
+            self.claim(members);
+        }
+        for process in due {
+            self.drain.note(process.group, std::slice::from_ref(&process), Signal::TERM);
+            self.drain.terminated_alone.insert(process.id);
+            process.signal(Signal::TERM);
+            if !self.drain.is_requested && !self.readers.cut_short.contains(&process) {
+                self.leftovers.push(process);
+            }
+        }
+    }
+
     fn members(&self) -> Vec<Process> {
         self.job.as_ref().map(Job::members).unwrap_or_default()
     }
@@ -176,6 +208,15 @@ impl Supervisor<'_> {
             job.signal_group(group, members, signal);
         }
     }
+}
+
+pub(super) fn explain_cut(readers: &[Process]) {
+    let detail = format!(
+        "the job's output may be incomplete: stopped {}, which had not finished with it; `exec` \
+         waits ten minutes at most, so let the job itself `wait` if that takes longer",
+        describe(readers)
+    );
+    notice::coded("unfinished", &detail);
 }
 
 fn explain_wait(members: &[Process]) {

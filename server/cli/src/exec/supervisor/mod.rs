@@ -10,13 +10,14 @@ use super::link::Link;
 use super::locks::Locks;
 use super::message::{Order, Report, Schedule};
 use super::process::{Process, describe};
+use super::readers::Readers;
 use super::renewal::News;
 use super::signals::{Caught, Signals, Target};
 use super::terminal::Terminal;
 use super::{GUARDIAN, environment, myself, register};
 use crate::duration::human;
 use crate::exec_args::ForwardTo;
-use crate::{args, notice, service};
+use crate::{args, exit, notice, service};
 use leasehold_client::renewal::Renewal;
 use leasehold_client::{BootInstant, Error};
 use rustix::process::{Pid, Signal, WaitOptions, wait};
@@ -98,6 +99,7 @@ pub(crate) struct Supervisor<'a> {
     job: Option<Job>,
     forward_to: ForwardTo,
     drain: Drain,
+    readers: Readers,
     /// Signals that arrived before the job was known, each kind once.
     early: Vec<Signal>,
     until: BootInstant,
@@ -158,6 +160,7 @@ impl<'a> Supervisor<'a> {
             job: None,
             forward_to: options.forward_to,
             drain: Drain::default(),
+            readers: Readers::default(),
             early: Vec::new(),
             until,
             stopped: false,
@@ -176,8 +179,15 @@ impl<'a> Supervisor<'a> {
         };
         let was_stopped = self.stopped;
         let out_of_reach = self.clear_away().await;
-        let is_cut_short = self.drain.is_requested && self.stopped && !was_stopped;
-        let verdict = if is_cut_short { self.lost() } else { verdict };
+        let had_work = self.drain.is_requested || !self.readers.cut_short.is_empty();
+        let is_cut_short = had_work && self.stopped && !was_stopped;
+        let mut verdict = if is_cut_short { self.lost() } else { verdict };
+        if let Verdict::Ended { code, .. } = &mut verdict
+            && !self.readers.cut_short.is_empty()
+        {
+            ending::explain_cut(&self.readers.cut_short);
+            *code = if *code == 0 { exit::OUTPUT } else { *code };
+        }
         if let Some(terminal) = &self.terminal {
             terminal.take_back();
         }
@@ -289,6 +299,7 @@ impl<'a> Supervisor<'a> {
     /// Final: once the job was signalled to end, its lock is never renewed.
     fn stop(&mut self) {
         self.stopped = true;
+        self.readers.give_up();
         self.locks.stop_renewing();
     }
 

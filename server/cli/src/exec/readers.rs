@@ -1,0 +1,165 @@
+//! Finds the processes that are still working on a job's output when its command has ended.
+//!
+//! A shell does not wait for `xz` in `dump | tee >(xz > dump.xz)`. Such a *reader* has lost its
+//! parent, and its standard input is a pipe of the job. It is spared with its children, while the
+//! other leftovers get SIGTERM. That closes the pipes that those have kept open.
+//!
+//! | reader | example | is waited for |
+//! | --- | --- | --- |
+//! | its pipe still has a writer | `exec > >(tee log)`, and a daemon | for [`QUIET`] |
+//! | it was started with `&`, or listens on a port | `echo x \| server &` | until it has slept for [`QUIET`] |
+//! | any other | `>(xz)`, or an upload that waits for an answer | until it ends |
+
+use super::process::{Identity, Process};
+use super::signals;
+use leasehold_client::BootInstant;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::fs::{Mode, OFlags};
+use rustix::process::Signal;
+use std::collections::BTreeSet;
+use std::fs;
+use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
+use std::time::Duration;
+
+/// The longest wait for readers.
+const WAIT_MAX: Duration = Duration::from_secs(600);
+/// Readers that may never end are spared until none has been at work for so long.
+const QUIET: Duration = Duration::from_secs(3);
+
+#[derive(Debug, Default)]
+pub(crate) struct Readers {
+    /// They stay readers if they close their input.
+    known: BTreeSet<Identity>,
+    /// When a reader was first seen, and when one was last seen at work.
+    seen: Option<(BootInstant, BootInstant)>,
+    /// The readers that were at work at the last look, with their children.
+    working: Vec<Process>,
+    /// Those that were at work when the wait had to end.
+    pub(crate) cut_short: Vec<Process>,
+}
+
+impl Readers {
+    /// Returns the members that must not be signalled yet. `is_stopping` tells those that have been.
+    pub(crate) fn spare(
+        &mut self,
+        members: &[Process],
+        is_stopping: impl Fn(&Process) -> bool,
+        now: BootInstant,
+    ) -> Vec<Process> {
+        let mut spared = Vec::new();
+        self.working.clear();
+        for process in members.iter().filter(|it| !is_stopping(it)) {
+            let has_pipe = self.known.contains(&process.id) || reads_pipe(process);
+            if has_pipe && members.iter().all(|it| it.id.pid != process.parent) {
+                self.known.insert(process.id);
+                let family = with_children(process, members);
+                if is_at_work(process, &family) {
+                    self.working.extend_from_slice(&family);
+                }
+                spared.extend(family);
+            }
+        }
+        if spared.is_empty() {
+            return spared;
+        }
+        let (first, last) = self.seen.get_or_insert((now, now));
+        if !self.working.is_empty() {
+            *last = now;
+        }
+        if now >= first.saturating_add(WAIT_MAX).min(last.saturating_add(QUIET)) {
+            self.give_up();
+            spared.clear();
+        }
+        spared
+    }
+
+    pub(crate) fn were_seen(&self) -> bool {
+        self.seen.is_some()
+    }
+
+    /// Notes that the readers are being stopped.
+    pub(crate) fn give_up(&mut self) {
+        if self.cut_short.is_empty() {
+            self.cut_short = self.working.clone();
+        }
+    }
+}
+
+fn with_children(process: &Process, members: &[Process]) -> Vec<Process> {
+    let children = members.iter().filter(|it| it.parent == process.id.pid);
+    let descendants = children.flat_map(|child| with_children(child, members));
+    std::iter::once(process.clone()).chain(descendants).collect()
+}
+
+/// The input of `exec` itself is no pipe of the job.
+fn reads_pipe(process: &Process) -> bool {
+    let pipe = |pid: i32| {
+        let input = fs::metadata(format!("/proc/{pid}/fd/0")).ok()?;
+        input.file_type().is_fifo().then(|| (input.dev(), input.ino()))
+    };
+    pipe(process.id.pid).is_some_and(|it| Some(it) != pipe(std::process::id().cast_signed()))
+}
+
+fn is_at_work(reader: &Process, family: &[Process]) -> bool {
+    // A shell lets a command under `&` ignore SIGINT. That shows nothing if `exec` ignores it too.
+    let is_in_background = reader.ignores(Signal::INT) && !signals::is_ignored(Signal::INT);
+    let is_busy = family.iter().any(|it| it.is_busy);
+    let may_be_server = || is_in_background || family.iter().any(listens);
+    !has_writer(reader) && (is_busy || !may_be_server())
+}
+
+/// Opens the pipe anew, and reads nothing. Of a named pipe, the kernel would not tell this.
+fn has_writer(reader: &Process) -> bool {
+    let input = format!("/proc/{}/fd/0", reader.id.pid);
+    if !fs::read_link(&input).is_ok_and(|it| it.to_string_lossy().starts_with("pipe:")) {
+        return false;
+    }
+    let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC;
+    let Ok(pipe) = rustix::fs::open(input, flags, Mode::empty()) else { return false };
+    // Without flags, only the hang-up of the last writer is reported.
+    poll(&mut [PollFd::new(&pipe, PollFlags::empty())], Some(&Timespec::default())) == Ok(0)
+}
+
+/// Whether it listens on a TCP port. Some servers, such as Node.js, do not go on ignoring SIGINT.
+fn listens(process: &Process) -> bool {
+    const LISTEN: &str = "0A";
+    let pid = process.id.pid;
+    let descriptors = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
+    let sockets = descriptors.filter_map(|it| fs::metadata(it.path()).ok());
+    let sockets = sockets.filter(|it| it.file_type().is_socket());
+    let inodes: Vec<String> = sockets.map(|it| it.ino().to_string()).collect();
+    let is_listener = |row: &str| {
+        let fields: Vec<&str> = row.split_whitespace().collect();
+        fields.len() > 9 && fields[3] == LISTEN && inodes.iter().any(|it| it == fields[9])
+    };
+    let table = |name| fs::read_to_string(format!("/proc/{pid}/net/{name}")).unwrap_or_default();
+    !inodes.is_empty() && ["tcp", "tcp6"].into_iter().any(|it| table(it).lines().any(is_listener))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::process::{Command, Stdio};
+
+    #[test]
+    fn a_reader_that_never_ends_is_given_up_after_ten_minutes() {
+        // `env` undoes an ignored SIGINT of the test runner.
+        let mut command = Command::new("env");
+        command.args(["--default-signal=INT", "sleep", "600"]).stdin(Stdio::piped());
+        let mut child = command.spawn().expect("env is there");
+        drop(child.stdin.take());
+        let read = || Process::read(child.id().cast_signed()).expect("it is not reaped");
+        while read().name != "sleep" {
+            std::thread::yield_now();
+        }
+
+        let mut readers = Readers::default();
+        let found = [0, 599, 600].map(|seconds| {
+            let now = BootInstant::from_start(Duration::from_secs(seconds));
+            (readers.spare(&[read()], |_| false, now).len(), readers.cut_short.len())
+        });
+        child.kill().expect("it is ours");
+        child.wait().expect("it is ours");
+        assert_eq!(found, [(1, 0), (1, 0), (0, 1)]);
+    }
+}
