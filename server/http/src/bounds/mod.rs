@@ -1,9 +1,10 @@
-//! The bounds that every node has for itself: on connections, pages, exports, uploads and unread
-//! answers.
+//! The bounds that every node has for itself: on connections, batches, pages, exports, uploads and
+//! unread answers.
 //!
 //! The door checks them before it reads a request's body, and again afterwards. The leader's log is
 //! bounded by admission control, `leasehold_gate`.
 
+mod batches;
 mod concurrency;
 
 pub(crate) use concurrency::{ConcurrencyLimit, InFlight};
@@ -11,6 +12,7 @@ pub(crate) use concurrency::{ConcurrencyLimit, InFlight};
 use crate::metrics::Metrics;
 use crate::router::{Class, Gives, Mark, Route};
 use crate::settings::Settings;
+use batches::OpenBatches;
 use leasehold_convert::ApiError;
 use leasehold_node::{Failure, Node, Portion};
 use leasehold_wire::api::{Code, Concern, Severity};
@@ -39,6 +41,7 @@ pub(crate) struct Bounds {
     draining: watch::Sender<bool>,
     connections_max: usize,
     answers_max: usize,
+    pub(crate) batches: OpenBatches,
     pub(crate) lists: ConcurrencyLimit,
     /// Apart, or two nodes that take each other for the leader could wait for each other's limit.
     pub(crate) forwarded_lists: ConcurrencyLimit,
@@ -71,6 +74,7 @@ impl Bounds {
             draining: watch::Sender::new(false),
             connections_max,
             answers_max,
+            batches: OpenBatches::new(connections_max),
             lists: ConcurrencyLimit::new("lists", "lists", LISTS_MAX),
             forwarded_lists: ConcurrencyLimit::new("lists", "lists", LISTS_MAX),
             uploads: ConcurrencyLimit::new("uploads", "uploads", UPLOADS_MAX),

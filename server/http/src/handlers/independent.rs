@@ -47,6 +47,8 @@ pub(super) fn operations_of(body: &[u8]) -> Option<Vec<&RawValue>> {
 
 pub(super) async fn post(app: &App, batch: &Request<'_>, operations: &[&RawValue]) -> Answered {
     from_wire::bounded("operations", operations.len(), api::Batch::OPERATIONS_MAX)?;
+    let has = |verb| operations.iter().any(|text| verb_of(text.get()) == Some(verb));
+    let _open = app.bounds.batches.open(operations.len() as u32, batch.body.len(), has).await?;
     // Only a refusal of the whole request leads its client to another node.
     if !app.node.is_leading() {
         return Err(Failure::NoLeader.into());
@@ -130,7 +132,7 @@ struct Done {
 
 async fn serve<'a>(app: &'a App, batch: &Request<'_>, routes: &'a Routes, text: &str) -> Part<'a> {
     let parsed = api::parse::<RawOperation<'_>>(text.as_bytes());
-    let verb = parsed.as_ref().map_or_else(|_| verb_of_invalid(text), |raw| Some(raw.op));
+    let verb = parsed.as_ref().map_or_else(|_| verb_of(text), |raw| Some(raw.op));
     let (route, metrics) = routes.of(verb);
     let timer = metrics.timer(batch.call.received);
     let mut span = app.spans.begin(batch.call.received, batch.head, Some(route), batch.via);
@@ -144,7 +146,8 @@ async fn serve<'a>(app: &'a App, batch: &Request<'_>, routes: &'a Routes, text: 
     Part { outcome, records: Some((span, timer)) }
 }
 
-fn verb_of_invalid(text: &str) -> Option<Verb> {
+/// The rest of the operation may be invalid.
+fn verb_of(text: &str) -> Option<Verb> {
     #[derive(Deserialize)]
     struct Named {
         op: Verb,

@@ -3,9 +3,13 @@
 mod overload;
 mod twins;
 
+use std::fs::File;
+use std::path::PathBuf;
+
 use leasehold_harness::{
     Builder, Client, Server, Value, ask, enforced, eventually, json, slow_sync, with,
 };
+use rustix::fs::{CWD, Mode, mkfifoat};
 use tempfile::TempDir;
 
 use crate::{HOUR_MS, configured, server};
@@ -27,6 +31,22 @@ impl Slowed {
 
     fn set(&self, speed: impl ToString) {
         std::fs::write(self.tools.path().join("speed"), speed.to_string()).expect("it is writable");
+    }
+
+    /// Blocks every sync until the result is dropped. Each then waits to open a named pipe.
+    fn stall(&self) -> Stall {
+        let path = self.tools.path().join("speed");
+        mkfifoat(CWD, &path, Mode::RWXU).expect("no speed was set");
+        Stall(path)
+    }
+}
+
+struct Stall(PathBuf);
+
+impl Drop for Stall {
+    fn drop(&mut self) {
+        let _writer = File::options().read(true).write(true).open(&self.0);
+        let _ = std::fs::remove_file(&self.0);
     }
 }
 

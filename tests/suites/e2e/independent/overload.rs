@@ -1,13 +1,14 @@
-//! The gate judges each operation of an independent batch in its own domain.
+//! The gate judges each operation of an independent batch in its own domain, and a node bounds the
+//! operations of all open batches.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
-use leasehold_harness::{Client, Server, Value, json, leasehold_bin, within};
+use leasehold_harness::{Client, Server, Value, eventually, json, leasehold_bin, within};
 
-use super::{Slowed, acquire, release, send, statuses};
-use crate::configured;
+use super::{Slowed, acquire, independent, release, send, statuses};
+use crate::{HOUR_MS, configured};
 
 fn acquires(domain: &str, numbers: Range<u64>) -> Vec<Value> {
     numbers.map(|nth| acquire(&format!("{domain}/{nth}"), "a")).collect()
@@ -28,6 +29,50 @@ fn the_limit_refuses_the_surplus_of_one_domain_and_serves_the_rest_of_the_batch(
     assert_eq!(statuses(neighbours), [200, 200], "{neighbours:?}");
     assert_eq!(flood[0]["status"], 200, "{flood:?}");
     assert!(flood.iter().any(|result| result["problem"]["reason"] == "limit"), "{flood:?}");
+}
+
+#[test]
+fn surplus_batches_wait_within_a_bound_and_holders_pass_them() {
+    // That allows 1,024 open operations, and 16 MiB of batches that wait.
+    let slowed = Slowed::start(configured().flag("--connections-max", 2_048));
+    let mut holder = slowed.server.client();
+    let held = send(&mut holder, &acquires("held", 0..2));
+    let [renewed, released] =
+        [0, 1].map(|at| held[at]["grant"]["token"].as_u64().expect("a grant"));
+    let begin = |operations: &[Value], padding: usize| {
+        let body = independent(operations).to_string() + &" ".repeat(padding);
+        let mut client = slowed.server.client();
+        let head = format!(
+            "POST /v1/batch HTTP/1.1\r\nHost: localhost\r\nLeasehold-Timeout-Ms: {HOUR_MS}\r\n\
+             Content-Length: {}\r\n\r\n",
+            body.len()
+        );
+        client.send((head + &body).as_bytes()).expect("the node reads it");
+        client
+    };
+    let in_flight = || slowed.server.client().get("/v1/gate").ok()["now"]["in_flight"].clone();
+
+    let stall = slowed.stall();
+    let open = [0, 1, 2, 3].map(|nth| begin(&acquires(&format!("open-{nth}"), 0..256), 0));
+    eventually("they wait for the log", || in_flight() == 1_024);
+    // 67 of these fit.
+    let mut surplus: Vec<Client> =
+        (0..68).map(|nth| begin(&acquires("surplus", nth..nth + 1), 250_000)).collect();
+    eventually("one is refused", || surplus.iter_mut().any(Client::has_answer));
+    let refused = surplus.iter_mut().position(Client::has_answer).expect("it has an answer");
+    assert_eq!(surplus.remove(refused).finish().problem(503, "overloaded")["reason"], "batches");
+    assert_eq!(in_flight(), 1_024);
+
+    let mut releasing = begin(&[release("held/1", released), acquire("mixed", "a")], 250_000);
+    eventually("the release has passed them", || in_flight().as_u64() > Some(1_024));
+    let renewal = json!({"op": "renew", "resource": "held/0", "token": renewed});
+    assert_eq!(begin(&[renewal], 250_000).finish().ok()["results"][0]["status"], 200);
+
+    drop(stall);
+    assert_eq!(releasing.finish().ok()["results"][0]["status"], 200);
+    for mut client in open.into_iter().chain(surplus) {
+        assert_eq!(client.finish().ok()["results"][0]["status"], 200);
+    }
 }
 
 /// Sends an acquire of the flooding domain beside one of a calm domain, which must be granted.
