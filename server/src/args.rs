@@ -18,16 +18,22 @@ the --config file (data_dir), in that order of precedence. A duration (MS) is a 
 milliseconds, or has a unit, like 30s. Settings marked (bootstrap only) are stored in the cluster
 when it is created, and are ignored on later starts.
 
-Storage that has seen fencing tokens from an earlier cluster refuses the lower tokens of a new one.
-To start above them, give every node --token-floor N, or --token-floor auto and a --fence-url for
-each PostgreSQL or Redis server. You can leave these set: they do not change a cluster whose tokens
-are already above the floor.
+Beyond loopback, the API needs required credentials and TLS, and the peer port needs a cluster key.
+--secrets-dir provides all three. Without them, the node starts only with --insecure.
+
+Fencing tokens start from the clock. If your storage has seen even higher ones, give every node
+--token-floor N, or --token-floor auto and a --fence-url for each PostgreSQL or Redis server. You
+can leave these set: they do not change a cluster whose tokens are already above the floor.
 
 LEASEHOLD_LOG sets the log filter, for example `warn,leasehold=info`. Use
 `info,leasehold_http::refused=info` to log every refused request with its trace_id.
 
 Example of a single node:
   leasehold serve --data-dir ./leasehold-data
+
+Example of a node that serves other machines:
+  leasehold generate secrets secrets --host locks.internal
+  leasehold serve --listen 0.0.0.0:7070 --secrets-dir secrets
 
 Example of the first of three nodes on one machine:
   leasehold serve --node-id 1 --data-dir ./node1 --listen 127.0.0.1:7070 \\

@@ -14,6 +14,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 const DEFAULT_SERVER: &str = "http://127.0.0.1:7070";
+/// A node that has a directory of secrets serves only TLS.
+const DEFAULT_TLS_SERVER: &str = "https://127.0.0.1:7070";
 pub(crate) const SERVER: &str = "LEASEHOLD_SERVER";
 /// It has no flag, because the URL may hold a password.
 const PROXY: &str = "LEASEHOLD_SERVER_PROXY";
@@ -21,6 +23,7 @@ pub(crate) const CREDENTIAL: &str = "LEASEHOLD_CREDENTIAL";
 pub(crate) const CREDENTIAL_COMMAND: &str = "LEASEHOLD_CREDENTIAL_COMMAND";
 pub(crate) const CREDENTIAL_FILE: &str = "LEASEHOLD_CREDENTIAL_FILE";
 pub(crate) const HEADERS: &str = "LEASEHOLD_HEADERS";
+pub(crate) const SECRETS_DIR: &str = "LEASEHOLD_SECRETS_DIR";
 const SERVER_CA: &str = "LEASEHOLD_SERVER_CA";
 const CLIENT_CERT: &str = "LEASEHOLD_CLIENT_CERT";
 const CLIENT_KEY: &str = "LEASEHOLD_CLIENT_KEY";
@@ -34,6 +37,11 @@ pub(crate) struct Connection {
          [default: {DEFAULT_SERVER}]"
     ))]
     server: Vec<String>,
+    /// A directory from `leasehold generate secrets`. For https:// servers, it supplies the CA and
+    /// the admin's credential, unless you give others. The default server then uses https:// [env:
+    /// LEASEHOLD_SECRETS_DIR]
+    #[arg(long, value_name = "DIR")]
+    secrets_dir: Option<PathBuf>,
     /// A shell command that prints the credential; it runs again before a JWT expires, and
     /// after a 401 [env: LEASEHOLD_CREDENTIAL_COMMAND]
     #[arg(long, value_name = "COMMAND")]
@@ -57,6 +65,12 @@ pub(crate) struct Connection {
     /// LEASEHOLD_HEADERS, one per line. Of two with one name, the last flag counts
     #[arg(long, value_name = "NAME: VALUE")]
     header: Vec<String>,
+}
+
+impl Connection {
+    fn secrets_dir(&self) -> Option<PathBuf> {
+        self.secrets_dir.clone().or_else(|| path_in(SECRETS_DIR))
+    }
 }
 
 /// The flags that every client command has.
@@ -168,6 +182,11 @@ impl Service {
         client_id: Option<String>,
         attempt: Duration,
     ) -> Result<Self, Failure> {
+        let flags: Connection = args::parsed(given)?;
+        // The admin's secret must not travel in the clear because of a mistyped URL.
+        let has_tls = servers.iter().all(|url| url.starts_with("https://"));
+        let secret = |name| Some(flags.secrets_dir().filter(|_| has_tls)?.join(name));
+        let (admin_file, generated_ca) = (secret("admin.secret"), secret("ca.pem"));
         let mut builder = Client::builder()
             .servers(servers)
             .client_id(client_id.unwrap_or_else(own_label))
@@ -179,14 +198,13 @@ impl Service {
             builder = builder.on_warning(notice::warning);
         }
         builder = match Credential::of(given)? {
-            Credential::None => builder,
+            Credential::None => admin_file.into_iter().fold(builder, Builder::credential_file),
             Credential::Text(text) => builder.credential(text),
             Credential::File(path) => builder.credential_file(path),
             Credential::Command(command) => builder.credential_command(command),
         };
-        let flags: Connection = args::parsed(given)?;
         builder = with_headers(builder, flags.header)?;
-        let ca_file = flags.server_ca.or_else(|| path_in(SERVER_CA));
+        let ca_file = flags.server_ca.or_else(|| path_in(SERVER_CA)).or(generated_ca);
         let certificate = flags.client_cert.or_else(|| path_in(CLIENT_CERT));
         let key = flags.client_key.or_else(|| path_in(CLIENT_KEY));
         if let Some(path) = ca_file {
@@ -289,7 +307,8 @@ pub(crate) fn servers(
         return Ok(flags.server.iter().flat_map(|list| urls(list)).collect());
     }
     let named = urls(&variable(SERVER)?.unwrap_or_default());
-    let fallback = fallback.unwrap_or_else(|| DEFAULT_SERVER.to_owned());
+    let default = if flags.secrets_dir().is_some() { DEFAULT_TLS_SERVER } else { DEFAULT_SERVER };
+    let fallback = fallback.unwrap_or_else(|| default.to_owned());
     Ok(if named.is_empty() { vec![fallback] } else { named })
 }
 

@@ -1,4 +1,4 @@
-//! `leasehold generate`: cluster keys, secrets, certificates, and man pages.
+//! `leasehold generate`: all secrets of a cluster or one of them, certificates, and man pages.
 
 use clap::{ArgMatches, Command, CommandFactory as _, Parser};
 use leasehold_access::Tls;
@@ -13,15 +13,28 @@ use rcgen::{
 };
 use std::collections::HashSet;
 use std::io;
-use std::os::unix::fs::{MetadataExt as _, chown};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, chown};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 const AFTER: &str = "\
 Examples:
+  leasehold generate secrets secrets --host locks-1.internal,locks-2.internal,locks-3.internal
   leasehold generate cluster-key cluster.key
   leasehold generate credential admin.secret
   leasehold generate certificates tls --host locks.internal --host 10.0.0.1";
+
+const SECRETS: &str = "\
+Writes to DIR all that a node needs: the cluster key (cluster.key), the first admin's secret
+(admin.secret), a certificate for the nodes (node.pem, node.key) and its CA (ca.pem). Copy DIR to
+each node. The CA's private key goes into DIR-ca.key, beside the directory, so that it stays here.
+
+The certificate is valid for a year, and also covers localhost. Running the command again renews
+it, and keeps the other files. A renewal keeps the names in node.pem, and --host adds to them.
+
+Example:
+  leasehold generate secrets secrets --host locks.internal
+  leasehold serve --listen 0.0.0.0:7070 --secrets-dir secrets";
 
 const CERTIFICATES: &str = "\
 Writes a CA (ca.pem, ca.key) and a certificate for the nodes (node.pem, node.key) to DIR. The
@@ -37,11 +50,20 @@ const DAY: Duration = Duration::from_secs(86_400);
 /// A yearly renewal is rare enough to do by hand, and bounds the life of a leaked key.
 const CERTIFICATE_DAYS: u32 = 365;
 
-/// Generate a cluster key, a secret, certificates or man pages
+/// Generate secrets, certificates or man pages
 #[derive(Debug, Parser)]
 #[command(name = "generate", after_help = AFTER)]
 #[command(subcommand_required = true, arg_required_else_help = true)]
 enum Generate {
+    /// Generate all secrets of a cluster for --secrets-dir, or renew its certificate
+    #[command(after_help = SECRETS)]
+    Secrets {
+        /// Directory to write the files to
+        dir: PathBuf,
+        /// Host names or IP addresses by which clients reach the nodes, separated by commas
+        #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+        host: Vec<String>,
+    },
     /// Generate a key for --cluster-key-file
     // It has no `--replace`: replacing the key in one step would cut the node off.
     ClusterKey {
@@ -84,6 +106,7 @@ pub fn command() -> Command {
 pub fn run(given: &ArgMatches, whole: Command) -> Result<(), Failure> {
     let asked: Generate = parsed(given)?;
     match asked {
+        Generate::Secrets { dir, host } => secrets(&dir, host),
         Generate::ClusterKey { file } => {
             create_secret(file.as_deref(), &ClusterKeys::generate(), "")
         }
@@ -136,43 +159,47 @@ fn man_pages(whole: Command, dir: &Path) -> Result<(), Failure> {
     made.and_then(|()| clap_mangen::generate_to(whole, dir)).map_err(|error| failed(dir, error))
 }
 
+fn secrets(dir: &Path, hosts: Vec<String>) -> Result<(), Failure> {
+    let made = std::fs::DirBuilder::new().recursive(true).mode(0o700).create(dir);
+    // A path such as `.` has no name of its own, from which to derive that of the CA's key.
+    let whole = made.and_then(|()| dir.canonicalize()).map_err(|error| failed(dir, error))?;
+    let ca_key = PathBuf::from(format!("{}-ca.key", whole.display()));
+    let names = node_names(hosts, dir, &ca_key)?;
+    issue(dir, &ca_key, &names, None)?;
+    // Replacing one of these would lock the running nodes or their admin out.
+    for (name, text) in
+        [("cluster.key", ClusterKeys::generate()), ("admin.secret", secret::new_bearer())]
+    {
+        if !dir.join(name).exists() {
+            create_secret(Some(&dir.join(name)), &text, "")?;
+        }
+    }
+    complain(&format!(
+        "nodes and commands take --secrets-dir {}; the certificate is valid for \
+         {CERTIFICATE_DAYS} days, and its names are {}; to renew it you need {}, which the nodes \
+         do not need",
+        dir.display(),
+        names.join(", "),
+        ca_key.display()
+    ));
+    Ok(())
+}
+
 fn certificates(dir: &Path, hosts: Vec<String>, client: Option<&str>) -> Result<(), Failure> {
+    let ca_key = dir.join("ca.key");
     let names = match client {
         Some(name) => vec![name.to_owned()],
-        None => node_names(hosts, dir)?,
+        None => node_names(hosts, dir, &ca_key)?,
     };
-    if let Some(name) = names.iter().find(|name| {
-        rustls::pki_types::ServerName::try_from(name.trim_start_matches("*.")).is_err()
-    }) {
-        return Err(Failure::Usage(format!(
-            "{name:?} is neither a host name nor an IP address: give the name without a scheme or \
-             a port"
-        )));
-    }
-    std::fs::create_dir_all(dir).map_err(|error| failed(dir, error))?;
-    let is_new_ca = !dir.join("ca.key").exists();
-    let issuer = development_ca(dir)?;
+    let is_new_ca = !ca_key.exists();
+    let [pem, key] = issue(dir, &ca_key, &names, client)?;
     if is_new_ca {
         complain(
             "created a new CA, which no client trusts yet; to renew a certificate, name the \
              directory that has your ca.key",
         );
     }
-    let mut params = parameters(
-        &names[0],
-        CERTIFICATE_DAYS * DAY,
-        CertificateParams::new(names.clone()).map_err(|error| failed(dir, error))?,
-    );
-    params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-    params.extended_key_usages = vec![if client.is_some() { ClientAuth } else { ServerAuth }];
-    params.is_ca = IsCa::ExplicitNoCa;
-    let key = KeyPair::generate().map_err(|error| failed(dir, error))?;
-    let certificate = params.signed_by(&key, &issuer).map_err(|error| failed(dir, error))?;
-    let stem = client.map_or_else(|| "node".to_owned(), |name| format!("client-{name}"));
-    let [pem, key_file] = ["pem", "key"].map(|end| dir.join(format!("{stem}.{end}")));
-    replace(&key_file, &key.serialize_pem(), true)?;
-    replace(&pem, &certificate.pem(), false)?;
-    let (ca, pem, key) = (dir.join("ca.pem"), pem.display(), key_file.display());
+    let (ca, pem, key) = (dir.join("ca.pem"), pem.display(), key.display());
     complain(&match client {
         Some(name) => format!(
             "the client takes --client-cert {pem} --client-key {key}; its --certificate-name is {name}"
@@ -187,10 +214,44 @@ fn certificates(dir: &Path, hosts: Vec<String>, client: Option<&str>) -> Result<
     Ok(())
 }
 
+/// Writes the certificate of the nodes or of a `client`, and returns its file and that of its key.
+fn issue(
+    dir: &Path,
+    ca_key: &Path,
+    names: &[String],
+    client: Option<&str>,
+) -> Result<[PathBuf; 2], Failure> {
+    if let Some(name) = names.iter().find(|name| {
+        rustls::pki_types::ServerName::try_from(name.trim_start_matches("*.")).is_err()
+    }) {
+        return Err(Failure::Usage(format!(
+            "{name:?} is neither a host name nor an IP address: give the name without a scheme or \
+             a port"
+        )));
+    }
+    std::fs::create_dir_all(dir).map_err(|error| failed(dir, error))?;
+    let issuer = development_ca(dir, ca_key)?;
+    let mut params = parameters(
+        &names[0],
+        CERTIFICATE_DAYS * DAY,
+        CertificateParams::new(names).map_err(|error| failed(dir, error))?,
+    );
+    params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+    params.extended_key_usages = vec![if client.is_some() { ClientAuth } else { ServerAuth }];
+    params.is_ca = IsCa::ExplicitNoCa;
+    let key = KeyPair::generate().map_err(|error| failed(dir, error))?;
+    let certificate = params.signed_by(&key, &issuer).map_err(|error| failed(dir, error))?;
+    let stem = client.map_or_else(|| "node".to_owned(), |name| format!("client-{name}"));
+    let [pem, key_file] = ["pem", "key"].map(|end| dir.join(format!("{stem}.{end}")));
+    replace(&key_file, &key.serialize_pem(), true)?;
+    replace(&pem, &certificate.pem(), false)?;
+    Ok([pem, key_file])
+}
+
 /// Clients may use any name of the previous certificate, so the new one has them all.
-fn node_names(mut names: Vec<String>, dir: &Path) -> Result<Vec<String>, Failure> {
+fn node_names(mut names: Vec<String>, dir: &Path, ca_key: &Path) -> Result<Vec<String>, Failure> {
     let previous = dir.join("node.pem");
-    let is_renewal = dir.join("ca.key").exists();
+    let is_renewal = ca_key.exists();
     if previous.exists() {
         let cure = "The certificate's host names cannot be reused: remove the file, \
                     and give each name with --host";
@@ -209,18 +270,18 @@ fn node_names(mut names: Vec<String>, dir: &Path) -> Result<Vec<String>, Failure
 }
 
 /// The CA's name follows from its key, so the key is all that a later run needs.
-fn development_ca(dir: &Path) -> Result<Issuer<'static, KeyPair>, Failure> {
-    let (pem, key_file) = (dir.join("ca.pem"), dir.join("ca.key"));
+fn development_ca(dir: &Path, key_file: &Path) -> Result<Issuer<'static, KeyPair>, Failure> {
+    let pem = dir.join("ca.pem");
     if pem.exists() && !key_file.exists() {
         let why = "this file is missing, and only the CA's key can sign a certificate: run the \
-                   command in the directory where the CA was generated";
-        return Err(Failure::Usage(file::wrong(&key_file, why)));
+                   command that generated the CA, in the directory where it did so";
+        return Err(Failure::Usage(file::wrong(key_file, why)));
     }
     let key = match key_file.exists() {
-        true => KeyPair::from_pem(&file::text(&key_file).map_err(Failure::Usage)?),
+        true => KeyPair::from_pem(&file::text(key_file).map_err(Failure::Usage)?),
         false => KeyPair::generate(),
     };
-    let key = key.map_err(|error| failed(&key_file, error))?;
+    let key = key.map_err(|error| failed(key_file, error))?;
     let name = format!(
         "Leasehold development authority {}",
         secret::to_hex(&secret::sha256(key.public_key_raw())[..4])
@@ -229,7 +290,7 @@ fn development_ca(dir: &Path) -> Result<Issuer<'static, KeyPair>, Failure> {
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     if !key_file.exists() {
-        replace(&key_file, &key.serialize_pem(), true)?;
+        replace(key_file, &key.serialize_pem(), true)?;
     }
     if !pem.exists() {
         replace(

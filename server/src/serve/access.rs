@@ -39,7 +39,7 @@ pub(super) async fn peer_port_exposed(Settings { node: config, http, .. }: &Sett
     }
 }
 
-pub(super) fn requires_auth(node: &Node) -> bool {
+fn requires_auth(node: &Node) -> bool {
     node.catalog().get(leasehold_node::AUTH_REQUIRED_KEY).is_some()
 }
 

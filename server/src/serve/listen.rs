@@ -1,13 +1,10 @@
 //! Starts the HTTP server, within the limit of open files, and prints where it listens.
 
-use super::access::requires_auth;
 use super::report::say;
-use crate::settings::{Raw, Settings, is_local};
-use leasehold_access::AccessSettings;
+use crate::settings::{Raw, Settings};
 use leasehold_core::Limits;
 use leasehold_http::{SURPLUS_CONNECTIONS, Server, Sockets, SpanSink};
 use leasehold_node::Node;
-use leasehold_wire::api::AuthMode;
 use prometheus::Registry;
 use std::sync::Arc;
 
@@ -29,8 +26,7 @@ pub(super) fn listen(
         spans,
     };
     let server = leasehold_http::start(sockets, parts)?;
-    let access = &settings.http.access;
-    let scheme = if access.tls.is_some() { "https" } else { "http" };
+    let scheme = if settings.http.access.tls.is_some() { "https" } else { "http" };
     for address in server.addresses() {
         say(&format!("leasehold {} listening on {scheme}://{address}", env!("CARGO_PKG_VERSION")));
     }
@@ -45,16 +41,6 @@ pub(super) fn listen(
     }
     let dir = &settings.node.dir;
     say(&format!("data in {}", std::path::absolute(dir).as_ref().unwrap_or(dir).display()));
-    if access.allows_anonymous && !requires_auth(node) {
-        tracing::warn!("{}", AccessSettings::ANONYMOUS);
-    } else if access.auth != AuthMode::Off
-        && access.tls.is_none()
-        && !server.addresses().iter().copied().all(is_local)
-    {
-        tracing::warn!(
-            "credentials cross the network in clear text: add --tls-cert, unless a proxy on this machine terminates TLS"
-        );
-    }
     Ok(server)
 }
 

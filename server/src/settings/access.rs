@@ -23,6 +23,9 @@ const NEEDS: [(&str, &str); 10] = [
 /// These have no effect while authentication is off.
 const NEED_AUTH: [&str; 5] =
     ["admin_credential_file", "tls_client_ca", "jwt_issuer", "jwt_issuers_file", "oidc_issuer"];
+const SECURE_OR_INSECURE: &str = "`leasehold generate secrets DIR --host NAMES` creates all that a \
+    node needs, and --secrets-dir DIR (LEASEHOLD_SECRETS_DIR) uses it. To start without this \
+    protection, add --insecure (LEASEHOLD_INSECURE=true)";
 
 impl Reader<'_> {
     pub(super) fn access(&mut self, Settings { node, http, .. }: &mut Settings) {
@@ -46,8 +49,14 @@ impl Reader<'_> {
         let is_required = access.auth == AuthMode::Required;
         access.cluster_name = self.optional("cluster_name");
         access.admin = self.file("admin_credential_file", AdminCredential::follow);
+        let is_insecure = self.either("insecure", ("false", false), ("true", true));
+        let remote_api = http.listen.iter().find(|address| !is_loopback(address));
+        let remote_peer_port =
+            node.peers.as_ref().map(|peers| &peers.listen).filter(|at| !names_loopback(at));
+        // This holds for a reload too, so that no edit of the file opens a running node.
+        let may_be_plain = !is_required && (is_insecure || remote_peer_port.is_none());
         access.cluster_keys =
-            self.file("cluster_key_file", |path| ClusterKeys::follow(&path, !is_required));
+            self.file("cluster_key_file", |path| ClusterKeys::follow(&path, may_be_plain));
         node.keys.clone_from(&access.cluster_keys);
         let (key, client_ca) = (self.path("tls_key"), self.path("tls_client_ca"));
         access.tls =
@@ -72,13 +81,40 @@ impl Reader<'_> {
             let what = format!("the peer address {address} needs --cluster-key-file; {other}");
             self.wrong("join", &what);
         }
-        let peers_at = node
-            .peers
-            .as_ref()
-            .filter(|_| access.cluster_keys.as_ref().is_none_or(|keys| keys.get().accepts_plain()))
-            .map(|peers| peers.listen.replace("localhost:", "127.0.0.1:").parse().ok());
-        let mut addresses = http.listen.iter().copied().map(Some).chain(peers_at);
-        access.allows_anonymous = !is_required && addresses.any(|at| !at.is_some_and(is_local));
+        let has_plain_peers =
+            access.cluster_keys.as_ref().is_none_or(|keys| keys.get().accepts_plain());
+        let open_peer_port = remote_peer_port.filter(|_| has_plain_peers && !is_required);
+        access.allows_anonymous =
+            open_peer_port.is_some() || (remote_api.is_some() && !is_required);
+        if is_insecure {
+            return;
+        }
+        if let Some(address) = remote_api {
+            self.require_protected_api(address, is_required);
+        }
+        if let Some(address) = open_peer_port {
+            self.refuse_open_peer_port(address);
+        }
+    }
+
+    fn require_protected_api(&mut self, address: &SocketAddr, requires_auth: bool) {
+        let missing = match (requires_auth, self.optional("tls_cert").is_some()) {
+            (true, true) => return,
+            (true, false) => "--tls-cert",
+            (false, true) => "--auth required",
+            (false, false) => "--auth required and --tls-cert",
+        };
+        let what = format!("other machines can reach the API at {address}, so it needs {missing}");
+        self.wrong("listen", &format!("{what}. {SECURE_OR_INSECURE}"));
+    }
+
+    fn refuse_open_peer_port(&mut self, address: &str) {
+        let name = if self.list("peer_listen").is_empty() { "peers" } else { "peer_listen" };
+        let what = format!(
+            "other machines can reach the peer port at {address}, so it needs a valid \
+             --cluster-key-file without the line `none`. {SECURE_OR_INSECURE}"
+        );
+        self.wrong(name, &what);
     }
 
     pub(super) fn path(&self, name: &str) -> Option<PathBuf> {
@@ -100,6 +136,11 @@ impl Reader<'_> {
 }
 
 /// Whether only this machine reaches an address.
-pub(crate) fn is_local(address: SocketAddr) -> bool {
+fn is_loopback(address: &SocketAddr) -> bool {
     address.ip().to_canonical().is_loopback()
+}
+
+/// The same for `HOST:PORT`. No name but `localhost` counts, because DNS may change its answer.
+fn names_loopback(address: &str) -> bool {
+    address.starts_with("localhost:") || address.parse().is_ok_and(|at| is_loopback(&at))
 }

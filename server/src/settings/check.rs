@@ -9,6 +9,9 @@ pub(super) fn check(name: &str, text: &str) -> Result<(), String> {
     let mut items = text.split(',').map(str::trim).filter(|item| !item.is_empty());
     match name {
         "data_dir" => leasehold_process::data_dir::check(Path::new(text)),
+        "secrets_dir" if !text.is_empty() && !Path::new(text).is_dir() => Err(format!(
+            "{text} is not a directory: copy it from where you ran `leasehold generate secrets`"
+        )),
         "hosts" => items.try_for_each(host),
         "peers" => {
             items.filter_map(|item| item.split_once('=')).try_for_each(|(_, at)| address(at.trim()))

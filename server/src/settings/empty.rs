@@ -41,6 +41,7 @@ impl Reader<'_> {
                 }
                 "tls_cert" => ("the API has no TLS", overridden.is_some()),
                 "cluster_key_file" => ("peers need no key", overridden.is_some()),
+                "secrets_dir" => ("no directory of secrets is used", overridden.is_some()),
                 _ => ("the setting is not in effect", false),
             };
             if is_new && is_contradicted {

@@ -25,7 +25,6 @@ mod reference;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use access::is_local;
 pub(crate) use keys::flags;
 pub(crate) use raw::Raw;
 pub(crate) use resolve::{Floor, Settings};

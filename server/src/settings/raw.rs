@@ -9,6 +9,7 @@ use leasehold_process::settings::{Environment, Origin, Sources};
 use leasehold_wire::api::Setting;
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
+use std::path::PathBuf;
 
 const PREFIX: &str = "LEASEHOLD_";
 
@@ -44,7 +45,29 @@ impl Raw {
             sources.values.insert(name.to_owned(), (Vec::new(), origin));
         }
         sources.unknown_variables.retain(|variable| !is_of_other_part(&variable[PREFIX.len()..]));
-        Self { sources, overridden, has_empty_config }
+        let mut raw = Self { sources, overridden, has_empty_config };
+        raw.fill_from_secrets_dir();
+        raw
+    }
+
+    /// Gives a value to each setting that `secrets_dir` stands for, unless it has one already.
+    fn fill_from_secrets_dir(&mut self) {
+        if is_blank(self.text("secrets_dir")) {
+            return;
+        }
+        let dir = PathBuf::from(self.text("secrets_dir").trim());
+        for (name, value) in [
+            ("auth", PathBuf::from("required")),
+            ("admin_credential_file", dir.join("admin.secret")),
+            ("cluster_key_file", dir.join("cluster.key")),
+            ("tls_cert", dir.join("node.pem")),
+            ("tls_key", dir.join("node.key")),
+        ] {
+            if *self.origin(name) == Origin::Default || is_blank(self.text(name)) {
+                let filled = (vec![value.into()], Origin::File(dir.clone()));
+                self.sources.values.insert(name.to_owned(), filled);
+            }
+        }
     }
 
     pub(crate) fn unknown_variables(&self) -> &[String] {

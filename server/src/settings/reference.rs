@@ -23,12 +23,14 @@ the environment, and the environment overrides the file.
 A duration (`MS`) is a number of milliseconds, or has a unit, like `30s`. Settings marked
 (bootstrap only) are stored in the cluster when it is created, and are ignored on later starts.
 
+To listen beyond loopback, a node needs [secrets or `--insecure`](security.md).
+
 An empty value overrides the other sources too. It often comes from an unset variable, so the node
 warns of it. These empty values are errors:
 
 - `peers`, `join` or `peer_listen`, if a node without data would then run alone, although its id is
   not 1 or another source has a value. That node would create a second cluster.
-- `tls_cert` or `cluster_key_file`, if the node has no data and another source has a value.
+- `secrets_dir`, `tls_cert` or `cluster_key_file`, if the node has no data and another source has a value.
 - A setting that needs a value, such as `auth`, `data_dir` or `listen`.
 ";
 

@@ -349,7 +349,7 @@ impl Reader<'_> {
         Some(self.text(name)).filter(|text| !text.is_empty())
     }
 
-    fn either<T>(&mut self, name: &str, first: (&str, T), second: (&str, T)) -> T {
+    pub(super) fn either<T>(&mut self, name: &str, first: (&str, T), second: (&str, T)) -> T {
         let text = self.text(name);
         if text != first.0 && text != second.0 {
             self.wrong(name, &format!("{text:?} is neither `{}` nor `{}`", first.0, second.0));

@@ -3,6 +3,8 @@
 use super::*;
 use leasehold_core::Limits;
 
+const INSECURE: (&str, &str) = ("LEASEHOLD_INSECURE", "true");
+
 fn raw(args: &[&str], environment: &[(&str, &str)]) -> Raw {
     let args = ["leasehold", "serve"].iter().chain(args);
     let matches = crate::args::command().try_get_matches_from(args).expect("flags that exist");
@@ -171,10 +173,11 @@ fn a_token_floor_that_cannot_work_is_refused() {
 #[test]
 fn a_node_that_joins_is_reached_by_others_and_bootstraps_nothing() {
     let join = &["--join", "http://10.0.0.1:7070", "--join", "http://10.0.0.2:7070"][..];
-    let listen = &["--peer-listen", "10.0.0.4:7071"][..];
+    let listen = &["--peer-listen", "127.0.0.4:7071"][..];
     let settings = raw(&[join, listen].concat(), &[]).resolve().expect("no mistakes");
     assert_eq!(settings.node.join, ["http://10.0.0.1:7070", "http://10.0.0.2:7070"]);
-    let wrong = |args: &[&[&str]]| raw(&args.concat(), &[]).resolve().expect_err("a mistake");
+    let wrong =
+        |args: &[&[&str]]| raw(&args.concat(), &[INSECURE]).resolve().expect_err("a mistake");
     for (args, expected) in [
         (&[join][..], "set peer_listen"),
         (&[join, listen, &["--peers", "1=10.0.0.1:7071"]], "not both"),
@@ -186,7 +189,7 @@ fn a_node_that_joins_is_reached_by_others_and_bootstraps_nothing() {
         assert!(mistakes.len() == 1 && mistakes[0].contains(expected), "{expected}: {mistakes:?}");
     }
     let elsewhere = ["--peer-listen", "0.0.0.0:7071", "--advertise-peer", "node-4:7071"];
-    raw(&elsewhere, &[]).resolve().expect("others are told of a name");
+    raw(&elsewhere, &[INSECURE]).resolve().expect("others are told of a name");
 }
 
 #[test]
@@ -220,6 +223,8 @@ fn a_value_that_cannot_be_meant_is_refused_with_what_to_write() {
         ("OPS_LISTEN", "127.0.0.1:1,127.0.0.1:2", "more than one"),
         ("OPS_LISTEN", "127.0.0.1:7070", "another port"),
         ("ADVERTISE_PEER", "a:1", "needs peer_listen"),
+        ("INSECURE", "yes", "nor `true`"),
+        ("SECRETS_DIR", "/nowhere/at/all", "leasehold generate secrets"),
     ] {
         let variable = format!("LEASEHOLD_{variable}");
         let mistakes = raw(&[], &[(&variable, value)]).resolve().expect_err(value);
@@ -355,7 +360,7 @@ fn an_empty_value_that_nobody_gave_or_that_a_flag_overrides_gets_no_warning() {
     for resolved in [
         resolve_in(home, "", &[], &[]),
         resolve_in(home, &raw(&[], &[]).print(), &[], &[]),
-        resolve_in(home, "", &["--node-id", "2", "--peers", "1=a:1,2=b:1"], &environment),
+        resolve_in(home, "", &["--node-id", "2", "--peers", "1=a:1,2=localhost:1"], &environment),
     ] {
         let warnings = resolved.expect("no mistakes").warnings;
         assert!(warnings.is_empty(), "{warnings:?}");
@@ -366,5 +371,40 @@ fn an_empty_value_that_nobody_gave_or_that_a_flag_overrides_gets_no_warning() {
 fn an_empty_value_never_falls_back_to_a_default() {
     for flag in ["--auth", "--data-dir", "--listen", "--node-id", "--policy-redact", "--drain-ms"] {
         raw(&[flag, ""], &[]).resolve().expect_err(flag);
+    }
+}
+
+#[test]
+fn the_directory_of_secrets_fills_only_the_settings_that_have_no_value() {
+    // A printed file lists the unused settings as empty.
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(&file, "tls_cert = ''\ncluster_key_file = 'own.key'").expect("it is writable");
+    let flags = ["--config", file.path().to_str().expect("text"), "--auth", "transitional"];
+    let raw = raw(&flags, &[("LEASEHOLD_SECRETS_DIR", "secrets")]);
+    assert_eq!(
+        ["auth", "cluster_key_file", "tls_cert", "admin_credential_file"].map(|it| raw.text(it)),
+        ["transitional", "own.key", "secrets/node.pem", "secrets/admin.secret"]
+    );
+}
+
+#[test]
+fn a_reloaded_key_file_opens_the_peer_port_only_on_loopback_or_with_the_flag() {
+    let key = leasehold_node::ClusterKeys::generate();
+    for (address, environment, opens) in [
+        ("192.0.2.1:7171", &[][..], false),
+        ("192.0.2.1:7171", &[INSECURE], true),
+        ("127.0.0.1:7171", &[], true),
+    ] {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(&file, &key).expect("it is writable");
+        let path = file.path().to_str().expect("text");
+        let raw = raw(&["--peer-listen", address, "--cluster-key-file", path], environment);
+        let keys = raw.resolve().expect("no mistakes").node.keys.expect("it has keys");
+        std::fs::write(&file, format!("{key}\nnone")).expect("it is writable");
+        // A reload gives no signal. The test runner's time limit ends a wait that is in vain.
+        while keys.version() == 0 && !keys.failure().is_some_and(|why| why.contains("`none`")) {
+            std::thread::sleep(std::time::Duration::from_millis(20));
+        }
+        assert_eq!(keys.get().accepts_plain(), opens, "{address} {environment:?}");
     }
 }

@@ -5,6 +5,7 @@ mod closed;
 mod commands;
 mod credentials;
 mod expiry;
+mod exposure;
 mod issuer;
 mod issuers;
 mod journal;

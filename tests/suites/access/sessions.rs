@@ -147,7 +147,7 @@ fn a_node_says_that_it_is_open_unless_it_listens_on_loopback() {
         let program = leasehold_bin();
         // A namespace of its own keeps other machines away from the wildcard address.
         let script = format!(
-            "ip link set lo up; {program} serve --data-dir data --listen {} > out 2>&1 & \
+            "ip link set lo up; {program} serve --insecure --data-dir data --listen {} > out 2>&1 & \
              {program} cluster status > /dev/null; {program} exec --resource a -- true; {program} attention; \
              curl -s http://127.0.0.1:7070/ui/locks; kill $!; wait; cat out",
             listen.replace(":0", ":7070")
@@ -158,7 +158,7 @@ fn a_node_says_that_it_is_open_unless_it_listens_on_loopback() {
         assert!(said.contains("listening on"), "{said}");
         assert_eq!(
             said.matches("This node allows anonymous access").count(),
-            if is_open { 3 } else { 0 },
+            if is_open { 2 } else { 0 },
             "{said}"
         );
     }
