@@ -15,6 +15,8 @@ x-node: &node
   restart: unless-stopped
   stop_grace_period: 30s
   environment:
+    # Only this machine and the other containers reach the nodes.
+    LEASEHOLD_INSECURE: "true"
     LEASEHOLD_PEERS: 1=node1:7171,2=node2:7171,3=node3:7171
     LEASEHOLD_PEER_LISTEN: 0.0.0.0:7171
     LEASEHOLD_HOSTS: node1,node2,node3

@@ -29,13 +29,16 @@ image:
   # Like [{ name: registry }].
   pullSecrets: []
 
-# The Secret with cluster.key and admin.secret; NAME-keys if empty. The chart makes no Secret.
+# The Secret with the files of `leasehold generate secrets`. The chart makes no Secret.
+secrets: ""
+# The Secret with cluster.key and admin.secret; if empty, `secrets` or else NAME-keys.
 keysSecret: ""
 
 tls:
-  # Turn it off only if a mesh encrypts the API. Peers use the cluster key either way.
+  # Turn it off only if a mesh encrypts the API. The nodes then get LEASEHOLD_INSECURE, but still
+  # require credentials and the cluster key.
   enabled: true
-  # The Secret with tls.crt, tls.key and ca.crt; NAME-tls if empty.
+  # The Secret with tls.crt, tls.key and ca.crt; if empty, `secrets` or else NAME-tls.
   secret: ""
 
 # Lets pods authenticate with the JWT of their service account (OIDC).

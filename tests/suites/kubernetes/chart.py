@@ -55,7 +55,7 @@ def follow_the_manual(words: str) -> None:
 
 def set_up() -> None:
     (DIR / "operator").mkdir()
-    follow_the_manual("generate cluster-key")
+    follow_the_manual("create namespace locks")
     kubectl("label namespace locks pod-security.kubernetes.io/warn=restricted")
     for number in range(3):
         add_machine(f"machine-{number}")
@@ -63,9 +63,9 @@ def set_up() -> None:
     KUBELET.start()
 
 
-def install_and_found(chart: Path) -> None:
+def install_and_found(chart: Path, own: str) -> None:
     settings = f"image.repository={REPOSITORY},serviceAccountSignIn.issuer=https://{HOST}"
-    helm(f"install leasehold {chart} --set {settings}")
+    helm(f"install leasehold {chart} --set {settings},{own}")
     for number in range(3):
         until_it_waits_for(number, "cluster init")
     until_dns_is_current()
@@ -74,18 +74,41 @@ def install_and_found(chart: Path) -> None:
 
 
 def a_new_installation_is_a_closed_cluster() -> None:
-    install_and_found(CHART)
+    install_and_found(CHART, "secrets=leasehold")
     assert get(f"http://{pod(0).container.address}:7070/v1/locks")[0] in (401, 403)
     assert "unauthenticated" in leasehold("locks", env={"LEASEHOLD_CREDENTIAL": "x"}, code=1)
+    uninstall()
+
+
+def uninstall() -> None:
     helm("uninstall leasehold")
     kubectl("delete pvc -l app.kubernetes.io/component=node")
 
 
-def an_upgrade_from_the_released_chart_keeps_the_locks() -> None:
+def released_chart() -> Path:
     archive = DIR / "released.tar"
     run("git", "archive", "-o", archive, RELEASED, "server/packaging/chart", "dashboards", cwd=TOP)
     run("tar", "-xf", archive, "-C", DIR)
-    install_and_found(DIR / "server/packaging/chart")
+    return DIR / "server/packaging/chart"
+
+
+def an_installation_without_tls_upgrades_with_its_values() -> None:
+    # The released chart lacks the variable, and its pods run this build's image.
+    own = "keysSecret=leasehold,tls.enabled=false"
+    install_and_found(released_chart(), f"{own},settings.insecure=true")
+    leasehold("acquire held --ttl 1h")
+    upgrade("--set settings.insecure=null,podLabels.changed=yes")
+    until_ready()
+    leasehold("acquire held", code=75)
+    assert "unauthenticated" in leasehold("locks", env={"LEASEHOLD_CREDENTIAL": "x"}, code=1)
+    uninstall()
+
+
+def an_upgrade_from_the_released_chart_keeps_the_locks() -> None:
+    files = {"tls.crt": "node.pem", "tls.key": "node.key", "ca.crt": "ca.pem"}
+    sources = [f"--from-file {key}={DIR}/operator/secrets/{name}" for key, name in files.items()]
+    kubectl(f"create secret generic leasehold-tls {' '.join(sources)}")
+    install_and_found(released_chart(), "keysSecret=leasehold")
     subject = "system:serviceaccount:pay:worker"
     leasehold(f"credential create --role client --scope payments/ --jwt-subject {subject}")
     take_a_lock(pod(1).container)
@@ -93,6 +116,9 @@ def an_upgrade_from_the_released_chart_keeps_the_locks() -> None:
     upgrade("--set guard.admissionPolicy=true")
     until_ready()
     leasehold("acquire payments/0", code=75)
+    # The later tests use the one Secret of the manual.
+    upgrade("--set secrets=leasehold")
+    until_ready()
 
 
 def no_call_fails_in_a_rollout() -> None:
@@ -271,6 +297,7 @@ TESTS = [
     the_client_pod_of_the_manual_is_valid,
     the_nodes_of_the_compose_file_grant_a_lock,
     a_new_installation_is_a_closed_cluster,
+    an_installation_without_tls_upgrades_with_its_values,
     an_upgrade_from_the_released_chart_keeps_the_locks,
     the_manual_grows_the_volumes_without_a_restart,
     no_call_fails_in_a_rollout,

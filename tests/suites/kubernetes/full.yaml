@@ -5,6 +5,7 @@ replicas: 5
 guard: { admissionPolicy: true, skip: true }
 preStopSeconds: 45
 image: { repository: example/leasehold, tag: "1", pullPolicy: Always, pullSecrets: [{ name: pull }] }
+secrets: generated
 keysSecret: keys
 tls: { secret: certificate }
 serviceAccountSignIn: { issuer: "https://issuer.example", audience: locks }

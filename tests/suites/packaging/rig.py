@@ -98,8 +98,8 @@ def contained(root: Path, user: str, mounts: dict[str, Path]) -> list[str]:
     return ["unshare", "--mount", "sh", "-ec", "\n".join(script), "sh"]
 
 
-def first_use(leasehold: list[object], url: str = "http://127.0.0.1:7070") -> None:
-    """What a newcomer does with a new node. Takes the start of a command."""
+def first_use(leasehold: list[object], url: str = "http://127.0.0.1:7070") -> int:
+    """What a newcomer does with a new node. Takes the start of a command, and returns a token."""
     until("the node listens", lambda: get(f"{url}/livez")[0] == 200)
     assert run(*leasehold, "health", "--wait", "1m") == "ready\n"
     status, page = get(f"{url}/ui/")
@@ -108,4 +108,4 @@ def first_use(leasehold: list[object], url: str = "http://127.0.0.1:7070") -> No
     run(*leasehold, *bind.split(), "--set", "time_zone=Europe/Berlin")
     run(*leasehold, "policy", "enforce", "freeze")
     assert "policy_denied" in run(*leasehold, "acquire", "payments/1", code=1)
-    assert json.loads(run(*leasehold, "acquire", "jobs/1", "--output", "json"))["token"] == 1
+    return int(json.loads(run(*leasehold, "acquire", "jobs/1", "--output", "json"))["token"])

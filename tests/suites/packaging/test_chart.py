@@ -1,4 +1,4 @@
-"""Where the chart's nodes get the keys for the JWTs of service accounts, and null as a value."""
+"""Where the chart's nodes get their secrets and the keys for JWTs, and null as a value."""
 
 import re
 import unittest
@@ -87,6 +87,36 @@ class Keys(unittest.TestCase):
 
     def test_a_misspelt_value_is_refused(self) -> None:
         self.assertIn("apiServer", render("serviceAccountSignIn.keys=apiserver", code=1))
+
+
+class Secrets(unittest.TestCase):
+    def test_one_secret_serves_all_unless_another_is_named(self) -> None:
+        for values, expected in [
+            ([], {"locks-leasehold-keys", "locks-leasehold-tls"}),
+            (["secrets=all"], {"all"}),
+            (["secrets=all", "tls.secret=issued"], {"all", "issued"}),
+            (["secrets=all", "keysSecret=keys"], {"keys", "all"}),
+        ]:
+            with self.subTest(values):
+                text = render("serviceMonitor.enabled=true", *values)
+                self.assertEqual(set(re.findall(r'secretName: "(.*?)"', text)), expected)
+                # The nodes, the backup job and Prometheus must find the CA under the same key.
+                is_generated = "all" in expected and "issued" not in expected
+                keys = set(re.findall(r"key: (ca\.\w+)", text))
+                self.assertEqual(keys, {"ca.pem" if is_generated else "ca.crt"})
+
+    def test_nodes_are_insecure_only_if_the_values_drop_a_protection(self) -> None:
+        variable = "extraEnv[0].name=LEASEHOLD_{},extraEnv[0].value={}".format
+        for values, count in [
+            ([], 0),
+            ([variable("AUTH", "required")], 0),
+            ([variable("AUTH", "transitional")], 1),
+            (["tls.enabled=false"], 1),
+            (["tls.enabled=false", "settings.insecure=true"], 1),
+            (["tls.enabled=false", variable("INSECURE", "true")], 1),
+        ]:
+            with self.subTest(values):
+                self.assertEqual(render(*values).count("name: LEASEHOLD_INSECURE"), count)
 
 
 class Null(unittest.TestCase):

@@ -25,6 +25,7 @@ from rig import (
     unpack_image,
     until,
 )
+from runbooks import blocks
 
 PACKAGES = Path(os.environ["PACKAGES"])
 NOBODY = ["setpriv", "--reuid=65534", "--regid=65534", "--clear-groups"]
@@ -156,11 +157,26 @@ class Files(Case):
         run(*health, code=69)
         env = dict(pair.split("=", 1) for pair in process["env"] if pair.startswith("LEASEHOLD"))
         as_process_1 = ["unshare", "--pid", "--fork", "--kill-child"]
-        node = self.serve(*as_process_1, *inside, *process["args"], env=env)
+        self.assertIn("LEASEHOLD_SECRETS_DIR", run(*inside, *process["args"], env=env, code=64))
+        insecure = env | {"LEASEHOLD_INSECURE": "true"}
+        node = self.serve(*as_process_1, *inside, *process["args"], env=insecure)
         first_use([*inside, "leasehold"])
         run(*health)
         os.kill(int(run("pgrep", "-P", node.pid)), 15)
         self.assertEqual(node.wait(PATIENCE_S), 0)
+
+        # The manual's set-up: one container fills a volume with secrets, and the node mounts it.
+        secrets = self.own_directory("secrets", 65532)
+        generate = ["leasehold", "generate", "secrets", "/data/secrets", "--host", "locks.internal"]
+        run(*contained(root, config["User"], {"/data": secrets}), *generate)
+        mounts = {"/data": self.dir / "data", "/etc/leasehold": secrets}
+        inside = contained(root, config["User"], mounts)
+        env |= {"LEASEHOLD_SECRETS_DIR": "/etc/leasehold/secrets"}
+        node = self.serve(*inside, *process["args"], env=env)
+        run(*inside, *config["Healthcheck"]["Test"][1:], "--wait", "1m", env=env)
+        run(*inside, "leasehold", "acquire", "first", env=env)
+        run(*inside, "leasehold", "acquire", "anonymous", code=1)
+        stop(node)
 
     @full_tier_only
     def test_lintian_finds_no_error_and_no_warning(self):
@@ -205,18 +221,8 @@ class Debian(Case):
         run(*self.chroot, "dpkg", "-i", "/new.deb")
         config = self.root / "etc/leasehold/leasehold.toml"
         config.write_text(re.sub(r"(?m)^#(?=\w)", "", config.read_text()))
-        for kind, name in [
-            ("cluster-key", "cluster.key"),
-            ("credential", "admin.secret"),
-            ("certificates", ""),
-        ]:
-            run(*self.chroot, "leasehold", "generate", kind, f"/etc/leasehold/{name}")
-        run(
-            *self.chroot,
-            "sh",
-            "-c",
-            "chgrp leasehold /etc/leasehold/* && chmod 640 /etc/leasehold/*",
-        )
+        for script in blocks("install.md", "Serve other machines")[0].splitlines():
+            run(*self.chroot, "sh", "-ec", f"cd /var/tmp; {script.replace('sudo ', '')}")
         (command,) = values(self.units / "leasehold.service", "ExecStart")
         run(*self.user, *command.split(), "--check-config")
 
@@ -245,7 +251,7 @@ class Debian(Case):
         self.assertIn("until you restart it", run(*self.chroot, "dpkg", "-i", "/new.deb"))
         self.assertIn("ours", config.read_text())
         # The old binary is gone from the disk, and still compiles the policy.
-        first_use([*self.user, "leasehold"])
+        first_token = first_use([*self.user, "leasehold"])
         backup = self.units / "leasehold-backup.service"
         backups = self.state_directory(backup)
         script = f". {values(backup, 'EnvironmentFile')[0]}; {values(backup, 'ExecStart')[0]}"
@@ -269,7 +275,7 @@ class Debian(Case):
         run(*self.chroot, "dpkg", "-i", "/new.deb")
         node = self.serve(*self.user, *command)
         granted = run(*self.user, "leasehold", "acquire", "jobs/2", "--output", "json")
-        self.assertGreater(json.loads(granted)["token"], 1)
+        self.assertGreater(json.loads(granted)["token"], first_token)
         stop(node)
 
 
@@ -296,7 +302,7 @@ class Full(Case):
             self.dir / "data",
         ]
         node = self.serve(*serve)
-        first_use([leasehold])
+        first_token = first_use([leasehold])
         self.assertIn("cache_bytes=8388608 http_workers=1", self.log.read_text())
         # The history keeps a million grants, so this goes on until it has been trimmed often.
         for turn in range(6_000):
@@ -328,7 +334,7 @@ class Full(Case):
         node = self.serve(*serve)
         run(leasehold, "health", "--wait", "2m")
         granted = run(leasehold, "acquire", "last", "--output", "json")
-        self.assertGreater(json.loads(granted)["token"], 1_400_000)
+        self.assertGreater(json.loads(granted)["token"], first_token + 1_400_000)
         stop(node)
 
     def control_groups(self, memory, microseconds):

@@ -47,10 +47,10 @@ PROCEDURES_OF_ADMINS = [
 FEW_ELECTIONS = "--raft-profile=wan"
 
 
-GENERATE, _, BOOTSTRAP = blocks("install.md", "Three machines")
+GENERATE, _, _, BOOTSTRAP, FIRST_LOOK = blocks("install.md", "Three machines")
 CREATE_CREDENTIALS, _ = blocks("security.md", "Two teams and a person on call")
 (OPENING_LINES,) = BLOCK.findall(OPENING)
-AS_FIRST_ADMIN = "".join(re.findall(r"export .*\n", BOOTSTRAP))
+AS_FIRST_ADMIN = "".join(re.findall(r"export .*\n", FIRST_LOOK))
 AS_OPERATOR = "".join(re.findall(r"export .*\n", OPENING_LINES))
 (SWITCH_TO_ADMIN,) = re.findall(r"`(export .*?)`", OPENING)
 AS_ROLE = {"admin": f"{AS_OPERATOR}{SWITCH_TO_ADMIN}\n", "operator": AS_OPERATOR}
@@ -95,7 +95,7 @@ class Cluster:
 
     def start(self, machine: int) -> None:
         settings = (TOP / "server/packaging/systemd/leasehold.toml").read_text()
-        settings = re.sub(r"(?m)^#(?!token_floor)(?=\w)", "", settings)
+        settings = re.sub(r"(?m)^#(?=\w)", "", settings)
         own_address = f'= "locks-{machine}.internal'
         settings = re.sub(r'= "(locks-1\.internal|0\.0\.0\.0)', own_address, settings)
         settings = settings.replace("/etc/leasehold", str(self.home))

@@ -27,6 +27,11 @@ def with_ttl(script: str) -> str:
     return script.replace("TTL", "30s")
 
 
+def without_ssh(script: str) -> str:
+    """The machines share the person's directory, so the script can run on its target."""
+    return script.replace("ssh locks-1.internal ", "")
+
+
 def runbook(alert: str) -> list[str]:
     """The commands of a runbook that need root."""
     below = (MANUAL / "runbooks.md").read_text().split(f"## {alert}\n")[1]
@@ -34,7 +39,8 @@ def runbook(alert: str) -> list[str]:
 
 
 # A procedure that gains a block of commands fails here, until a test runs that block.
-GENERATE, INSTALL_AND_START, FOUND = manual("install.md", "Three machines")
+SECURE_ONE, RESTART_ONE = manual("install.md", "Serve other machines")
+GENERATE, COPY, START, FOUND, FIRST_LOOK = manual("install.md", "Three machines")
 CREATE_JOB_SECRET, CONFIGURE_JOB, ENABLE_BACKUPS = manual("install.md", "Back up every night")
 CREATE_CREDENTIALS, _ = manual("security.md", "Two teams and a person on call")
 RENEW, INSTALL_CERTIFICATE, CHECK_CERTIFICATE = manual("security.md", "Renew the certificate")
@@ -42,7 +48,7 @@ SET_DATA_ASIDE, START_REPLACEMENT, REPLACE = manual("cluster.md", "Replace a nod
 RESTORE, START_RESTORED, PROMOTE = manual("backup.md", "Restore")
 (RECOVER,) = manual("backup.md", "Recover from one node")
 
-AS_ADMIN = "".join(re.findall(r"export .*\n", FOUND))
+AS_ADMIN = "".join(re.findall(r"export .*\n", FIRST_LOOK))
 # The opening of the runbooks ends with the credential for emergencies.
 IN_EMERGENCY = "".join(
     f"{line}\n" for line in re.findall(r"export [^`\n]*", (MANUAL / "runbooks.md").read_text())
@@ -89,7 +95,16 @@ class OneMachine(Case):
     def test_sighup_leaves_the_node_running(self) -> None:
         self.start()
         self.assert_same_process_after_sighup(self.machine)
-        self.assertEqual(self.token(self.machine), 1)
+        self.token(self.machine)
+
+    def test_the_node_serves_other_machines_only_with_its_secrets(self) -> None:
+        self.start('listen = "0.0.0.0:7070"\n', fails=True)
+        self.assertEqual(self.machine.unit("ExecMainStatus"), "64")
+        self.machine.sh(SECURE_ONE)
+        with (self.machine.root / SETTINGS).open("a") as file:
+            file.write('secrets_dir = "/etc/leasehold/secrets"\n')
+        self.assertIn("admin", self.machine.sh(RESTART_ONE))
+        self.machine.sh("leasehold whoami", fails=True)
 
     def test_reload_takes_a_new_certificate_and_fails_for_a_broken_one(self) -> None:
         machine = self.machine
@@ -129,7 +144,7 @@ class OneMachine(Case):
 
     def test_the_watchdog_restarts_a_frozen_node(self) -> None:
         self.start()
-        self.assertEqual(self.token(self.machine), 1)
+        before = self.token(self.machine)
         pid = self.machine.unit("MainPID")
         last_ping = self.machine.unit("WatchdogTimestampMonotonic")
         until("it pings", lambda: self.machine.unit("WatchdogTimestampMonotonic") != last_ping)
@@ -138,7 +153,7 @@ class OneMachine(Case):
         self.machine.sh("sudo systemctl kill -s STOP leasehold")
         until("it is restarted", lambda: self.machine.unit("NRestarts") == "1")
         self.assertIn("Watchdog timeout", self.machine.journal())
-        self.assertGreater(self.token(self.machine), 1)
+        self.assertGreater(self.token(self.machine), before)
 
     def test_a_stopped_node_is_not_called_ready(self) -> None:
         self.start()
@@ -198,16 +213,15 @@ class ThreeMachines(Case):
         self.configure()
 
     def configure(self) -> None:
-        install_secrets = INSTALL_AND_START.splitlines()[0]
         for machine in self.machines:
             file = machine.root / SETTINGS
-            settings = re.sub(r"(?m)^#(?!token_floor)(?=\w)", "", file.read_text())
+            settings = re.sub(r"(?m)^#(?=\w)", "", file.read_text())
             file.write_text(settings.replace('= "locks-1', f'= "locks-{machine.number}'))
-            machine.sh(install_secrets)
+            machine.sh(without_ssh(COPY))
 
     def start(self) -> None:
         for machine in self.machines:
-            machine.sh(INSTALL_AND_START)
+            machine.sh(START)
 
     def admin(self, script: str) -> str:
         return self.machines[0].sh(AS_ADMIN + script)
@@ -228,13 +242,13 @@ class ThreeMachines(Case):
 
     def found(self) -> None:
         self.start()
-        self.admin("leasehold cluster init")
+        self.machines[0].sh(FOUND)
         self.until_all_are_ready()
         self.admin(CREATE_CREDENTIALS)
 
     def test_the_status_right_after_founding_shows_three_fit_voters(self) -> None:
         self.start()
-        printed = self.machines[0].sh(FOUND)
+        printed = self.machines[0].sh(FOUND + FIRST_LOOK)
         self.assertIn("is the leader in term", printed)
         self.assertIn("3 of 3 voters are reachable, 1 more may fail", printed)
         self.assertNotIn("waits for", printed)
@@ -279,10 +293,10 @@ class ThreeMachines(Case):
 
     def test_the_renewal_of_the_manual_works_without_the_old_certificate(self) -> None:
         self.found()
-        self.machines[0].sh("rm node.pem node.key")
+        self.machines[0].sh("rm secrets/node.pem secrets/node.key")
         self.machines[0].sh(RENEW)
         for machine in self.machines:
-            machine.sh(INSTALL_CERTIFICATE)
+            machine.sh(without_ssh(INSTALL_CERTIFICATE))
             machine.until_logged("reloaded files=")
             check = CHECK_CERTIFICATE.replace("locks-1", f"locks-{machine.number}")
             self.assertNotRegex(self.on_call(check), "certificate|reload")

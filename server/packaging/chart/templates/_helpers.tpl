@@ -18,8 +18,12 @@ app.kubernetes.io/component: node
 
 {{- define "leasehold.scheme" }}{{ ternary "https" "http" .Values.tls.enabled }}{{ end }}
 {{- define "leasehold.host" }}{{ include "leasehold.name" . }}.{{ .Release.Namespace }}.svc{{ end }}
-{{- define "leasehold.keys" }}{{ .Values.keysSecret | default (printf "%s-keys" (include "leasehold.name" .)) }}{{ end }}
-{{- define "leasehold.tls" }}{{ .Values.tls.secret | default (printf "%s-tls" (include "leasehold.name" .)) }}{{ end }}
+{{- define "leasehold.keys" }}{{ .Values.keysSecret | default .Values.secrets | default (printf "%s-keys" (include "leasehold.name" .)) }}{{ end }}
+{{- define "leasehold.tls" }}{{ .Values.tls.secret | default .Values.secrets | default (printf "%s-tls" (include "leasehold.name" .)) }}{{ end }}
+
+{{/* Not empty if the TLS files have the names that `leasehold generate secrets` gives them. */}}
+{{- define "leasehold.hasGeneratedTls" }}{{ if and .Values.secrets (not .Values.tls.secret) }}true{{ end }}{{ end }}
+{{- define "leasehold.caFile" }}{{ empty (include "leasehold.hasGeneratedTls" .) | ternary "ca.crt" "ca.pem" }}{{ end }}
 
 {{/*
 Where the nodes get the keys of service accounts: "apiServer", "issuer", or nothing without that sign-in.

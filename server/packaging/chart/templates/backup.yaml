@@ -50,7 +50,7 @@ spec:
                       name: {{ $backup.credentialSecret | default (include "leasehold.keys" .) | quote }}
                       items: [{ key: {{ empty $backup.credentialSecret | ternary "admin.secret" "credential" }}, path: credential }]
                   {{- if .Values.tls.enabled }}
-                  - secret: { name: {{ include "leasehold.tls" . | quote }}, items: [{ key: ca.crt, path: ca.crt }] }
+                  - secret: { name: {{ include "leasehold.tls" . | quote }}, items: [{ key: {{ include "leasehold.caFile" . }}, path: ca.crt }] }
                   {{- end }}
 {{- if not $backup.existingClaim }}
 ---

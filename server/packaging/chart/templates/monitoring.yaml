@@ -26,7 +26,7 @@ spec:
       {{- if .Values.tls.enabled }}
       tlsConfig:
         serverName: {{ include "leasehold.host" . }}
-        ca: { secret: { name: {{ include "leasehold.tls" . | quote }}, key: ca.crt } }
+        ca: { secret: { name: {{ include "leasehold.tls" . | quote }}, key: {{ include "leasehold.caFile" . }} } }
       {{- end }}
 {{- end }}
 {{- if .Values.prometheusRule.enabled }}

@@ -29,9 +29,15 @@
 {{- end }}
 {{- $settings := dict "cluster_name" (printf "%s/%s" .Release.Namespace $name | trunc 64) }}
 {{- with include "leasehold.grantsMax" . }}{{ $_ := set $settings "grants_max" . }}{{ end }}
+{{- /* These values are a choice against a protection, without which a node would refuse to start. */}}
+{{- if not .Values.tls.enabled }}{{ $_ := set $settings "insecure" "true" }}{{ end }}
+{{- range .Values.extraEnv }}
+{{- if and (eq .name "LEASEHOLD_AUTH") (has (toString .value) (list "off" "transitional")) }}{{ $_ := set $settings "insecure" "true" }}{{ end }}
+{{- end }}
 {{- /* The API server refuses a variable that is listed twice. */}}
 {{- range .Values.extraEnv }}
 {{- if eq .name "LEASEHOLD_GRANTS_MAX" }}{{ $_ := unset $settings "grants_max" }}{{ end }}
+{{- if eq .name "LEASEHOLD_INSECURE" }}{{ $_ := unset $settings "insecure" }}{{ end }}
 {{- end }}
 {{- range $key, $value := .Values.settings }}
 {{- $key = replace "-" "_" $key | lower }}
@@ -151,7 +157,12 @@ spec:
           secret: { secretName: {{ include "leasehold.keys" . | quote }}, defaultMode: 288 }
         {{- if .Values.tls.enabled }}
         - name: tls
-          secret: { secretName: {{ include "leasehold.tls" . | quote }}, defaultMode: 288 }
+          secret:
+            secretName: {{ include "leasehold.tls" . | quote }}
+            defaultMode: 288
+            {{- if include "leasehold.hasGeneratedTls" . }}
+            items: [{ key: node.pem, path: tls.crt }, { key: node.key, path: tls.key }, { key: ca.pem, path: ca.crt }]
+            {{- end }}
         {{- end }}
         {{- with .Values.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
   volumeClaimTemplates:
