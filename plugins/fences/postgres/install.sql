@@ -17,7 +17,7 @@
 
 DO $kit$
 DECLARE
-    ours constant integer := 3;
+    ours constant integer := 4;
     theirs integer := 0;
     path constant pg_catalog.text := pg_catalog.current_setting('search_path');
     patience constant pg_catalog.text := pg_catalog.current_setting('lock_timeout');
@@ -131,7 +131,7 @@ BEGIN
             ('refuse', 'text, text, text, text, text, bigint, bigint'), ('refuse_token', 'text, bigint, boolean'),
             ('check_request', 'text, bigint, text')
         ), age (version, newer) AS (
-            SELECT CASE max(v.version) WHEN 3 THEN 3 ELSE 2 END, coalesce(max(v.version) > 3, false)
+            SELECT CASE WHEN max(v.version) IN (3, 4) THEN max(v.version) ELSE 2 END, coalesce(max(v.version) > 4, false)
             FROM home AS h JOIN pg_proc AS f ON f.pronamespace = h.oid AND f.proname = 'version' AND f.pronargs = 0,
                 LATERAL (SELECT substring(obj_description(f.oid, 'pg_proc') FROM '^version ([0-9]{1,9})$')::integer) AS v (version)
         ), known AS (
@@ -309,10 +309,8 @@ BEGIN
         INSERT INTO leasehold.kit (version) VALUES (1), (2);
     END IF;
 
-    -- Version 3 changes only functions, so this upgrade does not wait for a holder.
-    IF theirs < 3 THEN
-        INSERT INTO leasehold.kit (version) VALUES (3);
-    END IF;
+    -- Versions 3 and 4 change only functions, so these upgrades do not wait for a holder.
+    INSERT INTO leasehold.kit (version) SELECT generate_series(greatest(theirs, 2) + 1, 4);
 
     -- Tokens are never deleted
     -- ---------------------------------------------------------------------
@@ -411,6 +409,16 @@ BEGIN
     -- It updates the row even for an equal token. Under REPEATABLE READ and SERIALIZABLE, a newer
     -- holder that waited must fail with 40001; after a mere lock it would read old data.
     --
+    -- One update is enough, because the row then stays locked. Each further one would leave a row
+    -- version that all later calls must walk past. So the local setting `leasehold.guarded` lists the
+    -- *passes* of this transaction, between tabs, and a call that finds its own pass returns at once.
+    -- A pass is the transaction's id, the token and the resource, on three lines. The triggers keep
+    -- their last pass in `leasehold.passed` or `leasehold.passed_once`.
+    --
+    -- Invariant: a pass exists only while its transaction has the row locked with that token. A
+    -- rollback, also to a savepoint or by an exception, takes back the row and the settings together.
+    -- Only this function raises a token, and it then ends the older token's pass in all three settings.
+    --
     -- INSERT always uses the index. Under SERIALIZABLE, a scan would conflict with all resources.
     --
     -- A pinned search_path would cost a tenth of the call, so every name and operator is spelled out.
@@ -419,7 +427,11 @@ BEGIN
     #variable_conflict use_column
     DECLARE
         before bigint;
-        idle_max pg_catalog.text := pg_catalog.current_setting('idle_in_transaction_session_timeout');
+        idle_max pg_catalog.text;
+        -- Otherwise these would take the collation of the argument, which may ignore case.
+        guarded pg_catalog.text COLLATE pg_catalog."C" := pg_catalog.current_setting('leasehold.guarded', true);
+        ended pg_catalog.text COLLATE pg_catalog."C";
+        setting pg_catalog.text;
     BEGIN
         IF (guard.token OPERATOR(pg_catalog.>) 0 AND guard.token OPERATOR(pg_catalog.<=) 9007199254740991
             AND pg_catalog.octet_length(guard.resource) OPERATOR(pg_catalog.<=) 512) IS NOT TRUE THEN
@@ -429,9 +441,20 @@ BEGIN
         IF pg_catalog.current_setting('synchronous_commit') OPERATOR(pg_catalog.=) 'off' THEN
             PERFORM pg_catalog.set_config('synchronous_commit', 'on', true);
         END IF;
+        IF guarded OPERATOR(pg_catalog.<>) '' THEN
+            IF pg_catalog.strpos(guarded, pg_catalog.format(E'\t%s\n%s\n%s\t',
+                pg_catalog.pg_current_xact_id_if_assigned(), guard.token, guard.resource COLLATE pg_catalog."C")
+            ) OPERATOR(pg_catalog.>) 0 THEN
+                RETURN guard.token;
+            -- Searching a long list would cost more than it saves.
+            ELSIF pg_catalog.octet_length(guarded) OPERATOR(pg_catalog.>) 4096 THEN
+                guarded := '';
+            END IF;
+        END IF;
         -- A client that freezes with the row locked would block every later holder, so the server ends
         -- its session: when it sends no statement, or stops reading a result. A server that lacks the
         -- socket option would log each attempt to set it. An assignment is cheaper than PERFORM.
+        idle_max := pg_catalog.current_setting('idle_in_transaction_session_timeout');
         IF idle_max OPERATOR(pg_catalog.=) '0' THEN
             idle_max := pg_catalog.set_config('idle_in_transaction_session_timeout', '30s', true);
         END IF;
@@ -445,15 +468,27 @@ BEGIN
             SET previous = f.token, token = EXCLUDED.token, changed_at = EXCLUDED.changed_at
             WHERE f.token OPERATOR(pg_catalog.<=) EXCLUDED.token
             RETURNING f.previous INTO before;
-        IF before IS NOT NULL THEN
-            RETURN before;
-        ELSIF FOUND THEN
+        IF before OPERATOR(pg_catalog.=) guard.token THEN
+            -- The most common case comes first, since each condition costs time.
+            NULL;
+        ELSIF NOT FOUND THEN
+            PERFORM leasehold.refuse_token(guard.resource, guard.token, false);
+        ELSIF before IS NULL THEN
             -- Only a new name needs validation.
             PERFORM leasehold.check_request(guard.resource, guard.token, 'exclusive'::pg_catalog.text);
         ELSE
-            PERFORM leasehold.refuse_token(guard.resource, guard.token, false);
+            -- The passes of other resources stay: a strict table would refuse their tokens as used.
+            ended := pg_catalog.format(E'%s\n%s\n%s', pg_catalog.pg_current_xact_id(), before, guard.resource);
+            guarded := pg_catalog.replace(guarded, pg_catalog.concat(E'\t', ended, E'\t'), '');
+            FOREACH setting IN ARRAY ARRAY['leasehold.passed', 'leasehold.passed_once'] LOOP
+                IF pg_catalog.current_setting(setting, true) OPERATOR(pg_catalog.=) ended THEN
+                    PERFORM pg_catalog.set_config(setting, '', true);
+                END IF;
+            END LOOP;
         END IF;
-        RETURN NULL;
+        guarded := pg_catalog.set_config('leasehold.guarded', pg_catalog.format(E'%s\t%s\n%s\n%s\t',
+            guarded, pg_catalog.pg_current_xact_id(), guard.token, guard.resource), true);
+        RETURN before;
     END
     $body$;
 
@@ -464,31 +499,20 @@ BEGIN
     #variable_conflict use_column
     DECLARE
         before bigint;
-        idle_max text := current_setting('idle_in_transaction_session_timeout');
     BEGIN
         PERFORM leasehold.check_request(guard.resource, guard.token, guard.mode);
         IF guard.strict IS NULL THEN
             PERFORM leasehold.refuse('LH004', 'invalid_request', 'strict is true or false',
                 'Leave it out, or pass true or false.', guard.resource, guard.token, NULL::bigint);
-        ELSIF NOT guard.strict THEN
-            RETURN leasehold.guard(guard.resource, guard.token);
         END IF;
-        IF current_setting('synchronous_commit') = 'off' THEN
-            PERFORM set_config('synchronous_commit', 'on', true);
+        before := leasehold.guard(guard.resource, guard.token);
+        IF NOT guard.strict THEN
+            RETURN before;
         END IF;
-        -- The same limits as in the plain guard. Every other call that locks the row runs one of the two.
-        IF idle_max = '0' THEN
-            idle_max := set_config('idle_in_transaction_session_timeout', '30s', true);
-        END IF;
-        IF current_setting('tcp_user_timeout') = '0' AND version() LIKE '%linux%' THEN
-            idle_max := set_config('tcp_user_timeout', idle_max, true);
-        END IF;
-        INSERT INTO leasehold.fence AS f (resource, token, used, changed_at)
-            VALUES (guard.resource, guard.token, guard.token, now())
-            ON CONFLICT (resource) DO UPDATE
-            SET previous = f.token, token = EXCLUDED.token, used = EXCLUDED.token, changed_at = EXCLUDED.changed_at
-            WHERE f.token <= EXCLUDED.token AND (f.used >= EXCLUDED.token) IS NOT TRUE
-            RETURNING f.previous INTO before;
+        -- The row exists by now. This is an INSERT only so that it uses the index, as above.
+        INSERT INTO leasehold.fence AS f (resource, token, used) VALUES (guard.resource, guard.token, guard.token)
+            ON CONFLICT (resource) DO UPDATE SET used = EXCLUDED.token
+            WHERE f.token = EXCLUDED.token AND (f.used >= EXCLUDED.token) IS NOT TRUE;
         IF NOT FOUND THEN
             PERFORM leasehold.refuse_token(guard.resource, guard.token, true);
         END IF;
@@ -567,8 +591,7 @@ BEGIN
                 'A token lies between 1 and 9007199254740991, in decimal digits.', resource, NULL::bigint, NULL::bigint);
         END IF;
 
-        -- The row of the fence is locked until the end of the transaction: one check is enough. A
-        -- rollback to a savepoint takes back the row and this setting together.
+        -- One check is enough while its pass lasts. The plain `guard` explains passes, and ends them.
         IF mode = 'exclusive' AND current_setting(passed, true)
             = concat_ws(chr(10), pg_current_xact_id_if_assigned()::text, token, resource) THEN
             RETURN CASE TG_OP WHEN 'DELETE' THEN OLD ELSE NEW END;
@@ -757,7 +780,7 @@ BEGIN
     $body$;
 
     -- Puts a table into trigger mode; for its owner. Call it again after adding a partition, or to
-    -- change the column or the strictness.
+    -- add strictness or a column, or to change the column. Only `unprotect` takes protection away.
     CREATE OR REPLACE FUNCTION leasehold.protect(
         target regclass, resource_column name DEFAULT NULL, strict boolean DEFAULT false
     ) RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
@@ -772,6 +795,8 @@ BEGIN
         leaf regclass;
         typed text;
         was record;
+        always text[];
+        one record;
         patience constant text := current_setting('lock_timeout');
         -- False for a row whose statement has passed already.
         memo constant text := format(
@@ -827,12 +852,18 @@ BEGIN
             INTO was FROM pg_trigger AS t, LATERAL (SELECT position(decode('00', 'hex') IN t.tgargs) - 1) AS a (length)
             WHERE t.tgrelid = target AND t.tgnargs > 0 AND t.tgfoid IN ('leasehold.fenced'::regproc, 'leasehold.misplaced'::regproc);
         IF (was.resource_column IS NOT NULL AND resource_column IS NULL) OR (was.once AND NOT protect.strict) THEN
-            RAISE WARNING '% was protected with column % and strict %: this call asks for less, and counts from now on',
-                target, coalesce(quote_ident(was.resource_column), 'none'), was.once::text
-                USING HINT = format('To have it as it was: SELECT leasehold.protect(%L::pg_catalog.regclass, %L::pg_catalog.name, %s)',
-                    target, was.resource_column, was.once::text);
+            RAISE EXCEPTION '% is protected with column % and strict %, and this call asks for less: column % and strict %',
+                target, coalesce(quote_ident(was.resource_column), 'none'), was.once::text,
+                coalesce(quote_ident(resource_column), 'none'), protect.strict::text
+                USING ERRCODE = 'object_not_in_prerequisite_state', HINT = format(
+                    'To weaken the protection, call leasehold.unprotect(%1$L) first, in the same transaction. '
+                    || 'To keep it: SELECT leasehold.protect(%1$L::pg_catalog.regclass, %2$L::pg_catalog.name, %3$s)',
+                    target, coalesce(resource_column, was.resource_column), (was.once OR protect.strict)::text);
         END IF;
 
+        -- The triggers that the owner has set to ENABLE ALWAYS. Their replacements get that too.
+        always := ARRAY(SELECT t.tgrelid || ' ' || t.tgname FROM pg_trigger AS t
+            WHERE t.tgenabled = 'A' AND t.tgfoid IN ('leasehold.fenced'::regproc, 'leasehold.misplaced'::regproc));
         PERFORM leasehold.unprotect(target);
         EXECUTE format('CREATE TRIGGER leasehold_fence BEFORE INSERT OR UPDATE OR DELETE OR TRUNCATE ON %s'
             || ' FOR EACH STATEMENT EXECUTE FUNCTION leasehold.fenced(%L, %L)',
@@ -859,6 +890,13 @@ BEGIN
                     resource_column);
             END LOOP;
         END IF;
+        FOR one IN
+            SELECT t.tgrelid::regclass AS place, t.tgname FROM pg_trigger AS t
+            WHERE t.tgenabled = 'O' AND t.tgrelid || ' ' || t.tgname = ANY (always)
+                AND (t.tgrelid = target OR t.tgrelid IN (SELECT p.relid FROM pg_partition_tree(target) AS p))
+        LOOP
+            EXECUTE format('ALTER TABLE %s ENABLE ALWAYS TRIGGER %I', one.place, one.tgname);
+        END LOOP;
         PERFORM set_config('lock_timeout', patience, true);
     END
     $body$;

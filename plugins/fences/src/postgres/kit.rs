@@ -268,7 +268,8 @@ const TABLES: &str = "SELECT 'leasehold.' || c.relname FROM pg_catalog.pg_class 
      WHERE n.nspname = 'leasehold' AND c.relname IN ('fence', 'kit') ORDER BY 1";
 
 /// The version of a kit whose `version()` function is missing.
-const INFERRED_VERSION: &str = "SELECT CASE WHEN bool_or(p.prosrc ~ 'idle_in_transaction') THEN 3 ELSE 2 END \
+const INFERRED_VERSION: &str = "SELECT CASE WHEN bool_or(p.prosrc ~ 'leasehold.guarded') THEN 4 \
+     WHEN bool_or(p.prosrc ~ 'idle_in_transaction') THEN 3 ELSE 2 END \
      FROM pg_catalog.pg_proc AS p JOIN pg_catalog.pg_namespace AS n ON n.oid = p.pronamespace \
      WHERE n.nspname = 'leasehold' AND p.proname IN ('seal', 'guard', 'fenced') HAVING count(*) > 0";
 

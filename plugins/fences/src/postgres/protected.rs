@@ -65,7 +65,7 @@ pub(super) async fn all(client: &Client) -> Result<Vec<Protected>, Error> {
     Ok(tables.collect())
 }
 
-/// The advice passes all arguments, because omitting them drops the column and strictness.
+/// The advice passes all arguments, because `protect` refuses a call that omits one.
 pub(super) fn finding(protected: &Protected) -> Option<Finding> {
     let Protected { table, call, .. } = protected;
     let (severity, code, detail, advice) = match (protected.enabled, &protected.misnamed) {

@@ -8,7 +8,7 @@ pub const INSTALL: &str = include_str!("../../postgres/install.sql");
 const REMOVE: &str = include_str!("../../postgres/remove.template.sql");
 const GAP: &str = "{the query of install.sql, which `leasehold fence remove --print` puts here}";
 /// The version that [`INSTALL`] installs.
-pub const VERSION: i64 = 3;
+pub const VERSION: i64 = 4;
 
 /// Foreign and missing objects: description, repair statement, whether installing repairs it, and
 /// whether it is missing. Needs a pinned search path.

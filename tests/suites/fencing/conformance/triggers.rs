@@ -33,7 +33,7 @@ fn a_child_that_a_table_was_given_later_is_a_hole_and_is_not_written_through_it(
     assert_eq!(code, Some(0), "{status}");
 
     // Without a column the parent guards what is written through it, and nothing else does.
-    sql(&server, "SELECT leasehold.protect('bill')");
+    sql(&server, "SELECT leasehold.unprotect('bill'); SELECT leasehold.protect('bill')");
     sql(&server, "ALTER TABLE \"Old bill\" INHERIT bill");
     let (status, code) = run_json(&["status", "--postgres", &url]);
     assert!(codes(&status).contains(&"trigger_inherited") && code == Some(0), "{status}");
@@ -209,7 +209,7 @@ fn triggers_are_known_again_from_a_dump_and_under_any_path() {
         END $$";
     let view_query = "SET search_path = public, leasehold, pg_catalog; \
          SELECT concat_ws(' ', enabled, remade) FROM leasehold.protected";
-    for (column, strict) in [("The r", false), ("n", true), ("b", false)] {
+    for (column, strict) in [("The r", false), ("b", false), ("n", true)] {
         sql(&server, &format!("SELECT leasehold.protect('\"Bill of (1)\"', '{column}', {strict})"));
         assert_eq!(sql(&server, view_query), ["t f"], "{column}");
         sql(&server, redone);

@@ -9,8 +9,9 @@ use leasehold_harness::postgres::Postgres;
 use tokio_postgres::{AsyncMessage, Client, Error, NoTls};
 
 pub(super) const INSTALL: &str = include_str!("../../../../plugins/fences/postgres/install.sql");
-/// Version 2, byte for byte as it was released.
-pub(crate) const KIT_2: &str = include_str!("kit-2.sql");
+/// The earlier versions, byte for byte as they were released.
+pub(crate) const KIT_2: &str = include_str!("../../../data/postgres-kit-2.sql");
+pub(super) const KIT_3: &str = include_str!("../../../data/postgres-kit-3.sql");
 pub(super) static REMOVE: LazyLock<String> =
     LazyLock::new(leasehold_fences::postgres::remove_script);
 

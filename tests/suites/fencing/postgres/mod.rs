@@ -1,8 +1,9 @@
 //! The PostgreSQL kit in a real server.
 //!
 //! `refusals` uses one session, `races` and `isolation` several. `triggers` and `reach` test
-//! trigger mode, and `pattern` the guide's plain UPDATE. `foreign`, `gone` and `roles` test the
-//! scripts' defences case by case; `conformance` adds only what the commands do themselves.
+//! trigger mode, `shortcut` repeated checks in one transaction, and `pattern` the guide's plain
+//! UPDATE. `foreign`, `gone` and `roles` test the scripts' defences case by case; `conformance` adds
+//! only what the commands do themselves.
 
 mod crash;
 pub(crate) mod fixture;
@@ -15,6 +16,7 @@ mod races;
 mod reach;
 mod refusals;
 pub(crate) mod roles;
+mod shortcut;
 mod triggers;
 mod upgrade;
 mod waits;

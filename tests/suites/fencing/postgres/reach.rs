@@ -161,6 +161,7 @@ async fn what_replication_applies_was_guarded_where_it_came_from() {
     assert_eq!(refused_as(&admin, "INSERT INTO plain VALUES (1)").await, "LH003");
     // The guide's advice for tables without replication.
     run(&admin, "ALTER TABLE plain ENABLE ALWAYS TRIGGER leasehold_fence").await;
+    run(&admin, "SELECT leasehold.protect('plain')").await;
     assert_eq!(refused_as(&applying, "INSERT INTO plain VALUES (2)").await, "LH003");
     run(&applying, &with_token("a", 5, "INSERT INTO plain VALUES (3)")).await;
     let enabled = "SELECT count(*) FROM leasehold.protected WHERE enabled";

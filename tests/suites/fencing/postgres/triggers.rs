@@ -292,7 +292,7 @@ async fn the_view_names_what_is_protected_and_a_second_call_replaces_the_first()
     assert_eq!(number(&admin, sql).await, Some(1));
     run(&admin, "ALTER TABLE invoice DISABLE TRIGGER USER").await;
     assert_eq!(number(&admin, sql).await, Some(0));
-    run(&admin, "SELECT leasehold.protect('invoice'); SELECT leasehold.unprotect('invoice'); SELECT leasehold.unprotect('invoice')").await;
+    run(&admin, "SELECT leasehold.protect('invoice', 'resource', true); SELECT leasehold.unprotect('invoice'); SELECT leasehold.unprotect('invoice')").await;
     assert_eq!(number(&admin, "SELECT count(*) FROM leasehold.protected").await, Some(0));
     assert_eq!(
         number(&admin, "SELECT count(*) FROM pg_trigger WHERE tgname LIKE 'leasehold%'").await,
@@ -349,32 +349,35 @@ async fn what_has_passed_passes_for_the_same_resource_alone() {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn protecting_less_than_before_warns_and_a_column_that_is_no_text_is_reported() {
-    let (server, admin) = protected(", 'resource', true").await;
-    let calls = [
-        ("'invoice', 'resource', true", None),
-        (
-            "'invoice', 'id', true",
-            Some(("NOTICE", "column \"id\" of public.invoice is of type integer")),
-        ),
-        ("'invoice', 'resource'", Some(("WARNING", "strict true"))),
-        ("'invoice', 'resource', true", None),
-        ("'invoice'", Some(("WARNING", "column resource and strict true"))),
-        ("'invoice'", None),
-    ];
-    for (arguments, wanted) in calls {
-        let reply =
-            collect_notices(&server, &format!("SELECT leasehold.protect({arguments})")).await;
-        let Some((severity, message)) = wanted else {
-            assert_eq!(reply, [], "{arguments}");
-            continue;
-        };
-        assert_eq!(reply.len(), 1, "{arguments}: {reply:?}");
-        assert_eq!(reply[0].0, severity, "{reply:?}");
-        assert!(reply[0].1.contains(message), "{arguments}: {reply:?}");
+async fn protecting_less_than_before_is_refused_until_the_table_is_unprotected() {
+    let (_server, admin) = protected(", 'resource', true").await;
+    let whole = "SELECT count(*) FROM leasehold.protected
+        WHERE enabled AND strict AND resource_column = 'resource'";
+    for less in ["'invoice'", "'invoice', 'resource'", "'invoice', NULL, true"] {
+        let call = format!("SELECT leasehold.protect({less})");
+        let error = admin.batch_execute(&call).await.expect_err("it would weaken the protection");
+        assert_eq!(state(&error), "55000", "{less}");
+        let hint = error.as_db_error().and_then(|error| error.hint()).expect("there is a hint");
+        assert!(hint.contains("leasehold.unprotect('public.invoice')"), "{hint}");
+        run(&admin, hint.split_once("To keep it: ").expect("a statement").1).await;
+        assert_eq!(number(&admin, whole).await, Some(1), "{less}");
     }
-    // The last call counts.
-    let sql =
-        "SELECT count(*) FROM leasehold.protected WHERE resource_column IS NULL AND NOT strict";
-    assert_eq!(number(&admin, sql).await, Some(1));
+    run(&admin, "SELECT leasehold.unprotect('invoice'); SELECT leasehold.protect('invoice')").await;
+    let weak = "SELECT count(*) FROM leasehold.protected
+        WHERE enabled AND NOT strict AND resource_column IS NULL";
+    assert_eq!(number(&admin, weak).await, Some(1));
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn protecting_as_much_or_more_is_silent_and_a_column_that_is_no_text_is_reported() {
+    let (server, _admin) = protected("").await;
+    for arguments in ["", ", 'resource'", ", 'resource'", ", 'resource', true"] {
+        let call = format!("SELECT leasehold.protect('invoice'{arguments})");
+        assert_eq!(collect_notices(&server, &call).await, [], "{arguments}");
+    }
+    let reply = collect_notices(&server, "SELECT leasehold.protect('invoice', 'id', true)").await;
+    let [(severity, message)] = &reply[..] else { panic!("{reply:?}") };
+    assert_eq!(severity, "NOTICE");
+    assert!(message.contains("column \"id\" of public.invoice is of type integer"), "{message}");
 }
