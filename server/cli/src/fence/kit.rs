@@ -44,6 +44,11 @@ pub(super) async fn install(
         Store::Redis(server) => {
             let scope = scope(server).await?;
             let done = redis::install(server).await?;
+            for found in redis::status(server).await?.findings {
+                if found.severity >= Severity::Warning && found.code != redis::ONE_NODE {
+                    notice::warning(&format!("{}; {}", found.detail, found.advice));
+                }
+            }
             format.show(&done, |_| format!("{scope}{}", installed(done.before, done.version)))
         }
     }

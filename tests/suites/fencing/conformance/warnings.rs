@@ -7,7 +7,7 @@ use leasehold_harness::postgres::Postgres;
 use leasehold_harness::redis::Redis;
 use leasehold_harness::within;
 
-use super::{fence, run_json, sql, text, with_kit};
+use super::{fence, run_json, sql, text, volatile_redis, with_kit};
 use crate::postgres::fixture::{KIT_2, number, run, session};
 
 /// The detail of the warning with this code in `fence status`.
@@ -52,7 +52,7 @@ fn kit_2_still_works_and_its_roles_without_an_idle_limit_are_named() {
     assert_eq!((&removed["before"], &removed["tokens"].is_u64()), (&2.into(), &true), "{removed}");
     sql(&server, KIT_2);
     let (installed, _) = run_json(&["install", "--postgres", &url]);
-    assert_eq!((&installed["before"], &installed["version"]), (&2.into(), &3.into()));
+    assert_eq!((&installed["before"], &installed["version"]), (&2.into(), &4.into()));
     assert_eq!(unlimited(&url), None);
     assert_eq!(sql(&server, "SELECT leasehold.highest_token('a')"), ["34"]);
 }
@@ -89,6 +89,19 @@ fn a_redis_that_does_not_sync_during_a_rewrite_is_found() {
     let server = Redis::builder().setting("no-appendfsync-on-rewrite", "yes").start();
     let detail = warning("--redis", &server.url(), "not_durable").expect("a warning");
     assert!(detail.contains("no-appendfsync-on-rewrite is yes"), "{detail}");
+}
+
+#[test]
+#[ignore = "needs Redis"]
+fn installing_warns_only_of_a_redis_that_is_not_durable() {
+    let warnings = |server: Redis| {
+        let output = fence(&["install", "--redis", &server.url()]).output().expect("it is there");
+        assert!(output.status.success(), "{output:?}");
+        text(&output.stderr)
+    };
+    let said = warnings(volatile_redis());
+    assert!(said.contains("CONFIG SET appendonly yes"), "{said}");
+    assert_eq!(warnings(Redis::start()), "");
 }
 
 #[test]
