@@ -170,7 +170,7 @@ impl Credentials {
         all
     }
 
-    fn add(&mut self, stored: Stored) {
+    pub(crate) fn add(&mut self, stored: Stored) {
         let Some((proof, caller)) = stored.proof().zip(stored.caller()) else { return };
         let id = stored.credential.id.clone();
         match &proof {

@@ -1,9 +1,9 @@
 //! The rules of docs/sign-in.md, against tokens like those that each issuer documents.
 
-use leasehold_harness::{Value, json, with};
+use leasehold_harness::{Server, Value, json, with};
 
-use crate::Files;
 use crate::tokens::{Key, claims, whoami};
+use crate::{Credential, Files};
 
 const PAGE: &str = include_str!("../../../docs/sign-in.md");
 const ISSUERS: [(&str, &str); 3] = [
@@ -12,9 +12,7 @@ const ISSUERS: [(&str, &str); 3] = [
     ("google", "https://accounts.google.com"),
 ];
 
-#[test]
-fn no_rule_of_the_manual_admits_a_stranger_who_has_got_the_same_name() {
-    let (files, key) = (Files::new(), Key::new("k"));
+fn start(files: &Files, key: &Key) -> Server {
     files.write("keys", key.set().to_string());
     // With a file of keys, the node calls no issuer.
     let table = |(name, url)| {
@@ -22,7 +20,13 @@ fn no_rule_of_the_manual_admits_a_stranger_who_has_got_the_same_name() {
         format!("[[issuer]]\nname = '{name}'\nurl = '{url}'\nkeys = '{}'\n", files.flag("keys"))
     };
     files.write("issuers", ISSUERS.map(table).concat());
-    let server = files.node().flag("--jwt-issuers-file", files.flag("issuers")).start();
+    files.node().flag("--jwt-issuers-file", files.flag("issuers")).start()
+}
+
+#[test]
+fn no_rule_of_the_manual_admits_a_stranger_who_has_got_the_same_name() {
+    let (files, key) = (Files::new(), Key::new("k"));
+    let server = start(&files, &key);
     let create = |section: &str, issuer: &str| {
         let (_, text) = PAGE.split_once(section).expect(section);
         let line = text.lines().find_map(|line| line.strip_prefix("leasehold credential create"));
@@ -52,4 +56,52 @@ fn no_rule_of_the_manual_admits_a_stranger_who_has_got_the_same_name() {
     assert_eq!(status(google, employed.clone()), 200);
     assert_eq!(status("accounts.google.com", employed), 200);
     assert_eq!(status("gitlab.com", json!({"project_id": "456", "ref_protected": "true"})), 401);
+}
+
+#[test]
+fn a_rule_for_github_or_gitlab_must_name_an_owner_or_a_repository() {
+    let (files, key) = (Files::new(), Key::new("k"));
+    let server = start(&files, &key);
+    let [github, gitlab, _] = ISSUERS;
+    let create = format!("credential create --server {} --credential-file admin", server.url());
+    for ((issuer, _), condition, remedy) in [
+        (github, "ref=refs/heads/main", "repository_id"),
+        (github, "sub=repo:*", "repository_id"),
+        (github, "sub=repository_owner:*", "repository_id"),
+        (github, "sub=environment:production", "repository_id"),
+        (github, "job_workflow_ref=acme/workflows/*", "repository_id"),
+        (github, "actor=ann", "repository_id"),
+        (gitlab, "ref_protected=true", "project_id"),
+        (gitlab, "sub=project_path:*", "project_id"),
+    ] {
+        let line = format!("{create} --issuer {issuer} --role operator --claim {condition}");
+        files.fails(&line, 64, &[condition, remedy]);
+    }
+    for ((issuer, url), name, wanted, sent) in [
+        (github, "repository", "acme/*", "acme/shop"),
+        (github, "repository_owner", "acme", "acme"),
+        (github, "repository_owner_id", "123", "123"),
+        (github, "workflow_ref", "acme/shop/*", "acme/shop/.github/workflows/a.yml@refs/tags/1"),
+        (github, "sub", "repo:acme/*", "repo:acme/shop:pull_request"),
+        (github, "sub", "repo:acme@123/shop@456:*", "repo:acme@123/shop@456:pull_request"),
+        (
+            github,
+            "sub",
+            "environment:a:repository_owner:acme",
+            "environment:a:repository_owner:acme",
+        ),
+        (gitlab, "namespace_path", "acme", "acme"),
+        (gitlab, "project_path", "acme/shop", "acme/shop"),
+        (gitlab, "sub", "project_path:acme/*", "project_path:acme/shop:ref_type:branch:ref:main"),
+    ] {
+        let conditions = [format!("{name}={wanted}"), "ref=main".to_owned()];
+        Credential::new(
+            &server,
+            &json!({"role": "client", "issuer": issuer, "claims": conditions}),
+        );
+        whoami(&server, &key.sign(&with(claims(url), json!({name: sent, "ref": "main"})))).ok();
+    }
+    // A credential for one subject is no rule.
+    files
+        .ok(&format!("{create} --issuer github --role client --jwt-subject repo:a/b:pull_request"));
 }

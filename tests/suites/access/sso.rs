@@ -4,7 +4,7 @@ use leasehold_harness::process::text;
 use leasehold_harness::{Response, Server, Value, eventually, json, with};
 
 use crate::issuer::{DISCOVERY, Issuer};
-use crate::tokens::encode;
+use crate::tokens::{encode, whoami};
 use crate::{Credential, Files, open_page};
 
 /// A browser on its way to the provider.
@@ -243,4 +243,27 @@ fn people_sign_out_alone_and_outlast_the_provider() {
     let statuses =
         [left, other, again, by_secret].map(|it| open_page(&server, "locks", &it).status);
     assert_eq!(statuses, [401, 200, 200, 200]);
+}
+
+#[test]
+fn at_the_api_a_rule_on_the_address_needs_it_verified() {
+    let (files, provider) = (Files::new(), Issuer::start());
+    let server = start(&files, &provider, &Issuer::start());
+    let rule = json!({"role": "operator", "issuer": "sso", "claims": ["email=*@example.com"]});
+    Credential::new(&server, &rule);
+    let person = json!({"aud": "dashboard", "email": "a@example.com"});
+    let ask = |more: Value| whoami(&server, &provider.token(with(person.clone(), more)));
+
+    let refused = ask(json!({})).problem(401, "unauthenticated");
+    assert!(refused.to_string().contains("`email_verified: true`"), "{refused}");
+    // Amazon Cognito can send the flag as a text.
+    for verified in [json!(true), json!("true")] {
+        assert_eq!(ask(json!({"email_verified": verified})).ok()["role"], "operator");
+    }
+    // Entra ID sends no such claim. Its people keep their other rules, their names and the dashboard.
+    let by_group = ask(json!({"groups": ["pay"]})).ok();
+    assert_eq!(by_group["role"], "viewer");
+    assert_eq!(by_group["principal"], "sso:a@example.com");
+    let signed_in = SignIn::begin(&server, "").finish(&server, &provider, json!({"groups": []}));
+    assert_eq!(signed_in.status, 303);
 }

@@ -5,7 +5,7 @@ use super::Browser;
 use crate::Access;
 use crate::browser::provider::{Challenge, Oidc, Provider, Tokens, unusable};
 use crate::caller::{Caller, Denied, quoted, unauthenticated};
-use crate::jwt::callers::overage;
+use crate::jwt::callers::{Via, overage};
 use crate::jwt::claims;
 use crate::jwt::issuer::Issuer;
 use crate::jwt::verify::{self, Verified};
@@ -244,7 +244,7 @@ impl Access {
         if needed.any(|name| claims::find(&jwt.claims, name).is_none() || is_in_doubt(name)) {
             info?;
         }
-        let caller = self.by_claims(&all, &jwt)?;
+        let caller = self.by_claims(&all, &jwt, Via::SignIn)?;
         if let Some(overage) = overage(&all, &jwt) {
             let principal = caller.principal.as_str();
             tracing::warn!(principal, "a person may have too low a role: {overage}");

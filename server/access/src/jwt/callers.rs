@@ -3,9 +3,9 @@
 use crate::Access;
 use crate::caller::{Anchor, Caller, Denied, unauthenticated};
 use crate::credentials::{Credentials, Proof};
-use crate::jwt::claims;
 use crate::jwt::issuer::Issuer;
 use crate::jwt::verify::{self, Verified, shown};
+use crate::jwt::{claims, owners};
 use crate::tls::now_ms;
 use leasehold_convert::ApiError;
 use leasehold_core::Principal;
@@ -16,6 +16,16 @@ use std::collections::BTreeSet;
 const REMEMBERED_MAX: usize = 16_384;
 /// How many claims the message for a JWT without a credential lists.
 const CLAIMS_SHOWN_MAX: usize = 4;
+const UNVERIFIED: &str = "the JWT matches a rule on `email`, but lacks `email_verified: true`: have \
+    the issuer send that claim, or have an admin create a rule on a group or a role";
+
+/// How a JWT has reached the node.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Via {
+    Api,
+    /// The node has asked the provider about the address. Entra ID never sends `email_verified`.
+    SignIn,
+}
 
 impl Access {
     pub(crate) fn by_jwt(&self, jwt: &str, hash: [u8; 32]) -> Result<Caller, Denied> {
@@ -34,7 +44,7 @@ impl Access {
             return Ok(caller);
         }
         let verified = verify::verify(verify::choose(&self.key_sets, jwt)?, jwt)?;
-        let caller = self.by_claims(&all, &verified)?.until(verified.until_ms());
+        let caller = self.by_claims(&all, &verified, Via::Api)?.until(verified.until_ms());
         let mut remembered = all.by_jwt.write();
         if remembered.len() >= REMEMBERED_MAX {
             remembered.clear();
@@ -47,25 +57,44 @@ impl Access {
         &self,
         all: &Credentials,
         jwt: &Verified<'_>,
+        via: Via,
     ) -> Result<Caller, Denied> {
         let subject = jwt.claims["sub"].as_str().unwrap_or_default().to_owned();
         let own = all.by_proof.get(&Proof::Subject(Some(jwt.issuer.url.clone()), subject));
-        let is_live = |caller: &&Caller| caller.until_ms.is_none_or(|end| end > now_ms());
-        let mut met = all
-            .rules_of(jwt.issuer)
-            .filter(|(conditions, _)| conditions.iter().all(|it| claims::meet(&jwt.claims, it)))
-            .map(|(_, caller)| caller);
         let caller = match own {
             // Also after its end: a rule must not give more than the subject's own credential did.
             Some(caller) => caller.clone(),
             None => {
-                let rule =
-                    met.find(is_live).ok_or_else(|| self.unknown(no_credential(all, jwt)))?;
-                rule.named(principal(jwt)?)
+                rule_for(all, jwt, via).map_err(|why| self.unknown(why))?.named(principal(jwt)?)
             }
         };
         Ok(Caller { anchor: Some(Anchor::Key(jwt.key)), ..caller })
     }
+}
+
+/// The first rule that admits the JWT, or why none does.
+fn rule_for<'a>(all: &'a Credentials, jwt: &Verified<'_>, via: Via) -> Result<&'a Caller, String> {
+    let mut refusal = None;
+    for (conditions, caller) in all.rules_of(jwt.issuer) {
+        let is_live = caller.until_ms.is_none_or(|end| end > now_ms());
+        if !is_live || !conditions.iter().all(|it| claims::meet(&jwt.claims, it)) {
+            continue;
+        }
+        let needs_verified =
+            via == Via::Api && conditions.iter().any(|it| claims::name_in(it) == "email");
+        // Releases up to 0.7.0 have stored rules that name no owner.
+        if let Some(needed) = owners::missing(jwt.issuer, conditions) {
+            refusal = Some(format!(
+                "the JWT matches a rule that admits nobody, because it names no owner or \
+                 repository: an admin must create it anew with a `--claim` on {needed}"
+            ));
+        } else if needs_verified && !claims::meet(&jwt.claims, "email_verified=true") {
+            refusal = Some(UNVERIFIED.to_owned());
+        } else {
+            return Ok(caller);
+        }
+    }
+    Err(refusal.unwrap_or_else(|| no_credential(all, jwt)))
 }
 
 /// The issuer's name comes first, so that equal subjects of two issuers are two principals.
@@ -129,4 +158,39 @@ fn no_credential(
     }
     let command = format!("`leasehold credential create --issuer {}`", issuer.name);
     format!("{detail}. An admin gives access with {command} and `--claim` or `--jwt-subject`")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::credentials::Stored;
+    use serde_json::json;
+
+    /// Stores a rule unchecked, as release 0.7.0 did, and tries it on a JWT.
+    fn try_stored(issuer: &Issuer, condition: &str, claims: Value) -> Result<(), String> {
+        let stored = json!({
+            "id": "cred-1", "principal": format!("{}:*", issuer.name), "role": "operator",
+            "scopes": [], "read_scopes": [], "kind": "jwt", "created_by": "admin",
+            "created_at": "2026-05-04T03:02:01.000Z", "issuer": issuer.url, "claims": [condition],
+        });
+        let mut all = Credentials::default();
+        all.add(Stored::read(stored.to_string().as_bytes()).expect("readable"));
+        rule_for(&all, &Verified { issuer, claims, key: [0; 32] }, Via::Api).map(drop)
+    }
+
+    #[test]
+    fn a_stored_rule_that_names_no_owner_admits_nobody() {
+        let github = Issuer::new("ci", "https://token.actions.githubusercontent.com".to_owned());
+        let job = json!({"ref": "refs/heads/main", "repository": "acme/shop"});
+        let refusal = try_stored(&github, "ref=refs/heads/main", job.clone()).expect_err("refused");
+        assert!(refusal.contains("`repository_id`") && !refusal.contains("refs/"), "{refusal}");
+        assert_eq!(try_stored(&github, "repository=acme/*", job), Ok(()));
+    }
+
+    #[test]
+    fn people_of_gitlab_need_no_project() {
+        let people = Issuer::new(Issuer::SSO, "https://gitlab.com".to_owned());
+        let person = json!({"groups_direct": ["acme"]});
+        assert_eq!(try_stored(&people, "groups_direct=acme", person), Ok(()));
+    }
 }

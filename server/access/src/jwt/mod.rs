@@ -6,4 +6,5 @@ pub(crate) mod fetch;
 pub(crate) mod issuer;
 mod jwk;
 pub(crate) mod key_set;
+pub(crate) mod owners;
 pub(crate) mod verify;

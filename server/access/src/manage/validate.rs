@@ -2,8 +2,8 @@
 
 use crate::caller::{Caller, quoted};
 use crate::credentials::Stored;
-use crate::jwt::claims;
 use crate::jwt::issuer::Issuer;
+use crate::jwt::{claims, owners};
 use crate::tls;
 use leasehold_convert::from_wire;
 use leasehold_core::{Principal, Scope};
@@ -42,7 +42,7 @@ pub(super) fn read(
     credential.subject = subject;
     credential.expires_at = life.map(|ms| Time(now + ms));
     credential.issuer = issuer.map(|it| it.url.clone());
-    credential.claims = conditions(&wanted.claims)?;
+    credential.claims = conditions(&wanted.claims, issuer)?;
     Ok((Stored::new(credential, sha256.map(|hash| secret::to_hex(&hash))), secret))
 }
 
@@ -130,7 +130,7 @@ pub(super) fn principal_of_rule() -> Invalid {
 }
 
 /// In order, so that equal rules are seen to be equal.
-fn conditions(given: &[String]) -> Result<Vec<String>, Invalid> {
+fn conditions(given: &[String], issuer: Option<&Issuer>) -> Result<Vec<String>, Invalid> {
     from_wire::bounded("claims", given.len(), CreateCredential::CLAIMS_MAX)?;
     for condition in given {
         let checked = if condition.len() > CLAIM_BYTES_MAX {
@@ -142,6 +142,19 @@ fn conditions(given: &[String]) -> Result<Vec<String>, Invalid> {
             let allowed = format!("NAME=VALUE in at most {CLAIM_BYTES_MAX} bytes");
             Invalid::field("claims", format!("has {}, which {why}", quoted(condition)), allowed)
         })?;
+    }
+    if !given.is_empty()
+        && let Some(needed) = issuer.and_then(|issuer| owners::missing(issuer, given))
+    {
+        let problem = format!(
+            "has only {}, which a stranger's repository can match too: add a `--claim` on {needed}",
+            quoted(&given.join(", "))
+        );
+        return Err(Invalid::field(
+            "claims",
+            problem,
+            "a rule that names an owner or a repository",
+        ));
     }
     let mut all = given.to_vec();
     all.sort();
