@@ -5,7 +5,7 @@ use std::process::Command;
 use leasehold_harness::pgbouncer::PgBouncer;
 use leasehold_harness::postgres::Postgres;
 use leasehold_harness::process::client_of;
-use leasehold_harness::{Server, eventually, leasehold_bin};
+use leasehold_harness::{Server, ask, eventually, leasehold_bin};
 
 use super::{refused, run_json, sql, sql_at, text, with_kit};
 
@@ -50,7 +50,9 @@ fn a_token_is_sealed_and_the_floor_is_read_through_a_pooler() {
     let (server, service) = (with_kit(), Server::builder(leasehold_bin()).start());
     let pooler = PgBouncer::start(&server, &["pool_mode = transaction", "default_pool_size = 1"]);
     let before = inherited(&pooler);
-    sql_at(&pooler.url(), "SELECT leasehold.seal('a', 70000000000000)");
+    // Far above the floor that the backup and the clock would give.
+    let sealed = service.client().acquire(&ask("a", "me", 60_000)).token() + (1 << 45);
+    sql_at(&pooler.url(), &format!("SELECT leasehold.seal('a', {sealed})"));
     let home = tempfile::tempdir().expect("a directory");
     let run = |command: &mut Command| {
         let output = command.current_dir(home.path()).output().expect("the binary is there");
@@ -63,7 +65,7 @@ fn a_token_is_sealed_and_the_floor_is_read_through_a_pooler() {
         run(client_of(leasehold_bin(), &service).args(restore).arg(pooler.url()).arg("--no-wait"));
     let floor = output_text.split([' ', ';']).skip_while(|word| *word != "above").nth(1);
     let floor: u64 = floor.and_then(|floor| floor.parse().ok()).expect("it names the floor");
-    assert!(floor >= 70_000_000_000_000 + (1 << 40), "{output_text}");
+    assert!(floor >= sealed + (1 << 40), "{output_text}");
     assert_eq!(inherited(&pooler), before);
 }
 
