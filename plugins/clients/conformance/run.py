@@ -24,6 +24,7 @@ LOG_LINES_SHOWN = 15
 ESSENTIAL = (
     "a_lock_is_renewed_and_released_once",
     "the_time_left_counts_from_the_sending",
+    "a_grant_that_a_long_wait_has_shortened_is_asked_for_again",
     "silence_loses_it_before_a_rival_gets_it_and_for_good",
     "dropped_answers_make_one_grant_and_no_error",
 )

@@ -158,11 +158,11 @@ func (a *acquisition) obtain(ctx context.Context) (*Guard, error) {
 		}
 		terms := renewal.Terms{TTL: grant.TTL.Duration(), MaxHold: a.options.MaxHold, AtLeast: a.atLeast}
 		lease := renewal.New(clock.Now(), delivery.SentAt, grant.ValidFor.Duration(), terms)
-		if lease.Phase() == renewal.Active {
+		if lease.Phase() == renewal.Active && !lease.IsShortAfterWait() {
 			origin := context.WithoutCancel(ctx)
 			return &Guard{client: a.client, grant: grant, origin: origin, lease: lease}, nil
 		}
-		// The validity has ended on the way. A repeat renews the grant.
+		// The wait or the network has used up the validity. A repeat renews the grant.
 		a.needsCleanUp = true
 	}
 	return nil, NewError(ErrUnavailable, "",

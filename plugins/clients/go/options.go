@@ -78,7 +78,7 @@ func (o Options) permits() int {
 	return *o.Permits
 }
 
-// ttl covers atLeast, and 4% more for the margin that the service takes off a validity.
+// ttl covers atLeast, and 4% more to leave time for the release.
 func (o Options) ttl(atLeast time.Duration) time.Duration {
 	atLeast = min(atLeast, api.Forever)
 	return max(cmp.Or(o.TTL, defaultTTL), atLeast+atLeast/25)

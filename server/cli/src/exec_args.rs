@@ -25,7 +25,7 @@ CMD does not inherit LEASEHOLD_CREDENTIAL, so it needs a credential file to call
 It inherits LEASEHOLD_CREDENTIAL_FILE and LEASEHOLD_CREDENTIAL_COMMAND unless a flag overrides them.
 It also inherits LEASEHOLD_HEADERS.
 
-The lock is renewed every third of the TTL. If a renewal fails, exec warns once. If none succeeds
+The lock is renewed about four times per TTL. If a renewal fails, exec warns once. If none succeeds
 in time, exec stops CMD before another client can acquire the lock: it sends SIGTERM one
 --lease-margin before the lock expires, and SIGKILL half a margin later. CMD survives an outage
 shorter than two thirds of the TTL minus the margin.

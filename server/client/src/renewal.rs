@@ -289,7 +289,7 @@ impl Linger {
     /// The TTL under which a grant lasts `at_least` even if its process dies.
     #[must_use]
     pub fn ttl(wanted: Duration, at_least: Duration) -> Duration {
-        // The rest covers the service's margin, so that no renewal is needed.
+        // The rest leaves time for the release. More would not fit 23 hours into a TTL of a day.
         wanted.max(at_least.saturating_add(at_least / 25))
     }
 
@@ -346,6 +346,18 @@ fn classify(failure: Failure) -> Renewal {
     Renewal::Failed(failure.into_error(None, doubt))
 }
 
+/// Whether a long wait has left a new grant too little validity.
+///
+/// The service's margin for clock drift grows with the wait. A repeat of the acquire does not wait, so
+/// it brings the whole validity. If the request took less than a TTL, the cause is a slow network, and
+/// a repeat would gain nothing.
+///
+/// Three fifths is more than the half that `exec` may reserve for stopping its job. Yet the default TTL
+/// never needs a repeat, which an overloaded service could shed.
+pub(crate) fn is_short_after_wait(ttl: Duration, took: Duration, left: Duration) -> bool {
+    took > ttl && left < ttl / 5 * 3
+}
+
 /// The jitter spreads the renewals of grants that were made together.
 fn next_due(until: BootInstant, ttl: Duration) -> BootInstant {
     until.saturating_sub(ttl / 3 * 2 + (ttl / 20).mul_f64(fastrand::f64()))
@@ -378,6 +390,17 @@ mod tests {
         assert!(matches!(ended, Renewal::Ended(_, why) if why == "why"));
         for (status, code) in [(409, Code::Conflict), (503, Code::NoLeader)] {
             assert!(matches!(classify(refusal(status, code, None)), Renewal::Failed(_)));
+        }
+    }
+
+    #[test]
+    fn a_grant_at_any_point_of_a_wait_is_repeated_or_usable() {
+        for ttl in [500, 1_600, 10_000].map(Duration::from_millis) {
+            for wait in (0..=25_000).step_by(10).map(Duration::from_millis) {
+                let left = ttl.saturating_sub((wait + ttl) / 10 + Duration::from_millis(20));
+                assert_eq!(is_short_after_wait(ttl, wait, left), left < ttl / 5 * 3, "{wait:?}");
+            }
+            assert!(!is_short_after_wait(ttl, ttl / 2, ttl / 3), "a slow network");
         }
     }
 

@@ -98,9 +98,12 @@ pub struct Validity {
 
 impl Validity {
     /// The client counts from sending, which was before the receipt. The margin covers clock drift.
+    ///
+    /// It is a tenth because chrony, as Debian ships it, changes a clock's rate by up to a twelfth while
+    /// it corrects that clock. It includes the wait, since the client's clock has measured that too.
     pub(crate) fn new(call: Call, promised: Instant, deadline: Instant) -> Self {
         let valid = runtime::ms(promised.saturating_duration_since(call.received));
-        let margin = 20 + valid.div_ceil(100);
+        let margin = 20 + valid.div_ceil(10);
         let now = runtime::now();
         let left = |until: Instant| runtime::ms(until.saturating_duration_since(now));
         Self {

@@ -39,7 +39,7 @@ async def lock_and_place_outlive_a_frozen_node_and_a_killed_leader(s: Scene) -> 
         client.tell("acquire", harm.name, **s.ask(ttl_ms=10_000, wait_ms=HOUR_MS))
         await s.until_in_line(1)
         victim.process.send_signal(harm)
-        # Longer than an election and the claim window together, and than a third of the TTL.
+        # Longer than an election and the claim window together, and than the time between renewals.
         await asyncio.sleep(7)
         lock = await s.lock()
         assert lock.get("queue"), lock

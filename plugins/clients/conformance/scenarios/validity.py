@@ -70,6 +70,32 @@ async def a_grant_that_comes_after_its_validity_is_never_handed_out(s: Scene) ->
 
 
 @scenario
+async def a_grant_that_a_long_wait_has_shortened_is_asked_for_again(s: Scene) -> None:
+    async def as_after_a_long_wait(call: Call) -> Json:
+        await asyncio.sleep(TTL * 1.1)
+        grant = await call.forward()
+        waited_ms = int((time.monotonic() - call.at) * 1000)
+        return grant | {"valid_for_ms": waited_ms + TTL_MS // 2, "remaining_ms": TTL_MS // 2}
+
+    proxy, client = await s.begin()
+    proxy.next("acquire", as_after_a_long_wait)
+    await client.ask("acquire", **s.ask(wait_ms=20_000))
+    assert len(proxy.answered("acquire")) + len(proxy.answered("renew")) > 1, "it has begun to work"
+    assert await client.state() == "held" and await s.ends() == ["held"]
+
+
+@scenario
+async def a_grant_that_a_slow_network_has_shortened_is_handed_out(s: Scene) -> None:
+    async def late(call: Call) -> Json:
+        return await asyncio.sleep(ROOMY_TTL * 0.45, await call.forward())
+
+    proxy, client = await s.begin()
+    proxy.next("acquire", late, 1000)
+    await client.ask("acquire", **s.ask(ttl_ms=ROOMY_TTL_MS, wait_ms=20_000))
+    assert await s.ends() == ["held"]
+
+
+@scenario
 async def a_failed_renewal_makes_it_uncertain_until_one_succeeds(s: Scene) -> None:
     proxy, client = await s.begin()
     proxy.next("renew", BAD_GATEWAY, 1000)

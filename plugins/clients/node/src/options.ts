@@ -105,7 +105,7 @@ const HOLDING_MAX = 256;
 const PERMITS_MAX = 1024;
 /** Each lock is idle while the later ones are awaited, so all clients keep the list short. */
 const RESOURCES_MAX = 16;
-/** A validity is a little shorter than its TTL, and should still cover `atLeastMs`. */
+/** The TTL covers `atLeastMs`, and leaves time for the release. */
 const AT_LEAST_MARGIN = 1.04;
 
 /** @internal */

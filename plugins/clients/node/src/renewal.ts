@@ -2,12 +2,14 @@
 
 import { type Instant, since } from "./clock.js";
 import type { Problem } from "./errors.js";
-import { type Outcome, saysGrantHasEnded, type Validity } from "./service.js";
+import { type Grant, type Outcome, saysGrantHasEnded, type Validity } from "./service.js";
 
 /** The validity ends this much early, so that the timer that reports it is not late. */
 const LEAD_MS = 50;
 /** A renewal is due with this share of the TTL left, which is room for three time-outs. */
 const RENEW_AT_SHARE = 2 / 3;
+/** After a long wait, the work begins with at least this share of the TTL. */
+const BEGIN_WITH_SHARE = 3 / 5;
 /** Renewals are this share of the TTL apart at least, even if they gain little. */
 const GAP_SHARE = 1 / 10;
 /** The backoff is short, so that a new leader is found soon after its election. */
@@ -36,6 +38,18 @@ export interface Failure {
 /** It is negative once the validity is over. */
 export function validityLeftMs(validity: Validity, at: Instant): number {
   return validity.ms - LEAD_MS - since(validity.from, at);
+}
+
+/**
+ * Whether a long wait has left a new grant too little validity.
+ *
+ * The service's margin for clock drift grows with the wait. A repeat of the acquire does not wait,
+ * so it brings the whole validity. If the request took less than a TTL, the cause is a slow
+ * network, and a repeat would gain nothing.
+ */
+export function isShortAfterWait({ ttlMs, validity }: Grant, at: Instant): boolean {
+  const hasWaited = since(validity.from, at) > ttlMs;
+  return hasWaited && validityLeftMs(validity, at) < ttlMs * BEGIN_WITH_SHARE;
 }
 
 export class Renewal {

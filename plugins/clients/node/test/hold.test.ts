@@ -5,7 +5,7 @@ import { test } from "node:test";
 import type { Instant } from "../src/clock.js";
 import type { Problem } from "../src/errors.js";
 import { Hold, type Limits } from "../src/hold.js";
-import { Renewal } from "../src/renewal.js";
+import { isShortAfterWait, Renewal, validityLeftMs } from "../src/renewal.js";
 import type { Grant, Outcome, Validity } from "../src/service.js";
 
 const TTL = 9000;
@@ -27,7 +27,7 @@ function newHold(limits: Partial<Limits>): Hold {
   return new Hold(grant, { maxHoldMs: Infinity, atLeastMs: 0, ...limits }, at(0), () => {});
 }
 
-test("a renewal is due after a third of the TTL, and counts from its sending", () => {
+test("a renewal is due with two thirds of the TTL left, and counts from its sending", () => {
   const renewal = newRenewal();
   assert.equal(renewal.renewalDueInMs(at(0)), 3000);
   renewal.markSending();
@@ -35,6 +35,21 @@ test("a renewal is due after a third of the TTL, and counts from its sending", (
   renewal.apply(renewed(3000), at(4000), 0);
   assert.equal(renewal.remainingMs(at(4000)), 8000);
   assert.equal(renewal.renewalDueInMs(at(4000)), 2000);
+});
+
+test("a grant at any point of a wait is repeated or usable", () => {
+  for (const ttlMs of [500, 1600, 10_000]) {
+    for (let waitMs = 0; waitMs <= 25_000; waitMs += 10) {
+      const validity = { from: at(0), ms: (waitMs + ttlMs) * 0.9 - 20 };
+      const leftMs = validityLeftMs(validity, at(waitMs));
+      const isRepeated = isShortAfterWait({ ...newHold({}).grant, ttlMs, validity }, at(waitMs));
+      assert.equal(isRepeated, leftMs < ttlMs * 0.6, `${ttlMs} after ${waitMs}`);
+    }
+  }
+});
+
+test("a grant that a slow network has shortened is not repeated", () => {
+  assert.ok(!isShortAfterWait(newHold({}).grant, at(8000)));
 });
 
 test("each clock can shorten a validity, and none can lengthen it", () => {

@@ -10,7 +10,7 @@ from ._errors import LeaseholdError, NotAcquired, Unavailable, is_definite
 from ._keeper import Hold, Keeper
 from ._leftovers import Leftover, says_no_grant
 from ._log import log
-from ._renewal import Renewal, time_left
+from ._renewal import Renewal, is_short_after_wait, time_left
 from ._requests import Acquire, CancelWait, Grant, GrantId, Release, Withdraw
 from ._steps import Flag, Steps, Wait
 from ._transport import NoSuchRoute, Service
@@ -80,10 +80,14 @@ class Acquisition:
                     raise
                 log.debug("asking again for %r: %r", self._request.options.resource, str(error))
             else:
-                if time_left(grant.validity, self._service.now()) > 0:
+                now = self._service.now()
+                if is_short_after_wait(grant, now):
+                    retry_at = boot()
+                elif time_left(grant.validity, now) > 0:
                     return grant
-                # The validity has ended on the way. A repeat renews the grant.
-                retry_at = boot() + self._jitter()
+                else:
+                    # The validity has ended on the way. A repeat renews the grant.
+                    retry_at = boot() + self._jitter()
             self._call.may_combine = False
             if retry_at >= self._call.deadline:
                 raise Unavailable(

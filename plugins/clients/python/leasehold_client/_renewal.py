@@ -13,6 +13,8 @@ LEAD = 0.05
 GRACE = 1.0
 # A renewal is due when this share of the TTL is left, which has room for three attempts.
 RENEW_WITH = 2 / 3
+# After a long wait, the work begins with at least this share of the TTL.
+BEGIN_WITH = 3 / 5
 # Renewals are this share of the TTL apart even if they gain nothing, as in a forced release.
 INTERVAL_MIN = 1 / 10
 # The pause after a failure is a share of the TTL, and short enough to catch the end of an election.
@@ -234,3 +236,14 @@ class Renewal:
 
 def time_left(validity: Validity, at: Instant) -> float:
     return validity.duration - LEAD - at.since(validity.sent)
+
+
+def is_short_after_wait(grant: Grant, at: Instant) -> bool:
+    """Whether a long wait has left a new grant too little validity.
+
+    The service's margin for clock drift grows with the wait. A repeat of the acquire does not wait,
+    so it brings the whole validity. If the request took less than a TTL, the cause is a slow
+    network, and a repeat would gain nothing.
+    """
+    has_waited = at.since(grant.validity.sent) > grant.ttl
+    return has_waited and time_left(grant.validity, at) < BEGIN_WITH * grant.ttl

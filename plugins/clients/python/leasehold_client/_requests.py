@@ -21,7 +21,7 @@ PROBLEM_PREFIX = "urn:leasehold:problem:"
 PART_MAX = 25.0
 # By this key in the metadata the service knows a standby, and raises no alert for its wait.
 ELECTION_KEY = "leasehold.election"
-# A validity is a little shorter than its TTL, and has to cover `at_least`.
+# The TTL covers `at_least`, and leaves time for the release.
 AT_LEAST_MARGIN = 1.04
 
 

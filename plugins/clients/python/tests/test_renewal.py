@@ -5,7 +5,7 @@ import math
 import pytest
 from leasehold_client import LeaseholdError, Unavailable
 from leasehold_client._clock import Instant
-from leasehold_client._renewal import LEAD, Renewal, State
+from leasehold_client._renewal import LEAD, Renewal, State, is_short_after_wait, time_left
 from leasehold_client._requests import Grant, GrantId, Outcome, Validity
 
 EXPIRED = LeaseholdError("expired", {"code": "grant_ended", "how": "expired"})
@@ -32,6 +32,18 @@ def test_it_renews_after_a_third_and_counts_from_the_sending() -> None:
     renewal.renewed(sent_at(3), at(5))
     assert renewal.remaining(at(5)) == 7
     assert renewal.until_due(at(5)) == 1
+
+
+@pytest.mark.parametrize("ttl", [0.5, 1.6, 10])
+def test_a_grant_at_any_point_of_a_wait_is_repeated_or_usable(ttl: float) -> None:
+    for wait in (step / 100 for step in range(2501)):
+        grant = Grant(GrantId("a", 1), False, ttl, Validity(at(0), (wait + ttl) * 0.9 - 0.02))
+        left = time_left(grant.validity, at(wait))
+        assert is_short_after_wait(grant, at(wait)) == (left < ttl * 0.6), wait
+
+
+def test_a_grant_that_a_slow_network_has_shortened_is_not_repeated() -> None:
+    assert not is_short_after_wait(Grant(GrantId("a", 1), False, 9, sent_at(0)), at(8))
 
 
 def test_the_wall_clock_only_shortens_and_a_loss_is_final() -> None:

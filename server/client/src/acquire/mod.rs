@@ -6,6 +6,7 @@ use crate::answer::Answer;
 use crate::backoff;
 use crate::call::{Call, Done};
 use crate::client::{Client, SPAN_MAX};
+use crate::clock::BootInstant;
 use crate::combine::{Combinable, Sent};
 use crate::encode::ms;
 use crate::error::Error;
@@ -13,7 +14,7 @@ use crate::failure::Failure;
 use crate::guard::Guard;
 use crate::lease::{self, Lease};
 use crate::nesting;
-use crate::renewal::Linger;
+use crate::renewal::{Linger, is_short_after_wait};
 use crate::semaphore::{self, Granted};
 use crate::validity::Lost;
 use crate::verbs::new_request_id;
@@ -317,6 +318,10 @@ impl Acquire {
             let left = wait_ends.saturating_duration_since(asked);
             let last = left <= PART_MAX;
             match self.ask(&request_id, &cleanup.sent, combinable.take(), left, deadline).await {
+                Ok(granted) if self.needs_repeat(&granted) => {
+                    late = true;
+                    continue;
+                }
                 Ok(granted) if !granted.valid_until().has_passed() => {
                     cleanup.armed = false;
                     return Ok(granted);
@@ -359,6 +364,14 @@ impl Acquire {
             problem: None,
             request_id: Some(request_id.clone()),
         })
+    }
+
+    /// A claim ends the validity before the TTL does. A repeat starts both anew.
+    fn needs_repeat(&self, granted: &Granted) -> bool {
+        let ttl = Duration::from_millis(granted.ttl_ms);
+        let term = self.claim.map_or(ttl, |claim| claim.min(ttl));
+        let took = BootInstant::now().saturating_since(granted.sent);
+        is_short_after_wait(term, took, granted.remaining())
     }
 
     /// Only the plain case may share a request. A given id may be that of a repeat.

@@ -194,6 +194,27 @@ async fn a_grant_that_comes_too_late_is_confirmed_or_not_believed() {
 }
 
 #[tokio::test]
+async fn a_claim_that_a_wait_has_shortened_is_started_anew() {
+    let claim = Duration::from_millis(900);
+    let mut is_first = true;
+    let (fake, client) = fake(move |received| {
+        if !std::mem::take(&mut is_first) {
+            return Reply::grant(received, 34, 60_000);
+        }
+        let short = Reply::grant(received, 34, 1_400);
+        Reply::Later(Box::pin(async move {
+            tokio::time::sleep(claim).await;
+            short
+        }))
+    })
+    .await;
+    let request = client.acquire("r").wait(Duration::from_secs(20)).claim(claim);
+    assert_eq!(request.grant().await.expect("a grant").valid_for_ms, 60_000);
+    let received = fake.received();
+    assert_eq!(received[0].json()["request_id"], received[1].json()["request_id"]);
+}
+
+#[tokio::test]
 async fn all_that_can_be_asked_for_is_sent() {
     let (fake, client) = fake(|received| Reply::grant(received, 34, 60_000)).await;
     client

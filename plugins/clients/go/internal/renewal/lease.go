@@ -109,6 +109,15 @@ func New(now, sentAt clock.Instant, validFor time.Duration, terms Terms) Lease {
 	return lease
 }
 
+// IsShortAfterWait reports whether a long wait has left a new grant too little validity.
+//
+// The service's margin for clock drift grows with the wait. A repeat of the acquire does not wait,
+// so it brings the whole validity. If the request took less than a TTL, the cause is a slow
+// network, and a repeat would gain nothing.
+func (l *Lease) IsShortAfterWait() bool {
+	return l.began.Since(l.validity.from) > l.terms.TTL && l.Validity(l.began) < l.terms.TTL/5*3
+}
+
 // Phase returns the current phase.
 func (l *Lease) Phase() Phase { return l.phase }
 

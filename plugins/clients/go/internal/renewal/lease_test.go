@@ -38,6 +38,18 @@ func expectNoRequest(t *testing.T, lease *Lease, age time.Duration) {
 	expectNext(t, lease, age, "", 0)
 }
 
+func TestAGrantAtAnyPointOfAWaitIsRepeatedOrUsable(t *testing.T) {
+	for _, ttl := range []time.Duration{second / 2, 1600 * time.Millisecond, 10 * second} {
+		for wait := time.Duration(0); wait <= 25*second; wait += 10 * time.Millisecond {
+			validFor := (wait+ttl)*9/10 - 20*time.Millisecond
+			lease := New(at(wait), at(0), validFor, Terms{TTL: ttl})
+			expect.Equal(t, lease.IsShortAfterWait(), lease.Remaining(at(wait)) < ttl/5*3)
+		}
+		overASlowNetwork := New(at(ttl/2), at(0), ttl*4/5, Terms{TTL: ttl})
+		expect.Equal(t, overASlowNetwork.IsShortAfterWait(), false)
+	}
+}
+
 func TestValidityCountsFromTheSending(t *testing.T) {
 	lease := New(at(2*second), at(0), validFor, Terms{TTL: ttl})
 	expect.Equal(t, lease.Remaining(at(2*second)), 7*second)

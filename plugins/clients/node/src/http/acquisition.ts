@@ -4,7 +4,7 @@ import { randomUUID } from "node:crypto";
 import { now, steadyNow } from "../clock.js";
 import { Denied, NotAcquired, Unavailable } from "../errors.js";
 import { type Logger, quote } from "../log.js";
-import { validityLeftMs } from "../renewal.js";
+import { isShortAfterWait, validityLeftMs } from "../renewal.js";
 import { type Grant, type LockRequest, TtlRefused } from "../service.js";
 import { sleep } from "../timers.js";
 import type { Combiner } from "./combiner.js";
@@ -74,8 +74,9 @@ export class Acquisition {
       this.#sendsOfPart = 0;
       try {
         const grant = await combiner.call({ ...call, ...hooks, mayShare });
-        // If the validity has ended on the way, a repeat renews the grant.
-        if (validityLeftMs(grant.validity, now()) > 0) return grant;
+        // If the wait or the network has used up the validity, a repeat renews the grant.
+        const at = now();
+        if (validityLeftMs(grant.validity, at) > 0 && !isShortAfterWait(grant, at)) return grant;
       } catch (error) {
         if (error instanceof TtlRefused) {
           throw new TtlRefused(`ttlMs is ${this.#request.ttlMs}`, error.allowed);

@@ -161,6 +161,10 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
   }
 
   private void onGrant(Service.Answer<Grant> granted) {
+    if (Renewal.isShortAfterWait(granted.value(), session.service().now().since(granted.sent()))) {
+      askAgain(0, "the wait has used up too much of the grant's validity");
+      return;
+    }
     Optional<Hold> hold = session.keeper().keep(granted, options.maxHoldMs());
     if (hold.isPresent()) {
       outcome.complete(new Guard(session, hold.get()));

@@ -156,7 +156,7 @@ public final class LockRequest {
       throws E, InterruptedException {
     Objects.requireNonNull(task, "task");
     long atLeastMs = Millis.of("atLeast", atLeast, 0);
-    // The validity is a little shorter than the TTL, by the service's margin for clock drift.
+    // This leaves time for the release.
     long marginMs = atLeastMs / 25;
     Acquisition.Options options =
         options(Math.max(ttlMs, atLeastMs + marginMs), holdingOnThisThread());

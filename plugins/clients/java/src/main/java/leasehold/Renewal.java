@@ -67,6 +67,18 @@ final class Renewal {
     nextAttemptAfterMs = regularRenewalMs();
   }
 
+  /**
+   * Whether a long wait has left a new grant too little validity.
+   *
+   * <p>The service's margin for clock drift grows with the wait. A repeat of the acquire does not
+   * wait, so it brings the whole validity. If the request took less than a TTL, the cause is a slow
+   * network, and a repeat would gain nothing.
+   */
+  static boolean isShortAfterWait(Grant grant, long tookMs) {
+    long leftMs = grant.validForMs() - LEAD_MS - tookMs;
+    return tookMs > grant.ttlMs() && leftMs < grant.ttlMs() * 3 / 5;
+  }
+
   State state() {
     return state;
   }
@@ -142,7 +154,8 @@ final class Renewal {
       return untilRenewalMs;
     }
     long untilReleaseMs = untilReleaseMs(now);
-    boolean lastsUntilRelease = validityLeftMs > untilReleaseMs;
+    long lastsMs = state == State.LINGERING ? leftWithoutMarginMs(now) : validityLeftMs;
+    boolean lastsUntilRelease = lastsMs > untilReleaseMs;
     return lastsUntilRelease ? untilReleaseMs : Math.min(untilRenewalMs, untilReleaseMs);
   }
 
@@ -282,6 +295,16 @@ final class Renewal {
   /** Two thirds of the TTL are left for retries. */
   private long regularRenewalMs() {
     return validForMs - ttlMs * 2 / 3;
+  }
+
+  /**
+   * No work relies on a lingering grant, so it needs no margin for clock drift. A renewal for the
+   * margin's sake would do harm: if the process then ended, the grant would stay well beyond its
+   * at-least time, and a ShedLock job would miss its next tick.
+   */
+  private long leftWithoutMarginMs(Moment now) {
+    long withoutMarginMs = Math.min(validForMs + validForMs / 9, ttlMs);
+    return Math.max(validForMs, withoutMarginMs) - now.since(sent);
   }
 
   private long holdLeftMs(Moment now) {

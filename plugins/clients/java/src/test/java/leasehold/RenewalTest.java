@@ -137,6 +137,31 @@ class RenewalTest {
   }
 
   @Test
+  void itLingersWithoutARenewalIfItsTtlCoversAtLeast() {
+    renewal = new Renewal(grantAfter(0, 52_000), at(0), at(0), Millis.FOR_EVER);
+    renewal.keepAtLeast(50_000);
+    renewal.endWork(at(0));
+    assertEquals(50_000, renewal.untilOperationMs(at(0)));
+    assertEquals(1_000, renewal.untilOperationMs(at(49_000)));
+    assertEquals(Operation.Kind.RELEASE, renewal.beginOperation(at(50_000)));
+  }
+
+  @ParameterizedTest
+  @CsvSource({"500", "1600", "10000"})
+  void aGrantAtAnyPointOfAWaitIsRepeatedOrUsable(long ttlMs) {
+    for (long waitMs = 0; waitMs <= 25_000; waitMs += 10) {
+      Grant grant = grantAfter(waitMs, ttlMs);
+      long leftMs = new Renewal(grant, at(0), at(waitMs), Millis.FOR_EVER).remainingMs(at(waitMs));
+      assertEquals(leftMs < ttlMs * 3 / 5, Renewal.isShortAfterWait(grant, waitMs));
+    }
+  }
+
+  @Test
+  void aGrantThatASlowNetworkHasShortenedIsNotRepeated() {
+    assertFalse(Renewal.isShortAfterWait(grantAfter(0, TTL_MS), 7_000));
+  }
+
+  @Test
   void aGrantWhoseValidityHasEndedIsStillReleasedAfterAtLeast() {
     renewal.keepAtLeast(20_000);
     renewal.endWork(at(10_000));
@@ -167,6 +192,12 @@ class RenewalTest {
   private void answer(Operation.Outcome outcome, long atMs) {
     assertEquals(Operation.Kind.RENEW, renewal.beginOperation(at(atMs)));
     renewal.onOutcome(outcome, at(atMs), at(atMs), 0);
+  }
+
+  /** It has the validity that the service gives. */
+  private static Grant grantAfter(long waitMs, long ttlMs) {
+    long validForMs = (waitMs + ttlMs) * 9 / 10 - 20;
+    return new Grant("a", "me", Mode.EXCLUSIVE, 1, ttlMs, validForMs, OptionalInt.empty());
   }
 
   private static Renewal withMaxHold(long maxHoldMs) {
