@@ -2,7 +2,7 @@
 
 use crate::acquire::outdated;
 use crate::clients::Client;
-use crate::command::{Acquire, Basis, EndedHow, Mode};
+use crate::command::{Acquire, Basis, Command, EndedHow, Mode};
 use crate::fnv::Fnv;
 use crate::ids::Token;
 use crate::machine::Step;
@@ -15,6 +15,11 @@ use std::sync::Arc;
 /// The fingerprint that is stored for a request that was withdrawn before it arrived. We never saw
 /// its content, so this fingerprint matches any request with that id.
 pub(crate) const UNSEEN: u64 = 0;
+
+/// This many of the cluster's newest ended requests and leases are spared from the limit per client.
+/// A busy client ends 64 requests within milliseconds, and a repeat that was delayed for longer would
+/// be granted again, to nobody. The records take at most 12 MiB.
+const SPARED_MAX: u64 = 24_576;
 
 impl Step<'_> {
     /// Answers an acquire whose request id is already known, so that it has no second effect.
@@ -133,31 +138,50 @@ impl Step<'_> {
     pub(crate) fn remember_ended(&mut self, how: EndedHow, what: EndedWhat) {
         self.state.head.last_ended += 1;
         let seq = self.state.head.last_ended;
-        let owner = match &what {
+        match &what {
             EndedWhat::Request { owner, id, .. } => {
                 let key = RequestKey::new(owner.clone(), id.clone());
                 self.state.requests.insert(key, Request::Ended(seq));
                 self.state.change_client(owner, |client| client.ended.push_back(seq));
-                Some(owner.clone())
             }
             EndedWhat::Lease { id } => {
                 self.state.ended_leases.insert(*id, seq);
-                None
             }
-        };
+        }
         let row = EndedRow { seq, how, ended_at_ms: self.now_ms(), what };
         self.state.ended.insert(seq, Arc::new(row));
+
+        // The limit per client applies to the owner of the record that this insertion pushes out
+        // of the spared ones. So a client's burst is forgotten even if that client never returns.
+        let unspared = seq.saturating_sub(self.spared());
+        let owner = self.state.ended.get(&unspared).and_then(|row| match &row.what {
+            EndedWhat::Request { owner, .. } => Some(owner.clone()),
+            EndedWhat::Lease { .. } => None,
+        });
         for _ in 0..2 {
-            self.evict_oldest(owner.as_ref());
+            self.evict_oldest(owner.as_ref(), unspared);
         }
     }
 
-    fn evict_oldest(&mut self, owner: Option<&Arc<Owner>>) {
+    /// How many of the newest records are spared. They get at most half of the cluster's limit, so
+    /// that one busy client cannot crowd out the records of quiet clients.
+    fn spared(&self) -> u64 {
+        match self.state.head.command_version {
+            Command::EIGHTH.. => SPARED_MAX.min(self.state.limits.ended_max / 2),
+            _ => 0,
+        }
+    }
+
+    /// Forgets the oldest record of `owner` and that of the cluster, each if it exceeds its limit.
+    /// Of the owner's records, only those up to the number `unspared` can go.
+    fn evict_oldest(&mut self, owner: Option<&Arc<Owner>>, unspared: u64) {
         let limits = self.state.limits.clone();
         let of_client = owner.and_then(|owner| self.state.clients.get(owner));
         let too_many =
             of_client.filter(|client| client.ended.len() > limits.client_ended_max as usize);
-        if let Some(oldest) = too_many.and_then(|client| client.ended.front().copied()) {
+        if let Some(oldest) = too_many.and_then(|client| client.ended.front().copied())
+            && oldest <= unspared
+        {
             self.forget_ended(oldest);
         }
         if self.state.ended.len() as u64 > limits.ended_max

@@ -89,14 +89,14 @@ impl<'a> Words<'a> {
     }
 }
 
-/// Reads `ID floor=N [hold=N]`.
+/// Reads `ID floor=N hold=N`.
 pub(crate) fn restore(rest: &str, now_ms: u64) -> Restore {
     let words = Words::of(rest);
     Restore {
         cluster: cluster(words.at(0)),
         token_floor: words.number("floor").expect("floor="),
         now_ms,
-        pause_ms: words.number("hold"),
+        pause_ms: words.number("hold").expect("hold="),
     }
 }
 

@@ -38,6 +38,7 @@ enum Memory {
 
 #[derive(Debug, Clone)]
 struct Ended {
+    number: u64,
     what: Memory,
     how: EndedHow,
     at_ms: u64,
@@ -54,6 +55,7 @@ pub(crate) struct Naive {
     revision: u64,
     last_token: u64,
     last_ticket: u64,
+    last_ended: u64,
     grants: Vec<Arc<Grant>>,
     tickets: Vec<Ticket>,
     leases: BTreeMap<LeaseId, Lease>,

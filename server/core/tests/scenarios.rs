@@ -14,7 +14,7 @@
 //! catalog         its version, size and entries
 //! lost ID         what a lease lost without its client's doing
 //! counter token=N pretends that N tokens were given out
-//! restore ID floor=N [hold=N]  brings the state back as the beginning of another cluster
+//! restore ID floor=N hold=N  brings the state back as the beginning of another cluster
 //! ```
 //!
 //! What came out is indented: `= outcome`, then `* revision: event`. After every entry the table

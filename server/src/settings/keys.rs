@@ -347,7 +347,7 @@ pub(super) const GROUPS: &[Group] = &[
         number("metadata_max_bytes", "BYTES", 0, |it| &mut it.node.limits.metadata_bytes_max,
             "Maximum total size of the metadata that clients attach (bootstrap only)"),
         tuning("client_remembered_max", "N", 1, |it| &mut it.node.limits.client_ended_max,
-            "Number of finished requests per client whose IDs are kept to detect retries (bootstrap only)"),
+            "Number of finished requests per client whose IDs are kept, besides the cluster's newest (bootstrap only)"),
         number("remembered_max", "N", 1, |it| &mut it.node.limits.ended_max,
             "Number of finished requests in the cluster whose IDs are kept to detect retries (bootstrap only)"),
         number("remember_ms", "MS", 1_000, |it| &mut it.node.limits.remember_ms,

@@ -26,10 +26,13 @@ impl Command {
     /// It also changes two rules. Later requests can pass a detached ticket whenever the holders
     /// would admit that ticket. And stamps go on advancing after the wall clock was set back.
     pub const SEVENTH: u16 = 7;
+    /// Version 8 adds no command, but remembers the cluster's newest ended requests, however many
+    /// of them one client has sent.
+    pub const EIGHTH: u16 = 8;
     /// The lowest version at which a leader serves. Older versions only replay their logs.
     pub const OLDEST_SERVED: u16 = Self::SEVENTH;
     /// The highest version that this build applies.
-    pub const NEWEST: u16 = Self::SEVENTH;
+    pub const NEWEST: u16 = Self::EIGHTH;
 
     /// The lowest version that a node must support to apply this command.
     ///

@@ -70,19 +70,30 @@ impl Naive {
         let Some(content) = self.requests.remove(&(owner.clone(), id.clone())) else { return };
         let what =
             Memory::Request { owner: owner.clone(), id: id.clone(), content: Some(content), token };
-        self.remember(what, how, Some(owner));
+        self.remember(what, how);
     }
 
-    /// Evicts the oldest, in two rounds per insertion.
-    pub(super) fn remember(&mut self, what: Memory, how: EndedHow, owner: Option<&Owner>) {
-        self.ended.push(Ended { what, how, at_ms: self.now_ms });
+    /// Evicts the oldest, in two rounds per insertion. From version 8 on, the newest are spared from
+    /// the limit per client, which meets the owner of the record that ceases to be among them.
+    pub(super) fn remember(&mut self, what: Memory, how: EndedHow) {
+        self.last_ended += 1;
+        self.ended.push(Ended { number: self.last_ended, what, how, at_ms: self.now_ms });
+        let spared = if self.command_version >= 8 { self.limits.ended_max / 2 } else { 0 };
+        let unspared = self.last_ended.saturating_sub(spared.min(24_576));
+        let owner_of = |row: &Ended| match &row.what {
+            Memory::Request { owner, .. } => Some(owner.clone()),
+            _ => None,
+        };
+        let owner = self.ended.iter().find(|row| row.number == unspared).and_then(owner_of);
         for _ in 0..2 {
-            let is_mine = |row: &Ended| matches!(&row.what, Memory::Request { owner: of, .. } if Some(of) == owner);
+            let is_mine = |row: &Ended| owner.is_some() && owner_of(row) == owner;
             if self.ended.iter().filter(|row| is_mine(row)).count()
                 > self.limits.client_ended_max as usize
             {
                 let oldest = self.ended.iter().position(is_mine).expect("counted above");
-                self.ended.remove(oldest);
+                if self.ended[oldest].number <= unspared {
+                    self.ended.remove(oldest);
+                }
             }
             if self.ended.len() as u64 > self.limits.ended_max {
                 self.ended.remove(0);
@@ -215,7 +226,7 @@ impl Naive {
                 more = true;
             } else if !lease.single {
                 self.leases.remove(id);
-                self.remember(Memory::Lease(*id), how, None);
+                self.remember(Memory::Lease(*id), how);
                 let owner = Arc::new(lease.owner);
                 self.emit(EventKind::LeaseEnded { lease: *id, owner, how });
             }
@@ -257,7 +268,7 @@ impl Naive {
             (None, None) => {
                 let Withdraw { owner, request_id: id, .. } = order.clone();
                 let what = Memory::Request { owner, id, content: None, token: None };
-                self.remember(what, EndedHow::Cancelled, Some(&order.owner));
+                self.remember(what, EndedHow::Cancelled);
                 Ok(RequestState::Unknown)
             }
             _ => Err(Refusal::RequestReused),
