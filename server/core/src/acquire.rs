@@ -370,7 +370,7 @@ impl Step<'_> {
     }
 
     fn count_metadata(&mut self, metadata: Option<&crate::command::Metadata>) {
-        self.state.metadata_bytes += metadata_bytes(metadata);
+        self.state.metadata.add(metadata);
     }
 }
 
@@ -391,6 +391,6 @@ impl State {
     /// metadata always fits, even if the total is already above the limit.
     pub(crate) fn has_room_for(&self, metadata: Option<&crate::command::Metadata>) -> bool {
         let bytes = metadata_bytes(metadata);
-        bytes == 0 || self.metadata_bytes + bytes <= self.limits.metadata_bytes_max
+        bytes == 0 || self.metadata.bytes + bytes <= self.limits.metadata_bytes_max
     }
 }

@@ -9,7 +9,7 @@ use crate::index::{ByClientId, Piece};
 use crate::machine::LockTable;
 use crate::name::{Owner, RequestId, ResourceName};
 use crate::outcome::Grant;
-use crate::principals::{Used, metadata_bytes};
+use crate::principals::Used;
 use crate::row::{EndedRow, EndedWhat, Got, LeaseRow, LiveRequest, Row, Ticket};
 use crate::state::{Content, Item, Lease, LeaseExtra, Request, RequestKey, State};
 use std::fmt;
@@ -185,7 +185,7 @@ impl Import {
         if !row.single {
             self.state.index.put_lease(&owner, row.id);
         }
-        self.state.metadata_bytes += metadata_bytes(row.metadata.as_ref());
+        self.state.metadata.add(row.metadata.as_ref());
         self.state.principals.count(&row.owner, Used::lease(row.metadata.as_ref()));
         if row.ending.is_some() {
             self.state.ending.insert(row.id);
@@ -228,7 +228,7 @@ impl Import {
         Arc::make_mut(&mut grant).owner = owner.clone();
         let (lease, single, item) = (grant.lease, Some(grant.single), Item::Grant(grant.token));
         self.items.push(Unplaced { lease, single, owner: owner.clone(), item });
-        self.state.metadata_bytes += metadata_bytes(grant.metadata.as_ref());
+        self.state.metadata.add(grant.metadata.as_ref());
         self.state.principals.count(&grant.owner, Used::grant(grant.metadata.as_ref()));
         self.missing_requests += usize::from(grant.request_id.is_some());
         let (_, lock) = self.state.locks.get_or_default(&grant.resource);
@@ -252,7 +252,7 @@ impl Import {
         self.items.push(Unplaced { lease, single: None, owner: owner.clone(), item });
         let ticket = Arc::new(Ticket { owner: owner.clone(), ..(**ticket).clone() });
         self.state.change_client(&owner, |client| client.tickets += 1);
-        self.state.metadata_bytes += metadata_bytes(ticket.metadata.as_ref());
+        self.state.metadata.add(ticket.metadata.as_ref());
         self.state.principals.count(&ticket.owner, Used::ticket(ticket.metadata.as_ref()));
         self.missing_requests += usize::from(ticket.request_id.is_some());
         for lease in ticket.behalf.iter().flat_map(|leases| leases.iter()) {

@@ -6,7 +6,7 @@ use crate::index::ByClientId;
 use crate::machine::Step;
 use crate::name::{Owner, ResourceName};
 use crate::outcome::{Bound, EventKind, Outcome, Refusal};
-use crate::principals::{Used, metadata_bytes};
+use crate::principals::Used;
 use crate::row::{EndedWhat, LostGrant};
 use crate::state::{Content, Item, Lease};
 use std::sync::Arc;
@@ -29,7 +29,7 @@ impl Step<'_> {
             lease.extra_mut().address = request.address;
             lease.extra_mut().metadata = request.metadata.clone();
         }
-        self.state.metadata_bytes += metadata_bytes(request.metadata.as_ref());
+        self.state.metadata.add(request.metadata.as_ref());
         self.state.principals.count(&owner, Used::lease(request.metadata.as_ref()));
         self.state.leases.insert(request.lease, lease);
         self.count_lease(&owner, None);
@@ -171,7 +171,7 @@ impl Step<'_> {
     fn drop_lease(&mut self, id: LeaseId) -> Option<Lease> {
         let lease = self.state.leases.remove(&id)?;
         let metadata = lease.extra.as_ref().and_then(|extra| extra.metadata.as_ref());
-        self.state.metadata_bytes -= metadata_bytes(metadata);
+        self.state.metadata.remove(metadata);
         self.state.principals.uncount(&lease.owner, Used::lease(metadata));
         self.uncount_lease(&lease.owner, lease.content);
         match lease.content {

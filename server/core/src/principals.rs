@@ -91,6 +91,25 @@ impl Principals {
     }
 }
 
+/// The metadata of all grants, tickets and leases together.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct MetadataTotal {
+    pub(crate) bytes: u64,
+    pub(crate) entries: u64,
+}
+
+impl MetadataTotal {
+    pub(crate) fn add(&mut self, metadata: Option<&Metadata>) {
+        self.bytes += metadata_bytes(metadata);
+        self.entries += metadata.map_or(0, |pairs| pairs.len() as u64);
+    }
+
+    pub(crate) fn remove(&mut self, metadata: Option<&Metadata>) {
+        self.bytes -= metadata_bytes(metadata);
+        self.entries -= metadata.map_or(0, |pairs| pairs.len() as u64);
+    }
+}
+
 /// The size of `metadata` as it counts against `metadata_bytes_max`: the bytes of all its keys and
 /// values.
 pub(crate) fn metadata_bytes(metadata: Option<&Metadata>) -> u64 {

@@ -13,7 +13,7 @@ use crate::ids::TicketId;
 use crate::machine::Step;
 use crate::name::{Owner, RequestId, ResourceName};
 use crate::outcome::{EventKind, Outcome, Refusal};
-use crate::principals::{Used, metadata_bytes};
+use crate::principals::Used;
 use crate::row::{Got, Ticket};
 use crate::semaphore::holders_max;
 use crate::state::{Item, Lock, Queue, QueueKey, Request, RequestKey, State, Tickets};
@@ -168,7 +168,7 @@ impl Step<'_> {
     /// may have blocked the waiters behind it.
     pub(crate) fn end_ticket(&mut self, ticket: &Arc<Ticket>, how: LeftHow) {
         self.leave_queue(ticket);
-        self.state.metadata_bytes -= metadata_bytes(ticket.metadata.as_ref());
+        self.state.metadata.remove(ticket.metadata.as_ref());
         self.state.principals.uncount(&ticket.owner, Used::ticket(ticket.metadata.as_ref()));
         self.take_off_lease(ticket.lease, Item::Ticket(ticket.id));
         if how == LeftHow::Cancelled {

@@ -5,7 +5,7 @@ use crate::ids::Token;
 use crate::machine::Step;
 use crate::name::ResourceName;
 use crate::outcome::{EventKind, Grant, GrantRecord, Outcome, Refusal};
-use crate::principals::{Used, metadata_bytes};
+use crate::principals::Used;
 use crate::row::{EndedWhat, LostGrant};
 use crate::state::{Item, Lease};
 use std::sync::Arc;
@@ -59,7 +59,7 @@ impl Step<'_> {
     pub(crate) fn end_grant(&mut self, grant: &Arc<Grant>, how: EndedHow) {
         self.state.grants.remove(&grant.token);
         self.state.name_bytes -= grant.name_bytes();
-        self.state.metadata_bytes -= metadata_bytes(grant.metadata.as_ref());
+        self.state.metadata.remove(grant.metadata.as_ref());
         self.state.principals.uncount(&grant.owner, Used::grant(grant.metadata.as_ref()));
         if let Some(lock) = self.state.locks.get_mut(&grant.resource) {
             lock.holders.remove(grant.token);

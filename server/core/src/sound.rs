@@ -6,7 +6,7 @@ use crate::ids::{LeaseId, TicketId, Token};
 use crate::index::ByClientId;
 use crate::machine::LockTable;
 use crate::name::{Owner, RequestId, ResourceName};
-use crate::principals::{Principals, Used, metadata_bytes};
+use crate::principals::{MetadataTotal, Principals, Used};
 use crate::queue::{call_key, queue_key};
 use crate::row::{Got, Ticket};
 use crate::semaphore::Slots;
@@ -328,11 +328,14 @@ impl LockTable {
 
     fn check_bounds(&self, found: &mut Vec<Breach>) {
         let state = &self.state;
-        let metadata = state.grants.iter().map(|(_, g)| metadata_bytes(g.metadata.as_ref()));
-        let waiting = state.tickets.iter().map(|(_, t)| metadata_bytes(t.metadata.as_ref()));
-        let leases = state.leases.iter().filter_map(|(_, lease)| lease.extra.as_ref());
-        let leases = leases.map(|extra| metadata_bytes(extra.metadata.as_ref()));
-        if metadata.chain(waiting).chain(leases).sum::<u64>() != state.metadata_bytes {
+        let held = state.grants.iter().map(|(_, grant)| &grant.metadata);
+        let waiting = state.tickets.iter().map(|(_, ticket)| &ticket.metadata);
+        let extras = state.leases.iter().filter_map(|(_, lease)| lease.extra.as_ref());
+        let mut total = MetadataTotal::default();
+        for metadata in held.chain(waiting).chain(extras.map(|extra| &extra.metadata)) {
+            total.add(metadata.as_ref());
+        }
+        if total != state.metadata {
             found.push(Breach::Metadata);
         }
         if state.grants.iter().map(|(_, grant)| grant.name_bytes()).sum::<u64>() != state.name_bytes

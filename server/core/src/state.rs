@@ -10,7 +10,7 @@ use crate::index::Index;
 use crate::limits::{DomainSettings, Limits};
 use crate::name::{Owner, RequestId, ResourceName};
 use crate::outcome::{Blockers, Grant};
-use crate::principals::Principals;
+use crate::principals::{MetadataTotal, Principals};
 use crate::row::{EndedRow, Got, Head, LostGrant, Ticket};
 use crate::semaphore::Slots;
 use std::cmp::{Ordering, Reverse};
@@ -45,7 +45,7 @@ pub(crate) struct State {
     /// number is the oldest, and is forgotten first.
     pub(crate) ended: CowMap<u64, Arc<EndedRow>>,
     pub(crate) ended_leases: CowMap<LeaseId, u64>,
-    pub(crate) metadata_bytes: u64,
+    pub(crate) metadata: MetadataTotal,
     /// The sum of [`Grant::name_bytes`](crate::outcome::Grant::name_bytes) over the grants.
     pub(crate) name_bytes: u64,
     /// The leases that are being ended in several steps, and still have grants or tickets.

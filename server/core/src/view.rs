@@ -86,6 +86,8 @@ pub struct Counts {
     pub ended: usize,
     /// Bytes of metadata.
     pub metadata_bytes: u64,
+    /// Entries of metadata, each a key with its value.
+    pub metadata_entries: u64,
     /// Bytes of the resource names and request ids of the grants.
     pub name_bytes: u64,
 }
@@ -156,7 +158,8 @@ impl LockTable {
             leases: state.leases.len(),
             clients: state.clients.len(),
             ended: state.ended.len(),
-            metadata_bytes: state.metadata_bytes,
+            metadata_bytes: state.metadata.bytes,
+            metadata_entries: state.metadata.entries,
             name_bytes: state.name_bytes,
         }
     }
@@ -184,7 +187,7 @@ impl LockTable {
             grants: self.state.grants_used(),
             tickets: self.state.tickets.len() as u64,
             leases: self.state.leases.len() as u64,
-            metadata_bytes: self.state.metadata_bytes,
+            metadata_bytes: self.state.metadata.bytes,
         }
     }
 

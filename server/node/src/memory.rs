@@ -4,7 +4,7 @@
 //! includes freed memory that the allocator keeps, so a node would refuse for ever after a flood. The
 //! estimate, which is the formula of `docs/operating.md`, is too high for locks with short names.
 //! So [`Verdict::of`] takes the lower figure, and a load that the formula allows is served. Only when
-//! the measured use comes very near the limit does it decide alone.
+//! the measured use, with the room for a snapshot, comes very near the limit does it decide alone.
 
 use crate::runtime;
 use leasehold_core::view::Counts;
@@ -21,6 +21,8 @@ const GRANT_BYTES: u64 = 1_280;
 const NAME_BYTES: u64 = 80;
 /// A lease, a client or a remembered request.
 const ROW_BYTES: u64 = 512;
+/// An entry of metadata, without its text. Its key and its value are an allocation each.
+const ENTRY_BYTES: u64 = 96;
 /// A connection with TLS, and its socket.
 const CONNECTION_BYTES: u64 = 32 << 10;
 /// A request that waits.
@@ -75,8 +77,8 @@ impl Load {
         let grants = (grants + tickets) as u64;
         let rows = (leases + clients + ended) as u64;
         let long_names = self.counts.name_bytes.saturating_sub(grants * NAME_BYTES);
-        // Each key and value is an allocation of its own.
-        grants * GRANT_BYTES + rows * ROW_BYTES + long_names + 2 * metadata_bytes
+        let metadata = self.counts.metadata_entries * ENTRY_BYTES + 2 * metadata_bytes;
+        grants * GRANT_BYTES + rows * ROW_BYTES + long_names + metadata
     }
 
     fn bytes(&self) -> u64 {
@@ -103,13 +105,15 @@ impl Verdict {
         let used = used + promised;
 
         let is_harmless = load_bytes < limit / HARMLESS_PARTS;
-        if used >= max + margin / 2 && !is_harmless {
+        let last_stop = max + margin / 2;
+        if used >= last_stop && !is_harmless {
             return Self { level: MemoryLevel::Exhausted, needed: used, max };
         }
         // The allocator holds about twice what the caches count.
         let estimate = cache_bytes.saturating_mul(2).saturating_add(BASE_BYTES + load_bytes);
         let measured = used + load.table_bytes() / SNAPSHOT_PARTS;
-        let needed = estimate.min(measured);
+        // The estimate may miss a cost, and a snapshot must fit even then.
+        let needed = if measured >= last_stop { measured } else { estimate.min(measured) };
         let is_short = needed >= max && !is_harmless;
         let level = if is_short { MemoryLevel::Short } else { MemoryLevel::Ample };
         // A use that has reached the margin gets the warning, whatever has caused it.
@@ -203,12 +207,8 @@ mod tests {
     fn the_level_follows_the_use_and_the_load() {
         for (story, used_percent, count, expected) in [
             ("a snapshot would not fit", 72, 550_000, Short),
-            (
-                "the formula allows the load, and the allocator keeps freed memory",
-                95,
-                450_000,
-                Ample,
-            ),
+            ("the formula allows the load, and freed memory is kept", 76, 450_000, Ample),
+            ("the formula misses a cost, and a snapshot would not fit", 85, 300_000, Short),
             ("the locks are smaller than estimated", 60, 650_000, Ample),
             ("the locks are much larger than estimated", 97, 300_000, Exhausted),
             ("other processes fill the group", 99, 10_000, Ample),
@@ -223,6 +223,15 @@ mod tests {
         assert_eq!(Verdict::of(LIMIT, LIMIT * 80 / 100, 64 << 20, &load).level, Ample);
         load.counts.name_bytes = 380_000 * 600;
         assert_eq!(Verdict::of(LIMIT, LIMIT * 80 / 100, 64 << 20, &load).level, Short);
+    }
+
+    #[test]
+    fn many_short_labels_are_refused_before_the_margin_is_used() {
+        let mut load = locks(250_000);
+        load.counts.metadata_bytes = 250_000 * 16 * 9;
+        assert_eq!(Verdict::of(LIMIT, LIMIT * 73 / 100, 64 << 20, &load).level, Ample);
+        load.counts.metadata_entries = 250_000 * 16;
+        assert_eq!(Verdict::of(LIMIT, LIMIT * 73 / 100, 64 << 20, &load).level, Short);
     }
 
     #[test]

@@ -76,11 +76,11 @@ semaphores() {
         tests/benchmarks/semaphores/run --binary target/dist/leasehold
 }
 
-# Takes the name of a script in tests/suites/memory.
+# Takes the name of a script in tests/suites/memory, and its options.
 under_memory_limits() {
     cargo build --profile dist --locked -q -p leasehold &&
         tests/support/runner/as-root env PYTHONPATH=plugins/clients/conformance \
-            python3 -B "tests/suites/memory/$1.py" --binary target/dist/leasehold
+            python3 -B "tests/suites/memory/$1.py" --binary target/dist/leasehold "${@:2}"
 }
 
 # The benchmarks need no other test, so this one is built alone.
@@ -199,6 +199,7 @@ run_full_part() {
             LEASEHOLD_FULL=1 client_suites long- --full
             suite java-agent "$CLIENT_NEEDS" tests/suites/clients/run agent
             suite node-consumers "$CLIENT_NEEDS" tests/suites/clients/run consumers
+            suite long-waits "$CLIENT_NEEDS" with_last_release tests/suites/clients/run long-waits "$LAST_RELEASE"
             suite released-node "$CLIENT_NEEDS" with_last_release conformance_on_released_node
             ;;
         shedlock) suite "$1" "$CLIENT_NEEDS, PostgreSQL" tests/suites/clients/run shedlock ;;
@@ -211,6 +212,8 @@ run_full_part() {
         memory)
             suite memory-floods "Python, CAP_SYS_ADMIN" under_memory_limits floods
             suite steady-load "Python, CAP_SYS_ADMIN" under_memory_limits steady
+            suite many-labels "Python, CAP_SYS_ADMIN" under_memory_limits labels
+            suite bulk-jobs "Python, Node.js, CAP_SYS_ADMIN" under_memory_limits bulk --release "$LAST_RELEASE"
             ;;
         postgres) suite "$1" "Node.js, PostgreSQL" tests/suites/fencing/postgres/versions ;;
         bite) suite "$1" "$RUST_TEST_NEEDS, example policies, CAP_SYS_ADMIN" tests/suites/bite/run.py ;;
