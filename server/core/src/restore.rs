@@ -57,9 +57,9 @@ pub struct Restore {
     pub token_floor: u64,
     /// The wall clock, in milliseconds.
     pub now_ms: u64,
-    /// How long new grants are paused, at most a year. With `None`, the pause is the longest TTL
-    /// that any lease in the restored state has had.
-    pub pause_ms: Option<u64>,
+    /// How long new grants are paused, at most a year. The state cannot tell this, because it knows
+    /// nothing of the TTLs that were granted after it was saved.
+    pub pause_ms: u64,
 }
 
 /// The token floor that an earlier restore has used, and when.
@@ -118,9 +118,6 @@ pub enum RestoreError {
         /// By how much the wall clock is behind the state, in milliseconds.
         by_ms: u64,
     },
-    /// No length was given for the grant pause, and the state has no lease from whose TTL it could
-    /// be derived.
-    NothingOpen,
     /// Raising the revision would take it to its limit.
     NoRevision,
 }
@@ -146,12 +143,6 @@ impl fmt::Display for RestoreError {
                  and an automatic token floor is computed from the data's age: set the clock if it \
                  is wrong. If the cluster's clock was ahead instead, \
                  give --token-floor a number above every token that was ever issued"
-            ),
-            Self::NothingOpen => write!(
-                f,
-                "no lease is open in this data, so the TTL of locks that were granted after it \
-                 was written is unknown: set the grant pause to the longest TTL that clients use, \
-                 or skip the pause if no client can still hold a lock"
             ),
             Self::NoRevision => write!(f, "the revision counter has reached its limit"),
         }
@@ -243,12 +234,6 @@ impl LockTable {
         if token_floor > FLOOR_MAX.max(counter) {
             return Err(RestoreError::FloorTooHigh { floor: token_floor });
         }
-        // If this state is itself in the grant pause of an earlier restore, the grants from before
-        // that restore may still be in use. So the default pause is at least as long as that one.
-        let longest_ms = self.longest_ttl_ms().max(self.state.head.pause_ms);
-        if pause_ms.is_none() && longest_ms == 0 {
-            return Err(RestoreError::NothingOpen);
-        }
         // Raise the revision at least as far as the tokens. If the clock is behind, the jump by age
         // is too small, but a high enough token floor then keeps revisions from repeating too.
         let jump = self.jump(now_ms).max(token_floor - counter);
@@ -259,7 +244,7 @@ impl LockTable {
         head.cluster = Some(cluster);
         head.last_token = token_floor;
         head.advance(now_ms);
-        head.pause_ms = pause_ms.unwrap_or(longest_ms).min(PAUSE_MS_MAX);
+        head.pause_ms = pause_ms.min(PAUSE_MS_MAX);
         Ok(Restoring { table: self })
     }
 }

@@ -27,8 +27,7 @@ proptest! {
             cluster: ClusterId(99),
             token_floor: before.last_token().0 + above,
             now_ms: before.at_ms() + 10,
-            // Without an open lease, the operator must give the grant pause.
-            pause_ms: (before.longest_ttl_ms() == 0).then_some(0),
+            pause_ms: before.longest_ttl_ms(),
         };
         let pieces: Vec<Vec<Event>> =
             table.restore(&restore).expect("the floor is high enough").collect();
@@ -108,8 +107,7 @@ fn a_second_restore_passes_the_floor_of_the_first_whatever_the_clock_says() {
 #[test]
 fn a_grant_pause_lasts_a_year_at_most() {
     let mut table = LockTable::new(Limits::default());
-    let restore =
-        Restore { cluster: ClusterId(2), token_floor: 1, now_ms: 9, pause_ms: Some(u64::MAX) };
+    let restore = Restore { cluster: ClusterId(2), token_floor: 1, now_ms: 9, pause_ms: u64::MAX };
     table.restore(&restore).expect("the floor is high enough").for_each(drop);
     assert_eq!(table.pause_ms(), 366 * 86_400_000);
 }
@@ -120,8 +118,7 @@ fn a_floor_that_is_too_low_or_too_high_changes_nothing() {
     let take = line::parse("acquire x by=a lease=1 ttl=1000", 1, table.limits());
     table.apply(Header { term: 1, at_ms: 5 }, &[take]);
     let before = table.freeze().digest();
-    let ask =
-        |token_floor| Restore { cluster: ClusterId(2), token_floor, now_ms: 9, pause_ms: Some(0) };
+    let ask = |token_floor| Restore { cluster: ClusterId(2), token_floor, now_ms: 9, pause_ms: 0 };
     let low = table.restore(&ask(0)).map(|_| ()).expect_err("below the counter");
     assert_eq!(low, RestoreError::FloorTooLow { floor: 0, counter: 1 });
     let high = table.restore(&ask(Token::LIMIT)).map(|_| ()).expect_err("no token is that high");
@@ -130,17 +127,10 @@ fn a_floor_that_is_too_low_or_too_high_changes_nothing() {
 }
 
 #[test]
-fn what_the_state_does_not_tell_has_to_be_said() {
+fn a_clock_behind_the_state_gives_no_automatic_floor() {
     let mut table = LockTable::new(Limits::default());
     let found = line::parse("found 1", 1, table.limits());
     table.apply(Header { term: 1, at_ms: 5_000 }, &[found]);
     let behind = table.auto_token_floor(4_000);
     assert_eq!(behind, Err(RestoreError::ClockBehind { by_ms: 1_000 }));
-    let mut restore =
-        Restore { cluster: ClusterId(2), token_floor: 1_000, now_ms: 6_000, pause_ms: None };
-    let unsaid = table.restore(&restore).map(|_| ()).expect_err("nothing is open");
-    assert_eq!(unsaid, RestoreError::NothingOpen);
-    restore.pause_ms = Some(7);
-    table.restore(&restore).expect("it is said").for_each(drop);
-    assert_eq!(table.pause_ms(), 7);
 }

@@ -3,7 +3,6 @@
 use clap::{ArgMatches, Args, Command, CommandFactory as _, Parser, value_parser};
 use leasehold_cli::args::parsed;
 use leasehold_cli::{Failure, block_on, complain, highest_token, output};
-use leasehold_core::restore::RestoreError;
 use leasehold_node::backup::{
     self, FloorChoice, PlannedRestore, RecoverSettings, RestoreFailed, RestoreSettings, Restored,
 };
@@ -21,7 +20,8 @@ const AFTER: &str = "\
 A fencing token must never be issued twice, but the saved data does not include tokens that were
 issued later. You must therefore choose a floor, and all new tokens will be above it:
   --token-floor auto   2^40 above the highest token in the data or at any --fence-url, plus a margin
-                       for the age of the data, and at least 2^36 above the previous floor
+                       for the age of the data; at least 2^40 above a new cluster's first token, and
+                       2^36 above the previous floor
   --token-floor N      exactly N; refused if the data or a --fence-url has a higher token
 If the token jump is on, the first start raises the tokens further.
 
@@ -37,16 +37,15 @@ only if the first restored cluster wrote to a --fence-url, or if both machines' 
 If you are not sure, give N.
 
 All leases end (`how: restored`), all waiters are dropped, the cluster gets a new ID, and watchers
-see a gap. Grants are paused for the longest TTL in the data, because earlier holders may still be
-working. If locks with longer TTLs may have been granted after the data was saved, set --wait. If the
-data has no leases, --wait or --no-wait is required.
+see a gap. Earlier holders may still be working, also with locks that the data does not include. So
+you must choose: --wait with the longest TTL that any of your programs uses, or --no-wait.
 
 Under sudo the command acts as the owner of the data directory, so the service can open the files.";
 
 const RESTORE_EXAMPLE: &str = "\
 Example:
   leasehold restore monday.backup --data-dir /var/lib/leasehold \\
-    --token-floor auto --fence-url postgres://owner@db/shop
+    --token-floor auto --fence-url postgres://owner@db/shop --wait 10m
 Restore on one node only. Start it with its usual settings, and let the other nodes join with empty
 data directories.
 
@@ -64,7 +63,7 @@ grant the same locks. The old files are kept beside the new ones.";
 const RECOVER_EXAMPLE: &str = "\
 Example:
   leasehold recover --unsafe-from-one --data-dir /var/lib/leasehold \\
-    --token-floor auto
+    --token-floor auto --wait 10m
 
 Exit codes: 0 success, 1 refused or failed (the data is unchanged), 64 usage error, 69 a --fence-url
 is unreachable.";
@@ -95,6 +94,9 @@ struct RecoverArgs {
     /// Confirm that the other nodes are permanently gone, and accept losing writes that only they had
     #[arg(long)]
     unsafe_from_one: bool,
+    /// Go on even if damage has cost the data all of its policies, credentials, domains and limits
+    #[arg(long)]
+    forget_settings: bool,
     #[command(flatten)]
     cluster: NewCluster,
 }
@@ -113,7 +115,7 @@ struct NewCluster {
     /// CA certificates for connecting to --fence-url [default: the system's CAs]
     #[arg(long, value_name = "FILE")]
     ca_file: Option<PathBuf>,
-    /// Pause grants for this long after the node starts [default: the longest TTL in the data]
+    /// Pause grants for this long after the node starts: the longest TTL that your programs use
     #[arg(long, value_name = "TIME", value_parser = duration, conflicts_with = "no_wait")]
     wait: Option<Duration>,
     /// Grant locks immediately; use this only if every earlier holder has stopped
@@ -134,7 +136,7 @@ pub fn recover_command() -> Command {
 /// Runs `leasehold restore`.
 pub fn restore(given: &ArgMatches) -> Result<(), Failure> {
     let args: RestoreArgs = parsed(given)?;
-    let RecoverSettings { dir, floor, pause_ms } = settings(&args.cluster)?;
+    let RecoverSettings { dir, floor, pause_ms, .. } = settings(&args.cluster)?;
     let settings = RestoreSettings { file: args.file, dir, node: args.node_id, floor, pause_ms };
     let source = open(&settings.file)?;
     // A restore that is refused must not leave a note of its floor.
@@ -196,7 +198,8 @@ pub fn recover(given: &ArgMatches) -> Result<(), Failure> {
                 .to_owned(),
         ));
     }
-    let settings = settings(&args.cluster)?;
+    let settings =
+        RecoverSettings { may_forget_settings: args.forget_settings, ..settings(&args.cluster)? };
     let recovered = act_in(&settings.dir, || backup::recover(&settings))?;
     report(given, &recovered)?;
     complain(LOSS);
@@ -204,10 +207,23 @@ pub fn recover(given: &ArgMatches) -> Result<(), Failure> {
 }
 
 fn settings(args: &NewCluster) -> Result<RecoverSettings, Failure> {
-    let pause = if args.no_wait { Some(Duration::ZERO) } else { args.wait };
     let dir = args.data_dir.clone();
     data_dir::check(&dir).map_err(|why| Failure::Usage(format!("--data-dir {why}")))?;
-    Ok(RecoverSettings { dir, floor: floor(args)?, pause_ms: pause.map(ms) })
+    let floor = floor(args)?;
+    Ok(RecoverSettings { dir, floor, pause_ms: pause_ms(args)?, may_forget_settings: false })
+}
+
+fn pause_ms(args: &NewCluster) -> Result<u64, Failure> {
+    match args.wait {
+        Some(wait) => Ok(ms(wait)),
+        None if args.no_wait => Ok(0),
+        None => Err(Failure::Usage(
+            "--wait TIME is missing. Locks granted after this data was saved are unknown, and may \
+             still be in use: give the longest TTL that any of your programs uses, or --no-wait if \
+             every holder has stopped"
+                .to_owned(),
+        )),
+    }
 }
 
 fn floor(args: &NewCluster) -> Result<FloorChoice, Failure> {
@@ -243,7 +259,10 @@ fn floor(args: &NewCluster) -> Result<FloorChoice, Failure> {
 /// Adds the flags that resolve the error.
 fn explain(error: RestoreFailed) -> Failure {
     let advice = match error {
-        RestoreFailed::Rule(RestoreError::NothingOpen) => " (`--wait TIME`, or `--no-wait`)",
+        RestoreFailed::SettingsLost { .. } => {
+            ". Restore a backup instead, or give `--forget-settings` and set them again before \
+             clients can reach the node"
+        }
         RestoreFailed::FloorNote { .. } => {
             ". Give `--token-floor N`, above every token that was issued"
         }
@@ -270,12 +289,7 @@ fn render(report: &Restored) -> String {
     let dir = data_dir.display();
     let held = match report.pause_ms {
         0 => "locks are granted as soon as it starts".to_owned(),
-        ms => format!(
-            "nothing is granted in the first {} after it starts\n\
-             if a lock with a longer TTL may have been granted after this data was saved, \
-             start over with --wait and that TTL",
-            human(ms)
-        ),
+        ms => format!("nothing is granted in the first {} after it starts", human(ms)),
     };
     let old_files =
         report.files_before.as_ref().map(|old| format!("the old files are in {}\n", old.display()));

@@ -9,7 +9,8 @@ use leasehold_harness::postgres::Postgres;
 use leasehold_harness::process::{clean_command, client_of, text};
 use leasehold_harness::redis::Redis;
 use leasehold_harness::{
-    Server, Stop, Value, WallClock, WatchItem, Watcher, ask, churn, eventually, json, leasehold_bin,
+    Files, Server, Stop, Value, WallClock, WatchItem, Watcher, ask, churn, eventually, json,
+    leasehold_bin,
 };
 
 use crate::{configured, server};
@@ -83,6 +84,49 @@ fn a_wait_below_the_longest_ttl_gets_a_warning() {
 }
 
 #[test]
+fn the_grant_pause_must_be_chosen_although_the_data_has_leases() {
+    let home = tempfile::tempdir().expect("a directory");
+    let (mut server, file) = small(home.path());
+    server.kill9();
+    let dir = home.path().join("new");
+    let data = server.data_dir().to_str().expect("a plain path");
+    let recovery = run(&["recover", "--unsafe-from-one", "--data-dir", data, "--token-floor=auto"]);
+    for output in [restore(&file, &dir, &["--token-floor", "auto"]), recovery] {
+        let said = expect_exit(&output, 64);
+        assert!(said.contains("--wait TIME is missing") && said.contains("--no-wait"), "{said}");
+    }
+    assert!(!dir.exists());
+}
+
+#[test]
+fn a_recovery_that_would_forget_all_settings_needs_a_flag_and_one_that_keeps_them_none() {
+    let mut server = server();
+    let domain = "/v1/domains?domain=pay";
+    server.client().call("PUT", domain, &[("If-None-Match", "*")], br#"{"share":4}"#).ok();
+    let data = server.data_dir().to_str().expect("a plain path").to_owned();
+    let recover = |flags: &[&str]| {
+        let usual = ["recover", "--unsafe-from-one", "--token-floor=auto", "--no-wait"];
+        run(&[&usual[..], &["--data-dir", &data], flags].concat())
+    };
+    // A recovery leaves a snapshot, and a log that begins after it.
+    server.kill9();
+    assert!(recover(&[]).status.success());
+    server.restart();
+    assert_eq!(server.client().get(domain).ok()["share"], 4);
+
+    server.kill9();
+    let state = server.data_dir().join("state.redb");
+    fs::write(&state, "damaged").expect("writable");
+    let before = Files::read(server.data_dir());
+    let said = expect_exit(&recover(&[]), 1);
+    assert!(said.contains("Restore a backup") && said.contains("--forget-settings"), "{said}");
+    assert!(Files::read(server.data_dir()) == before, "a refusal changed a file");
+    assert!(recover(&["--forget-settings"]).status.success());
+    server.restart();
+    assert_eq!(server.client().get(domain).status, 404);
+}
+
+#[test]
 fn a_changed_retention_and_its_history_survive_a_restore() {
     let home = tempfile::tempdir().expect("a directory");
     let file = home.path().join("backup");
@@ -151,11 +195,11 @@ fn a_service_made_of_a_backup_taken_under_load_issues_no_token_twice() {
     let position = client.revision();
 
     let (mut server, dir) = wipe(server);
-    let made = document(&restore(&file, &dir, &["--token-floor", "auto"]));
+    let made = document(&restore(&file, &dir, &["--token-floor", "auto", "--wait", "2500ms"]));
     assert!(made["token_floor"].as_u64() >= taken["last_token"].as_u64().map(|t| t + JUMP));
     assert_ne!(made["cluster_id"], taken["cluster_id"]);
     let hold_ms = made["hold_ms"].as_u64().expect("a number");
-    assert!((2_500..=60_000).contains(&hold_ms), "{made}");
+    assert_eq!(hold_ms, 2_500, "{made}");
     server.restart();
 
     let mut client = server.client();
@@ -194,7 +238,8 @@ fn a_second_restore_starts_higher_on_a_clock_that_is_behind() {
         let mut command = clean_command(leasehold_bin());
         command.envs(clock.environment()).arg("restore").arg(&file);
         command.arg("--data-dir").arg(home.path().join(seconds.to_string()));
-        command.args(["--token-floor", floor, "--output", "json"]).output().expect("it runs")
+        command.args(["--token-floor", floor, "--no-wait", "--output", "json"]);
+        command.output().expect("it runs")
     };
     let (first, second) = (at(600, "auto"), at(540, "auto"));
     assert!(text(&first.stderr).contains("no earlier token floor"));
@@ -221,7 +266,7 @@ fn a_backup_keeps_the_share_of_a_domain() {
     server.client().call("PUT", path, &[("If-None-Match", "*")], br#"{"share":4}"#).ok();
     back_up(&server, &file);
     let (mut server, dir) = wipe(server);
-    document(&restore(&file, &dir, &["--token-floor", "7000", "--no-wait"]));
+    document(&restore(&file, &dir, &["--token-floor", "auto", "--no-wait"]));
     server.restart();
     assert_eq!(server.client().get(path).ok()["share"], 4);
 }
@@ -248,13 +293,14 @@ fn nothing_is_restored_that_could_issue_a_token_twice_or_is_not_whole() {
     let home = tempfile::tempdir().expect("a directory");
     let (server, file) = small(home.path());
     let dir = home.path().join("new");
-    let auto = ["--token-floor", "auto"];
+    let auto = ["--token-floor", "auto", "--no-wait"];
 
     let said = expect_exit(&restore(&file, &dir, &[]), 64);
     assert!(said.contains("--token-floor"), "{said}");
-    let said = expect_exit(&restore(&file, &dir, &["--token-floor", "2"]), 1);
+    let said = expect_exit(&restore(&file, &dir, &["--token-floor", "2", "--no-wait"]), 1);
     assert!(said.contains("below 3") && said.contains("issued twice"), "{said}");
-    let said = expect_exit(&restore(&file, &dir, &["--token-floor", "9007199254740992"]), 1);
+    let said =
+        expect_exit(&restore(&file, &dir, &["--token-floor=9007199254740992", "--no-wait"]), 1);
     assert!(said.contains("2^53"), "{said}");
     let said = expect_exit(&restore(&file, &dir, &["--token-floor", "-1"]), 64);
     assert!(!said.is_empty());
@@ -301,7 +347,7 @@ fn nothing_is_restored_that_could_issue_a_token_twice_or_is_not_whole() {
 
     let said = expect_exit(&run(&["recover", "--data-dir", missing, "--token-floor", "auto"]), 64);
     assert!(said.contains("--unsafe-from-one"), "{said}");
-    let unsafe_from_one = ["recover", "--unsafe-from-one", "--data-dir"];
+    let unsafe_from_one = ["recover", "--unsafe-from-one", "--no-wait", "--data-dir"];
     let said =
         expect_exit(&run(&[&unsafe_from_one[..], &[missing, "--token-floor", "auto"]].concat()), 1);
     assert!(said.contains("nothing to recover"), "{said}");
@@ -320,7 +366,7 @@ fn the_floor_is_above_what_storage_has_seen() {
     let redis = Redis::start();
     let url = redis.url();
     assert!(run(&["fence", "install", "--redis", &url]).status.success());
-    let seen = 3 * JUMP;
+    let seen = 1 << 49;
     let mut connection = redis::Client::open(url.as_str())
         .and_then(|client| client.get_connection())
         .expect("it answers");
@@ -354,7 +400,7 @@ fn the_floor_is_above_what_storage_has_seen() {
     // A role without access restores nothing.
     let stranger = database.replace("postgres@", "nobody@");
     let third = home.path().join("third");
-    let asked = ["--token-floor", "auto", "--fence-url", &stranger];
+    let asked = ["--token-floor", "auto", "--no-wait", "--fence-url", &stranger];
     let output = restore(&file, &third, &asked);
     assert!(!output.status.success() && !third.exists(), "{}", text(&output.stderr));
     // A fence table with a foreign object is not read.
@@ -365,7 +411,7 @@ fn the_floor_is_above_what_storage_has_seen() {
                 RETURN true; END';
         CREATE INDEX ON leasehold.fence (token) WHERE public.bait('x')",
     );
-    let asked = ["--token-floor", "auto", "--fence-url", &database];
+    let asked = ["--token-floor", "auto", "--no-wait", "--fence-url", &database];
     let output = restore(&file, &third, &asked);
     let said = text(&output.stderr);
     assert!(!output.status.success() && !third.exists(), "{said}");
@@ -432,7 +478,7 @@ fn a_restored_history_has_the_slots_of_a_semaphore() {
     let file = file.with_extension("second");
     back_up(&server, &file);
     let (mut server, dir) = wipe(server);
-    document(&restore(&file, &dir, &["--token-floor", "auto"]));
+    document(&restore(&file, &dir, &["--token-floor", "auto", "--no-wait"]));
     server.restart();
     let ended = &server.client().get("/v1/grants?resource=pool").ok()["items"][0];
     assert_eq!((&ended["slot"], &ended["permits"]), (&json!(0), &json!(5)), "{ended}");

@@ -183,9 +183,9 @@ fn keep_counts_and_deletes_only_the_backups_of_its_own_cluster() {
     shell.run(0, &format!("mkdir all; $L backup file; cp file all/{foreign}"));
 
     // A restored cluster has much of its id in common with the original.
+    shell.run(0, &format!("$L restore file --data-dir restored {FLOOR}"));
     shell.server.kill9();
-    let data = shell.server.data_dir().display();
-    shell.run(0, &format!("rm -r '{data}'; $L restore file --data-dir '{data}' {FLOOR}"));
+    leasehold_harness::Files::read(&shell.path("restored")).put(shell.server.data_dir());
     shell.server.restart();
     shell.run(0, &format!("cd all; $L backup {oldest}; cp {oldest} {own}"));
     shell.run(0, &format!("cd all; head -c 40 {own} >{unreadable}; cp {foreign} {newer_foreign}"));

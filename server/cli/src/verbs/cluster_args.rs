@@ -23,8 +23,8 @@ const INIT: &str = "\
 Run this once for nodes with --node-id auto, which never bootstrap a cluster by themselves. Every
 node in their --join list must be reachable and have no data.
 
-Fencing tokens start at 1. If your storage has seen tokens from an earlier cluster, first start the
-nodes with --token-floor.
+Fencing tokens start from the clock, and so above those of an earlier cluster. If that cluster was
+restored or had a token floor, first start the nodes with --token-floor.
 
 `cluster found` is an alias of this command.";
 
@@ -56,10 +56,11 @@ holders have stopped, or if fencing protects everything that they write.";
 const TOKEN_JUMP: &str = "\
 A node cannot tell that its data is an old copy, such as a disk snapshot. With the jump on, the first
 leader after a cold start raises the fencing tokens by 1,000 for each millisecond since the last
-change, so that none is issued again. A failover or a rolling restart causes no jump.
+change, and at least to a value that follows the clock, so that none is issued again. A failover or
+a rolling restart causes no jump.
 
-After 36 minutes without a change, one jump exceeds 32 bits. Before you switch it on, check that all
-storage keeps tokens in 64 bits. `leasehold cluster status` shows the setting.";
+The first jump exceeds 32 bits. Before you switch it on, check that all storage keeps tokens in 64
+bits. `leasehold cluster status` shows the setting.";
 
 /// Bootstrap a cluster, show its status or change its members
 #[derive(Debug, clap::Subcommand)]

@@ -11,7 +11,7 @@ use leasehold_cli::notice;
 use leasehold_node::backup::{self, BackupError, BackupSummary};
 use leasehold_wire::api::Time;
 use std::fs::{self, File};
-use std::io::{self, BufReader, Read as _};
+use std::io::{self, BufReader};
 use std::path::{Path, PathBuf};
 
 /// More runs than this do not begin in one second.
@@ -93,16 +93,8 @@ fn older_of_cluster(new: &Path, cluster: Option<&str>) -> io::Result<Vec<PathBuf
     Ok(own)
 }
 
-/// Reads the cluster id from the first frame, because [`check`] would read the whole file.
-///
-/// The id follows the file's header (20 bytes), the frame's length and checksum (8 bytes), and three
-/// bytes of 1: the frame's kind, its version, and the mark that there is an id.
 fn cluster_of(path: &Path) -> Option<String> {
-    let mut start = [0; 20 + 8 + 3 + 16];
-    File::open(path).ok()?.read_exact(&mut start).ok()?;
-    let (before, id) = start.split_last_chunk()?;
-    let is_known = before.starts_with(b"leasehold backup\x01\0\0\0") && before.ends_with(&[1; 3]);
-    is_known.then(|| format!("{:032x}", u128::from_be_bytes(*id)))
+    backup::cluster_of(File::open(path).ok()?).ok()?
 }
 
 /// The newest comes first.

@@ -46,7 +46,7 @@ mod write;
 #[cfg(test)]
 pub(crate) use frame::Framer;
 pub use new_directory::{FloorChoice, RestoreFailed, Restored};
-pub use read::{BackupError, BackupSummary, check};
+pub use read::{BackupError, BackupSummary, check, cluster_of};
 pub use recover::{RecoverSettings, recover};
 pub use restore::{PlannedRestore, RestoreSettings, refuse_content, restore};
 pub use write::Backup;

@@ -12,9 +12,10 @@ use crate::storage::history::{self, Effects, History, HistorySetup};
 use crate::storage::log::{self, Image};
 use crate::storage::open::{OpenError, agreement, directory, io_error};
 use crate::storage::state::{self, slots};
+use crate::token_floor::clock_floor;
 use crate::token_jump::TokenJump;
 use crate::types::{CommittedLeader, LogId, Member, Membership, SnapshotMeta, StoredMembership};
-use leasehold_core::restore::{FLOOR_MAX, RestoreError, UsedFloor};
+use leasehold_core::restore::{FLOOR_MAX, JUMP, RestoreError, UsedFloor};
 use leasehold_core::{LockTable, Restore};
 use redb::Database;
 use serde::{Serialize, Serializer};
@@ -107,6 +108,16 @@ pub enum RestoreFailed {
         /// The directory.
         path: PathBuf,
     },
+    /// The data no longer tells the cluster's settings, and the operator has not accepted that.
+    #[error(
+        "{}: neither a snapshot nor the start of the Raft log is usable, so a recovered cluster \
+         would have no policies, credentials, domains or limits, and would grant what they forbid",
+        path.display()
+    )]
+    SettingsLost {
+        /// The directory.
+        path: PathBuf,
+    },
     /// An earlier floor was noted, and no automatic floor can be put above it.
     #[error(
         "{}: this file records the token floor of an earlier restore or recovery, and cannot be \
@@ -152,7 +163,7 @@ impl FloorChoice {
     pub(super) fn plan(
         self,
         table: &LockTable,
-        pause_ms: Option<u64>,
+        pause_ms: u64,
         note: Option<&Path>,
     ) -> Result<(Restore, Vec<String>), RestoreFailed> {
         let now_ms = runtime::system_clock_ms();
@@ -175,7 +186,11 @@ impl FloorChoice {
                 }
                 // Tokens above `seen` may have been issued and not written yet.
                 let unrecorded = seen.saturating_sub(table.last_token().0);
-                (table.auto_token_floor(now_ms)?.saturating_add(unrecorded).max(above_used), used)
+                let above_data = table.auto_token_floor(now_ms)?.saturating_add(unrecorded);
+                // A cold start after the data was saved has raised the tokens to the clock's floor.
+                // The margin covers a clock that was ahead then.
+                let above_clock = clock_floor(now_ms) + JUMP;
+                (above_data.max(above_clock).max(above_used), used)
             }
         };
         // Data that has lost its id has lost that setting too, and gets the default.

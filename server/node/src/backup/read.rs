@@ -100,6 +100,11 @@ pub fn check(from: impl Read) -> Result<BackupSummary, BackupError> {
     })
 }
 
+/// The cluster of a backup, as in [`BackupSummary`]. Reads only the first frame.
+pub fn cluster_of(from: impl Read) -> Result<Option<String>, BackupError> {
+    Ok(Reader::begin(from)?.head.cluster.map(|cluster| cluster.to_string()))
+}
+
 pub(super) enum Piece {
     Row(Row),
     History(Parcel),

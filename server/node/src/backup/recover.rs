@@ -30,8 +30,10 @@ pub struct RecoverSettings {
     pub dir: PathBuf,
     /// The token floor.
     pub floor: FloorChoice,
-    /// How long to grant nothing, in milliseconds. The default is the longest TTL of an open lease.
-    pub pause_ms: Option<u64>,
+    /// How long to grant nothing, in milliseconds.
+    pub pause_ms: u64,
+    /// Whether to go on even if the data has lost all policies, credentials, domains and limits.
+    pub may_forget_settings: bool,
 }
 
 /// Starts a new single-node cluster from a node's data, and keeps the old files. Blocks.
@@ -103,7 +105,10 @@ fn make(
     if index == 0 && last.is_none() && losses.is_empty() {
         return Err(RestoreFailed::Nothing { path: dir.clone() });
     }
-    let mut pause_ms = settings.pause_ms;
+    if table.cluster().is_none() && !settings.may_forget_settings {
+        return Err(RestoreFailed::SettingsLost { path: dir.clone() });
+    }
+    let pause_ms = settings.pause_ms;
     let mut needed_ms = needed_pause_ms(&table);
     if is_cut || index > upto || marks.end.possible_loss.is_some() {
         losses.push(format!(
@@ -114,7 +119,6 @@ fn make(
         // The watermark still bounds what the lost entries have granted.
         table.apply(Header { term, at_ms: 0 }, &[Command::RaiseTokenFloor { floor: marks.token }]);
         needed_ms = needed_ms.max(marks.recent_ttl_ms());
-        pause_ms = pause_ms.or(Some(needed_ms).filter(|ms| *ms > 0));
     }
     match (table.cluster(), marks.cluster) {
         (Some(_), _) => {}

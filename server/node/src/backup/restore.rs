@@ -27,8 +27,8 @@ pub struct RestoreSettings {
     pub node: u64,
     /// The token floor.
     pub floor: FloorChoice,
-    /// How long to grant nothing, in milliseconds. The default is the longest TTL in the backup.
-    pub pause_ms: Option<u64>,
+    /// How long to grant nothing, in milliseconds.
+    pub pause_ms: u64,
 }
 
 /// Creates the data directory of a single node from a backup. Blocks.
@@ -136,8 +136,7 @@ pub(super) fn needed_pause_ms(table: &LockTable) -> u64 {
 }
 
 /// A pause of zero is not warned of: it says that every holder has stopped.
-pub(super) fn short_pause_warning(pause_ms: Option<u64>, needed_ms: u64) -> Option<String> {
-    let pause_ms = pause_ms?;
+pub(super) fn short_pause_warning(pause_ms: u64, needed_ms: u64) -> Option<String> {
     (1..needed_ms).contains(&pause_ms).then(|| {
         format!(
             "--wait pauses grants for {pause_ms} ms, but the data shows that a lease may last \

@@ -92,8 +92,12 @@ fn settings(file: &Path, dir: &Path) -> RestoreSettings {
         dir: dir.to_owned(),
         node: 1,
         floor: FloorChoice::Auto { seen: 0 },
-        pause_ms: Some(0),
+        pause_ms: 0,
     }
+}
+
+pub(crate) fn recovery(dir: &Path, floor: FloorChoice) -> RecoverSettings {
+    RecoverSettings { dir: dir.to_owned(), floor, pause_ms: 0, may_forget_settings: false }
 }
 
 /// A backup of a node with some locks, and the newest token in it.
@@ -214,7 +218,7 @@ async fn what_is_restored_holds_nothing_and_issues_no_token_twice() {
     assert_ne!(node.cluster(), cluster);
     assert_eq!(node.stats().await.expect("it leads").counts.grants, 0);
     assert_eq!(how_it_ended(&node, newest).await, Some(EndedHow::Restored));
-    assert_eq!(how_it_ended(&node, 1).await, Some(EndedHow::Released));
+    assert_eq!(how_it_ended(&node, newest - 19).await, Some(EndedHow::Released));
     tells_nothing_whole_of_before(&node, started_ms).await;
     let token = take(&node, "busy/1", 60_000).await.expect("nobody holds it");
     assert!(token > restored.token_floor && token > lost);
@@ -254,7 +258,7 @@ async fn nothing_is_granted_while_an_old_grant_may_be_valid() {
     stop(node).await;
 
     let dir = home.path().join("second");
-    let held = RestoreSettings { pause_ms: None, ..settings(&file, &dir) };
+    let held = RestoreSettings { pause_ms: 700, ..settings(&file, &dir) };
     assert_eq!(restore(&held).expect("the directory is new").pause_ms, 700);
     // A new leader restarts the grant pause: it cannot know how much has elapsed.
     let node = start(&dir).await;
@@ -289,7 +293,7 @@ async fn who_joins_what_was_restored_claims_no_more_than_it() {
     let home = TempDir::new().expect("a directory");
     let mut cluster = Cluster::of(1).await;
     cluster.leader().await;
-    work(&cluster.nodes[&1], 7).await;
+    let newest = work(&cluster.nodes[&1], 7).await;
     let file = home.path().join("backup");
     fs::write(&file, bytes_of(&cluster.nodes[&1]).await).expect("writable");
     cluster.stop(1).await;
@@ -316,7 +320,7 @@ async fn who_joins_what_was_restored_claims_no_more_than_it() {
     let since_ms = new.grants_complete_since_ms();
     assert!(since_ms >= started_ms, "{since_ms} and {started_ms}");
     assert_eq!(since_ms, first.grants_complete_since_ms());
-    assert_eq!(how_it_ended(&new, 1).await, Some(EndedHow::Released));
+    assert_eq!(how_it_ended(&new, newest - 6).await, Some(EndedHow::Released));
     cluster.nodes.insert(id, new);
     cluster.shutdown().await;
 }
@@ -501,11 +505,7 @@ async fn one_node_that_is_left_begins_a_cluster_of_its_own() {
     let dir = image.path();
     let before = fs::read(dir.join("log.wal")).expect("readable");
 
-    let wanted = RecoverSettings {
-        dir: dir.to_owned(),
-        floor: FloorChoice::At(newest - 1),
-        pause_ms: Some(0),
-    };
+    let wanted = recovery(dir, FloorChoice::At(newest - 1));
     recover(&wanted).expect_err("the floor is too low");
     assert_eq!(fs::read(dir.join("log.wal")).expect("readable"), before);
 
@@ -535,13 +535,13 @@ async fn one_node_that_is_left_begins_a_cluster_of_its_own() {
     }
     stop(node).await;
     until_closed(&newer).await;
-    let refused = recover(&RecoverSettings { dir: newer, floor: auto, pause_ms: None });
+    let refused = recover(&recovery(&newer, auto));
     let refused = refused.expect_err("a later release wrote it").to_string();
     assert!(refused.contains("Start a newer release"), "{refused}");
 
     let empty = home.path().join("empty");
     fs::create_dir(&empty).expect("a directory");
-    let nothing = RecoverSettings { dir: empty, floor: auto, pause_ms: None };
+    let nothing = recovery(&empty, auto);
     let refused = recover(&nothing).expect_err("there is nothing");
     assert!(matches!(refused, RestoreFailed::Nothing { .. }), "{refused}");
 }
@@ -557,7 +557,8 @@ async fn a_pause_is_too_short_for_a_lost_grant_and_for_an_unfinished_pause() {
     stop(node).await;
     let is_too_short = |dir: &Path, pause_ms: u64| {
         let floor = FloorChoice::Auto { seen: 0 };
-        let settings = RecoverSettings { dir: dir.to_owned(), floor, pause_ms: Some(pause_ms) };
+        let settings =
+            RecoverSettings { pause_ms, may_forget_settings: true, ..recovery(dir, floor) };
         let warnings = recover(&settings).expect("it is stopped").warnings;
         warnings.iter().any(|warning| warning.contains("a lease may last 600000 ms"))
     };
@@ -630,7 +631,7 @@ async fn a_repeat_gets_the_outcome_of_the_original() {
     fs::write(&file, bytes_of(&node).await).expect("writable");
     stop(node).await;
     let dir = home.path().join("second");
-    restore(&RestoreSettings { pause_ms: None, ..settings(&file, &dir) }).expect("new");
+    restore(&RestoreSettings { pause_ms: 60_000, ..settings(&file, &dir) }).expect("new");
     let node = start(&dir).await;
     match node.acquire(Call::now(), request, 0).await {
         Err(Failure::Refused(Refusal::RequestEnded { token: had, how, .. })) => {
