@@ -206,11 +206,14 @@ test("the history says when it no longer knows", async (t) => {
   const forgetful = await startCluster(1, { flags: ["--history-ms=1000"] });
   t.after(forgetful.stop);
   const [small] = forgetful.nodes;
+  const first = await small.acquire("old", "a");
+  await small.release(first);
+  const token = String(first.token);
   await until("the first grant is trimmed", async () => {
     await small.release(await small.acquire("old", "a"));
-    return (await small.call("GET", "/v1/grants?token=1")).status === 404;
+    return (await small.call("GET", `/v1/grants?token=${token}`)).status === 404;
   });
-  const page = await open(t, small.ui("history", { token: "1", at: "1 h ago" }), { js: false });
+  const page = await open(t, small.ui("history", { token, at: "1 h ago" }), { js: false });
   await shows(page, "Unknown: the history does not cover this token");
   await page.goto(small.ui("history", { resource: "old", at: "1 h ago" }));
   await shows(page, "The grant history no longer covers the requested time");

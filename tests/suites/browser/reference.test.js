@@ -63,5 +63,6 @@ test("every operation is listed, and the service understands its example", async
     // The lease, token, revision or node of an example need not exist.
     assert.match(stdout, / (200|404|409|410|412)$/, `${command}\n${stdout}`);
   }
-  assert.equal((await node.get("/v1/grants", { token: "1" })).items[0].client_id, "example-worker");
+  const { items } = await node.get("/v1/grants");
+  assert.equal(items.at(-1).client_id, "example-worker");
 });

@@ -19,7 +19,9 @@ import { scenePages } from "./harness/pages.js";
 
 /** @typedef {import("playwright-core").Page} Page */
 
-const [cluster, unused] = await Promise.all([startCluster(3), startCluster(1)]);
+// The tokens have 16 digits, the most that a page must show.
+const flags = [`--token-floor=${2 ** 52}`];
+const [cluster, unused] = await Promise.all([startCluster(3, { flags }), startCluster(1)]);
 after(() => Promise.all([cluster.stop(), unused.stop()]));
 const scene = await playScene(await cluster.leader());
 after(scene.stop);
@@ -96,6 +98,28 @@ async function assertNothingClipped(page) {
     }),
   );
   assert.deepEqual(clipped, [], `clipped at ${page.viewportSize()?.width} px`);
+}
+
+/** A token is on one line, and within its cell. @param {Page} page */
+async function assertWholeTokens(page) {
+  const broken = await page.evaluate(() => {
+    const found = [];
+    const texts = document.createTreeWalker(document.body, NodeFilter.SHOW_TEXT);
+    for (let text = texts.nextNode(); text; text = texts.nextNode()) {
+      const token = /\b45\d{14}\b/.exec(text.textContent ?? "");
+      const cell = text.parentElement?.closest("td, dd, p, h1, div");
+      if (!token || !cell) continue;
+      const digits = document.createRange();
+      digits.setStart(text, token.index);
+      digits.setEnd(text, token.index + token[0].length);
+      const lines = [...digits.getClientRects()];
+      const { right } = cell.getBoundingClientRect();
+      const room = right - parseFloat(getComputedStyle(cell).paddingRight);
+      if (lines.length > 1 || lines.some((line) => line.right > room + 1)) found.push(cell.outerHTML);
+    }
+    return found.slice(0, 3);
+  });
+  assert.deepEqual(broken, [], `broken tokens at ${page.viewportSize()?.width} px`);
 }
 
 /** Tab reaches every control, and the focus is seen on each. @param {Page} page */
@@ -182,6 +206,7 @@ test("every page", async (t) => {
       for (const width of [1440, 1150, 390]) {
         await assertFits(plain, width);
         await assertNothingClipped(plain);
+        await assertWholeTokens(plain);
       }
       await assertWholeButtons(plain);
       await assertFits(plain, 360);

@@ -80,9 +80,11 @@ impl Overview<'_> {
         Quorum::of(cluster, |node| node.voter).words()
     }
 
-    /// Whether the cluster is ready, and has never granted a lock.
+    /// Whether the cluster is ready, and has neither clients nor a history.
     fn is_unused(&self) -> bool {
-        self.cx.stats.as_ref().is_ok_and(|stats| stats.last_token == 0 && stats.leader.is_some())
+        let Ok(stats) = &self.cx.stats else { return false };
+        let has_no_history = stats.usage.iter().any(|it| it.name == "history_max" && it.used == 0);
+        stats.leader.is_some() && stats.clients == 0 && has_no_history
     }
 
     fn locks(&self, stats: &api::Stats<'_>) -> String {
