@@ -139,6 +139,11 @@ impl Drop for Gone {
     }
 }
 
+/// The tokens start at 1, so that a test can name them in the text of a request.
+pub(crate) fn node_config(dir: &std::path::Path) -> NodeConfig {
+    NodeConfig { token_jump: leasehold_node::TokenJump::Off, ..NodeConfig::new(1, dir.to_owned()) }
+}
+
 /// Starts node 1 as its own cluster. The HTTP layer sees `leader` instead.
 pub(crate) async fn alone(leader: Leader) -> Alone {
     alone_with([leader]).await
@@ -147,7 +152,7 @@ pub(crate) async fn alone(leader: Leader) -> Alone {
 /// Like [`alone`], with a sequence of leaders.
 pub(crate) async fn alone_with(leaders: impl IntoIterator<Item = Leader>) -> Alone {
     let alone = starting(leaders).await;
-    let config = NodeConfig::new(1, alone.files.path().to_owned());
+    let config = node_config(alone.files.path());
     alone.app.node.take_part(&config).await.expect("an empty directory is bootstrapped");
     alone
 }
@@ -157,7 +162,7 @@ pub(crate) async fn starting(leaders: impl IntoIterator<Item = Leader>) -> Alone
     let files = tempfile::tempdir().expect("a directory");
     let registry = Registry::new();
     let metrics = leasehold_node::Metrics::new(&registry).expect("new names");
-    let config = NodeConfig::new(1, files.path().to_owned());
+    let config = node_config(files.path());
     let node = Node::open(&config, metrics).await.expect("an empty directory");
     let settings = Settings {
         listen: vec![SocketAddr::from(([127, 0, 0, 1], 0))],

@@ -1,10 +1,10 @@
 //! The token floor: a number that all new tokens exceed.
 //!
-//! A new cluster starts at token 1. If the fenced storage has seen higher tokens from an earlier
-//! service, it would refuse every write, so the operator sets a floor above them.
+//! If fenced storage has seen higher tokens from an earlier service, it refuses every new holder,
+//! and accepts the old ones. The [`clock_floor`] prevents that without any setting. The operator
+//! sets a [`TokenFloor`] if the earlier tokens were ahead of the clock, or the token jump is off.
 
 use crate::runtime;
-use crate::token_jump::TokenJump;
 use leasehold_core::restore::{FLOOR_MAX, JUMP, JUMP_A_MS};
 use leasehold_core::{LockTable, Token};
 use parking_lot::Mutex;
@@ -21,10 +21,18 @@ const RISE_PER_MS: u64 = 100;
 /// Caps the rise at [`RISE_PER_MS`], so that a clock which is far ahead cannot use up the tokens. A
 /// correct clock reaches the cap after 89 years.
 const RISE_MAX: u64 = 1 << 48;
-/// Caps the part of an automatic floor that keeps it above an earlier service's token jumps, so
-/// that a clock which is far ahead cannot use up the tokens. A correct clock reaches the cap after
-/// 142 years.
-const JUMPS_MAX: u64 = 1 << 52;
+/// Caps the [`clock_floor`], so that a clock which is far ahead can use up only half of the tokens.
+/// A correct clock reaches the cap after 142 years.
+const CLOCK_RISE_MAX: u64 = 1 << 52;
+
+/// The least value of the token counter after a first start or a cold start at `now_ms`, if the
+/// token jump is on.
+///
+/// It rises faster than any cluster grants. So it is above the tokens of every cluster that started
+/// earlier, unless a restore, a floor or a wrong clock has put that cluster ahead.
+pub(crate) fn clock_floor(now_ms: u64) -> u64 {
+    JUMP + now_ms.saturating_sub(EPOCH_MS).saturating_mul(JUMP_A_MS).min(CLOCK_RISE_MAX)
+}
 
 /// The setting that makes a leader raise the token counter before it grants.
 ///
@@ -63,10 +71,9 @@ impl TokenFloor {
     /// floor.
     #[must_use]
     pub fn above(seen: u64) -> Self {
-        let elapsed_ms = runtime::system_clock_ms().saturating_sub(EPOCH_MS);
-        let rise = JUMP + elapsed_ms.saturating_mul(RISE_PER_MS).min(RISE_MAX);
-        let above_jumps = JUMP + elapsed_ms.saturating_mul(JUMP_A_MS).min(JUMPS_MAX);
-        let floor = seen.saturating_add(rise).max(above_jumps);
+        let now_ms = runtime::system_clock_ms();
+        let rise = JUMP + now_ms.saturating_sub(EPOCH_MS).saturating_mul(RISE_PER_MS).min(RISE_MAX);
+        let floor = seen.saturating_add(rise).max(clock_floor(now_ms));
         Self { least: seen.max(1), raise_to: floor.min(FLOOR_MAX) }
     }
 
@@ -80,18 +87,7 @@ impl TokenFloor {
     /// The value to which the leader must still raise the token counter, or `None` if the floor is
     /// already met.
     pub(crate) fn pending(self, table: &LockTable) -> Option<u64> {
-        if table.last_token().0 >= self.raise_to {
-            return None;
-        }
-        // With the token jump on, a mere restart raises the counter, so a counter above `least`
-        // does not prove that the floor was applied. An automatic floor is at least `JUMP`, so a
-        // lower counter has never had one. Raising that counter does no harm, because with the jump
-        // on nobody can rely on small tokens.
-        let least = match TokenJump::of(table) {
-            TokenJump::On => self.least.max(JUMP),
-            TokenJump::Off => self.least,
-        };
-        (table.last_token().0 < least).then_some(self.raise_to)
+        (table.last_token().0 < self.least.min(self.raise_to)).then_some(self.raise_to)
     }
 }
 

@@ -83,7 +83,7 @@ fn a_restore_is_closed_and_a_new_admin_secret_gets_in() {
     restored.kill9();
     std::fs::remove_dir_all(restored.data_dir()).expect("removed");
     files.ok(&format!(
-        "restore saved --data-dir {} --token-floor 1000 --no-wait",
+        "restore saved --data-dir {} --token-floor auto --no-wait",
         restored.data_dir().display()
     ));
     restored.restart();

@@ -49,7 +49,8 @@ fn holders_and_waiters_have_their_principals_in_reads_and_refusals() {
     let shown = files.ok(&format!("lock pay/x {command}"));
     assert!(shown.contains("w1 (ann)") && shown.contains("w2 (bob)"), "{shown}");
     let acquire = format!("acquire pay/x {command}");
-    files.fails(&acquire, 75, &["held by w1 (ann) from 127.0.0.1 (token 1"]);
+    let token = &lock["holders"][0]["token"];
+    files.fails(&acquire, 75, &[&format!("held by w1 (ann) from 127.0.0.1 (token {token}")]);
     files.fails(&format!("{acquire} --output json"), 75, &[r#""principal":"ann""#]);
 }
 

@@ -15,8 +15,8 @@ BINARY = os.environ["BINARY"]
 PAGE = (TOP / "docs/capacity.md").read_text()
 FUNCTIONS, PREPARE, CLOSE, DRAIN, FLOOR_FLAG, OPEN = re.findall(r"```sh\n(.*?)```", PAGE, re.DOTALL)
 NODES = (1, 2, 3)
-# It is above the page's margin, so that the margin alone cannot make tokens rise.
-OLD_FLOOR = 5_000_000
+# It is far ahead of the clock, so only the page's floor can raise the new cluster's tokens so far.
+OLD_FLOOR = 2**52
 # A binding shortens each TTL to this, which no test outlasts.
 TTL_CAP_MS = 1_800_000
 

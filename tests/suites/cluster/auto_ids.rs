@@ -191,7 +191,8 @@ fn only_the_command_bootstraps_a_cluster_and_only_of_nodes_that_all_answer() {
     assert_eq!(pods.ok(1, "health"), "ready\n");
     let members = pods.members(0);
     assert_eq!([members[0].len(), members[1].len()], [3, 0]);
-    assert_eq!([0, 1, 2].map(|at| pods.token(at, &format!("r{at}"))), [1, 2, 3]);
+    let tokens = [0, 1, 2].map(|at| pods.token(at, &format!("r{at}")));
+    assert_eq!(tokens, [0, 1, 2].map(|nth| tokens[0] + nth));
     pods.fails(1, "cluster found", "belongs to a cluster already");
     pods.fails(1, "cluster replace", "all voters are reachable");
 
@@ -379,14 +380,17 @@ fn initial_members_must_agree_on_a_floor_that_is_certain_and_a_replacement_need_
         pods.nodes[at].set_flag(flag, value);
         pods.empty(at);
     };
-    restart_with(&mut pods, 2, "--token-floor", "1000");
+    let floor = 1_u64 << 50;
+    restart_with(&mut pods, 2, "--token-floor", &floor.to_string());
     pods.fails(0, "cluster found", "the token floor");
-    [0, 1].into_iter().for_each(|at| restart_with(&mut pods, at, "--token-floor", "1000"));
+    for at in [0, 1] {
+        restart_with(&mut pods, at, "--token-floor", &floor.to_string());
+    }
     let nowhere = format!("redis://{}", free_ports(1)[0]);
     restart_with(&mut pods, 2, "--fence-url", &nowhere);
     pods.fails(2, "cluster found", "--fence-url number 1");
     pods.ok(0, "cluster found");
-    assert!(pods.token(0, "first") > 1000);
+    assert!(pods.token(0, "first") > floor);
     pods.nodes[2].ready();
     pods.empty(2);
     pods.until_it_waits_for(2, "cluster replace");

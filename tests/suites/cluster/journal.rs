@@ -95,8 +95,8 @@ fn the_time_before_a_recovery_is_an_outage_and_no_gap() {
     // A stamp within three seconds of a stop counts as a part of it.
     std::thread::sleep(2 * NOTABLE);
     let mut recover = clean_command(leasehold_bin());
-    recover.args(["recover", "--unsafe-from-one", "--token-floor", "auto", "--data-dir"]);
-    let recovered = recover.arg(server.data_dir()).output().expect("it runs");
+    recover.args(["recover", "--unsafe-from-one", "--token-floor", "auto", "--no-wait"]);
+    let recovered = recover.arg("--data-dir").arg(server.data_dir()).output().expect("it runs");
     assert!(recovered.status.success(), "{recovered:?}");
     server.restart();
 

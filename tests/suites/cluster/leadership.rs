@@ -21,10 +21,10 @@ fn a_leader_without_a_quorum_renews_nothing() {
 
 #[test]
 fn a_follower_without_a_quorum_says_so_in_its_log_and_to_probes() {
-    let mut cluster = nodes().flag("--token-floor", 700).start(3);
+    let mut cluster = nodes().flag("--token-floor", 1_u64 << 50).start(3);
     let (leader, follower) = (cluster.leader(), cluster.follower());
     let mut client = cluster.client(follower);
-    assert_eq!(client.acquire(&ask("r", "a", 600_000)).token(), 701);
+    assert_eq!(client.acquire(&ask("r", "a", 600_000)).token(), (1 << 50) + 1);
     let short = client.acquire(&ask("s", "a", 500)).problem(400, "invalid_request");
     assert!(
         short["detail"].to_string().contains("from 1600 (the time of two elections"),

@@ -5,7 +5,8 @@ use std::process::Command;
 
 use leasehold_harness::process::{clean_command, client_of};
 use leasehold_harness::{
-    Cluster, Nodes, Response, Roaming, Value, ask, eventually, json, leasehold_bin, with,
+    Cluster, Files, Nodes, Response, Roaming, Server, Value, ask, eventually, json, leasehold_bin,
+    with,
 };
 
 use crate::PATIENCE;
@@ -65,12 +66,41 @@ fn a_cluster_of_the_last_release_upgrades_node_by_node() {
                     == client.metric("leasehold_command_version")
             });
         }
-        let backup = home.path().join("backup");
-        run(client_of(&released, cluster.node(1)).arg("backup").arg(&backup));
-        let mut restore = clean_command(&released);
-        restore.arg("restore").arg(backup).arg("--data-dir").arg(home.path().join("restored"));
-        run(restore.args(["--token-floor", "auto", "--no-wait"]));
     }
+}
+
+/// The last release does not raise its tokens to the clock, so its own jump is too small.
+#[test]
+#[ignore = "needs the binary of the last release, which the full tier builds"]
+fn a_return_to_an_earlier_backup_or_copy_needs_a_floor_above_the_new_tokens() {
+    let released = std::env::var("LEASEHOLD_RELEASED_BIN").expect("it names that binary");
+    let home = tempfile::tempdir().expect("a directory");
+    let backup = home.path().join("backup");
+    let mut server = Server::builder(&released).start();
+    let take = |server: &Server| server.client().acquire(&ask("r", "a", TTL_CAP_MS)).token();
+    run(client_of(&released, &server).arg("backup").arg(&backup));
+    server.kill9();
+    let copy = Files::read(server.data_dir());
+    server.run_from(leasehold_bin());
+    server.restart();
+    let newest = take(&server);
+    server.run_from(&released);
+
+    let floor = (newest + (1 << 40)).to_string();
+    for (floor, is_enough) in [("auto", false), (&floor, true)] {
+        server.kill9();
+        Files::default().put(server.data_dir());
+        let mut restore = clean_command(&released);
+        restore.arg("restore").arg(&backup).arg("--data-dir").arg(server.data_dir());
+        run(restore.args(["--token-floor", floor, "--no-wait"]));
+        server.restart();
+        assert_eq!(take(&server) > newest, is_enough, "{floor}");
+    }
+    server.kill9();
+    copy.put(server.data_dir());
+    server.set_flag("--token-floor", floor);
+    server.restart();
+    assert!(take(&server) > newest);
 }
 
 #[test]
@@ -193,6 +223,42 @@ fn a_maximum_that_came_too_late_does_not_hinder_the_upgrade() {
             cluster.node_mut(id).set_flag("--command-version-max", 6);
             restart_as_leader(&mut cluster, id, binary);
             assert_all_grant_only_the_second_permit(&cluster, &format!("{turn}-{id}"));
+        }
+    }
+}
+
+/// One cluster is open. The other has no TLS, as behind a proxy or in a mesh.
+#[test]
+#[ignore = "needs the binary of the last release, which the full tier builds"]
+fn a_cluster_beyond_loopback_upgrades_with_the_variable_and_keeps_its_locks() {
+    let released = std::env::var("LEASEHOLD_RELEASED_BIN").expect("it names that binary");
+    let home = tempfile::tempdir().expect("a directory");
+    let [key, admin] = ["cluster.key", "admin.secret"].map(|name| home.path().join(name));
+    run(clean_command(&released).args(["generate", "cluster-key"]).arg(&key));
+    run(clean_command(&released).args(["generate", "credential"]).arg(&admin));
+    let without_tls = Nodes::of(&released)
+        .flag("--auth", "required")
+        .flag("--cluster-key-file", key.display())
+        .flag("--admin-credential-file", admin.display());
+    for nodes in [Nodes::of(&released), without_tls] {
+        let network = leasehold_harness::Network::between(3);
+        // The harness sets LEASEHOLD_INSECURE on the nodes of a network.
+        let mut cluster = nodes.on(&network).start(3);
+        let held = cluster.client(1).acquire(&ask("held", "keeper", TTL_CAP_MS)).token();
+
+        // An operator who has not read the notes is told what to do, and loses nothing.
+        assert!(cluster.stop(1, PATIENCE).success());
+        cluster.node_mut(1).run_from(leasehold_bin());
+        cluster.node_mut(1).set_env("LEASEHOLD_INSECURE", "false");
+        let refused = cluster.node_mut(1).try_restart().expect_err("it is open");
+        assert_eq!(refused.status.code(), Some(64), "{}", refused.output);
+        assert!(refused.output.contains("LEASEHOLD_INSECURE=true"), "{}", refused.output);
+        cluster.node_mut(1).set_env("LEASEHOLD_INSECURE", "true");
+        cluster.restart(1);
+
+        for id in 1..=3 {
+            restart_as_leader(&mut cluster, id, leasehold_bin());
+            assert_eq!(cluster.client(id).holders("held"), [held]);
         }
     }
 }

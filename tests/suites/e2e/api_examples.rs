@@ -39,7 +39,8 @@ fn steady(value: &Value) -> Value {
 
 #[test]
 fn each_example_is_true() {
-    let server = crate::server();
+    // The examples have small tokens.
+    let server = crate::configured().flag("--token-jump", "off").start();
     let mut client = server.client();
     let served = client.get("/v1/openapi.json");
     let document = served.ok();

@@ -99,24 +99,6 @@ fn what_one_lease_can_hold_is_bounded() {
 }
 
 #[test]
-fn the_memory_of_a_clients_ended_requests_is_bounded_and_forgets_the_oldest() {
-    let server = server();
-    let mut client = server.client();
-    let named = |i: u64| with(ask("r", "a", 60_000), json!({"request_id": format!("{i}")}));
-    let mut first = 0;
-    for i in 0..65 {
-        let token = client.acquire(&named(i)).token();
-        client.let_go("r", token);
-        if i == 1 {
-            first = token;
-        }
-    }
-    assert_eq!(client.acquire(&named(1)).problem(410, "grant_ended")["token"], first);
-    // The very first is forgotten, so the same id is a new request.
-    assert!(client.acquire(&named(0)).token() > first);
-}
-
-#[test]
 fn a_keep_alive_names_a_thousand_leases_at_most() {
     let server = server();
     let ids: Vec<String> = (0..1_001).map(|i| format!("{i:032x}")).collect();

@@ -353,7 +353,7 @@ fn history_and_clients_and_reasons_are_reported() {
     let valid = expect_ok(&server, &["grants", "--token", &second.to_string(), "--at", then]);
     assert!(valid.contains("VALID THEN") && valid.trim_end().ends_with("yes"), "{valid}");
     assert!(!table.contains("VALID THEN"), "nobody asked: {table}");
-    expect_exit(&server, &["grants", "--token", "999"], 1);
+    expect_exit(&server, &["grants", "--token", &(second + 999).to_string()], 1);
     assert!(expect_ok(&server, &["grants", "--resource", "s"]).starts_with("No such grant"));
     assert!(expect_ok(&server, &["clients"]).contains("two"));
     let why = expect_ok(&server, &["why", "r", "--client-id", "three"]);

@@ -142,13 +142,15 @@ fn after_a_start_in_the_future_a_new_backup_restores_with_auto_and_an_old_one_wi
     let clock = WallClock::default();
     let mut server = with_old_grant(&clock);
     run(&server, &["backup", &old]);
+    let first = server.client().acquire(&ask("first", "a", 60_000)).token();
     for offset_seconds in [HUNDRED_DAYS, 0, HUNDRED_DAYS, 0] {
         restart_at(&mut server, &clock, offset_seconds);
         cycle(&server, &now_ms().to_string());
     }
     run(&server, &["backup", &new]);
     let last = server.client().acquire(&ask("last", "a", 60_000)).token();
-    assert_eq!(last / 1_000_000 / HUNDRED_DAYS.unsigned_abs(), 1, "one jump pays for both starts");
+    let jumped_seconds = (last - first) / 1_000_000;
+    assert_eq!(jumped_seconds / HUNDRED_DAYS.unsigned_abs(), 1, "one jump pays for both starts");
     let floor = server.client().concern("backups_outrun").expect("a concern")["value"].to_string();
 
     for (file, floor) in [(&new, "auto"), (&old, &floor)] {

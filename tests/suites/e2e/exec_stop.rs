@@ -262,7 +262,7 @@ fn a_reader_of_the_output_and_its_children_finish_under_the_lock() {
     let route = [("route", "renew-lock")];
     let mut renewals = || client.get("/metrics").total("leasehold_http_requests_total", &route);
     // That takes longer than the TTL, and than a sleeping server would be spared.
-    let enough = renewals() + 5;
+    let enough = renewals() + 7;
     eventually("the lock is renewed", || renewals() >= enough || !lives(child));
     assert!(lives(child), "{}", run.read("errors"));
     assert_eq!(server.client().lock("r")["state"], "held");

@@ -235,6 +235,7 @@ fn holders_are_served_while_waiters_have_all_connections() {
 fn a_request_whose_socket_is_closed_already_is_not_proposed() {
     let server = server();
     let (mut observer, mut clients) = (server.client(), [(); 40].map(|()| server.client()));
+    let last_token = observer.get("/v1/stats").ok()["last_token"].clone();
     clients[..20].iter_mut().for_each(|client| drop(client.get("/livez").ok()));
     server.freeze();
     for (nth, mut client) in clients.into_iter().enumerate() {
@@ -247,7 +248,7 @@ fn a_request_whose_socket_is_closed_already_is_not_proposed() {
             .total("leasehold_http_requests_total", &[("route", "acquire-lock")])
             == 40
     });
-    assert_eq!(observer.acquire(&ask("r", "a", HOUR_MS)).token(), 1);
+    assert_eq!(observer.acquire(&ask("r", "a", HOUR_MS)).token() - 1, last_token);
 }
 
 #[test]

@@ -54,12 +54,13 @@ fn every_view_of_a_holder_has_its_address_its_last_renewal_and_its_metadata() {
         "{said}"
     );
 
-    let said = expect_exit(&server, &["force-release", "r", "9", "--reason", "x"], 76);
-    assert!(
-        said.contains("token 9 does not hold r; the token of the current holder is 1"),
-        "{said}"
-    );
-    expect_ok(&server, &["force-release", "r", "1", "--now", "--reason", "host 7 is gone"]);
+    let token = client.holders("r")[0];
+    let wrong = (token + 8).to_string();
+    let said = expect_exit(&server, &["force-release", "r", &wrong, "--reason", "x"], 76);
+    let why = format!("token {wrong} does not hold r; the token of the current holder is {token}");
+    assert!(said.contains(&why), "{said}");
+    let token = token.to_string();
+    expect_ok(&server, &["force-release", "r", &token, "--now", "--reason", "host 7 is gone"]);
     server.crash_and_restart();
     check(&server.client().get("/v1/grants").ok()["items"][0], "lease_metadata");
     let said = expect_ok(&server, &["grants"]);
@@ -95,7 +96,7 @@ fn holding_what_is_not_ones_own_is_an_error() {
     for (asked, why) in [
         (holding("b", "r", token), "granted to a"),
         (holding("a", "s", token), "another resource"),
-        (holding("a", "r", 99), "never issued"),
+        (holding("a", "r", token + 99), "never issued"),
     ] {
         let problem = client.acquire(&asked).problem(409, "conflict");
         assert!(problem["detail"].to_string().contains(why), "{problem}");
@@ -121,9 +122,10 @@ fn what_remains_of_a_grant_that_waited_is_less_than_its_lease() {
 #[test]
 fn a_grant_that_its_own_batch_releases_is_not_called_expired() {
     let server = server();
+    let first = server.client().acquire(&ask("first", "a", 60_000)).token();
     let operations = [
         with(ask("r", "a", 60_000), json!({"op": "acquire"})),
-        json!({"op": "release", "resource": "r", "token": 1}),
+        json!({"op": "release", "resource": "r", "token": first + 1}),
     ];
     let results = server.client().post("/v1/batch", &json!({"operations": operations})).ok();
     assert!(results["results"][0].to_string().contains(r#""how":"released""#), "{results}");
@@ -132,8 +134,10 @@ fn a_grant_that_its_own_batch_releases_is_not_called_expired() {
 #[test]
 fn a_job_may_name_the_lock_of_its_exec_as_held() {
     let script = &format!("{} acquire z --holding n=$FENCING_TOKEN", leasehold_bin());
-    let said = expect_ok(&server(), &["exec", "--resource", "n", "--", "sh", "-c", script]);
-    assert!(said.starts_with("z: token 2"), "{said}");
+    let server = server();
+    let said = expect_ok(&server, &["exec", "--resource", "n", "--", "sh", "-c", script]);
+    let token = server.client().holders("z")[0];
+    assert!(said.starts_with(&format!("z: token {token}")), "{said}");
 }
 
 #[test]
@@ -152,9 +156,10 @@ fn a_backup_has_addresses_also_if_its_request_has_no_user_agent() {
     assert!(curl.expect("curl is there").success());
 
     let mut restored = server;
-    for (file, floor) in [(saved, "9"), (fetched, "99")] {
+    for (file, floor) in [(saved, 1_u64 << 49), (fetched, 1 << 50)] {
         let data = format!("{file}.data");
-        expect_ok(&restored, &["restore", &file, "--data-dir", &data, "--token-floor", floor]);
+        let floor = format!("--token-floor={floor}");
+        expect_ok(&restored, &["restore", &file, "--data-dir", &data, &floor, "--no-wait"]);
         restored.kill9();
         std::fs::remove_dir_all(restored.data_dir()).expect("it is there");
         std::fs::rename(data, restored.data_dir()).expect("one file system");

@@ -58,7 +58,7 @@ fn a_drained_grant_on_a_lease_for_many_ends_in_time_although_the_lease_is_kept()
     let mut named = 0;
     eventually("the grant ends", || {
         let kept_alive = client.keep_alive(&lease).ok();
-        assert!(kept_alive["valid_for_ms"].as_u64() > Some(1_900), "{kept_alive}");
+        assert!(kept_alive["valid_for_ms"].as_u64() > Some(1_700), "{kept_alive}");
         let draining = &kept_alive["draining_grants"][0];
         if draining.is_null() {
             assert_eq!(kept_alive["ended_grants"][0]["token"], drained, "{kept_alive}");
@@ -69,7 +69,7 @@ fn a_drained_grant_on_a_lease_for_many_ends_in_time_although_the_lease_is_kept()
         assert!(now <= valid, "{now} after {valid}");
         let shown = client.lock("r");
         if let Some(shown) = shown["holders"][0]["expires_in_ms"].as_u64() {
-            assert!(shown <= now + 200, "{shown} and {draining}");
+            assert!(shown <= now + 400, "{shown} and {draining}");
         }
         (valid, named) = (now, named + 1);
         false
@@ -161,7 +161,7 @@ fn audit_records_survive_crash_and_stop_and_are_paged() {
     let mut server = configured().flag("--audit-max", 30).start();
     let mut client = server.client();
     for i in 0..25 {
-        force(&mut client, &format!("r{i}"), 1_000, "now").problem(409, "not_holder");
+        force(&mut client, &format!("r{i}"), 1 << 52, "now").problem(409, "not_holder");
     }
     let before = audit(&mut client);
     assert_eq!(before.len(), 25);

@@ -159,6 +159,9 @@ fn validity_leaves_a_margin_for_the_drift_of_clocks() {
     let grant = client.acquire(&ask("r", "a", 3_600_000));
     let renewal = client.renew("r", grant.token());
     for answer in [grant, renewal] {
-        assert!(answer.valid_for().as_secs() <= 3_600 - 36, "{answer}");
+        // Debian's chrony slows a worker's clock down by up to a twelfth.
+        let on_a_slow_clock = answer.valid_for() * 12 / 11;
+        assert!(on_a_slow_clock.as_secs() < 3_600, "{answer}");
+        assert!(answer.valid_for().as_secs() >= 3_239, "the margin is a tenth: {answer}");
     }
 }

@@ -1,12 +1,13 @@
 //! Retention of ended requests and grants, by count, age and size.
 
+use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt as _;
 use std::time::{Duration, Instant};
 
 use leasehold_harness::{Client, Disk, Response, Value, ask, eventually, json, with};
 
 use crate::cli::{expect_exit, expect_ok};
-use crate::configured;
+use crate::{configured, server};
 
 const MIB: u64 = 1 << 20;
 
@@ -47,20 +48,38 @@ fn a_repeat_learns_that_its_grant_ended_also_while_others_hold_the_lock() {
     }
 }
 
+/// The newest three of the cluster's six records are spared.
 #[test]
 fn of_one_client_the_oldest_ended_request_is_forgotten_and_others_keep_theirs() {
-    let server = configured().flag("--client-remembered-max", 3).start();
+    let limited = configured().flag("--client-remembered-max", 1).flag("--remembered-max", 6);
+    let server = limited.start();
     let mut client = server.client();
     let other = cycle(&mut client, &named("other", "0"));
     let tokens: Vec<u64> =
-        (0..5).map(|i| cycle(&mut client, &named("a", &i.to_string()))).collect();
-    for i in [2, 3, 4] {
+        (0..9).map(|i| cycle(&mut client, &named("a", &i.to_string()))).collect();
+    for i in [6, 7, 8] {
         assert_remembered(&mut client, &named("a", &i.to_string()), tokens[i]);
     }
     assert_remembered(&mut client, &named("other", "0"), other);
     // A forgotten id is a new request. While live, it evicts no ended request.
-    assert!(client.acquire(&named("a", "0")).token() > tokens[4]);
-    assert_remembered(&mut client, &named("a", "2"), tokens[2]);
+    assert!(client.acquire(&named("a", "5")).token() > tokens[8]);
+    assert_remembered(&mut client, &named("a", "6"), tokens[6]);
+}
+
+#[test]
+fn a_delayed_batch_gets_nothing_after_all_its_acquires_were_withdrawn() {
+    let server = server();
+    let mut client = server.client();
+    let acquires: Vec<Value> = (0..128).map(|i| named("a", &i.to_string())).collect();
+    for acquire in &acquires {
+        let withdrawal = ["resource", "client_id", "request_id"].map(|it| (it, &acquire[it]));
+        client.post("/v1/withdraw", &json!(BTreeMap::from(withdrawal))).ok();
+    }
+    let batch: Vec<Value> =
+        acquires.into_iter().map(|acquire| with(acquire, json!({"op": "acquire"}))).collect();
+    for result in client.batch(&batch) {
+        assert_eq!(result["problem"]["code"], "grant_ended", "{result}");
+    }
 }
 
 #[test]

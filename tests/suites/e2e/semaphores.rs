@@ -16,6 +16,7 @@ fn in_batch(client: &str, permits: u16) -> Value {
 fn a_batch_takes_permits_up_to_the_limit_and_its_repeat_takes_no_more() {
     let mut server = server();
     let operations = ["1", "2", "3"].map(|id| with(in_batch("a", 2), json!({"request_id": id})));
+    let before = server.client().acquire(&ask("before", "a", 60_000)).token();
     for _ in 0..2 {
         let results = server.client().batch(&operations);
         for slot in 0..2 {
@@ -23,10 +24,10 @@ fn a_batch_takes_permits_up_to_the_limit_and_its_repeat_takes_no_more() {
             assert_eq!(results[slot]["grant"]["permits"], 2, "{results:?}");
         }
         assert_eq!(results[2]["problem"]["code"], "held", "{results:?}");
-        assert_eq!(server.client().holders("pool"), [1, 2]);
+        assert_eq!(server.client().holders("pool"), [before + 1, before + 2]);
         server.crash_and_restart();
     }
-    let release = json!({"op": "release", "resource": "pool", "token": 1});
+    let release = json!({"op": "release", "resource": "pool", "token": before + 1});
     let results = server.client().batch(&[release, in_batch("b", 2)]);
     assert_eq!(results[1]["grant"]["slot"], 0, "{results:?}");
 }
@@ -50,10 +51,13 @@ fn a_waiter_gets_the_slot_that_is_freed_and_readers_see_it() {
     let page = client.get("/ui/lock?resource=pool").to_string();
     assert!(page.contains("<td>Limit of 2</td>"), "{page}");
 
-    client.let_go("pool", 1);
+    let token = first.token();
+    client.let_go("pool", token);
     assert_eq!(waiter.finish().ok()["slot"], 0);
-    let slots =
-        json!([{"slot": 1, "token": 2, "permits": 2}, {"slot": 0, "token": 3, "permits": 2}]);
+    let slots = json!([
+        {"slot": 1, "token": token + 1, "permits": 2},
+        {"slot": 0, "token": token + 2, "permits": 2},
+    ]);
     let lock = client.get("/v1/lock?resource=pool").ok();
     assert_eq!(lock["semaphore"], json!({"permits": 2, "used": 2, "slots": slots}));
     let page = client.get("/ui/lock?resource=pool").to_string();
@@ -69,15 +73,13 @@ fn a_waiter_gets_the_slot_that_is_freed_and_readers_see_it() {
 #[test]
 fn slots_and_their_history_survive_a_restart() {
     let mut server = server();
-    for holder in ["a", "b", "c"] {
-        server.client().acquire(&permit(holder, 3)).token();
-    }
-    server.client().let_go("pool", 2);
+    let tokens = ["a", "b", "c"].map(|holder| server.client().acquire(&permit(holder, 3)).token());
+    server.client().let_go("pool", tokens[1]);
     server.crash_and_restart();
     assert_eq!(server.client().acquire(&permit("d", 3)).ok()["slot"], 1);
     server.stop_and_restart();
     assert_eq!(server.client().acquire(&permit("e", 3)).json()["code"], "held");
-    let ended = &server.client().get("/v1/grants?token=2").ok()["items"][0];
+    let ended = &server.client().get(&format!("/v1/grants?token={}", tokens[1])).ok()["items"][0];
     assert_eq!((&ended["slot"], &ended["permits"]), (&json!(1), &json!(3)), "{ended}");
 }
 

@@ -14,12 +14,12 @@ fn usage(stats: &Value, name: &str) -> (u64, u64) {
 fn stats_count_what_there_is() {
     let server = configured().start();
     let mut client = server.client();
-    client.acquire(&ask("r", "a", 60_000)).token();
+    let token = client.acquire(&ask("r", "a", 60_000)).token();
     let _waiter = server.enqueue(&ask("r", "b", 60_000), 1);
     client.open_lease("c", 60_000);
     let stats = client.get("/v1/stats").ok();
     let counts = ["locks", "grants", "waiters", "leases", "last_token", "node_id", "leader"];
-    assert_eq!(counts.map(|name| stats[name].as_u64()), [1, 1, 1, 3, 1, 1, 1].map(Some));
+    assert_eq!(counts.map(|name| stats[name].as_u64()), [1, 1, 1, 3, token, 1, 1].map(Some));
     assert_eq!(usage(&stats, "waiters_max"), (1, 200_000));
     assert_eq!(usage(&stats, "grants_max"), (2, 2_000_000));
     let latency = stats["latency"].as_array().expect("latency is a list");

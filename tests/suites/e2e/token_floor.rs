@@ -70,23 +70,18 @@ fn auto_goes_above_the_storage_once_and_a_restart_does_not_need_the_storage() {
 }
 
 #[test]
-#[ignore = "needs Redis"]
-fn auto_is_not_satisfied_by_the_jump_of_a_node_that_has_granted_nothing() {
-    let redis = Redis::start();
-    let mut server = server();
-    expect_ok(&server, &["fence", "install", "--redis", &redis.url()]);
-    server.kill9();
-    server.set_flag("--fence-url", redis.url());
-    server.set_flag("--token-floor", "auto");
-    server.restart();
-    let first = take(&server, "r");
-    assert!(first > 1 << 40, "{first}");
+fn a_floor_and_the_clock_count_whichever_is_higher() {
+    let low = take(&configured().flag("--token-floor", 5_000).start(), "r");
+    assert!((1 << 44..1 << 50).contains(&low), "{low}");
+    let high = take(&configured().flag("--token-floor", 1_u64 << 50).start(), "r");
+    assert_eq!(high, (1 << 50) + 1);
 }
 
 #[test]
 fn a_fence_check_of_a_token_that_was_never_issued_asks_for_attention() {
     let server = server();
-    server.client().post("/v1/fence/check", &json!({"resource": "r", "token": 40})).ok();
+    let token = json!(take(&server, "r") + 40);
+    server.client().post("/v1/fence/check", &json!({"resource": "r", "token": token})).ok();
     let concern = concern(&server);
-    assert_eq!((&concern["code"], &concern["threshold"]), (&json!("tokens_behind"), &json!(40)));
+    assert_eq!((&concern["code"], &concern["threshold"]), (&json!("tokens_behind"), &token));
 }

@@ -26,7 +26,8 @@ fn a_waiter_gets_the_lock_with_the_release_and_learns_how_long_it_waited() {
     let waited = grant.ok()["waited_ms"].as_u64().expect("a number");
     assert!(u128::from(waited) <= asked.elapsed().as_millis(), "{grant}");
     // Validity counts from the request, so it includes the wait.
-    assert!(grant.ok()["valid_for_ms"].as_u64() > Some(HOUR_MS / 10 * 9), "{grant}");
+    let valid = grant.ok()["valid_for_ms"].as_u64().expect("a number");
+    assert!(valid + 25 >= (HOUR_MS + waited) * 9 / 10, "{grant}");
 }
 
 #[test]

@@ -385,7 +385,7 @@ fn gone(gone: Gone) -> Problem<'static> {
         Gone::Forgotten => Problem::new(
             410,
             Code::GrantEnded,
-            "the grant ended so long ago that it is no longer in the history",
+            "the history has no grant with this token: it ended long ago, or was never issued",
         ),
         Gone::Never { asked, holders } => never(&asked, &holders),
     }

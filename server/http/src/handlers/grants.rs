@@ -145,8 +145,8 @@ fn unknown(token: Token, why: NoGrant) -> ApiError {
         NoGrant::Forgotten => (
             "forgotten",
             format!(
-                "the grant with token {token} ended so long ago that it is no longer in the \
-                 history. {HOW_TO_KEEP}"
+                "the history has no grant with token {token}: it ended long ago, or was never \
+                 issued. {HOW_TO_KEEP}"
             ),
         ),
     };

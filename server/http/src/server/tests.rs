@@ -7,7 +7,7 @@ use crate::Settings;
 use crate::Sockets;
 use crate::start;
 use crate::testing::parts;
-use leasehold_node::{Metrics, Node, NodeConfig};
+use leasehold_node::{Metrics, Node};
 use prometheus::Registry;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -36,7 +36,7 @@ async fn running_with(change: impl FnOnce(&mut Settings)) -> Running {
     let files = tempfile::tempdir().expect("a directory");
     let registry = Registry::new();
     let metrics = Metrics::new(&registry).expect("new names");
-    let config = NodeConfig::new(1, files.path().to_owned());
+    let config = crate::testing::node_config(files.path());
     let node = Node::start(config, metrics).await.expect("an empty directory is bootstrapped");
     let mut settings = Settings {
         listen: vec![SocketAddr::from(([127, 0, 0, 1], 0))],

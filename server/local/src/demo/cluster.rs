@@ -16,9 +16,10 @@ use tokio::time::sleep;
 pub(super) const DASHBOARD_NODE: u64 = 1;
 const NODES: [u64; 3] = [1, 2, 3];
 
-/// These keep three nodes small on one machine, however long they run.
-const FLAGS: [&str; 6] = [
+/// These keep three nodes small on one machine, however long they run, and their tokens short.
+const FLAGS: [&str; 7] = [
     "--cluster-name=demo",
+    "--token-jump=off",
     "--http-workers=2",
     "--cache-bytes=16777216",
     "--reserve-bytes=4194304",

@@ -18,6 +18,7 @@ use crate::types::{CommittedLeader, Member, StoredMembership};
 use openraft::async_runtime::WatchReceiver as _;
 use parking_lot::Mutex;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
@@ -34,6 +35,9 @@ pub(crate) struct Replica {
     pub(crate) guard: Arc<VoteGuard>,
     pub(crate) witnesses: Arc<Witnesses>,
     pub(crate) restored: Arc<RestoreMark>,
+    /// The token floor with which this process began a new cluster, or else 0. While the last token
+    /// is no higher, that cluster has granted nothing.
+    pub(crate) first_floor: AtomicU64,
     pub(crate) network: SharedNetworkState,
     pub(crate) timing: Timing,
     pub(crate) membership: MembershipState,
@@ -108,7 +112,8 @@ impl Replica {
         let has_started = self.membership.waits_for().is_none();
         let has_members = self.members().nodes().count() > 1;
         let table = self.shared.table.read();
-        let has_granted = table.last_token().0 > 0 && !self.restored.is_unused(&table);
+        let first_floor = self.first_floor.load(Ordering::Relaxed);
+        let has_granted = table.last_token().0 > first_floor && !self.restored.is_unused(&table);
         Some(Standing {
             has_quorum,
             is_used: has_members || has_granted,

@@ -27,7 +27,8 @@ fn way_out(config: &NodeConfig) -> String {
     format!(
         "If the other members of the cluster still serve requests, replace this node: {replace}. \
          If this is the only or the last surviving node, run `leasehold recover --unsafe-from-one \
-         --data-dir {dir} --token-floor auto`, which keeps the intact data and ends all leases"
+         --data-dir {dir} --token-floor auto --wait TTL`, with the longest TTL that your programs \
+         use. It keeps the intact data and ends all leases"
     )
 }
 

@@ -220,9 +220,14 @@ impl Leadership {
             return false;
         }
         let log_version = self.replica.witnesses.log_version();
-        let may_serve =
-            prerequisites::fulfil(&self.replica, leader, self.token_floor, self.term_ends(won))
-                .await;
+        let may_serve = prerequisites::fulfil(
+            &self.replica,
+            leader,
+            self.token_floor,
+            self.seed.token_jump,
+            self.term_ends(won),
+        )
+        .await;
         if !may_serve || self.leader() != Some(leader) {
             return false;
         }

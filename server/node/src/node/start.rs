@@ -452,6 +452,7 @@ async fn start_raft(
         guard: Arc::new(guard),
         witnesses,
         restored: Arc::new(RestoreMark::read(&config.dir)),
+        first_floor: 0.into(),
         id: opened.node,
         raft,
         shared: opened.shared.clone(),

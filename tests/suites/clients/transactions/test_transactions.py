@@ -68,8 +68,7 @@ class Scenarios(unittest.TestCase):
     def setUpClass(cls) -> None:
         cls.db = cls.enterClassContext(local_postgres(BINARY))
         cls.db.sql(SCHEMA)
-        # A driver must not take a token for a 32-bit number.
-        cls.node = cls.enterClassContext(local_node(BINARY, cls.new_home(), "--token-floor", 2**40))
+        cls.node = cls.enterClassContext(local_node(BINARY, cls.new_home()))
         run(BINARY, "health", "--wait", "1m", "--server", cls.node)
         cls.locks = cls.enterClassContext(Client(cls.node))
         cls.worker = cls.start()

@@ -63,7 +63,7 @@ fn never_jumps(size: u64) {
         cluster.hand_over(None);
         tokens.push(grant(&cluster, &format!("transferred/{round}")));
     }
-    assert_eq!(tokens, (1..=tokens.len() as u64).collect::<Vec<_>>());
+    assert_eq!(tokens, (tokens[0]..).take(tokens.len()).collect::<Vec<_>>());
 }
 
 #[test]
@@ -100,15 +100,52 @@ fn run(server: &Server, line: &str) -> String {
     text(&output.stdout)
 }
 
+/// With the high floor, the cluster is ahead of the clock, and only the age of its data helps.
 #[test]
 fn the_holder_that_a_standalone_node_has_forgotten_is_stale() {
+    for floor in [1, 1_u64 << 50] {
+        let mut server = standalone().flag("--token-floor", floor).start();
+        let first = server.client().acquire(&ask("first", "a", 600_000)).token();
+        let (forgotten, next) = roll_back(&mut server, "r");
+        assert!(next > forgotten, "{next} after {forgotten}");
+        let mut client = server.client();
+        assert_eq!(client.renew("r", forgotten).status, 410);
+        assert_eq!(client.holders("first"), [first], "a jump ends no grant");
+    }
+}
+
+#[test]
+fn tokens_rise_if_the_data_is_lost_and_again_if_it_is_found() {
     let mut server = standalone().start();
-    assert_eq!(server.client().acquire(&ask("first", "a", 600_000)).token(), 1);
-    let (forgotten, next) = roll_back(&mut server, "r");
-    assert!(next > forgotten, "{next} after {forgotten}");
-    let mut client = server.client();
-    assert_eq!(client.renew("r", forgotten).status, 410);
-    assert_eq!(client.holders("first"), [1], "a jump ends no grant");
+    let real = server.client().acquire(&ask("r", "a", 600_000)).token();
+    server.kill9();
+    let data = Files::read(server.data_dir());
+    Files::default().put(server.data_dir());
+    server.restart();
+    let stray = server.client().acquire(&ask("r", "b", 600_000)).token();
+    server.kill9();
+    data.put(server.data_dir());
+    server.restart();
+    let next = server.client().acquire(&ask("s", "c", 600_000)).token();
+    assert!(real < stray && stray < next, "{real}, {stray}, {next}");
+}
+
+/// The backup knows nothing of the jump, so the restored cluster does not make it.
+#[test]
+fn an_automatic_floor_covers_a_jump_that_was_switched_on_after_the_backup() {
+    let home = tempfile::tempdir().expect("a directory");
+    let [file, dir] = ["backup", "data"].map(|name| home.path().join(name).display().to_string());
+    let mut server = standalone().flag("--token-jump", "off").start();
+    run(&server, &format!("backup {file}"));
+    run(&server, "cluster token-jump on");
+    server.crash_and_restart();
+    let last = server.client().acquire(&ask("r", "a", 600_000)).token();
+    run(&server, &format!("restore {file} --data-dir {dir} --token-floor auto --no-wait"));
+    server.kill9();
+    Files::read(dir.as_ref()).put(server.data_dir());
+    server.restart();
+    let next = server.client().acquire(&ask("r", "b", 600_000)).token();
+    assert!(next > last, "{next} after {last}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
@@ -144,6 +181,7 @@ fn a_recovery_without_the_log_keeps_the_jump_as_it_was() {
         }
         let mut recover = clean_command(leasehold_bin());
         recover.args(["recover", "--unsafe-from-one", "--no-wait", "--token-floor", "auto"]);
+        recover.arg("--forget-settings");
         let output = recover.arg("--data-dir").arg(server.data_dir()).output().expect("it runs");
         assert!(output.status.success(), "{output:?}");
         server.restart();
@@ -181,7 +219,7 @@ fn a_restore_keeps_the_setting() {
         let dir = home.path().join("data");
         run(
             &server,
-            &format!("restore {file} --data-dir {} --token-floor 9 --no-wait", dir.display()),
+            &format!("restore {file} --data-dir {} --token-floor auto --no-wait", dir.display()),
         );
         server.kill9();
         Files::read(&dir).put(server.data_dir());
@@ -200,16 +238,17 @@ fn a_clock_that_is_behind_changes_nothing_and_one_far_ahead_leaves_tokens() {
         .into_iter()
         .fold(standalone(), |it, (name, value)| it.env(name, &value));
     let mut server = builder.start();
+    let first = server.client().acquire(&ask("first", "a", 600_000)).token();
     let mut next_after_restart = |ahead_seconds: i64, resource: &str| {
         server.kill9();
         clock.step(ahead_seconds);
         server.restart();
         server.client().acquire(&ask(resource, "a", 600_000)).token()
     };
-    assert_eq!(next_after_restart(-3_600, "behind"), 1);
+    assert_eq!(next_after_restart(-3_600, "behind"), first + 1);
 
     let ahead = next_after_restart(200 * YEAR_SECONDS, "ahead");
-    assert_eq!(ahead, 2 + (1 << 48), "one jump covers nine years at most");
+    assert_eq!(ahead, (1 << 52) + (1 << 40) + 1, "half of the tokens are left");
     let still_ahead = next_after_restart(200 * YEAR_SECONDS, "still-ahead");
     assert!(still_ahead < ahead + (1 << 32), "the same error counts once: {still_ahead}");
     assert_eq!(next_after_restart(0, "corrected"), still_ahead + 1);

@@ -7,6 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
+use leasehold_client::wire::Time;
 use leasehold_harness::process::clean_command;
 use leasehold_harness::{Server, Value, WallClock, ask, eventually, json, leasehold_bin, with};
 
@@ -20,6 +21,7 @@ const JOURNAL: &str = "journal.json";
 const HOUR_S: i64 = 3_600;
 /// Tokens jump by 1,000 for each millisecond.
 const JUMP_OF_AN_HOUR: u64 = 3_600_000_000;
+const START_OF_2026_MS: u64 = 1_767_225_600_000;
 
 fn single_nodes() -> Vec<PathBuf> {
     directories_with(JOURNAL)
@@ -62,15 +64,18 @@ fn the_journal_keeps_its_entries_and_figures() {
 
 #[test]
 #[ignore = "needs libfaketime"]
-fn tokens_jump_by_the_age_of_the_data() {
+fn the_small_tokens_of_old_data_jump_to_the_clock() {
     for dir in single_nodes() {
         let clock = WallClock::default();
         let mut server = stopped_on(&read(&dir));
         start_two_hours_after_recording(&mut server, &clock, &dir);
         let mut client = client_as("deputy", &server, &dir);
-        let before = client.holders("held")[0];
-        let jump = client.acquire(&ask("new", "a", LONG)).token() - before;
-        assert!((JUMP_OF_AN_HOUR..3 * JUMP_OF_AN_HOUR).contains(&jump), "{jump}");
+        assert!(client.holders("held")[0] < 1 << 32);
+        let grant = client.acquire(&ask("new", "a", LONG)).ok();
+        let granted_at = grant["granted_at"].as_str().and_then(Time::read).expect("a time");
+        let by_clock = (1 << 40) + (granted_at.0 - START_OF_2026_MS) * 1_000;
+        let token = grant["token"].as_u64().expect("a token");
+        assert!(token.abs_diff(by_clock) < JUMP_OF_AN_HOUR, "{grant}");
     }
 }
 

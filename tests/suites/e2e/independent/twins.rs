@@ -22,7 +22,7 @@ const LOCKS_PER_DOMAIN: u64 = 4;
 /// The longest wait that the policies allow. A wait for a held lock always runs out.
 const WAIT_MAX_MS: u64 = 5;
 /// No twin issues it, so it needs no translation.
-const UNKNOWN_TOKEN: u64 = 1 << 40;
+const UNKNOWN_TOKEN: u64 = 1 << 52;
 
 /// Fields whose values differ between the twins. Only their presence is compared.
 const VARYING: [&str; 13] = [

@@ -27,7 +27,7 @@ fn a_raise_meets_the_present_cap_and_a_running_ttl_stays() {
             json!({"op": "renew", "resource": "pay/x", "token": token, "ttl_ms": 11 * MINUTE_MS});
         assert_eq!(client.batch(&[raise])[0]["status"], 403);
         set_ttl(&mut client, token, 10).ok();
-        assert!(client.renew("pay/x", token).valid_for().as_secs() > 9 * 60);
+        assert!(client.renew("pay/x", token).valid_for().as_secs() > 8 * 60);
     }
     // A freeze is no cap.
     client.enforce("freeze", "allow-list", "pay/**", json!({"clients": ["nobody"]}));

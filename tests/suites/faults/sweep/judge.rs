@@ -7,7 +7,7 @@
 
 use std::time::{Duration, Instant};
 
-use leasehold_harness::process::{clean_command, client_of};
+use leasehold_harness::process::{clean_command, client_of, text};
 use leasehold_harness::{
     Client, Refused, Roaming, Server, Value, ask, eventually, free_ports, json, leasehold_bin,
     within,
@@ -22,9 +22,7 @@ const SPARE_ID: u64 = 4;
 pub(super) fn outcome(scene: &mut Scene, alone_first: bool) {
     let Some(witness) = scene.witness else {
         if let Err(refused) = scene.cluster.try_begin(scene.victim) {
-            let command = named(&refused, "recover");
-            let output = clean_command(leasehold_bin()).args(&command).output().expect("it runs");
-            assert!(output.status.success(), "{command:?}: {output:?}");
+            recover(named(&refused, "recover"));
             scene.cluster.restart(scene.victim);
         }
         return check(scene, &[]);
@@ -63,6 +61,18 @@ pub(super) fn outcome(scene: &mut Scene, alone_first: bool) {
         Server::builder(leasehold_bin()).flag("--node-id", SPARE_ID).flag("--reserve-bytes", 0);
     let spare = spare.flag("--peer-listen", free_ports(1)[0]).flag("--join", leader.url()).start();
     check(scene, &[&spare]);
+}
+
+/// Fills in the TTL, and gives up the settings if the command says that they are lost.
+fn recover(mut command: Vec<String>) {
+    let ttl = command.iter_mut().find(|word| *word == "TTL").expect("it asks for a pause");
+    *ttl = format!("{TTL_MS}ms");
+    let mut recover = clean_command(leasehold_bin());
+    let mut output = recover.args(&command).output().expect("it runs");
+    if text(&output.stderr).contains("`--forget-settings`") {
+        output = recover.arg("--forget-settings").output().expect("it runs");
+    }
+    assert!(output.status.success(), "{command:?}: {output:?}");
 }
 
 /// The arguments of the command with this beginning, which the refusal must name.

@@ -12,7 +12,7 @@ const RING: usize = 16 << 10;
 const HEAD: usize = 16;
 
 /// Contents by name.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub struct Files(pub BTreeMap<String, Vec<u8>>);
 
 impl std::fmt::Debug for Files {

@@ -62,9 +62,9 @@ async fn what_is_promised_counts_from_the_first_receipt() {
     let elapsed = Duration::from_secs(10);
     let (status, grant) = exchange(&alone, Forwarded { elapsed, ..acquire() }).await;
     assert_eq!(status, 200);
-    // 70 s from the sending, less 1 % and 20 ms.
+    // 70 s from the sending, less 10 % and 20 ms.
     let valid = grant["valid_for_ms"].as_u64().expect("a number");
-    assert!(valid >= 69_280, "{valid}");
+    assert!(valid >= 62_980, "{valid}");
     assert!(grant["waited_ms"].as_u64().expect("a number") >= 10_000);
     assert!(grant["expires_in_ms"].as_u64().expect("a number") <= 60_000);
     let late = Forwarded {

@@ -157,6 +157,10 @@ pub(crate) async fn caught_up(node: &Node, with: &Node) {
     while node.revision() < with.revision() {
         news.changed().await.expect("it lives");
     }
+    // A change of the members has no revision.
+    let applied = with.inner.replica.shared.applied().map(|id| id.index);
+    let wait = node.inner.replica.raft.wait(None);
+    wait.applied_index_at_least(applied, "it catches up").await.expect("it lives");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -5,7 +5,9 @@
 //! - The **token jump** is needed after a [cold start](crate::cluster::witness), when the state may
 //!   be an old copy. The cluster may have gone on after that copy was made, and issued tokens that
 //!   the copy knows nothing of. It issued fewer than 1,000 a millisecond, so a jump of 1,000 for
-//!   each millisecond of the state's age passes them all.
+//!   each millisecond of the state's age passes them all. The jump goes at least to the
+//!   [clock's floor](crate::token_floor::clock_floor), and so does a new cluster, which may replace
+//!   a cluster whose data is lost.
 //! - The [**token floor**](crate::token_floor) is needed while the cluster's tokens are below it.
 //! - The [**command version**](crate::leader::command_version) must be raised if the cluster is new,
 //!   or its data is from an old release.
@@ -39,9 +41,11 @@ pub(crate) async fn fulfil(
     replica: &Replica,
     leader: CommittedLeader,
     token_floor: TokenFloor,
+    initial_jump: TokenJump,
     term_ends: impl Future<Output = ()>,
 ) -> bool {
     let needs_jump = needs_jump(replica, leader).await;
+    let is_new = replica.shared.table.read().cluster().is_none();
     let snapshot = replica.raft.data_metrics().borrow_watched().snapshot;
     let snapshot_term = snapshot.map_or(0, |id| id.leader_id.term);
     let winner = Winner {
@@ -50,6 +54,7 @@ pub(crate) async fn fulfil(
         stamped_term: replica.shared.stamped_term.load(Ordering::Relaxed).max(snapshot_term),
         has_other_members: replica.members().nodes().count() > 1,
         needs_jump,
+        begins_with_jump: is_new && initial_jump == TokenJump::On,
         pause: replica.guard.log_end().required_pause,
         token_floor,
         command_version_min: replica.identity.command_version_min(),
@@ -77,7 +82,9 @@ pub(crate) async fn fulfil(
 }
 
 fn log_steps(winner: &Winner, table: &LockTable) {
-    if let Some(floor) = winner.jump_to(table) {
+    if winner.needs_jump
+        && let Some(floor) = winner.jump_to(table)
+    {
         tracing::info!(
             last_token = table.last_token().0,
             floor,
@@ -115,10 +122,14 @@ async fn needs_jump(replica: &Replica, leader: CommittedLeader) -> bool {
 /// Returns whether the batch was applied before `term_ends` completed.
 async fn commit(replica: &Replica, batch: Batch, term_ends: impl Future<Output = ()>) -> bool {
     let was_unused = replica.restored.is_unused(&replica.shared.table.read());
+    let was_new = replica.shared.table.read().cluster().is_none();
     let is_committed = tokio::select! {
         written = replica.raft.client_write(Arc::new(batch)) => written.is_ok(),
         () = term_ends => false,
     };
+    if is_committed && was_new {
+        replica.first_floor.store(replica.shared.table.read().last_token().0, Ordering::Relaxed);
+    }
     // A restored directory counts as unused while its last token equals a saved mark. This batch
     // may have raised the last token without granting anything, so the mark must follow.
     if is_committed && was_unused {

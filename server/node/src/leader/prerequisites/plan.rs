@@ -1,7 +1,7 @@
 //! Decides what the winner of an election must do before it serves. There is no I/O here.
 
 use crate::log_end::GrantPause;
-use crate::token_floor::TokenFloor;
+use crate::token_floor::{TokenFloor, clock_floor};
 use leasehold_core::command::{Action, Administer};
 use leasehold_core::restore::JUMP_A_MS;
 use leasehold_core::{Command, LockTable, Principal};
@@ -20,6 +20,8 @@ pub(super) struct Winner {
     pub(super) has_other_members: bool,
     /// Whether the token jump is switched on, and the election was a cold start.
     pub(super) needs_jump: bool,
+    /// Whether the cluster is new, and this node would begin it with the token jump on.
+    pub(super) begins_with_jump: bool,
     /// The newest grant pause that the vote guard has agreed to after a possible loss of log
     /// entries. It may have been committed long ago, which `GrantPause::is_pending` tells.
     pub(super) pause: GrantPause,
@@ -48,8 +50,8 @@ pub(super) enum Plan {
 
 impl Winner {
     pub(super) fn plan(&self, table: &LockTable) -> Plan {
-        let jump_to = self.jump_to(table);
-        let jump = jump_to.map_or(0, |floor| floor - table.last_token().0);
+        // Only the age counts for the terms. The clock's floor says nothing about elections.
+        let jump = table.token_floor_by_age(self.now_ms).saturating_sub(table.last_token().0);
         if let Some(term) = self.term_to_skip_to(jump) {
             return Plan::SkipTo { term };
         }
@@ -63,7 +65,7 @@ impl Winner {
         if self.pause.is_pending(table) {
             commands.push(self.pause_grants());
         }
-        if let Some(floor) = jump_to.max(self.token_floor.pending(table)) {
+        if let Some(floor) = self.jump_to(table).max(self.token_floor.pending(table)) {
             commands.push(Command::RaiseTokenFloor { floor });
         }
         // This comes last, because the raise from version 6 grants locks to waiters. Before the
@@ -74,9 +76,16 @@ impl Winner {
     }
 
     /// The value to which the token counter must jump, if it must.
+    ///
+    /// A cold start needs the clock's floor too. An empty cluster may have run in the meantime, and
+    /// its tokens would otherwise be above those of the real data.
     pub(super) fn jump_to(&self, table: &LockTable) -> Option<u64> {
-        let floor = table.token_floor_by_age(self.now_ms);
-        (self.needs_jump && floor > table.last_token().0).then_some(floor)
+        let floor = match (self.needs_jump, self.begins_with_jump) {
+            (true, _) => table.token_floor_by_age(self.now_ms).max(clock_floor(self.now_ms)),
+            (false, true) => clock_floor(self.now_ms),
+            (false, false) => return None,
+        };
+        (floor > table.last_token().0).then_some(floor)
     }
 
     /// The term that this leader must skip to after a cold start; `None` if it can keep its term.
@@ -114,12 +123,13 @@ impl Winner {
 mod tests {
     use super::*;
     use leasehold_core::Header;
+    use leasehold_core::restore::JUMP;
 
     const WRITTEN_MS: u64 = 5_000;
 
     fn every_winner() -> Vec<Winner> {
         let mut all = Vec::new();
-        for pause in [GrantPause::default(), GrantPause { floor: 70, ttl_ms: 9_000 }] {
+        for pause in [GrantPause::default(), GrantPause { floor: JUMP + 70, ttl_ms: 9_000 }] {
             for now_ms in [0, WRITTEN_MS, WRITTEN_MS + 1, WRITTEN_MS + 900, 86_400_000] {
                 for needs_jump in [false, true] {
                     all.extend([false, true].map(|has_other_members| Winner {
@@ -128,6 +138,7 @@ mod tests {
                         stamped_term: 3,
                         has_other_members,
                         needs_jump,
+                        begins_with_jump: false,
                         pause,
                         token_floor: TokenFloor::default(),
                         command_version_min: Command::OLDEST_SERVED,
@@ -140,9 +151,11 @@ mod tests {
     }
 
     /// Follows the plans until the winner serves.
-    fn follow_plans(winner: &mut Winner, election_ms: u64) -> LockTable {
+    fn follow_plans(winner: &mut Winner, last_token: u64, election_ms: u64) -> LockTable {
         let mut table = LockTable::default();
-        table.apply(Header { term: winner.stamped_term, at_ms: WRITTEN_MS }, &[]);
+        let written = Header { term: winner.stamped_term, at_ms: WRITTEN_MS };
+        table.apply(written, &[Command::RaiseCommandVersion { to: Command::SECOND }]);
+        table.apply(written, &[Command::RaiseTokenFloor { floor: last_token }]);
         for _ in 0..4 {
             match winner.plan(&table) {
                 Plan::Serve => return table,
@@ -163,10 +176,11 @@ mod tests {
     fn every_winner_commits_just_its_prerequisites_however_slow_its_elections_are() {
         for election_ms in [0, 100, 60_000] {
             for mut winner in every_winner() {
-                let table = follow_plans(&mut winner, election_ms);
+                let table = follow_plans(&mut winner, JUMP, election_ms);
                 let age_ms = winner.now_ms.saturating_sub(WRITTEN_MS);
                 let jump = if winner.needs_jump { age_ms * JUMP_A_MS } else { 0 };
-                assert_eq!(table.last_token().0, jump.max(winner.pause.floor), "{winner:?}");
+                let last_token = winner.pause.floor.max(JUMP + jump);
+                assert_eq!(table.last_token().0, last_token, "{winner:?}");
                 assert_eq!(table.command_version(), Command::OLDEST_SERVED, "{winner:?}");
                 assert_eq!(table.pause_ms(), winner.pause.ttl_ms, "{winner:?}");
                 if winner.needs_jump && winner.has_other_members {
@@ -176,5 +190,40 @@ mod tests {
                 }
             }
         }
+    }
+
+    /// 2026-01-02T00:00:00Z, and the floor of that moment.
+    const DAY_TWO_MS: u64 = 1_767_312_000_000;
+    const DAY_TWO_FLOOR: u64 = JUMP + 86_400_000_000;
+
+    fn founder(now_ms: u64) -> Winner {
+        Winner { begins_with_jump: true, has_other_members: true, now_ms, ..every_winner()[0] }
+    }
+
+    #[test]
+    fn a_new_cluster_begins_at_the_clock_however_wrong_that_is_and_skips_no_term() {
+        for (now_ms, floor) in
+            [(0, JUMP), (DAY_TWO_MS, DAY_TWO_FLOOR), (u64::MAX / 4, JUMP + (1 << 52))]
+        {
+            let mut winner = founder(now_ms);
+            assert_eq!(follow_plans(&mut winner, 0, 0).last_token().0, floor);
+            assert_eq!(winner.term, 4);
+        }
+    }
+
+    #[test]
+    fn a_cold_start_catches_up_with_the_clock_and_skips_terms_only_for_its_age() {
+        let winner = Winner { needs_jump: true, begins_with_jump: false, ..founder(DAY_TWO_MS) };
+        let mut table = LockTable::default();
+        table.apply(Header { term: 3, at_ms: DAY_TWO_MS - 1 }, &[]);
+        let Plan::Commit(commands) = winner.plan(&table) else { panic!("it skips terms") };
+        assert!(commands.contains(&Command::RaiseTokenFloor { floor: DAY_TWO_FLOOR }));
+    }
+
+    #[test]
+    fn an_automatic_floor_keeps_its_margin_above_storage_that_is_just_behind_the_clock() {
+        let seen = DAY_TWO_FLOOR - 1;
+        let mut winner = Winner { token_floor: TokenFloor::above(seen), ..founder(DAY_TWO_MS) };
+        assert!(follow_plans(&mut winner, 0, 0).last_token().0 >= seen + JUMP);
     }
 }

@@ -2,7 +2,7 @@
 
 use super::tests::{contents, refused};
 use super::{Opened, Setup, open, probe};
-use crate::backup::{FloorChoice, RecoverSettings, recover};
+use crate::backup::{FloorChoice, recover};
 use crate::codec;
 use crate::storage::fatal::AnyError;
 use crate::storage::log::Image;
@@ -158,7 +158,7 @@ fn a_recovery_reads_both_formats_alike_and_keeps_the_old_files() {
         drop(open_as(migrated.path(), node));
         let [first, second] = [old, migrated].map(|dir| {
             let (mut before, floor) = (contents(dir.path()), FloorChoice::At(1 << 40));
-            let settings = RecoverSettings { dir: dir.path().to_owned(), floor, pause_ms: None };
+            let settings = crate::backup::tests::recovery(dir.path(), floor);
             let done = recover(&settings).expect("it is stopped");
             before.retain(|file, _| file != "lock" && file != "reserve");
             assert!(contents(&done.files_before.expect("there were files")) == before);

@@ -9,9 +9,9 @@ use super::storm::Fault;
 use crate::PATIENCE;
 use crate::job::Job;
 
-/// A holder's TTL exceeds the time of a failover by this much. It covers the pause between two
-/// renewals, and the margin that the service takes off a validity.
-const TTL_BEYOND_FAILOVER: Duration = Duration::from_millis(500);
+/// A holder's validity exceeds the time of a failover by about this much. It covers the pause between
+/// two renewals.
+const VALID_BEYOND_FAILOVER: Duration = Duration::from_millis(500);
 const RENEW_EVERY: Duration = Duration::from_millis(100);
 
 /// Whether these faults take one node at most.
@@ -45,9 +45,10 @@ impl Chaos<'_, '_> {
         Job::TTL.max(7 * self.mix.profile.election_max)
     }
 
-    /// Takes the steps, and asserts that a holder whose TTL just exceeds a failover keeps its lock.
+    /// Takes the steps, and asserts that a holder whose validity just exceeds a failover keeps its lock.
     pub(super) fn beside_a_holder(&mut self, steps: impl FnOnce(&mut Self)) {
-        let ttl = self.bounds.failover + TTL_BEYOND_FAILOVER;
+        // The service takes a tenth off the TTL.
+        let ttl = (self.bounds.failover + VALID_BEYOND_FAILOVER) * 10 / 9;
         let request = ask("holder/operation", "holder", ttl.as_millis() as u64);
         let request = with(request, json!({"request_id": self.unique_name()}));
         let mut roaming = Roaming::by(self.trial.cluster.book());

@@ -3,7 +3,8 @@
 use super::compaction::purge;
 use super::{Cluster, caught_up, operator, token};
 use crate::answer::{Call, Failure};
-use crate::backup::{FloorChoice, RecoverSettings, RestoreSettings, recover, restore};
+use crate::backup::tests::recovery;
+use crate::backup::{FloorChoice, RestoreSettings, recover, restore};
 use crate::change::{ChangeKind, WatchFilter};
 use crate::node::Node;
 use crate::node::tests::acquire;
@@ -89,11 +90,11 @@ async fn restart_recovery_and_every_backup_keep_the_catalog() {
     for way in ["restart", "recover", "restore"] {
         cluster.stop(1).await;
         let dir = cluster.config(1).dir;
-        let floor = FloorChoice::At(1 << 40);
-        let pause_ms = Some(0);
+        let floor = FloorChoice::Auto { seen: 0 };
+        let pause_ms = 0;
         until_closed(&dir).await;
         if way == "recover" {
-            recover(&RecoverSettings { dir, floor, pause_ms }).expect("it is stopped");
+            recover(&recovery(&dir, floor)).expect("it is stopped");
         } else if way == "restore" {
             fs::remove_dir_all(&dir).expect("it is stopped");
             restore(&RestoreSettings { file: file.clone(), dir, node: 1, floor, pause_ms })
