@@ -23,6 +23,7 @@ the first lock.
 
 CMD does not inherit LEASEHOLD_CREDENTIAL, so it needs a credential file to call Leasehold itself.
 It inherits LEASEHOLD_CREDENTIAL_FILE and LEASEHOLD_CREDENTIAL_COMMAND unless a flag overrides them.
+It inherits LEASEHOLD_SECRETS_DIR unless such a flag or LEASEHOLD_CREDENTIAL overrides it.
 It also inherits LEASEHOLD_HEADERS.
 
 The lock is renewed about four times per TTL. If a renewal fails, exec warns once. If none succeeds

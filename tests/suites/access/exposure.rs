@@ -82,6 +82,18 @@ fn one_directory_secures_a_node_and_lets_the_commands_in() {
     let output = whoami.env("LEASEHOLD_CREDENTIAL_FILE", "reader").output().expect("it runs");
     assert!(text(&output.stdout).contains("reader"), "{output:?}");
 
+    // A job gets the directory only if `exec` has acted as the admin too.
+    let create = "credential create --role client --principal job";
+    files.write("job", files.ok(&format!("{create} {admin}")));
+    for (flags, is_admin) in [(&[][..], true), (&["--credential-file", "job"], false)] {
+        let mut exec = clean_command(leasehold_bin());
+        exec.current_dir(files.path("")).env("LEASEHOLD_SECRETS_DIR", "secrets");
+        exec.args(["exec", "-r", "b"]).args(server.split(' ')).args(flags);
+        let output = exec.args(["--", "env"]).output().expect("it runs");
+        assert!(output.status.success(), "{output:?}");
+        assert_eq!(text(&output.stdout).contains("LEASEHOLD_SECRETS_DIR"), is_admin);
+    }
+
     // The health check of the image has the node's variables, and speaks plain HTTP.
     let mut health = clean_command(leasehold_bin());
     health.arg("health").env("LEASEHOLD_LISTEN", node.addr().to_string());

@@ -1,6 +1,8 @@
 //! What `leasehold exec` stops, what it spares, and how gently.
 
 use std::fs;
+use std::io::Write as _;
+use std::net::TcpListener;
 use std::process::{Child, Stdio};
 
 use leasehold_harness::process::{
@@ -301,6 +303,51 @@ fn a_reader_that_is_stopped_before_its_end_is_no_success() {
         assert!(!lives(reader));
         assert_eq!(run.read("errors").contains("unfinished: "), code == 74);
     }
+}
+
+#[test]
+fn a_pipeline_that_the_job_forgot_does_not_take_its_stop_for_the_end_of_the_data() {
+    let server = server();
+    let script = "sh step writer | { cat > part; mv part whole; } &
+        until [ -s writer -a -e part ]; do sleep 0.02; done";
+    let mut run = bash(&server, &["-r", "r"], script);
+    assert_eq!(run.exit_code(), Some(0));
+    assert!(run.read("errors").contains("stopped: "), "{}", run.read("errors"));
+    assert!(!run.dir.path().join("whole").exists());
+}
+
+#[test]
+fn an_upload_of_a_parallel_script_may_wait_long_for_its_answer() {
+    let server = server();
+    let store = TcpListener::bind("127.0.0.1:0").expect("a port is free");
+    let port = store.local_addr().expect("it is bound").port();
+    let upload =
+        format!("exec 3<>/dev/tcp/127.0.0.1/{port}; cat >&3; read x <&3; echo $x > answer");
+    // Like `./backup.sh &`, a shell of its own passes the ignored SIGINT on to its readers.
+    let script = format!(
+        "echo \"echo data > >({})\" > backup; bash backup & wait",
+        upload.replace('$', "\\$")
+    );
+    let mut run = bash(&server, &["-r", "r", "--ttl", "3s"], &script);
+    let (mut connection, _) = store.accept().expect("the upload begins");
+    let mut client = server.client();
+    let route = [("route", "renew-lock")];
+    let mut renewals = || client.get("/metrics").total("leasehold_http_requests_total", &route);
+    // That takes longer than a sleeping server would be spared.
+    let enough = renewals() + 6;
+    let mut has_ended = || run.exec.try_wait().expect("it is ours").is_some();
+    eventually("the lock is renewed", || renewals() >= enough || has_ended());
+    connection.write_all(b"stored\n").expect("the connection is open");
+    assert_eq!((run.exit_code(), run.read("answer").as_str()), (Some(0), "stored\n"));
+}
+
+#[test]
+fn a_reader_outlasts_a_leftover_that_ignores_sigterm_and_keeps_its_pipe_open() {
+    let server = server();
+    let script = "exec > >(cat > part; mv part whole); (trap \"\" TERM; exec sh step deaf) &
+        until [ -s deaf ]; do sleep 0.02; done; echo data";
+    let mut run = bash(&server, &["-r", "r"], script);
+    assert_eq!((run.exit_code(), run.read("whole").as_str()), (Some(0), "data\n"));
 }
 
 /// To wait for any of these would take ten minutes.

@@ -6,9 +6,13 @@
 //!
 //! | reader | example | is waited for |
 //! | --- | --- | --- |
-//! | its pipe still has a writer | `exec > >(tee log)`, and a daemon | for [`QUIET`] |
-//! | it was started with `&`, or listens on a port | `echo x \| server &` | until it has slept for [`QUIET`] |
+//! | it was started with `&`, and its pipe still has a writer | `dump \| gzip &` | not at all |
+//! | its pipe has a writer that outlives the job | `exec > >(tee log)`, and a daemon | for [`QUIET`] |
+//! | it listens on a port, or was started with `&` and has no connection | `echo x \| server &` | until it has slept for [`QUIET`] |
 //! | any other | `>(xz)`, or an upload that waits for an answer | until it ends |
+//!
+//! The reader of the first row is stopped together with its writer. If it were spared, it would take
+//! the writer's death for the end of the data, and finish a truncated file that looks whole.
 
 use super::process::{Identity, Process};
 use super::signals;
@@ -25,6 +29,10 @@ use std::time::Duration;
 const WAIT_MAX: Duration = Duration::from_secs(600);
 /// Readers that may never end are spared until none has been at work for so long.
 const QUIET: Duration = Duration::from_secs(3);
+
+/// States of a socket in `/proc/PID/net/tcp`.
+const CONNECTED: &str = "01";
+const LISTEN: &str = "0A";
 
 #[derive(Debug, Default)]
 pub(crate) struct Readers {
@@ -49,7 +57,7 @@ impl Readers {
         let mut spared = Vec::new();
         self.working.clear();
         for process in members.iter().filter(|it| !is_stopping(it)) {
-            let has_pipe = self.known.contains(&process.id) || reads_pipe(process);
+            let has_pipe = self.known.contains(&process.id) || is_reader(process);
             if has_pipe && members.iter().all(|it| it.id.pid != process.parent) {
                 self.known.insert(process.id);
                 let family = with_children(process, members);
@@ -63,7 +71,9 @@ impl Readers {
             return spared;
         }
         let (first, last) = self.seen.get_or_insert((now, now));
-        if !self.working.is_empty() {
+        // A leftover that is still stopping may be what keeps a reader's pipe open.
+        let has_leftovers = members.iter().any(|it| is_stopping(it) && !it.is_out_of_reach());
+        if !self.working.is_empty() || has_leftovers {
             *last = now;
         }
         if now >= first.saturating_add(WAIT_MAX).min(last.saturating_add(QUIET)) {
@@ -91,6 +101,15 @@ fn with_children(process: &Process, members: &[Process]) -> Vec<Process> {
     std::iter::once(process.clone()).chain(descendants).collect()
 }
 
+fn is_reader(process: &Process) -> bool {
+    reads_pipe(process) && !(is_in_background(process) && has_writer(process))
+}
+
+/// A shell lets a command under `&` ignore SIGINT. That shows nothing if `exec` ignores it too.
+fn is_in_background(process: &Process) -> bool {
+    process.ignores(Signal::INT) && !signals::is_ignored(Signal::INT)
+}
+
 /// The input of `exec` itself is no pipe of the job.
 fn reads_pipe(process: &Process) -> bool {
     let pipe = |pid: i32| {
@@ -101,11 +120,15 @@ fn reads_pipe(process: &Process) -> bool {
 }
 
 fn is_at_work(reader: &Process, family: &[Process]) -> bool {
-    // A shell lets a command under `&` ignore SIGINT. That shows nothing if `exec` ignores it too.
-    let is_in_background = reader.ignores(Signal::INT) && !signals::is_ignored(Signal::INT);
-    let is_busy = family.iter().any(|it| it.is_busy);
-    let may_be_server = || is_in_background || family.iter().any(listens);
-    !has_writer(reader) && (is_busy || !may_be_server())
+    if has_writer(reader) {
+        return false;
+    }
+    let states: Vec<String> = family.iter().flat_map(tcp_states).collect();
+    let has_socket = |state| states.iter().any(|it| it == state);
+    // Some servers, such as Node.js, do not go on ignoring SIGINT. And the readers of a script that
+    // ran under `&` ignore it too, although they may be uploads.
+    let may_be_server = has_socket(LISTEN) || (is_in_background(reader) && !has_socket(CONNECTED));
+    family.iter().any(|it| it.is_busy) || !may_be_server
 }
 
 /// Opens the pipe anew, and reads nothing. Of a named pipe, the kernel would not tell this.
@@ -120,20 +143,23 @@ fn has_writer(reader: &Process) -> bool {
     poll(&mut [PollFd::new(&pipe, PollFlags::empty())], Some(&Timespec::default())) == Ok(0)
 }
 
-/// Whether it listens on a TCP port. Some servers, such as Node.js, do not go on ignoring SIGINT.
-fn listens(process: &Process) -> bool {
-    const LISTEN: &str = "0A";
+/// The states of the TCP sockets of a process.
+fn tcp_states(process: &Process) -> Vec<String> {
     let pid = process.id.pid;
     let descriptors = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
     let sockets = descriptors.filter_map(|it| fs::metadata(it.path()).ok());
     let sockets = sockets.filter(|it| it.file_type().is_socket());
     let inodes: Vec<String> = sockets.map(|it| it.ino().to_string()).collect();
-    let is_listener = |row: &str| {
+    if inodes.is_empty() {
+        return Vec::new();
+    }
+    let state_if_own = |row: &str| {
         let fields: Vec<&str> = row.split_whitespace().collect();
-        fields.len() > 9 && fields[3] == LISTEN && inodes.iter().any(|it| it == fields[9])
+        let is_own = fields.len() > 9 && inodes.iter().any(|it| it == fields[9]);
+        is_own.then(|| fields[3].to_owned())
     };
     let table = |name| fs::read_to_string(format!("/proc/{pid}/net/{name}")).unwrap_or_default();
-    !inodes.is_empty() && ["tcp", "tcp6"].into_iter().any(|it| table(it).lines().any(is_listener))
+    (table("tcp") + &table("tcp6")).lines().filter_map(state_if_own).collect()
 }
 
 #[cfg(test)]

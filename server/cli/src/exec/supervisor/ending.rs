@@ -112,7 +112,7 @@ impl Supervisor<'_> {
             } else if now >= grace {
                 self.terminate_leftovers(&members);
             }
-            if !spared.is_empty() {
+            if spared.len() == members.len() {
                 kill_at = now.saturating_add(LEFTOVER_PATIENCE);
             }
             if members.iter().any(|it| self.drain.is_draining(it)) {
@@ -128,10 +128,10 @@ impl Supervisor<'_> {
                 kill_at = kill_at.min(self.overdue().as_of(begun).max(begun));
             }
             if now >= kill_at {
-                self.kill();
+                self.kill_all_but(&spared, &members);
             }
             let has_waited = now >= kill_at.saturating_add(OUT_OF_REACH_PATIENCE);
-            if has_waited && members.iter().any(Process::is_out_of_reach) {
+            if has_waited && spared.is_empty() && members.iter().any(Process::is_out_of_reach) {
                 return Some(format!(
                     "the job has processes of other users, which `exec` may not signal: {}",
                     describe(&members)
@@ -188,6 +188,15 @@ impl Supervisor<'_> {
             if !self.drain.is_requested && !self.readers.cut_short.contains(&process) {
                 self.leftovers.push(process);
             }
+        }
+    }
+
+    fn kill_all_but(&mut self, spared: &[Process], members: &[Process]) {
+        if spared.is_empty() {
+            return self.kill();
+        }
+        for process in members.iter().filter(|it| !spared.contains(it)) {
+            process.signal(Signal::KILL);
         }
     }
 

@@ -127,6 +127,10 @@ impl<'a> Supervisor<'a> {
             guardian.env_remove(service::CREDENTIAL_FILE);
             guardian.env_remove(service::CREDENTIAL_COMMAND);
         }
+        // Without the credential that `exec` keeps from it, the job would act as the admin.
+        if options.has_own_credential || std::env::var_os(service::CREDENTIAL).is_some() {
+            guardian.env_remove(service::SECRETS_DIR);
+        }
         environment::set(&mut guardian, &options.named, &locks.held)?;
         let guardian = guardian
             .arg("--")
