@@ -122,6 +122,14 @@ async function assertWholeTokens(page) {
   assert.deepEqual(broken, [], `broken tokens at ${page.viewportSize()?.width} px`);
 }
 
+/** The columns of fixed width leave room for those of names, which have none. @param {Page} page */
+async function assertRoomForNames(page) {
+  const squeezed = await page.$$eval("table:has(.w-token) thead th:not([class])", (all) =>
+    all.filter((head) => head.checkVisibility() && head.clientWidth < 112).map((it) => it.textContent),
+  );
+  assert.deepEqual(squeezed, [], `squeezed at ${page.viewportSize()?.width} px`);
+}
+
 /** Tab reaches every control, and the focus is seen on each. @param {Page} page */
 async function assertKeyboard(page) {
   const missed = await page.evaluateHandle(() => {
@@ -203,10 +211,11 @@ test("every page", async (t) => {
       const scripted = plain.locator("button[type=button]:not([popovertarget]):visible");
       assert.equal(await scripted.count(), 0, "a dead button");
       if (!failing) await assertLinks(plain);
-      for (const width of [1440, 1150, 390]) {
+      for (const width of [1440, 1280, 1150, 390]) {
         await assertFits(plain, width);
         await assertNothingClipped(plain);
         await assertWholeTokens(plain);
+        if (width > 390) await assertRoomForNames(plain);
       }
       await assertWholeButtons(plain);
       await assertFits(plain, 360);
