@@ -40,8 +40,9 @@ looks like one if timeout or Ctrl-C has ended su; runuser -u avoids that.
   - SIGTERM, INT, HUP, QUIT, USR1 and USR2 are forwarded once to the process group of CMD, or with
     --forward-to first to CMD alone. WINCH, TSTP, CONT and Ctrl-C always reach the group.
   - After SIGTERM, INT or QUIT, the job takes as long as it needs, and the lock is renewed meanwhile.
-  - When CMD exits by itself, the rest of the job is reported and gets SIGTERM, then SIGKILL five
-    seconds later. The lock is released after that.
+  - When CMD exits by itself, exec waits up to ten minutes for the processes that still read the
+    job's output, as behind >(...). The rest of the job is reported and gets SIGTERM, then SIGKILL
+    five seconds later. The lock is released after that.
   - The lock is not renewed while CMD is suspended (SIGSTOP, Ctrl-Z). CMD keeps the lock if it
     resumes in time.
   - A watchdog process, the guardian, kills the job if exec is killed, and stops it in time if
@@ -63,6 +64,7 @@ raises no alert. Without a terminal, it ignores SIGHUP while it waits.
 Exit codes are those of CMD (128 + N if signal N killed it), or:
   64   invalid arguments
   70   CMD could not be started
+  74   CMD exited with 0, but a process that still worked on its output was stopped
   75   the lock was not acquired, or the wait was interrupted
   76   the lock was lost and CMD was stopped
   126  CMD is not executable

@@ -322,12 +322,9 @@ fn an_upload_of_a_parallel_script_may_wait_long_for_its_answer() {
     let store = TcpListener::bind("127.0.0.1:0").expect("a port is free");
     let port = store.local_addr().expect("it is bound").port();
     let upload =
-        format!("exec 3<>/dev/tcp/127.0.0.1/{port}; cat >&3; read x <&3; echo $x > answer");
+        format!("exec 3<>/dev/tcp/127.0.0.1/{port}; cat >&3; head -n 1 <&3 > answer; true");
     // Like `./backup.sh &`, a shell of its own passes the ignored SIGINT on to its readers.
-    let script = format!(
-        "echo \"echo data > >({})\" > backup; bash backup & wait",
-        upload.replace('$', "\\$")
-    );
+    let script = format!("echo \"echo data > >({upload})\" > backup; bash backup & wait");
     let mut run = bash(&server, &["-r", "r", "--ttl", "3s"], &script);
     let (mut connection, _) = store.accept().expect("the upload begins");
     let mut client = server.client();
@@ -348,6 +345,16 @@ fn a_reader_outlasts_a_leftover_that_ignores_sigterm_and_keeps_its_pipe_open() {
         until [ -s deaf ]; do sleep 0.02; done; echo data";
     let mut run = bash(&server, &["-r", "r"], script);
     assert_eq!((run.exit_code(), run.read("whole").as_str()), (Some(0), "data\n"));
+}
+
+#[test]
+fn a_compressor_whose_pipe_a_daemon_keeps_open_is_no_success() {
+    let server = server();
+    let script = "exec > >(gzip > packed); echo data; setsid -f sh step daemon";
+    let mut run = bash(&server, &["-r", "r"], script);
+    let daemon = run.pid("daemon");
+    assert_eq!(run.exit_code(), Some(74), "{}", run.read("errors"));
+    signal(daemon, Signal::KILL);
 }
 
 /// To wait for any of these would take ten minutes.

@@ -30,6 +30,10 @@ const WAIT_MAX: Duration = Duration::from_secs(600);
 /// Readers that may never end are spared until none has been at work for so long.
 const QUIET: Duration = Duration::from_secs(3);
 
+/// These programs pass each line on at once. Any other, such as a compressor, may hold data until its
+/// pipe closes.
+const UNBUFFERED: [&str; 8] = ["tee", "cat", "logger", "systemd-cat", "ts", "bash", "sh", "zsh"];
+
 /// States of a socket in `/proc/PID/net/tcp`.
 const CONNECTED: &str = "01";
 const LISTEN: &str = "0A";
@@ -40,9 +44,9 @@ pub(crate) struct Readers {
     known: BTreeSet<Identity>,
     /// When a reader was first seen, and when one was last seen at work.
     seen: Option<(BootInstant, BootInstant)>,
-    /// The readers that were at work at the last look, with their children.
-    working: Vec<Process>,
-    /// Those that were at work when the wait had to end.
+    /// The readers that had not finished at the last look, with their children.
+    unfinished: Vec<Process>,
+    /// Those that had not finished when the wait had to end.
     pub(crate) cut_short: Vec<Process>,
 }
 
@@ -55,14 +59,17 @@ impl Readers {
         now: BootInstant,
     ) -> Vec<Process> {
         let mut spared = Vec::new();
-        self.working.clear();
+        let mut is_any_at_work = false;
+        self.unfinished.clear();
         for process in members.iter().filter(|it| !is_stopping(it)) {
             let has_pipe = self.known.contains(&process.id) || is_reader(process);
             if has_pipe && members.iter().all(|it| it.id.pid != process.parent) {
                 self.known.insert(process.id);
                 let family = with_children(process, members);
-                if is_at_work(process, &family) {
-                    self.working.extend_from_slice(&family);
+                let is_at_work = is_at_work(process, &family);
+                is_any_at_work |= is_at_work;
+                if is_at_work || may_hold_data(process, &family) {
+                    self.unfinished.extend_from_slice(&family);
                 }
                 spared.extend(family);
             }
@@ -73,7 +80,7 @@ impl Readers {
         let (first, last) = self.seen.get_or_insert((now, now));
         // A leftover that is still stopping may be what keeps a reader's pipe open.
         let has_leftovers = members.iter().any(|it| is_stopping(it) && !it.is_out_of_reach());
-        if !self.working.is_empty() || has_leftovers {
+        if is_any_at_work || has_leftovers {
             *last = now;
         }
         if now >= first.saturating_add(WAIT_MAX).min(last.saturating_add(QUIET)) {
@@ -90,7 +97,7 @@ impl Readers {
     /// Notes that the readers are being stopped.
     pub(crate) fn give_up(&mut self) {
         if self.cut_short.is_empty() {
-            self.cut_short = self.working.clone();
+            self.cut_short = self.unfinished.clone();
         }
     }
 }
@@ -129,6 +136,10 @@ fn is_at_work(reader: &Process, family: &[Process]) -> bool {
     // ran under `&` ignore it too, although they may be uploads.
     let may_be_server = has_socket(LISTEN) || (is_in_background(reader) && !has_socket(CONNECTED));
     family.iter().any(|it| it.is_busy) || !may_be_server
+}
+
+fn may_hold_data(reader: &Process, family: &[Process]) -> bool {
+    has_writer(reader) && family.iter().any(|it| !UNBUFFERED.contains(&it.name.as_str()))
 }
 
 /// Opens the pipe anew, and reads nothing. Of a named pipe, the kernel would not tell this.

@@ -222,7 +222,7 @@ impl Supervisor<'_> {
 pub(super) fn explain_cut(readers: &[Process]) {
     let detail = format!(
         "the job's output may be incomplete: stopped {}, which had not finished with it; `exec` \
-         waits ten minutes at most, so let the job itself `wait` if that takes longer",
+         waits ten minutes at most, and three seconds if a daemon keeps the pipe open",
         describe(readers)
     );
     notice::coded("unfinished", &detail);
