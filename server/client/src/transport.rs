@@ -324,8 +324,8 @@ fn explain(error: &rustls::Error) -> String {
         }
         rustls::Error::InvalidCertificate(UnknownIssuer | BadSignature) => {
             "the server's certificate is from a CA that is not trusted by this client: give the \
-             CA certificate (--server-ca, or `ca_file` in Rust). If you have given the right one, \
-             the server needs a certificate from that CA"
+             CA certificate (--server-ca or --secrets-dir, or `ca_file` in Rust). If you have \
+             given the right one, the server needs a certificate from that CA"
                 .to_owned()
         }
         rustls::Error::InvalidCertificate(why) => tls::explain(why),

@@ -306,11 +306,11 @@ fn render(report: &Restored) -> String {
          With --node-id auto, change no setting: start this node, then the others on empty data \
          directories, and run `leasehold cluster promote ID --wait 5m` for each.\n\
          With fixed ids, start this node with its usual settings, but with --peer-listen instead of --peers:\n  \
-         leasehold serve --data-dir {dir} --node-id {node} --peer-listen THIS_HOST:7171\n\
+         leasehold serve --data-dir {dir} --node-id {node} --peer-listen THIS_HOST:7171 --secrets-dir DIR\n\
          Start each other node on an empty data directory, and make it a voter:\n  \
-         leasehold serve --node-id ID --peer-listen ITS_HOST:7171 --join http://THIS_HOST:7070\n  \
+         leasehold serve --node-id ID --peer-listen ITS_HOST:7171 --join THIS_HOST:7171 --secrets-dir DIR\n  \
          leasehold cluster promote ID --wait 5m\n\
-         With a cluster key, --join takes THIS_HOST:7171.",
+         Without secrets, give --insecure instead, and --join http://THIS_HOST:7070.",
         old_files.unwrap_or_default(),
         user.unwrap_or_default()
     )

@@ -173,7 +173,7 @@ pub(super) const GROUPS: &[Group] = &[
         text("cluster_name", "NAME", "",
             "Cluster name to show in the dashboard; must be the same on every node [default: the start of the cluster ID]"),
         text("token_jump", "on|off", "on",
-            "Whether fencing tokens of a new cluster jump after a cold start, so that an old copy of the data issues none again; change it later with `leasehold cluster token-jump`"),
+            "Whether fencing tokens of a new cluster start from the clock instead of at 1, and jump after a cold start, so that lost or old data issues none again; change it later with `leasehold cluster token-jump`"),
         text("command_version_max", "N", "",
             "Highest command version (format of Raft log entries) to enable after an upgrade; 7, the lowest, allows a rollback to 0.7.0 or 0.6.0 without a restore [default: no limit]"),
         number("digest_every", "N", 0, |it| &mut it.node.digest_every,

@@ -139,6 +139,7 @@ fn an_initial_member_warns_if_its_own_name_is_a_loopback_address() {
     let node = Server::builder(leasehold_bin())
         .env("LD_PRELOAD", &fake_dns(dir.path()))
         .env("DEAD_DNS_FILE", &dir.path().join("absent"))
+        .env("LEASEHOLD_INSECURE", "true".as_ref())
         .flag("--node-id", 1)
         .flag("--peers", peers)
         .begin();

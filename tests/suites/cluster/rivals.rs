@@ -291,6 +291,7 @@ fn the_emptied_first_node_of_a_grown_cluster_starts_no_second_one() {
     let second = node().flag("--node-id", 2).flag("--peer-listen", addresses[1]);
     let mut second = second.flag("--join", first.url()).start();
     assert!(run_at(&[&first], "cluster promote 2 --wait 1m").status.success());
+    let old_token = grant(&first, "r");
 
     first.kill9();
     std::fs::remove_dir_all(first.data_dir()).expect("it is ours");
@@ -299,7 +300,7 @@ fn the_emptied_first_node_of_a_grown_cluster_starts_no_second_one() {
 
     second.kill9();
     first.restart();
-    assert_eq!(grant(&first, "r"), 1);
+    assert!(grant(&first, "r") > old_token);
 }
 
 /// Two restored nodes that were given no address of each other.

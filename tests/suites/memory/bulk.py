@@ -55,7 +55,9 @@ async def through_batches(scene: Scene, _client: Path, rows: int) -> Counter[str
 
     results = await send([new_acquire("job") | {"op": "acquire"} for _ in range(rows)])
     grants = (it["grant"] for it in results if "grant" in it)
-    releases = [{"op": "release", "resource": it["resource"], "token": it["token"]} for it in grants]
+    releases = [
+        {"op": "release", "resource": it["resource"], "token": it["token"]} for it in grants
+    ]
     for result in await send(releases):
         assert result["status"] == 200, result
     return Counter(it["problem"].get("reason") if "problem" in it else "done" for it in results)

@@ -156,7 +156,7 @@ fn replacement(
         let scopes = quoted(&old.credential.scopes.join(", "));
         let problem = format!(
             "is required, because the credential being replaced has the scopes {scopes}: repeat \
-             them, or allow all resources with `unscoped`"
+             them (--scope), or allow all resources with `unscoped` (--unscoped)"
         );
         return Err(Invalid::field("scopes", problem, "the whole new scope").into());
     }

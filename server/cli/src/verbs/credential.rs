@@ -78,7 +78,7 @@ pub(crate) struct Create {
     #[arg(long, value_name = "NAME")]
     issuer: Option<String>,
     /// Replace the role and scopes of this credential, and its expiry if you give one; it
-    /// authenticates as before
+    /// authenticates as before. Repeat the scopes that it has, or give --unscoped
     #[arg(long, value_name = "ID")]
     replace: Option<String>,
     /// Authenticate with a client certificate (mTLS) that has this name
