@@ -12,6 +12,7 @@
 //! | `batch` | what the next batch holds |
 //! | `pipeline` | when it follows those in flight |
 //! | `holds` | how long a waiter will wait for a lock |
+//! | `holders` | how many may hold locks in a domain whose holders are slow |
 //!
 //! A *request* is a command that asks for something new: an acquire, or a new lease. It is *in flight*
 //! from its admission until its batch is applied. The *limit* is how many may be in flight.
@@ -30,10 +31,12 @@ mod batch;
 mod cost;
 mod domains;
 mod held_limit;
+mod holders;
 mod holds;
 mod pipeline;
 mod types;
 
+pub use holders::{HolderLimit, HolderStatus};
 pub use holds::{Holds, Prediction};
 pub use types::*;
 

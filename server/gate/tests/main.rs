@@ -4,6 +4,7 @@ mod bursts;
 mod distance;
 mod experiments;
 mod floods;
+mod holders;
 mod holds;
 mod in_flight;
 mod log;
