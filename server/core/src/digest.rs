@@ -78,6 +78,9 @@ impl Digest {
                     let flags = u64::from(share.strict) | u64::from(share.long_waits) << 1;
                     self.maybe(share.weight.map(u64::from)).word(flags);
                 }
+                if let Some(target_ms) = settings.limits.hold_target_ms {
+                    self.word(13).word(target_ms.into());
+                }
             }
             Row::Lease(lease) => self.lease(lease),
             Row::Grant(grant) => self.grant(grant),

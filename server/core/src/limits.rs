@@ -100,6 +100,10 @@ pub struct DomainLimits {
     /// No lock rule reads them.
     #[serde(skip)]
     pub share: Share,
+    /// The hold time above which the leader limits the domain's holders, stored from command
+    /// version 8 on. No lock rule reads it.
+    #[serde(skip)]
+    pub hold_target_ms: Option<u32>,
 }
 
 /// How admission control treats a domain during an overload, and whether long waits in the domain

@@ -16,6 +16,7 @@ use crate::state::{Content, Item, Lease, Lock, Request, RequestKey};
 use std::net::IpAddr;
 use std::ops::Bound;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// A lock with its queue.
 #[derive(Debug, Clone)]
@@ -226,6 +227,13 @@ impl LockTable {
     #[must_use]
     pub fn domain(&self, name: &str) -> Option<DomainSettings> {
         self.state.domains.get(name).copied()
+    }
+
+    /// A domain's hold target, if it has one.
+    #[must_use]
+    pub fn hold_target(&self, domain: &str) -> Option<Duration> {
+        let target_ms = self.state.domains.get(domain)?.limits.hold_target_ms?;
+        Some(Duration::from_millis(target_ms.into()))
     }
 
     /// A page of the domains that have settings of their own, by name, starting behind the cursor
@@ -442,6 +450,11 @@ impl LockTable {
     /// Every live grant.
     pub fn grants(&self) -> impl Iterator<Item = &Arc<Grant>> {
         self.state.grants.iter().map(|(_, grant)| grant)
+    }
+
+    /// The live grants from `token` on, oldest first.
+    pub fn grants_from(&self, token: Token) -> impl Iterator<Item = &Arc<Grant>> {
+        self.state.grants.range(token..).map(|(_, grant)| grant)
     }
 
     fn lease_view_of(&self, id: LeaseId, lease: &Lease, shown: usize) -> LeaseView {

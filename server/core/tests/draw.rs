@@ -442,6 +442,7 @@ fn set_domain(seed: Seed, table: &LockTable) -> Command {
                 strict: seed.pick % 7 == 1,
                 long_waits: false,
             },
+            hold_target_ms: None,
         }),
         expected,
     })

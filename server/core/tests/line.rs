@@ -275,7 +275,7 @@ fn domain_limits(words: &Words<'_>) -> Option<DomainLimits> {
     }
     let share =
         Share { weight: words.number("share"), strict: words.has("strict"), long_waits: false };
-    Some(DomainLimits { queue_max: words.number("queue_max"), share })
+    Some(DomainLimits { queue_max: words.number("queue_max"), share, hold_target_ms: None })
 }
 
 /// The limits with some of them changed.

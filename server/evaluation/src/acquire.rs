@@ -37,6 +37,7 @@ impl Evaluator {
         }
         if may_have_policies {
             self.node.check_gate(call, &acquire)?;
+            self.node.check_holders(&acquire, wait)?;
             // Boxed, so that the future of an acquire without policies stays small.
             let last = LastVerdicts::default();
             return Box::pin(self.evaluate_and_acquire(call, acquire, wait, last)).await;

@@ -31,9 +31,31 @@ enum Unsettled {
 }
 
 impl Evaluator {
-    /// Runs the operations that the policies allow. A refusal is the result of its operation. One whose
-    /// verdict is outdated in the log runs again after the others.
+    /// Runs the operations of an ordered batch. A refusal is the result of its operation.
     pub async fn batch(
+        &self,
+        call: Call,
+        mut operations: Vec<Operation>,
+    ) -> Result<AtRevision<Vec<Verdict<Operated>>>, ApiError> {
+        let admissions = self.node.check_holders_of_batch(&operations);
+        if admissions.iter().all(Result::is_ok) {
+            return self.evaluate_and_run(call, operations).await;
+        }
+        let explain = |failure| Box::new(problem::of(failure));
+        let admissions = Vec::from_iter(admissions.into_iter().map(|it| it.map_err(explain)));
+        retain_allowed(&mut operations, &admissions);
+        let AtRevision { value, revision } = self.evaluate_and_run(call, operations).await?;
+        let mut results = value.into_iter();
+        let merged = admissions.into_iter().filter_map(|admission| match admission {
+            Ok(()) => results.next(),
+            Err(problem) => Some(Err(problem)),
+        });
+        Ok(AtRevision { value: merged.collect(), revision })
+    }
+
+    /// Runs the operations that the policies allow. One whose verdict is outdated in the log runs
+    /// again after the others.
+    async fn evaluate_and_run(
         &self,
         call: Call,
         mut operations: Vec<Operation>,

@@ -167,6 +167,17 @@ pub struct WaitTimeout {
     pub retry_after_ms: Option<u64>,
 }
 
+/// An acquire that the limit on its domain's holders has refused.
+#[derive(Debug, Clone)]
+pub struct HoldersSlow {
+    /// The name of the domain.
+    pub domain: String,
+    /// Its holders and their limit.
+    pub status: leasehold_gate::HolderStatus,
+    /// Absent if the client library would otherwise keep its caller waiting.
+    pub retry_after_ms: Option<u64>,
+}
+
 /// A holder as other clients see it.
 #[derive(Debug, Clone)]
 pub struct Holder {
@@ -271,6 +282,8 @@ pub enum Failure {
     NotEvaluated,
     /// The wait was not begun.
     WaitRefused(Box<WaitRefused>),
+    /// The domain's holders are slow, and it has no room for another.
+    HoldersSlow(Box<HoldersSlow>),
     /// The grant asked about is not live.
     Gone(Gone),
     /// `holding` names a grant that is not the caller's.

@@ -43,6 +43,35 @@ pub(crate) struct Tally {
     pub(crate) refused: BTreeMap<Reason, u64>,
     /// By [`Measure`].
     pub(crate) timings: [Histogram; 4],
+    /// They follow all other figures, where release 0.7.0 neither writes nor reads them.
+    #[serde(skip)]
+    pub(crate) holds: Holds,
+}
+
+/// The holders of a domain, apart from elections. The leader samples them once a second.
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct Holds {
+    /// The hold times of released grants.
+    pub(crate) times: Histogram,
+    /// The sum of the samples of the number of holders.
+    pub(crate) holder_seconds: u64,
+    /// How many samples found the domain limited, and the sum of their limits.
+    pub(crate) limited_seconds: u64,
+    pub(crate) limit_sum: u64,
+}
+
+impl Holds {
+    fn merge(&mut self, other: &Self) {
+        self.times.merge(&other.times);
+        self.holder_seconds = self.holder_seconds.saturating_add(other.holder_seconds);
+        self.limited_seconds = self.limited_seconds.saturating_add(other.limited_seconds);
+        self.limit_sum = self.limit_sum.saturating_add(other.limit_sum);
+    }
+
+    /// The mean limit of the seconds in which there was one.
+    pub(crate) fn limit(&self) -> Option<u64> {
+        self.limit_sum.checked_div(self.limited_seconds)
+    }
 }
 
 impl Tally {
@@ -50,6 +79,8 @@ impl Tally {
         self.requests == 0
             && self.expired == 0
             && self.timings[Measure::Wait as usize].percentiles().count == 0
+            && self.holds.times.count() == 0
+            && self.holds.holder_seconds + self.holds.limited_seconds == 0
     }
 
     pub(crate) fn merge(&mut self, other: &Self) {
@@ -68,6 +99,7 @@ impl Tally {
         self.requests = self.requests.saturating_add(other.requests);
         self.expired = self.expired.saturating_add(other.expired);
         self.timings.iter_mut().zip(&other.timings).for_each(|(own, more)| own.merge(more));
+        self.holds.merge(&other.holds);
     }
 
     fn add_refused(&mut self, other: &Self) {

@@ -9,6 +9,7 @@
 //! | `places` | which domains have figures of their own |
 //! | `series` | the figures for Prometheus |
 //! | `health` | which locks, clients and domains keep failing |
+//! | `holders`, `slow_holders` | how many hold in each domain, and whether they have become slow |
 //! | `stale` | who has used a grant after its end |
 //! | `attention`, `strain` | what needs an operator |
 //! | `gate`, `for_policies` | the state of admission control, and the latency that policies are told |
@@ -25,6 +26,7 @@ mod for_policies;
 mod gate;
 mod health;
 mod histogram;
+mod holders;
 mod journal;
 mod keeper;
 mod keys;
@@ -35,6 +37,7 @@ mod refusal;
 mod report;
 mod ring;
 mod series;
+mod slow_holders;
 mod stale;
 mod strain;
 mod verdicts;
@@ -152,6 +155,7 @@ impl Statistics {
             self.note_elections(),
             self.name_late_clients(),
             self.fold_floods(),
+            self.watch_holders(),
             self.journal.run(),
             stale::look_up(&self.node, &self.stale_notes),
             self.recorder.health.keep_handing_over(&self.node),
@@ -185,6 +189,7 @@ impl Statistics {
             recorder.set_configured(node.configured_domains());
             recorder.tick(recorder.now_ms(), is_leading.then(|| node.locks_and_waiters()));
             recorder.health.tick(is_leading);
+            self.sample_holders(is_leading);
             if let Some(status) = node.gate() {
                 self.gate.lock().push(recorder.clock.steady_ms(), &status);
             }

@@ -138,9 +138,19 @@ impl Merged {
         let mut domains = Vec::new();
         for (domain, tally) in self.domains() {
             let timings = tally.timings.each_ref().map(Histogram::percentiles);
-            if timings.iter().any(|timing| timing.count > 0) {
+            let holders_limit = tally.holds.limit().filter(|_limit| domain.is_some());
+            if timings.iter().any(|timing| timing.count > 0) || holders_limit.is_some() {
                 let [acquire, release, renew, wait] = timings;
-                domains.push(DomainTiming { domain, acquire, release, renew, wait });
+                let hold = tally.holds.times.percentiles();
+                domains.push(DomainTiming {
+                    domain,
+                    acquire,
+                    release,
+                    renew,
+                    wait,
+                    hold,
+                    holders_limit,
+                });
             }
         }
         domains.sort_by_key(|row| (row.domain.is_none(), Reverse(row.acquire.count)));
@@ -149,6 +159,9 @@ impl Merged {
             release: timing(Measure::Release),
             renew: timing(Measure::Renew),
             wait: timing(Measure::Wait),
+            hold: self.timing(|step| &step.tally.holds.times),
+            holder_seconds: self.points(|step| step.tally.holds.holder_seconds),
+            holders_limit: self.points(|step| step.tally.holds.limit()),
             stages: stages.collect(),
             domains,
             locks: self.points(|step| step.service.locks),

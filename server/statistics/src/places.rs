@@ -173,6 +173,15 @@ impl<T> Places<T> {
         idle.map(|(domain, _)| domain).collect()
     }
 
+    pub(crate) fn names(&self) -> Vec<String> {
+        self.places.keys().cloned().collect()
+    }
+
+    /// The figures of a domain that has a place. Unlike a visit, this does not count as use.
+    pub(crate) fn get_mut(&mut self, domain: &str) -> Option<&mut T> {
+        self.places.get_mut(domain).map(|place| &mut place.figures)
+    }
+
     pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = (&str, &mut T)> {
         self.places.iter_mut().map(|(domain, place)| (domain.as_str(), &mut place.figures))
     }

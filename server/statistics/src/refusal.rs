@@ -51,6 +51,8 @@ pub(crate) enum Shed {
     Domain,
     Timeout,
     Wait,
+    /// The resource behind the locks is slow, and not the service.
+    Holders,
     /// Any other 429.
     Unspecified,
     /// Any other 503.
@@ -59,7 +61,7 @@ pub(crate) enum Shed {
 
 impl Shed {
     /// Each with its word in problems, metrics and the journal, in the order of the variants.
-    pub(crate) const ALL: [(Self, &str); 10] = [
+    pub(crate) const ALL: [(Self, &str); 11] = [
         (Self::QueueFull, "queue_full"),
         (Self::Client, "client"),
         (Self::Capacity, "capacity"),
@@ -68,6 +70,7 @@ impl Shed {
         (Self::Domain, "domain"),
         (Self::Timeout, "timeout"),
         (Self::Wait, "wait"),
+        (Self::Holders, Problem::HOLDERS),
         (Self::Unspecified, "shed"),
         (Self::Overloaded, "overloaded"),
     ];

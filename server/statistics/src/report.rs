@@ -1,8 +1,10 @@
 //! The short steps of the last minutes, which each node has only in its memory.
 
 use super::figures::{Domains, Service, Tally};
+use super::journal::row::{decode_with_holds, encode, encode_with_holds};
 use super::places::Configured;
 use super::verdicts::Courses;
+use leasehold_node::REPORT_BYTES_MAX;
 use serde::{Deserialize, Serialize};
 
 /// The step of each ring.
@@ -101,5 +103,20 @@ impl Report {
         }
         report.domains.cap(configured);
         report
+    }
+
+    /// Leaves out the holds if every histogram is so wide that they do not fit.
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let steps = self.steps.iter().map(|step| &step.tally);
+        let whole = encode_with_holds(self, steps.chain(self.domains.tallies.values()));
+        if whole.len() <= REPORT_BYTES_MAX { whole } else { encode(self) }
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
+        let decoded = decode_with_holds(bytes, |report: &mut Self| {
+            let steps = report.steps.iter_mut().map(|step| &mut step.tally);
+            steps.chain(report.domains.tallies.values_mut()).collect()
+        });
+        decoded.ok()
     }
 }

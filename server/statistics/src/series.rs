@@ -5,11 +5,12 @@ use crate::refusal::Shed;
 use leasehold_util::metrics::Maker;
 use leasehold_wire::api::{RefusalKind, Stage};
 use parking_lot::Mutex;
-use prometheus::{Histogram, HistogramVec, IntCounter, IntCounterVec, Registry};
+use prometheus::{Histogram, HistogramVec, IntCounter, IntCounterVec, IntGaugeVec, Registry};
 use std::time::Duration;
 
 const SECONDS: &[f64] =
     &[0.000_1, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 2.5];
+const HOLD_SECONDS: &[f64] = &[0.005, 0.025, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 300.0];
 const DOMAINS_MAX: usize = 16;
 const OTHER: &str = "other";
 /// A domain without operations for this long gives up its label.
@@ -39,12 +40,17 @@ struct Series {
     outcomes: Vec<IntCounter>,
     shed: [IntCounter; Shed::ALL.len()],
     acquire: Histogram,
+    /// The series of all domains has none, because the node exports that histogram.
+    hold: Option<Histogram>,
 }
 
 struct DomainFamilies {
     outcomes: IntCounterVec,
     shed: IntCounterVec,
     acquire: HistogramVec,
+    hold: HistogramVec,
+    holders: IntGaugeVec,
+    holders_limit: IntGaugeVec,
 }
 
 fn outcomes() -> impl Iterator<Item = &'static str> {
@@ -86,6 +92,7 @@ impl Operations {
                 outcomes: outcomes().map(|word| counts.with_label_values(&[word])).collect(),
                 shed: Shed::ALL.map(|(_, word)| shed.with_label_values(&[word])),
                 acquire: seconds.with_label_values(&["acquire"]),
+                hold: None,
             },
             other: by_domain.series(OTHER),
             by_domain,
@@ -107,6 +114,38 @@ impl Operations {
             Some(series) => series.count(counted),
             None => self.other.count(counted),
         }
+    }
+
+    /// Counts a hold under its domain's label. Its acquire has claimed that label, if any was free.
+    pub(crate) fn count_hold(&self, domain: &str, held: Duration) {
+        let mut domains = self.domains.lock();
+        let series = domains.get_mut(domain).map_or(&self.other, |series| series);
+        series.hold.iter().for_each(|hold| hold.observe(held.as_secs_f64()));
+    }
+
+    /// Sets the gauges from the `holders` of one domain or of all, and from each domain's `limit`.
+    pub(crate) fn set_holders(
+        &self,
+        holders: &impl Fn(Option<&str>) -> u64,
+        limit: &impl Fn(&str) -> Option<u64>,
+    ) {
+        // The node is asked without the lock, because the node counts holds under its own locks.
+        let names = self.domains.lock().names();
+        let mut others = holders(None);
+        let DomainFamilies { holders: counts, holders_limit: limits, .. } = &self.by_domain;
+        for name in names {
+            let (count, limit) = (holders(Some(&name)), limit(&name));
+            let mut domains = self.domains.lock();
+            if domains.get_mut(&name).is_some() {
+                others = others.saturating_sub(count);
+                counts.with_label_values(&[&name]).set(count.cast_signed());
+                match limit {
+                    Some(limit) => limits.with_label_values(&[&name]).set(limit.cast_signed()),
+                    None => drop(limits.remove_label_values(&[&name])),
+                }
+            }
+        }
+        counts.with_label_values(&[OTHER]).set(others.cast_signed());
     }
 
     pub(crate) fn tick(&self, now_ms: u64, configured: Configured) {
@@ -156,6 +195,23 @@ impl DomainFamilies {
                 &["domain"],
                 SECONDS,
             )?,
+            hold: make.histograms(
+                "leasehold_domain_hold_seconds",
+                "Hold time of a released grant by domain, without elections.",
+                &["domain"],
+                HOLD_SECONDS,
+            )?,
+            holders: make.gauges(
+                "leasehold_domain_holders",
+                "Live grants by domain, without elections. Followers report 0.",
+                &["domain"],
+            )?,
+            holders_limit: make.gauges(
+                "leasehold_domain_holders_limit",
+                "How many holders a domain admits. Exported only by the leader, and only while the \
+                 domain's hold target limits them.",
+                &["domain"],
+            )?,
         })
     }
 
@@ -164,6 +220,7 @@ impl DomainFamilies {
             outcomes: outcomes().map(|it| self.outcomes.with_label_values(&[name, it])).collect(),
             shed: Shed::ALL.map(|(_, reason)| self.shed.with_label_values(&[name, reason])),
             acquire: self.acquire.with_label_values(&[name]),
+            hold: Some(self.hold.with_label_values(&[name])),
         }
     }
 
@@ -176,6 +233,9 @@ impl DomainFamilies {
             let _ = self.shed.remove_label_values(&[name, reason]);
         }
         let _ = self.acquire.remove_label_values(&[name]);
+        let _ = self.hold.remove_label_values(&[name]);
+        let _ = self.holders.remove_label_values(&[name]);
+        let _ = self.holders_limit.remove_label_values(&[name]);
     }
 }
 

@@ -24,7 +24,7 @@ pub(crate) struct Strain<'a> {
 
 impl Strain<'_> {
     pub(crate) fn concerns(&self) -> Vec<Concern<'static>> {
-        let shedding = health::shedding(&health::summary(&self.entries));
+        let shedding = health::shedding(self.entries.iter().copied());
         [self.slow_disk(), self.expiries(), shedding].into_iter().flatten().collect()
     }
 

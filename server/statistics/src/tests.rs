@@ -1,9 +1,8 @@
 //! The short steps in memory, read through the bytes that members exchange.
 
 use super::figures::DOMAINS_MAX;
-use super::journal::row::{decode, encode};
 use super::journal::testing::{Member, acquire, refuse, timings, wait};
-use super::report::Question;
+use super::report::{Question, Report};
 use super::*;
 use leasehold_core::{Owner, Principal, Token};
 use leasehold_node::{Ending, REPORT_BYTES_MAX};
@@ -18,9 +17,9 @@ fn member(node: u64, now_ms: u64) -> Member {
 fn merged(window_ms: u64, selection: &Selection, members: &[&Member], now_ms: u64) -> Merged {
     let question = Question::new(window_ms, selection.clone()).expect("a ring");
     let reports = members.iter().map(|member| {
-        let bytes = encode(&member.recorder.report(&question, now_ms).expect("a ring"));
+        let bytes = member.recorder.report(&question, now_ms).expect("a ring").encode();
         assert!(bytes.len() <= REPORT_BYTES_MAX, "{}", bytes.len());
-        decode(&bytes).ok()
+        Report::decode(&bytes)
     });
     let reports = (1..).zip(reports).collect();
     let coarse = members[0].figures(Period::Last(window_ms), now_ms, selection);

@@ -26,6 +26,7 @@ mod golden;
 mod grants;
 mod habits;
 mod hold_at_least;
+mod hold_target;
 mod holders;
 mod idempotency;
 mod ignored;

@@ -1,16 +1,19 @@
 //! `leasehold domains`: the settings of domains.
 
+use crate::duration::{duration, human};
 use crate::failure::Failure;
 use crate::output::escape;
 use crate::service::Service;
 use crate::table::Table;
 use crate::{args, pages};
 use leasehold_wire::api::{Code, Domain, SetDomain};
+use std::time::Duration;
 
 const AFTER: &str = "\
 The domain of a lock is the part before the first slash of its name, or `default`.
 
 Examples:
+  leasehold domains set payments --hold-target 2500ms
   leasehold domains set payments --queue-max 500 --share 4
   leasehold domains set payments --long-waits
   leasehold domains set payments --long-waits=false";
@@ -35,6 +38,10 @@ pub(crate) enum Action {
 pub(crate) struct Set {
     /// The name of the domain
     domain: String,
+    /// While holders take longer, admit only as many as finish in this time; choose half of the
+    /// callers' deadline, or 0 to remove the target
+    #[arg(long, value_name = "TIME", value_parser = hold_target)]
+    hold_target: Option<Duration>,
     /// The maximum number of waiters per lock
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     queue_max: Option<u64>,
@@ -72,6 +79,10 @@ pub(crate) struct Reset {
     reason: args::Reason,
 }
 
+fn hold_target(text: &str) -> Result<Duration, String> {
+    if text == "0" { Ok(Duration::ZERO) } else { duration(text) }
+}
+
 pub(crate) async fn run(action: &Action, service: &Service) -> Result<(), Failure> {
     match action {
         Action::List(paging) => {
@@ -106,6 +117,7 @@ async fn set(given: &Set, service: &Service) -> Result<(), Failure> {
     settings.share = given.share.or(settings.share);
     settings.strict_latency = given.strict_latency.unwrap_or(settings.strict_latency);
     settings.long_waits = given.long_waits.unwrap_or(settings.long_waits);
+    settings.hold_target_ms = given.hold_target.map(args::ms);
     let current = old.as_ref().map(|old| &*old.version);
     let version = given.if_version.as_deref().or(current);
     let reason = given.reason.text();
@@ -134,8 +146,13 @@ fn render(domain: &Domain<'_>) -> String {
     let share = domain.share.map(|share| format!(", a share of {share}")).unwrap_or_default();
     let strict = if domain.strict_latency { ", strict latency" } else { "" };
     let waits = if domain.long_waits { ", long waits" } else { "" };
+    let target = target_of(domain).map(|it| format!(", a hold target of {it}")).unwrap_or_default();
     let (name, version) = (escape(&domain.domain), escape(&domain.version));
-    format!("{name}: {queue_max}{share}{strict}{waits} (version {version})")
+    format!("{name}: {queue_max}{share}{strict}{waits}{target} (version {version})")
+}
+
+fn target_of(domain: &Domain<'_>) -> Option<String> {
+    domain.hold_target_ms.map(human)
 }
 
 fn table(domains: &[Domain<'static>]) -> Table {
@@ -146,5 +163,6 @@ fn table(domains: &[Domain<'static>]) -> Table {
         .optional("SHARE", |one| one.share)
         .optional("LATENCY", |one| one.strict_latency.then_some("strict"))
         .optional("WAITS", |one| one.long_waits.then_some("long"))
+        .optional("HOLD TARGET", target_of)
         .table()
 }

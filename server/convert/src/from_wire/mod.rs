@@ -301,16 +301,26 @@ pub fn name_part(field: &'static str, text: &str) -> Result<String, Invalid> {
     }
 }
 
-/// The settings of a domain.
-pub fn domain_limits(shape: &api::SetDomain) -> Result<DomainLimits, Invalid> {
+/// The settings that replace a domain's `old` ones.
+///
+/// An omitted hold target stays. A program that does not know the field would otherwise remove the
+/// protection with every change.
+pub fn domain_limits(shape: &api::SetDomain, old: DomainLimits) -> Result<DomainLimits, Invalid> {
     let read = |field, number: Option<u64>, max| {
         let number = number.map(|number| number_within(field, number, 1, max)).transpose()?;
         Ok::<_, Invalid>(number.and_then(|number| u32::try_from(number).ok()))
     };
     let queue_max = read("queue_max", shape.queue_max, QUEUE_MAX)?;
     let weight = read("share", shape.share, api::SetDomain::SHARE_MAX)?;
+    let (least_ms, most_ms) = api::SetDomain::HOLD_TARGET_MS.into_inner();
+    let hold_target_ms = match shape.hold_target_ms {
+        None => old.hold_target_ms,
+        Some(0) => None,
+        Some(ms) => u32::try_from(number_within("hold_target_ms", ms, least_ms, most_ms)?).ok(),
+    };
     Ok(DomainLimits {
         queue_max,
+        hold_target_ms,
         share: Share { weight, strict: shape.strict_latency, long_waits: shape.long_waits },
     })
 }

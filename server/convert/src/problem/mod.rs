@@ -70,6 +70,7 @@ fn unspread(failure: Failure) -> Problem<'static> {
 Failure::Denied => Problem::new(403, Code::PolicyDenied, "a policy denied another attempt of this request, which ends the wait"),
 Failure::NotEvaluated => soon(Code::PolicyUnavailable, "the policies gave no verdict in time; nothing was granted: send the request again"),
         Failure::WaitRefused(refused) => overload::wait_refused(&refused),
+        Failure::HoldersSlow(slow) => overload::holders_slow(*slow),
         Failure::Gate(refusal) => overload::at_gate(&refusal),
         Failure::Gone(gone) => self::gone(gone),
         Failure::NotHolding { named, grant } => not_holding(&named, grant.as_deref()),

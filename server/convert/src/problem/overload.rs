@@ -1,9 +1,24 @@
 //! The problems of requests that were not begun, because the log or the lock is too slow for them.
 
 use leasehold_gate::{Budget, Refusal};
-use leasehold_node::WaitRefused;
+use leasehold_node::{HoldersSlow, WaitRefused};
 use leasehold_wire::api::{Code, Problem};
 use std::borrow::Cow;
+
+pub(super) fn holders_slow(slow: HoldersSlow) -> Problem<'static> {
+    let HoldersSlow { domain, status, retry_after_ms } = slow;
+    let limit = status.limit.unwrap_or_default();
+    let detail = format!(
+        "the resource behind this domain's locks is slow, and finishes only {limit} holders within \
+         the hold target of {} ms; nothing was done",
+        status.target.as_millis()
+    );
+    let mut problem =
+        Problem::new(429, Code::Shed, detail).with_reason(Problem::HOLDERS).with_max(limit);
+    problem.domain = Some(domain.into());
+    problem.retry_after_ms = retry_after_ms;
+    problem
+}
 
 pub(super) fn at_gate(refusal: &Refusal) -> Problem<'static> {
     let at_limit = |status, code, reason: &'static str, detail: &'static str| {

@@ -26,8 +26,8 @@ impl Command {
     /// It also changes two rules. Later requests can pass a detached ticket whenever the holders
     /// would admit that ticket. And stamps go on advancing after the wall clock was set back.
     pub const SEVENTH: u16 = 7;
-    /// Version 8 adds no command, but remembers the cluster's newest ended requests, however many
-    /// of them one client has sent.
+    /// Version 8 adds the hold targets of domains. It also remembers the cluster's newest ended
+    /// requests, however many of them one client has sent.
     pub const EIGHTH: u16 = 8;
     /// The lowest version at which a leader serves. Older versions only replay their logs.
     pub const OLDEST_SERVED: u16 = Self::SEVENTH;
@@ -53,6 +53,11 @@ impl Command {
                 Action::PauseGrants { .. }
                 | Action::ResumeGrants
                 | Action::RefuseCatalog { .. } => Self::FOURTH,
+                Action::SetDomain { limits: Some(limits), .. }
+                    if limits.hold_target_ms.is_some() =>
+                {
+                    Self::EIGHTH
+                }
                 Action::SetDomain { limits: Some(limits), .. } if limits.share.is_set() => {
                     Self::FOURTH
                 }

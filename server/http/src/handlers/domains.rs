@@ -5,8 +5,8 @@ use crate::app::App;
 use crate::request::query::{Query, bad_cursor};
 use crate::request::{Request, precondition};
 use leasehold_convert::{ApiError, from_wire};
-use leasehold_core::limits::{DomainLimits, DomainSettings};
-use leasehold_core::{Revision, Scope};
+use leasehold_core::Scope;
+use leasehold_core::limits::DomainSettings;
 use leasehold_wire::api::{self, Code, Invalid, Problem};
 use std::sync::Arc;
 
@@ -46,13 +46,11 @@ async fn list(app: &App, scope: &Scope, query: &Query, limit: usize) -> Answered
 /// `PUT /v1/domains?domain=`
 pub(crate) async fn put(app: &App, request: &Request<'_>) -> Answered {
     let wanted: api::SetDomain = api::parse(&request.body)?;
-    let limits = from_wire::domain_limits(&wanted)?;
-    let (domain, version, revision) = change(app, request, Some(limits)).await?;
-    let version = version.ok_or_else(|| {
+    let (domain, settings, revision) = change(app, request, Some(&wanted)).await?;
+    let settings = settings.ok_or_else(|| {
         ApiError::internal("the domain's new settings have no version".to_owned())
     })?;
-    let settings = DomainSettings { limits, version };
-    let answer = Answer::json(&shape(&domain, settings)).tagged(version.0);
+    let answer = Answer::json(&shape(&domain, settings)).tagged(settings.version.0);
     Ok(answer.at(revision).no_store())
 }
 
@@ -63,17 +61,19 @@ pub(crate) async fn delete(app: &App, request: &Request<'_>) -> Answered {
     Ok(Answer::json(&shape).at(revision).no_store())
 }
 
-/// Sets or resets a domain if the precondition holds. Returns its name, version and revision.
+/// Sets or resets a domain if the precondition holds. Returns its name, settings and revision.
 async fn change(
     app: &App,
     request: &Request<'_>,
-    limits: Option<DomainLimits>,
-) -> Result<(Arc<str>, Option<Revision>, u64), ApiError> {
+    wanted: Option<&api::SetDomain>,
+) -> Result<(Arc<str>, Option<DomainSettings>, u64), ApiError> {
     let query = request.query()?;
     let domain = from_wire::domain(query.required("domain")?)?;
     let reason = from_wire::reason_or_none(query.text("reason"))?;
     let operator = request.caller.operator(reason);
     let current = app.node.domain(&domain).await?.value;
+    let old = current.map(|settings| settings.limits).unwrap_or_default();
+    let limits = wanted.map(|wanted| from_wire::domain_limits(wanted, old)).transpose()?;
     let version = current.map(|settings| settings.version);
     let expected = precondition::expected(
         &request.head.headers,
@@ -85,7 +85,9 @@ async fn change(
     }
     let done =
         app.node.set_domain(request.call, operator, Arc::clone(&domain), limits, expected).await?;
-    Ok((domain, done.value, done.revision))
+    let settings =
+        limits.zip(done.value).map(|(limits, version)| DomainSettings { limits, version });
+    Ok((domain, settings, done.revision))
 }
 
 fn shape(name: &str, DomainSettings { limits, version }: DomainSettings) -> api::Domain<'static> {
@@ -94,6 +96,7 @@ fn shape(name: &str, DomainSettings { limits, version }: DomainSettings) -> api:
     shape.share = limits.share.weight.map(u64::from);
     shape.strict_latency = limits.share.strict;
     shape.long_waits = limits.share.long_waits;
+    shape.hold_target_ms = limits.hold_target_ms.map(u64::from);
     shape
 }
 

@@ -35,6 +35,7 @@ pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
     if !request.caller.scope.is_whole() {
         shape.limits.retain(|it| matches!(&*it.name, "queue_max" | "client_waiters_max"));
     }
+    shape.limits.extend(holder_limit(&status.value));
     Ok(Answer::json(&shape).at(status.revision).no_store())
 }
 
@@ -78,6 +79,9 @@ fn state(status: &WhyStatus) -> WhyState {
         _ if !client_position.grants.is_empty() => WhyState::Holds,
         (Some(ticket), _) if ticket.attached => WhyState::Waits,
         (Some(_), _) => WhyState::Detached,
+        (None, None) if holder_limit(status).is_some_and(|it| it.used >= it.max) => {
+            WhyState::WouldBeRefused
+        }
         (None, None) => WhyState::Free,
         (None, Some(_)) if client_position.full().is_some() => WhyState::WouldBeRefused,
         (None, Some(_)) => WhyState::WouldWait,
@@ -85,15 +89,23 @@ fn state(status: &WhyStatus) -> WhyState {
 }
 
 fn code(refusal: Option<&Refusal>, state: WhyState) -> Option<Code> {
+    if state == WhyState::WouldBeRefused {
+        return Some(Code::Shed);
+    }
     match refusal? {
         Refusal::Full { .. } => Some(Code::Shed),
-        _ if state == WhyState::WouldBeRefused => Some(Code::Shed),
         _ => Some(Code::Held),
     }
 }
 
 fn usage(usage: &Usage) -> api::Usage<'static> {
     api::Usage { name: setting(usage.bound).into(), used: usage.used, max: usage.max }
+}
+
+/// The limit on the holders of the lock's domain, while they are slow.
+fn holder_limit(status: &WhyStatus) -> Option<api::Usage<'static>> {
+    let domain = status.domain_holders?;
+    Some(api::Usage { name: "holders".into(), used: domain.holders, max: domain.limit? })
 }
 
 /// The setting behind a bound.
@@ -154,6 +166,15 @@ fn explanation(status: &WhyStatus) -> String {
         };
         text.push_str(&format!(
             ". Recent holds took about {hold:.3} s, so {what} about {wait:.1} s"
+        ));
+    }
+    if let Some(domain) = status.domain_holders
+        && let Some(limit) = domain.limit
+    {
+        text.push_str(&format!(
+            ". The resource behind the domain's locks is slow, so the domain admits only {limit} \
+             holders at a time: it has {}, and has refused {} acquires",
+            domain.holders, domain.refused
         ));
     }
     if client_position.cycle.is_some() {

@@ -21,6 +21,7 @@ const APPROVE: u32 = 27;
 const RENEW_APPROVED: u32 = 28;
 const WRITE_CATALOG_REBINDING: u32 = 29;
 const WITHDRAW: u32 = 30;
+const SET_DOMAIN_HOLD_TARGET: u32 = 31;
 
 pub(super) fn write_command(command: &Command, out: &mut Vec<u8>) {
     encode(command, Grow(out));
@@ -59,6 +60,12 @@ fn encode<F: Flavor>(command: &Command, out: F) -> F::Output {
         Command::RaiseTokenFloor { floor } => write(&(RAISE_TOKEN_FLOOR, floor), out),
         Command::NoteRenewals(renewals) => write(&(NOTE_RENEWALS, renewals), out),
         Command::WriteCatalog(change) => write(&(WRITE_CATALOG, change), out),
+        Command::Administer(order)
+            if let Action::SetDomain { limits: Some(limits), .. } = &order.action
+                && let Some(target_ms) = limits.hold_target_ms =>
+        {
+            write(&(SET_DOMAIN_HOLD_TARGET, order, limits.share, target_ms), out)
+        }
         Command::Administer(order)
             if let Action::SetDomain { limits: Some(limits), .. } = &order.action
                 && limits.share.is_set() =>
@@ -119,10 +126,12 @@ pub(super) fn read_command(reader: &mut Reader<'_>) -> Result<Command, DecodeErr
         RAISE_TOKEN_FLOOR => Command::RaiseTokenFloor { floor: reader.read()? },
         NOTE_RENEWALS => Command::NoteRenewals(reader.read()?),
         WRITE_CATALOG => Command::WriteCatalog(reader.read()?),
-        SET_DOMAIN_SHARE => {
+        tag @ (SET_DOMAIN_SHARE | SET_DOMAIN_HOLD_TARGET) => {
             let (mut order, share): (Box<Administer>, _) = reader.read()?;
+            let target_ms = (tag == SET_DOMAIN_HOLD_TARGET).then(|| reader.read()).transpose()?;
             if let Action::SetDomain { limits: Some(limits), .. } = &mut order.action {
                 limits.share = share;
+                limits.hold_target_ms = target_ms;
             }
             Command::Administer(order)
         }

@@ -9,7 +9,9 @@ pub(crate) const ROW: Format = Format { what: "snapshot row", version: 1 };
 pub(crate) fn encode_row(row: &Row, out: &mut Vec<u8>) {
     write_bare(row, out);
     match row {
-        Row::Domain { settings, .. } => write_tail(&settings.limits.share, out),
+        Row::Domain { settings, .. } => {
+            write_tails(&settings.limits.share, settings.limits.hold_target_ms, out);
+        }
         Row::Head(head) => {
             let calendar = Some(head.calendar).filter(|calendar| !calendar.is_plain());
             write_tails(&head.has_used_permits, calendar, out);
@@ -27,7 +29,9 @@ pub(crate) fn decode_row(bytes: &[u8]) -> Result<Row, DecodeError> {
     let mut reader = Reader::new(ROW, bytes);
     let mut row: Row = reader.read()?;
     match &mut row {
-        Row::Domain { settings, .. } => settings.limits.share = reader.tail()?,
+        Row::Domain { settings, .. } => {
+            (settings.limits.share, settings.limits.hold_target_ms) = reader.tails()?;
+        }
         Row::Head(head) => {
             let (has_used_permits, calendar) = reader.tails()?;
             head.has_used_permits = has_used_permits;

@@ -10,6 +10,7 @@
 //! repeat of one of them.
 
 use super::groups::Groups;
+use super::hub::holders::Admitted;
 use super::teams::{Booking, Teams};
 use crate::answer::OverQuota;
 use crate::team::Team;
@@ -89,6 +90,8 @@ pub(crate) struct Counted {
     /// How many other requests for the same resource were in flight when this one was counted.
     pub(crate) ahead: usize,
     _booking: Option<Booking>,
+    /// Its place among the holders of its domain.
+    pub(crate) admitted: Option<Admitted>,
     in_flight: Counts,
 }
 
@@ -260,6 +263,7 @@ impl Quota {
             resource,
             ahead,
             _booking,
+            admitted: None,
             in_flight: self.in_flight.clone(),
         };
         QuotaCheck::Room(counted.enter(&mut in_flight))
@@ -277,6 +281,7 @@ impl Quota {
             resource: None,
             ahead: 0,
             _booking: None,
+            admitted: None,
             in_flight: self.in_flight.clone(),
         };
         counted.enter(&mut self.in_flight.lock())
@@ -331,6 +336,13 @@ impl Quota {
             }
             None => (held, queued),
         }
+    }
+
+    /// Whether a request in flight will take the same lock first, or has the same request id.
+    pub(crate) fn follows_another(&self, request: &Acquire) -> bool {
+        let keys = [Some(self.hasher.hash_one(&request.resource)), self.key_of_attempts(request)];
+        let in_flight = self.in_flight.lock();
+        keys.iter().flatten().any(|key| in_flight.contains_key(key))
     }
 
     fn key_of_attempts(&self, request: &Acquire) -> Option<u64> {

@@ -14,8 +14,8 @@ pub enum Ending<'a> {
     Wait(EndedWait<'a>),
     /// The grant with this token expired after this time.
     Expiry(Token, Duration),
-    /// A holder released its grant, or ended its lease.
-    Release,
+    /// A holder released its grant, or ended its lease, after this time. An election has no hold time.
+    Release(Option<Duration>),
 }
 
 /// A wait that is over.

@@ -76,8 +76,8 @@ impl Node {
         Ok(())
     }
 
-    /// Queues the command for `domain`, unless memory is short, or the table, the token floor, a quota
-    /// or the gate refuses it.
+    /// Queues the command for `domain`, unless memory is short, or the table, the token floor, the
+    /// limit on holders, a quota or the gate refuses it.
     pub(crate) async fn queue_acquire(
         &self,
         call: Call,
@@ -128,7 +128,13 @@ impl Node {
         }
 
         let contender = may_refuse_from_memory.then_some(request);
-        let quota = leader.quota.try_count(&table, Demand::Grant(request), contender, call.team);
+        let own_wait = (!sent.is_in_batch()).then(|| sent.wait());
+        let admitted = self.admit_holder(&table, request, own_wait)?;
+        let mut quota =
+            leader.quota.try_count(&table, Demand::Grant(request), contender, call.team);
+        if let QuotaCheck::Room(counted) = &mut quota {
+            counted.admitted = admitted;
+        }
         let may_shed_early = may_refuse_from_memory && request.wait && sent.wait().shed_early;
         if may_shed_early && let QuotaCheck::Room(counted) = &quota {
             self.shed_early(&table, (call, sent.wait()), request, counted.ahead)?;

@@ -8,6 +8,7 @@ pub(crate) mod catalog;
 pub(crate) mod change_catalog;
 pub(crate) mod cluster;
 pub(crate) mod grants;
+mod holders;
 mod holding;
 pub(crate) mod lease;
 pub(crate) mod lists;

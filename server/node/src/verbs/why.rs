@@ -25,6 +25,8 @@ pub struct WhyStatus {
     pub holders: Vec<Holder>,
     /// The rest of its wait, or the wait of a new exclusive request.
     pub prediction: Option<leasehold_gate::Prediction>,
+    /// The holders of the resource's domain, if that has a hold target.
+    pub domain_holders: Option<leasehold_gate::HolderStatus>,
 }
 
 impl Node {
@@ -53,6 +55,7 @@ impl Node {
             waiter: client_position.ticket.as_ref().map(|ticket| waiter(place, ticket, now_ms)),
             ahead: ahead.map(|(at, ticket)| waiter(at + 1, ticket, now_ms)).collect(),
             holders: client_position.holders.iter().map(|grant| self.holder(grant)).collect(),
+            domain_holders: self.holder_status(resource.domain()),
             resource,
             subject,
             prediction,

@@ -43,6 +43,7 @@ const OF_TRAFFIC: &[&str] = &[
     "expiries",
     "grants_lost",
     "holder_stuck",
+    "holders_slow",
     "old_waiter",
     "policy_denies",
     "policy_failing",
@@ -261,7 +262,7 @@ fn old_waiter(seen: &Seen<'_>) -> Option<Concern<'static>> {
         let (resource, client) = seen.oldest_waiter;
         let message = format!(
             "`{client}` has waited for `{resource}` for {}. If that is normal, as for a standby \
-             worker, run `leasehold domains set DOMAIN --keep --long-waits`.",
+             worker, run `leasehold domains set DOMAIN --long-waits`.",
             roughly(seen.oldest_waiter_ms)
         );
         let about = About {

@@ -3,6 +3,7 @@
 use leasehold_node::Usage;
 use leasehold_util::metrics::Maker;
 use leasehold_wire::api::{Concern, Severity};
+use parking_lot::Mutex;
 use prometheus::IntGaugeVec;
 
 const CRITICAL: &[&str] = &[
@@ -41,6 +42,7 @@ const WARNING: &[&str] = &[
     "grants_lost",
     "always_shed",
     "holder_stuck",
+    "holders_slow",
     "policy_denies",
     "policy_failing",
     "node_open",
@@ -77,6 +79,9 @@ pub(crate) struct AttentionGauges {
     concerns: IntGaugeVec,
     used: IntGaugeVec,
     max: IntGaugeVec,
+    slowdowns: IntGaugeVec,
+    /// The domains that have a series in `slowdowns`.
+    slow_domains: Mutex<Vec<String>>,
 }
 
 impl AttentionGauges {
@@ -98,6 +103,13 @@ impl AttentionGauges {
                 "The configured value of a limit.",
                 &["bound"],
             )?,
+            slowdowns: make.gauges(
+                "leasehold_domain_holders_slowdown",
+                "How many times slower than usual a domain's holders are, or 0 if the usual is \
+                 unknown. Exported only by the leader, and only while it reports holders_slow.",
+                &["domain"],
+            )?,
+            slow_domains: Mutex::default(),
         };
         gauges.set_concerns(&[]);
         Ok(gauges)
@@ -116,6 +128,22 @@ impl AttentionGauges {
             };
             self.concerns.with_label_values(&[code, word]).set(i64::from(listed));
         }
+    }
+
+    /// Takes the concerns about slow holders.
+    pub(crate) fn set_slow_holders(&self, concerns: &[Concern<'_>]) {
+        let mut slow_domains = Vec::new();
+        for concern in concerns {
+            let Some(domain) = &concern.about.domain else { continue };
+            self.slowdowns.with_label_values(&[domain]).set(concern.value.cast_signed());
+            slow_domains.push(domain.clone());
+        }
+        let mut before = self.slow_domains.lock();
+        for recovered in before.iter().filter(|domain| !slow_domains.contains(domain)) {
+            // Fails only if there is no such series.
+            let _ = self.slowdowns.remove_label_values(&[recovered]);
+        }
+        *before = slow_domains;
     }
 
     pub(crate) fn set_bounds(&self, usage: &[Usage], leading: bool) {

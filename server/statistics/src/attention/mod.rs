@@ -50,9 +50,12 @@ impl Statistics {
             concerns::replace(&mut items, of_cluster);
         }
         if is_team {
-            let is_own = |concern: &api::Concern<'_>| {
-                concern.about.resource.as_ref().is_some_and(|it| scope.covers(it))
-            };
+            let is_own =
+                |concern: &api::Concern<'_>| match (&concern.about.resource, &concern.about.domain)
+                {
+                    (Some(resource), _) => scope.covers(resource),
+                    (None, domain) => domain.as_ref().is_some_and(|it| scope.covers_domain(it)),
+                };
             items.retain(|it| {
                 CONCERN_ALL.contains(&&*it.code)
                     || (CONCERN_OWNER.contains(&&*it.code) && is_own(it))
@@ -64,7 +67,7 @@ impl Statistics {
     /// The concern about what all nodes have shed, including those that have ended since.
     async fn shedding(&self) -> Option<api::Concern<'static>> {
         let (found, _) = self.last_refusals(&Scope::default(), &[api::RefusalKind::Shed]).await?;
-        health::shedding(&health::summary(&Vec::from_iter(&found.entries)))
+        health::shedding(&found.entries)
     }
 
     /// Answers another member's question on [`Topic::Attention`].
@@ -139,6 +142,7 @@ impl Statistics {
         others.extend(recorder.recent(recorder.clock.steady_ms(), |strain| strain.concerns()));
         others.extend(self.journal.concern());
         others.extend(recorder.health.concerns(node, scope));
+        others.extend(self.holder_concerns(scope));
         let mut items = concerns::concerns(&seen, others);
         items.iter_mut().for_each(|concern| concern.about.node = Some(node.id()));
         debug_assert!(items.iter().all(AttentionGauges::has_series), "{items:?}");
@@ -150,7 +154,9 @@ impl Statistics {
 fn entry(concern: &api::Concern<'static>, now_ms: u64) -> Entry {
     let about = &concern.about;
     let is_of_lock = CONCERN_OWNER.contains(&&*concern.code);
-    let resource = about.resource.as_deref().filter(|_name| is_of_lock);
+    // The journal finds the events of a domain by the names of their locks.
+    let whole_domain = about.domain.as_ref().map(|domain| format!("{domain}/*"));
+    let resource = about.resource.as_ref().or(whole_domain.as_ref()).filter(|_name| is_of_lock);
     let client = about.client_id.as_deref().filter(|_name| is_of_lock);
     let is_of_cluster = concerns::is_of_cluster(&concern.code);
     let names = Names::Of {

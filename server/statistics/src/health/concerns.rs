@@ -1,10 +1,11 @@
 //! Decides which streaks and how much shedding need attention, and puts them into words.
 
-use super::lists::WINDOW_MS;
+use super::lists::{WINDOW_MS, summary};
 use super::streaks::{MINUTE_MS, Streak, Streaks, Trouble, Unit};
+use crate::journal::entry::Entry;
 use leasehold_core::{ResourceName, Scope};
 use leasehold_node::OldestGrant;
-use leasehold_wire::api::{About, Concern, HealthReport, Severity};
+use leasehold_wire::api::{About, Concern, Problem, Severity};
 use std::cmp::Reverse;
 use std::collections::HashSet;
 
@@ -144,7 +145,7 @@ fn holder_stuck(streak: &Streak, grant: &OldestGrant) -> Option<Concern<'static>
     }
     let message = format!(
         "`{}` has held `{}` for {} minutes, and {} requests for it were refused, the latest from \
-         `{}`. If that is normal, run `leasehold domains set DOMAIN --keep --long-waits`.",
+         `{}`. If that is normal, run `leasehold domains set DOMAIN --long-waits`.",
         grant.client,
         streak.resource,
         grant.held_ms / MINUTE_MS,
@@ -156,8 +157,13 @@ fn holder_stuck(streak: &Streak, grant: &OldestGrant) -> Option<Concern<'static>
     Some(concern.see("leasehold locks --sort oldest"))
 }
 
-/// The concern about the amount of shedding, by the report of one node or of all.
-pub(crate) fn shedding(report: &HealthReport) -> Option<Concern<'static>> {
+/// The concern about the amount of shedding, by the entries of one node or of all. What is shed for
+/// slow holders is no sign of load on the service.
+pub(crate) fn shedding<'a>(
+    entries: impl IntoIterator<Item = &'a Entry>,
+) -> Option<Concern<'static>> {
+    let own = entries.into_iter().filter(|entry| entry.reason != Problem::HOLDERS);
+    let report = summary(&Vec::from_iter(own));
     let shed = Some(report.shed).filter(|shed| *shed >= SHED_MIN)?;
     let most = report.shedding.first();
     let part = most.map(|it| format!(", {} of them in the domain `{}`", it.shed, it.domain));

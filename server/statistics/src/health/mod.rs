@@ -10,10 +10,11 @@ mod streaks;
 mod table;
 
 pub(crate) use concerns::shedding;
-pub(crate) use lists::{WINDOW_MS, report, summary};
+pub(crate) use lists::{WINDOW_MS, report};
 
+use crate::holders::Watches;
 use crate::journal::entry::Entry;
-use crate::refusal::Cause;
+use crate::refusal::{Cause, Shed};
 use leasehold_core::{ClientId, ResourceName, Scope};
 use leasehold_node::{LongestHeld, Node, OldestGrant, Topic};
 use leasehold_wire::api::{Code, Concern, HealthReport, LongHolder, ShedDomain};
@@ -62,11 +63,14 @@ enum Message {
     Report(Vec<u8>),
     /// Brings the streaks of the leader with this id.
     Handover(u64, Handover),
+    /// Brings what the leader with this id knows of hold times. Release 0.7.0 ignores it.
+    Watches(u64, Watches),
 }
 
 pub(crate) struct Health {
     started: Instant,
     streaks: Streaks,
+    pub(crate) watches: parking_lot::Mutex<Watches>,
     /// When this node last led, or got the leader's streaks.
     current_ms: AtomicU64,
 }
@@ -76,6 +80,7 @@ impl Health {
         Self {
             started: Instant::now(),
             streaks: Streaks::default(),
+            watches: Default::default(),
             current_ms: AtomicU64::new(START_MS),
         }
     }
@@ -105,7 +110,8 @@ impl Health {
         let trouble = match cause.problem.code {
             Code::PolicyDenied => Trouble::Denied,
             Code::Held | Code::WaitTimeout => Trouble::Held,
-            _ if cause.shed.is_some() => Trouble::Shed,
+            // Slow holders have a concern of their own.
+            _ if cause.shed.is_some_and(|shed| shed != Shed::Holders) => Trouble::Shed,
             _ => return,
         };
         let mut event = Event { resource, client, binding: None, apart_ms: 0 };
@@ -144,6 +150,11 @@ impl Health {
         }
     }
 
+    /// Lets the other members know the usual hold times, so that a slowdown outlives this leader.
+    pub(crate) async fn share_watches(node: &Node, watches: Watches) {
+        node.reports(Topic::Health, encode(&Message::Watches(node.id(), watches))).await;
+    }
+
     /// The streaks that need attention. Only the leader reports them.
     pub(crate) fn concerns(&self, node: &Node, scope: &Scope) -> Vec<Concern<'static>> {
         if !node.is_leading() {
@@ -175,6 +186,12 @@ impl Health {
                 if sender != node.id() && node.leader() == Some(sender) {
                     self.current_ms.store(self.now_ms(), Relaxed);
                     self.streaks.take_over(handover, self.now_ms());
+                }
+                Some(Vec::new())
+            }
+            Message::Watches(sender, watches) => {
+                if sender != node.id() && node.leader() == Some(sender) {
+                    *self.watches.lock() = watches;
                 }
                 Some(Vec::new())
             }

@@ -15,8 +15,8 @@ use std::sync::Arc;
 pub(crate) const CONCERN_ALL: [&str; 4] =
     ["no_leader", "storage_full", "on_hold", "members_unreachable"];
 /// The concerns that a team sees if they name one of its locks.
-pub(crate) const CONCERN_OWNER: [&str; 5] =
-    ["old_waiter", "grants_lost", "policy_denies", "always_shed", "holder_stuck"];
+pub(crate) const CONCERN_OWNER: [&str; 6] =
+    ["old_waiter", "grants_lost", "policy_denies", "always_shed", "holder_stuck", "holders_slow"];
 
 /// Selects events of the journal.
 #[derive(Debug, Clone)]

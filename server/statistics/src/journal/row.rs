@@ -5,7 +5,7 @@ use super::coverage::Span;
 use super::entry::{Entry, Kind};
 use super::fold::{Room, fold};
 use super::tier::{MINUTE_MS, Tier};
-use crate::figures::{Domains, Service, Tally};
+use crate::figures::{Domains, Holds, Service, Tally};
 use crate::places::Configured;
 use crate::verdicts::Verdicts;
 use leasehold_node::JournalFault;
@@ -80,6 +80,28 @@ pub(crate) fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, Journ
     decode_start(bytes).map(|(value, _rest)| value)
 }
 
+/// Encodes `value`, and behind it the holds of its `tallies`.
+pub(crate) fn encode_with_holds<'a>(
+    value: &impl Serialize,
+    tallies: impl Iterator<Item = &'a Tally>,
+) -> Vec<u8> {
+    let holds: Vec<&Holds> = tallies.map(|tally| &tally.holds).collect();
+    [encode(value), encode(&holds)].concat()
+}
+
+/// Reads the output of [`encode_with_holds`], or of [`encode`].
+pub(crate) fn decode_with_holds<'a, T: Deserialize<'a>>(
+    bytes: &'a [u8],
+    tallies_of: fn(&mut T) -> Vec<&mut Tally>,
+) -> Result<T, JournalFault> {
+    let (mut value, rest) = decode_start(bytes)?;
+    let holds: Vec<Holds> = if rest.is_empty() { Vec::new() } else { decode(rest)? };
+    for (tally, holds) in tallies_of(&mut value).into_iter().zip(holds) {
+        tally.holds = holds;
+    }
+    Ok(value)
+}
+
 fn decode_start<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<(T, &'a [u8]), JournalFault> {
     let value = bytes.strip_prefix(&[FORMAT]).and_then(|it| postcard::take_from_bytes(it).ok());
     value.ok_or_else(|| JournalFault::Damaged("a row has an unknown format".to_owned()))
@@ -147,7 +169,10 @@ impl Sum {
             kinds,
             others_in: others_in.into_iter().collect(),
             entry_bytes: &encode(&self.entries),
-            figure_bytes: &encode(&(&self.domains, &self.service)),
+            figure_bytes: &encode_with_holds(
+                &(&self.domains, &self.service),
+                self.domains.tallies.values(),
+            ),
             verdict_bytes: &[],
         });
         [row, encode(&self.verdicts)].concat()
@@ -177,7 +202,9 @@ impl<'a> Row<'a> {
     }
 
     pub(crate) fn figures(&self) -> Result<(Domains, Service), JournalFault> {
-        decode(self.figure_bytes)
+        decode_with_holds(self.figure_bytes, |(domains, _): &mut (Domains, Service)| {
+            domains.tallies.values_mut().collect()
+        })
     }
 }
 

@@ -59,7 +59,7 @@ impl Shared {
                     draft: draft.as_ref().map(|draft| &*draft.bytes),
                 }))
             }
-            Message::Steps(question) => Some(encode(&self.recorder.report(&question, steady_ms)?)),
+            Message::Steps(question) => Some(self.recorder.report(&question, steady_ms)?.encode()),
             Message::Verdicts(question) => {
                 Some(encode(&self.recorder.verdicts(&question, steady_ms)?))
             }
@@ -146,7 +146,7 @@ impl Keeper {
         let answers = self.node.reports(Topic::Journal, encode(&message)).await;
         let read = |bytes: Vec<u8>| {
             if !of_verdicts {
-                return decode(&bytes).ok();
+                return Report::decode(&bytes);
             }
             let (now_ms, verdicts) = decode(&bytes).ok()?;
             Some(Report { now_ms, verdicts, ..Report::default() })

@@ -1,5 +1,5 @@
 //! This node's figures and events. Each fact enters through one function: `stage`, `served`,
-//! `refused`, `judged`, `ended`, `note`, `seal_now`, `tick`.
+//! `refused`, `judged`, `ended`, `count_holders`, `note`, `seal_now`, `tick`.
 //!
 //! A request adds to the running second under a short lock. The tick moves that second into the
 //! rings and the journal's segment, and readers work on those, so that they do not hold up requests.
@@ -154,7 +154,15 @@ impl Recorder {
                 });
                 self.note_wait(resource, owner, wait);
             }
-            Ending::Release => self.health.released(resource, &owner.client),
+            Ending::Release(held) => {
+                self.health.released(resource, &owner.client);
+                if let Some(held) = held {
+                    self.count(Some(resource.domain()), |tally| {
+                        tally.holds.times.record_wait(held)
+                    });
+                    self.metrics.count_hold(resource.domain(), held);
+                }
+            }
             Ending::Expiry(token, held) => {
                 self.count(Some(resource.domain()), |tally| tally.expired += 1);
                 self.health.expired(resource, &owner.client, held);
@@ -165,6 +173,28 @@ impl Recorder {
                 });
             }
         }
+    }
+
+    /// Samples how many `holders` one domain has, or all have, and the `limit` of each domain.
+    pub(crate) fn count_holders(
+        &self,
+        holders: &impl Fn(Option<&str>) -> u64,
+        limit: &impl Fn(&str) -> Option<u64>,
+    ) {
+        self.metrics.set_holders(holders, limit);
+        // The node is asked without the lock, because the node counts holds under its own locks.
+        let names = self.running.lock().domains.names();
+        let samples = Vec::from_iter(names.iter().map(|name| (holders(Some(name)), limit(name))));
+        let mut others = holders(None);
+        let Running { domains, other, .. } = &mut *self.running.lock();
+        for (name, (count, limit)) in names.iter().zip(samples) {
+            let Some(Tally { holds, .. }) = domains.get_mut(name) else { continue };
+            others = others.saturating_sub(count);
+            holds.holder_seconds += count;
+            holds.limited_seconds += u64::from(limit.is_some());
+            holds.limit_sum += limit.unwrap_or(0);
+        }
+        other.holds.holder_seconds += others;
     }
 
     fn note_wait(&self, resource: &ResourceName, owner: &Owner, wait: EndedWait<'_>) {

@@ -1,8 +1,9 @@
 //! What the recorder has moved out of the running second: the rings, and the journal's segment.
 
 use super::Recorder;
-use crate::figures::{Domains, Measure, Service, Tally};
+use crate::figures::{Domains, Measure, OTHER, Service, Tally};
 use crate::health::WINDOW_MS;
+use crate::histogram::Histogram;
 use crate::journal::coverage::{End, Role, Run, Span};
 use crate::journal::entry::{Entry, Kind, Names};
 use crate::journal::fold::{Room, fold};
@@ -15,6 +16,7 @@ use crate::strain::Strain;
 use crate::verdicts::{Courses, Verdicts};
 use leasehold_core::{ClientId, Token};
 use leasehold_wire::api::Stage;
+use std::collections::BTreeMap;
 use std::mem::take;
 
 pub(super) struct Past {
@@ -30,6 +32,8 @@ pub(super) struct Past {
     /// The entries of the last sealed segments, so that no live concern needs the file.
     sealed_entries: Vec<Entry>,
     end: Option<End>,
+    /// The hold times by domain since [`Recorder::take_hold_times`].
+    hold_times: BTreeMap<String, Histogram>,
 }
 
 impl Past {
@@ -44,6 +48,7 @@ impl Past {
             sum: Sum::default(),
             sealed_entries: Vec::new(),
             end: None,
+            hold_times: BTreeMap::new(),
         }
     }
 
@@ -144,6 +149,9 @@ impl Recorder {
             step.1.merge(&service);
             ring.advance(now_ms / step_ms);
         }
+        for (domain, tally) in domains.tallies.iter().filter(|(domain, _)| *domain != OTHER) {
+            past.hold_times.entry(domain.clone()).or_default().merge(&tally.holds.times);
+        }
         let verdicts = take(&mut *self.verdicts.lock());
         for (ring, step_ms) in past.verdict_rings.iter_mut().zip(STEPS_MS) {
             let step = ring.advance(past.flushed_ms / step_ms);
@@ -228,6 +236,13 @@ impl Recorder {
             }
         }
         look(strain)
+    }
+
+    /// The hold times of each domain that has figures of its own, since the last call.
+    pub(crate) fn take_hold_times(&self) -> BTreeMap<String, Histogram> {
+        let past = &mut *self.past.lock();
+        self.flush(past, self.now_ms());
+        take(&mut past.hold_times)
     }
 
     /// The ended grants of the refusals since `from_ms` that have no client.

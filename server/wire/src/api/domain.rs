@@ -4,6 +4,7 @@ use crate::api::parse::{Field, Kind, Shape, given};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
+use std::ops::RangeInclusive;
 
 /// The settings of a domain: the resources whose names share the part before the first `/`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -27,6 +28,10 @@ pub struct Domain<'a> {
     /// concern or alert.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub long_waits: bool,
+    /// The hold time above which the domain's holders are limited, in milliseconds. Absent if they
+    /// are never limited.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hold_target_ms: Option<u64>,
 }
 
 impl<'a> Domain<'a> {
@@ -40,6 +45,7 @@ impl<'a> Domain<'a> {
             share: None,
             strict_latency: false,
             long_waits: false,
+            hold_target_ms: None,
         }
     }
 }
@@ -53,7 +59,8 @@ pub struct DomainReset<'a> {
     pub reset: bool,
 }
 
-/// A request to replace all settings of a domain. An omitted field returns to its default.
+/// A request to replace all settings of a domain. An omitted field returns to its default, except
+/// for `hold_target_ms`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
@@ -75,9 +82,17 @@ pub struct SetDomain {
     /// concern or alert.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub long_waits: bool,
+    /// The longest hold time that is still of use, in milliseconds, from 50 to 3,600,000. While the
+    /// domain's holders take longer, the service admits only as many as finish in this time. If it
+    /// is omitted, the domain keeps its hold target; 0 removes the target.
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    #[schemars(range(max = 3_600_000))]
+    pub hold_target_ms: Option<u64>,
 }
 
 impl SetDomain {
+    /// The range of a hold target. A shorter one would mostly measure the service's own commits.
+    pub const HOLD_TARGET_MS: RangeInclusive<u64> = 50..=3_600_000;
     /// The largest `share`.
     pub const SHARE_MAX: u64 = 1_000;
 }
@@ -88,5 +103,6 @@ impl<'a> Shape<'a> for SetDomain {
         Field::optional("share", Kind::Count),
         Field::optional("strict_latency", Kind::Flag),
         Field::optional("long_waits", Kind::Flag),
+        Field::optional("hold_target_ms", Kind::Count),
     ];
 }

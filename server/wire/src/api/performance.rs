@@ -18,6 +18,17 @@ pub struct Performance {
     /// The time spent in lock queues, recorded when a waiter leaves its queue. A wait that spans
     /// several requests counts once. Standbys in an election are not counted.
     pub wait: Timing,
+    /// The hold times of released grants, recorded at their release. Elections are not counted.
+    #[serde(default)]
+    pub hold: Timing,
+    /// The number of holders in each time step, added up over its seconds and without elections.
+    /// Divide it by the step's length in seconds to get the mean number of holders.
+    #[serde(default)]
+    pub holder_seconds: Vec<u64>,
+    /// The mean limit on a domain's holders in each time step; `null` where its hold target has not
+    /// limited them. Without a `domain`, it is the mean over the domains that were limited.
+    #[serde(default)]
+    pub holders_limit: Vec<Option<u64>>,
     /// The latency of each processing stage, in the order of processing. It always covers all
     /// domains.
     pub stages: Vec<StageTiming>,
@@ -233,4 +244,10 @@ pub struct DomainTiming {
     pub renew: Percentiles,
     /// The time spent in lock queues.
     pub wait: Percentiles,
+    /// The hold times of released grants, without elections.
+    #[serde(default)]
+    pub hold: Percentiles,
+    /// The mean limit on the domain's holders. Absent if its hold target has not limited them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub holders_limit: Option<u64>,
 }

@@ -105,6 +105,8 @@ pub struct Problem<'a> {
 impl<'a> Problem<'a> {
     /// The `reason` of a 429 for a request that a policy allows only later.
     pub const NOT_YET: &'static str = "not_yet";
+    /// The `reason` of a 429 for a request that is shed because its domain's holders are slow.
+    pub const HOLDERS: &'static str = "holders";
 
     /// Whether a policy pauses the lock. That is a denial, which only has the form of shedding so
     /// that clients retry.

@@ -321,7 +321,8 @@ fn what_the_fourth_version_adds_keeps_its_bytes() {
     encodings.push(("Marks", bytes));
 
     let share = Share { weight: Some(4), strict: true, long_waits: false };
-    let (domain, limits) = ("payments".into(), DomainLimits { queue_max: Some(9), share });
+    let (domain, limits) =
+        ("payments".into(), DomainLimits { queue_max: Some(9), share, hold_target_ms: None });
     let settings = DomainSettings { limits, version: leasehold_core::Revision(880) };
     let row = leasehold_core::row::Row::Domain { domain: "payments".into(), settings };
     let set = Action::SetDomain { domain, limits: Some(limits), expected: Expected::Absent };
@@ -337,6 +338,34 @@ fn what_the_fourth_version_adds_keeps_its_bytes() {
     encodings.push(("ShareRow", bytes));
     let named = encodings.into_iter().map(|(name, bytes)| (name.to_owned(), bytes));
     check("fourth.hex", &named.collect::<Vec<_>>());
+}
+
+#[test]
+fn what_the_eighth_version_adds_keeps_its_bytes() {
+    use leasehold_core::command::{Action, Expected};
+    use leasehold_core::limits::{DomainLimits, DomainSettings, Share};
+    let mut encodings = Vec::new();
+    for (name, share) in
+        [("", Share::default()), ("Share", Share { strict: true, ..Share::default() })]
+    {
+        let limits = DomainLimits { queue_max: None, share, hold_target_ms: Some(2_500) };
+        let domain = "payments".into();
+        let set = Action::SetDomain { domain, limits: Some(limits), expected: Expected::Absent };
+        let set = Command::Administer(Box::new(samples::administer(set)));
+        assert_eq!(set.version(), Command::EIGHTH);
+        let payload = crate::types::Payload::Normal(samples::batch(vec![set]));
+        let entry = crate::types::Entry { log_id: samples::log_id(9, 301), payload };
+        let bytes = encode_with(|out| encode_entry(&entry, out));
+        assert_eq!(decode_entry(&bytes).expect("it was just written"), entry);
+        encodings.push((format!("HoldTarget{name}Entry"), bytes));
+
+        let settings = DomainSettings { limits, version: leasehold_core::Revision(880) };
+        let row = leasehold_core::row::Row::Domain { domain: "payments".into(), settings };
+        let bytes = encode_with(|out| encode_row(&row, out));
+        assert_eq!(decode_row(&bytes).expect("it was just written"), row);
+        encodings.push((format!("HoldTarget{name}Row"), bytes));
+    }
+    check("eighth.hex", &encodings);
 }
 
 #[test]

@@ -2,6 +2,7 @@
 //! ages serve metrics, reports and the prediction of waits. No deadline depends on them.
 
 use super::blockers::Blockers;
+use super::census::Census;
 use crate::metrics::{EndedWait, Ending, LockEvents};
 use crate::runtime;
 use crate::runtime::dates::date_of;
@@ -29,6 +30,7 @@ pub(crate) struct Ages {
     /// them.
     standbys: BTreeSet<TicketId>,
     grants: BTreeMap<Token, Instant>,
+    pub(crate) census: Census,
     takeover: Option<Takeover>,
     holds: Holds<ResourceName>,
 }
@@ -53,7 +55,15 @@ impl Ages {
         let takeover = Takeover { at: runtime::now(), at_ms: runtime::wall_clock_ms() };
         let tickets = table.tickets().map(|it| (it.id, takeover.instant_of(it.asked_at_ms)));
         let standbys = table.tickets().filter(|it| it.is_standby()).map(|it| it.id).collect();
-        Self { tickets: tickets.collect(), standbys, takeover: Some(takeover), ..Self::default() }
+        let mut census = Census::default();
+        table.grants().for_each(|grant| census.add(grant));
+        Self {
+            tickets: tickets.collect(),
+            standbys,
+            census,
+            takeover: Some(takeover),
+            ..Self::default()
+        }
     }
 
     /// Records the events of an entry that was proposed at `handed`.
@@ -96,6 +106,7 @@ impl Ages {
                 }
                 EventKind::Granted { grant, .. } => {
                     self.grants.insert(grant.token, now);
+                    self.census.add(grant);
                     metrics.issued.inc();
                     let Some(ticket) = grant.ticket else { continue };
                     let waited = self.tickets.remove(&ticket).map(age);
@@ -114,12 +125,14 @@ impl Ages {
                 EventKind::Ended(record) => {
                     let grant = &record.grant;
                     let began = self.grants.remove(&grant.token).or_else(|| self.inherited(grant));
+                    self.census.remove(grant);
                     metrics.end_grant(record.how, began.map(age));
                     let ending = match record.how {
                         EndedHow::Expired => {
                             Some(Ending::Expiry(grant.token, began.map(age).unwrap_or_default()))
                         }
-                        EndedHow::Released => Some(Ending::Release),
+                        EndedHow::Released if grant.is_elected() => Some(Ending::Release(None)),
+                        EndedHow::Released => Some(Ending::Release(began.map(age))),
                         _ => None,
                     };
                     metrics.endings.record(&grant.resource, &grant.owner, ending);

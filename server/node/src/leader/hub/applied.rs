@@ -5,7 +5,7 @@
 
 use super::cell::{Acquirer, Committed, GrantedAt, Phase, ReplyTo, Resolution};
 use super::due::{Due, PassOn};
-use super::{Hub, InFlight, Memory};
+use super::{Hub, InFlight, Memory, SILENT};
 use crate::answer::Failure;
 use crate::metrics::LogStage;
 use crate::runtime;
@@ -38,6 +38,10 @@ impl Sink for Hub {
         let own =
             if batch.proposer == self.proposer { memory.batches.remove(&batch.seq) } else { None };
         let leading = memory.term == Some(term);
+        if own.as_ref().is_some_and(|batch| runtime::since(batch.handed) > SILENT) {
+            self.holders.forget();
+        }
+        self.holders.record(table, &applied.events, leading);
         if !leading && own.is_none() {
             return;
         }

@@ -11,8 +11,10 @@ pub(crate) mod ages;
 pub(crate) mod applied;
 mod blockers;
 pub(crate) mod cell;
+pub(crate) mod census;
 pub(crate) mod clock;
 pub(crate) mod due;
+pub(crate) mod holders;
 pub(crate) mod losses;
 
 use crate::answer::Failure;
@@ -26,6 +28,7 @@ use cell::{Acquirer, ReplyTo};
 use clock::LeaseClock;
 use due::{Due, DueList};
 use foldhash::HashMap;
+use holders::HolderLimits;
 use leasehold_core::row::LostGrant;
 use leasehold_core::{LeaseId, LockTable, TicketId, Token};
 use losses::{Draining, Drains, Losses};
@@ -57,6 +60,7 @@ pub(crate) struct Hub {
     /// that needs both mutexes locks this one first.
     blockers: Mutex<Blockers>,
     pub(crate) groups: Arc<Groups>,
+    pub(crate) holders: HolderLimits,
     /// Wakes the lease timer when a timer has been added, which may be due before its next wake-up.
     pub(crate) changed: Notify,
     leaving: AtomicBool,
@@ -127,6 +131,7 @@ impl Hub {
             memory: Mutex::default(),
             blockers: Mutex::default(),
             groups: Arc::default(),
+            holders: HolderLimits::default(),
             changed: Notify::new(),
             leaving: AtomicBool::new(false),
             standstill: Mutex::default(),
@@ -165,6 +170,7 @@ impl Hub {
         // The counts of groups follow the events of applied entries. A snapshot replaces the table
         // without any events, so the counts may be wrong, and must be taken again.
         self.groups.forget();
+        self.holders.take_over();
         let mut memory = self.memory();
         memory.forget();
         memory.ages = Ages::inherit(table);

@@ -1,0 +1,81 @@
+//! Samples each domain's holders on the leader, and keeps the watch on their hold times.
+
+use crate::histogram::Histogram;
+use crate::slow_holders::{self, STEP_MS, Watch};
+use crate::{Statistics, health};
+use leasehold_core::{Scope, Token};
+use leasehold_gate::State;
+use leasehold_wire::api::Concern;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// Every hold includes the commit of its release. While a commit takes longer than this, slow holds
+/// may be Leasehold's own fault, and other concerns tell of that.
+const COMMIT_MAX: Duration = Duration::from_millis(200);
+
+/// More concerns would bury the others.
+const CONCERNS_MAX: usize = 16;
+
+/// The watches of the domains that are in steady use.
+pub(crate) type Watches = BTreeMap<String, Watch>;
+
+impl Statistics {
+    /// Counts the holders of this second. Call it once a second.
+    pub(crate) fn sample_holders(&self, is_leading: bool) {
+        let node = &self.node;
+        let holders = |domain: Option<&str>| if is_leading { node.holders_in(domain) } else { 0 };
+        let limit = |domain: &str| node.holder_status(domain).filter(|_status| is_leading)?.limit;
+        self.recorder.count_holders(&holders, &limit);
+        let slow = self.holder_concerns(&Scope::default());
+        self.gauges.set_slow_holders(&slow);
+    }
+
+    /// Judges the hold times of each step while this node leads. It never returns.
+    pub(crate) async fn watch_holders(&self) {
+        let Self { node, recorder, .. } = self;
+        loop {
+            let first_token = node.stats_in_memory().last_token.0 + 1;
+            let was_leading = node.is_leading();
+            tokio::time::sleep(Duration::from_millis(STEP_MS)).await;
+            let mut released = recorder.take_hold_times();
+            if !was_leading || self.own_commit().is_none() {
+                continue;
+            }
+            let mut watches = recorder.health.watches.lock().clone();
+            let had_any = !watches.is_empty();
+            for domain in watches.keys() {
+                released.entry(domain.clone()).or_insert_with(Histogram::default);
+            }
+            for (domain, times) in released {
+                let live = |token| node.holds_since(&domain, Token(token));
+                watches.entry(domain.clone()).or_default().judge(&times, first_token, live);
+            }
+            watches.retain(|_, watch| !watch.is_empty());
+            *recorder.health.watches.lock() = watches.clone();
+            if had_any {
+                health::Health::share_watches(node, watches).await;
+            }
+        }
+    }
+
+    /// The domains in `scope` whose holders are slow. Only the leader reports them.
+    pub(crate) fn holder_concerns(&self, scope: &Scope) -> Vec<Concern<'static>> {
+        let Some(commit) = self.own_commit() else { return Vec::new() };
+        let mut slowdowns = BTreeMap::new();
+        slowdowns.extend(self.recorder.configured().iter().map(|name| (name.to_string(), None)));
+        let watches = self.recorder.health.watches.lock();
+        slowdowns.extend(watches.iter().map(|(name, watch)| (name.clone(), watch.slowdown)));
+        drop(watches);
+        slowdowns.retain(|domain, _| scope.covers_domain(domain));
+        let concerns = slowdowns.into_iter().filter_map(|(domain, slowdown)| {
+            slow_holders::concern(&domain, slowdown, self.node.holder_status(&domain), commit)
+        });
+        concerns.take(CONCERNS_MAX).collect()
+    }
+
+    /// How long a commit takes. `None` unless this node leads, and commits quickly.
+    fn own_commit(&self) -> Option<Duration> {
+        let gate = self.node.gate()?;
+        (gate.state != State::Stalled && gate.batch_cost <= COMMIT_MAX).then_some(gate.batch_cost)
+    }
+}

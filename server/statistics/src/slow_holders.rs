@@ -1,0 +1,191 @@
+//! Notices that the holders in a domain have become slow, with no setting.
+//!
+//! Long holds alone say nothing, because many jobs are long. The sign of a slow resource is that a
+//! domain's usual quick holds have *vanished*, and slow holds have taken their place. So a nightly
+//! batch beside the usual traffic raises nothing, and neither does a mix of short and long jobs.
+//!
+//! What is usual is learnt only from unbroken use, and never from a step that looks slow. So a domain
+//! that wakes from idle has nothing to be compared with, and a slowdown does not become the norm.
+
+use crate::histogram::Histogram;
+use leasehold_gate::HolderStatus;
+use leasehold_wire::api::{About, Concern, Severity};
+use serde::{Deserialize, Serialize};
+use std::collections::VecDeque;
+use std::time::Duration;
+
+pub(crate) const CODE: &str = "holders_slow";
+/// The holds are judged in steps of this length.
+pub(crate) const STEP_MS: u64 = 10_000;
+
+/// What is usual comes from the last five minutes, and needs a whole minute.
+const HISTORY_MAX: usize = 30;
+const HISTORY_MIN: usize = 6;
+/// With fewer releases in a step, their absence can be chance.
+const RELEASES_MIN: u64 = 10;
+/// A hold is slow if it takes so many times the usual, and at least [`SLOW_MIN`].
+const SLOW_TIMES: u32 = 10;
+const SLOW_MIN: Duration = Duration::from_millis(250);
+/// Fewer slow holds can be a few long jobs.
+const SLOW_HOLDS_MIN: u64 = 4;
+/// After an hour, slow holds are the domain's new norm.
+const SLOW_STEPS_MAX: u32 = 360;
+
+/// The released holds of a step that did not look slow.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+struct Step {
+    releases: u64,
+    median: Duration,
+    longest: Duration,
+}
+
+/// What is known of one domain's holds. The leader copies it to the other members.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Watch {
+    history: VecDeque<Step>,
+    /// Grants below this token were made before the last step of the history, and may live long.
+    pub(crate) since_token: u64,
+    /// How many steps in a row have looked slow.
+    slow_steps: u32,
+    pub(crate) slowdown: Option<Slowdown>,
+}
+
+/// How slow the holders are.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Slowdown {
+    pub(crate) usual: Duration,
+    /// The median of the holds that have ended, or else the age of the oldest that has not.
+    pub(crate) now: Duration,
+    pub(crate) is_frozen: bool,
+}
+
+impl Watch {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.history.is_empty()
+    }
+
+    /// Judges a step. `released` has its hold times, and `first_token` was the next token when it
+    /// began. `live` lists the ages of the domain's live grants from a token on, oldest first.
+    pub(crate) fn judge(
+        &mut self,
+        released: &Histogram,
+        first_token: u64,
+        live: impl FnOnce(u64) -> Vec<Duration>,
+    ) {
+        self.slowdown = None;
+        let usual = self.usual().filter(|_usual| self.slow_steps < SLOW_STEPS_MAX);
+        if let Some(usual) = usual
+            && let Some((slowdown, is_sure)) = self.compare(released, usual, live)
+        {
+            self.slow_steps += 1;
+            self.slowdown = (is_sure && self.slow_steps >= 2).then_some(slowdown);
+            return;
+        }
+        if released.count() == 0 || self.slow_steps >= SLOW_STEPS_MAX {
+            self.history.clear();
+        }
+        self.slow_steps = 0;
+        self.since_token = first_token;
+        if let Some((median, longest)) = released.median_and_longest() {
+            self.history.truncate(HISTORY_MAX - 1);
+            self.history.push_front(Step { releases: released.count(), median, longest });
+        }
+    }
+
+    /// `None` unless the step looks slow. The flag tells whether long jobs cannot explain that.
+    fn compare(
+        &self,
+        released: &Histogram,
+        usual: Step,
+        live: impl FnOnce(u64) -> Vec<Duration>,
+    ) -> Option<(Slowdown, bool)> {
+        let threshold = SLOW_MIN.max(usual.median * SLOW_TIMES);
+        let slow = released.count_above(threshold);
+        let quick = released.count() - slow;
+        if 4 * quick >= usual.releases {
+            return None;
+        }
+        let mut stuck = live(self.since_token);
+        stuck.retain(|age| *age > threshold);
+        if slow + (stuck.len() as u64) < SLOW_HOLDS_MIN.max(quick + 1) {
+            return None;
+        }
+        let is_frozen = slow < SLOW_HOLDS_MIN.max(quick + 1);
+        let now = if is_frozen { *stuck.first()? } else { released.median_and_longest()?.0 };
+        // A few workers can all be in long jobs at the same time.
+        let is_sure = !is_frozen || now > 2 * usual.longest;
+        Some((Slowdown { usual: usual.median, now, is_frozen }, is_sure))
+    }
+
+    fn usual(&self) -> Option<Step> {
+        let longest = self.history.iter().map(|step| step.longest).max()?;
+        let releases = middle(self.history.iter().map(|step| step.releases));
+        let median = middle(self.history.iter().map(|step| step.median));
+        let is_known = self.history.len() >= HISTORY_MIN && releases >= RELEASES_MIN;
+        is_known.then_some(Step { releases, median, longest })
+    }
+}
+
+/// The median of some values, of which there must be at least one.
+fn middle<T: Ord + Copy>(values: impl Iterator<Item = T>) -> T {
+    let mut sorted = Vec::from_iter(values);
+    sorted.sort_unstable();
+    sorted[sorted.len() / 2]
+}
+
+impl Slowdown {
+    pub(crate) fn times(self) -> f64 {
+        self.now.div_duration_f64(self.usual)
+    }
+}
+
+/// The concern about a domain whose holders are slow or limited. `commit` is Leasehold's own latency.
+pub(crate) fn concern(
+    domain: &str,
+    slowdown: Option<Slowdown>,
+    status: Option<HolderStatus>,
+    commit: Duration,
+) -> Option<Concern<'static>> {
+    let limited = status.and_then(|status| Some((status, status.limit?)));
+    let symptom = match slowdown {
+        Some(slow @ Slowdown { usual, now, is_frozen: false }) => {
+            format!(
+                "are {:.0} times slower than usual, at {now:.1?} instead of {usual:.1?}",
+                slow.times()
+            )
+        }
+        Some(Slowdown { usual, now, is_frozen: true }) => {
+            format!(
+                "have stopped releasing for {now:.0?}, although a hold usually takes {usual:.1?}"
+            )
+        }
+        None => format!("are too slow for their hold target of {:?}", limited?.0.target),
+    };
+    let remedy = match (limited, status) {
+        (Some((status, limit)), _) => format!(
+            "To protect it, the domain admits {limit} holders at a time. It has {}, and has \
+             refused {} acquires.",
+            status.holders, status.refused
+        ),
+        (None, Some(status)) => format!("The hold target of {:?} is not exceeded.", status.target),
+        (None, None) => "A hold target of half the callers' deadline would protect it.".to_owned(),
+    };
+    let message = format!(
+        "The holders in the domain `{domain}` {symptom}. Leasehold itself is not slow, and commits \
+         in {commit:.1?}, so look at the database or service behind these locks. {remedy}"
+    );
+    let times = slowdown.map_or(0, |slow| slow.times() as u64);
+    let mut concern = Concern::new(Severity::Warning, CODE, message, times, SLOW_TIMES.into());
+    let command = format!("leasehold domains set {domain} --hold-target TIME");
+    concern.command = (status.is_none() && is_plain_word(domain)).then_some(command);
+    Some(concern.about(About { domain: Some(domain.to_owned()), ..About::default() }))
+}
+
+/// Any client can name a domain, and an operator may paste the command into a shell.
+fn is_plain_word(name: &str) -> bool {
+    !name.starts_with('-')
+        && name.chars().all(|it| it.is_ascii_alphanumeric() || "-_.".contains(it))
+}
+
+#[cfg(test)]
+mod tests;
