@@ -53,6 +53,10 @@ impl Concern {
                 "Oldest waiters",
                 link("locks").with("state", "contended").with("sort", "waiting"),
             ),
+            "holders_slow" => page(
+                "Hold times",
+                link("performance").with("domain", domain.as_deref().unwrap_or_default()),
+            ),
             "fsync_slow" => page("Fsync times", link("performance").with("chart", "fsync")),
             "shedding" | "always_shed" | "connections_refused" | "answers_refused" => {
                 page("Performance", link("performance"))

@@ -3,6 +3,7 @@
 use super::entries::{self, Told};
 use super::figures::Figures;
 use super::holders::{self, Holders};
+use super::holds::{self, Protection};
 use super::period::{HOUR_MS, Period};
 use super::policies;
 use super::prelude::*;
@@ -15,6 +16,7 @@ struct Domain<'a> {
     name: &'a str,
     period: Period,
     holders: Block<Holders<'a>>,
+    protection: Block<Protection>,
     figures: Block<Figures>,
     journal: Block<Journal>,
     bindings: Block<Vec<api::Binding>>,
@@ -24,12 +26,13 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
     let name = cx.required("domain")?;
     let period = Period::read(cx, HOUR_MS)?;
     let events = period.get(cx, "/v1/journal").query("domain", name).query("limit", entries::READ);
-    let (holders, figures, journal, bindings) = join!(
+    let (holders, protection, figures, journal, bindings) = join!(
         holders::read(cx, name),
+        holds::protection(cx, name),
         Figures::read(cx, period),
         events.send::<Journal>(),
         policies::reaching(cx, name),
     );
     let journal = journal.map(Journal::merged);
-    cx.page(Domain { cx, name, period, holders, figures: figures?, journal, bindings })
+    cx.page(Domain { cx, name, period, holders, protection, figures: figures?, journal, bindings })
 }

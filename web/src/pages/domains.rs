@@ -27,10 +27,13 @@ struct Active {
 struct Row {
     acquires: u64,
     wait_p99_us: Option<u64>,
+    hold_p50_us: Option<u64>,
     /// Shed or denied.
     refused: u64,
     /// The gate holds it back now.
     is_throttled: bool,
+    /// Its holders are slow, and are limited to so many now.
+    holders_limit: Option<u64>,
 }
 
 pub(super) async fn list(cx: &Context<'_>) -> Reply {
@@ -41,9 +44,11 @@ pub(super) async fn list(cx: &Context<'_>) -> Reply {
 
 async fn active(cx: &Context<'_>, period: Period) -> Block<Active> {
     // The rows cover all domains in the scope, whichever one is named.
-    let get =
-        |path| period.get(cx, path).query("domain", cx.own_domains().next().unwrap_or_default());
-    let (figures, refusals, gate) = join!(
+    let own = cx.own_domains().next().unwrap_or_default();
+    let get = |path| period.get(cx, path).query("domain", own);
+    let present = Period::Last(api::Window::MIN_MS).get(cx, "/v1/performance").query("domain", own);
+    let (present, figures, refusals, gate) = join!(
+        present.send::<api::Performance>(),
         get("/v1/performance").send::<api::Performance>(),
         get("/v1/refusals").query("limit", 1).send::<api::Refusals>(),
         cx.get("/v1/gate").query("window_ms", api::Window::MIN_MS).send::<api::Gate>(),
@@ -55,6 +60,12 @@ async fn active(cx: &Context<'_>, period: Period) -> Block<Active> {
         let row = rows.entry(name).or_default();
         row.acquires = timing.acquire.count;
         row.wait_p99_us = timing.wait.p99_us;
+        row.hold_p50_us = timing.hold.p50_us;
+    }
+    for timing in present?.domains {
+        if let Some(row) = timing.domain.and_then(|name| rows.get_mut(&name)) {
+            row.holders_limit = timing.holders_limit;
+        }
     }
     for counted in refusals?.domains {
         let Some(name) = counted.domain else { continue };
@@ -69,7 +80,8 @@ async fn active(cx: &Context<'_>, period: Period) -> Block<Active> {
     }
     let mut rows: Vec<_> = rows.into_iter().collect();
     rows.sort_by_key(|(_, row)| {
-        Reverse((row.is_throttled, row.acquires.saturating_add(row.refused)))
+        let is_held_back = row.is_throttled || row.holders_limit.is_some();
+        Reverse((is_held_back, row.acquires.saturating_add(row.refused)))
     });
     Ok(Active { rows, window: figures.window })
 }
@@ -106,6 +118,7 @@ impl Change<'_> {
             "seen" => now.version.to_string(),
             "queue_max" => number(now.queue_max),
             "share" => number(now.share),
+            "hold_target_ms" => number(now.hold_target_ms),
             "latency" if now.strict_latency => "strict".to_owned(),
             "waits" if now.long_waits => "long".to_owned(),
             _ => String::new(),
@@ -130,7 +143,13 @@ pub(super) async fn set(cx: &Context<'_>) -> Reply {
         };
         let (strict_latency, long_waits) = (is("latency", "strict")?, is("waits", "long")?);
         let (queue_max, share) = (cx.number("queue_max")?, cx.number("share")?);
-        let body = json!({"queue_max": queue_max, "share": share, "strict_latency": strict_latency, "long_waits": long_waits.then_some(true)});
+        // An omitted hold target would stay, so an emptied field must send 0.
+        let emptied = (!cx.value("had_hold_target").is_empty()).then_some(0);
+        let hold_target_ms = cx.number("hold_target_ms")?.or(emptied);
+        let mut body = json!({"queue_max": queue_max, "share": share, "strict_latency": strict_latency, "long_waits": long_waits.then_some(true)});
+        if let Some(ms) = hold_target_ms {
+            body["hold_target_ms"] = ms.into();
+        }
         change(cx, cx.put("/v1/domains").json(body)).await
     };
     match cx.attempt(save).await {

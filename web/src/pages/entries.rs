@@ -218,7 +218,7 @@ impl Told for JournalEntry {
     }
 
     fn is_form(&self, name: &str) -> bool {
-        self.others && name.contains(ANY)
+        (self.others || self.kind == JournalKind::Concern) && name.contains(ANY)
     }
 
     fn lead(&self, cx: &Context<'_>) -> Option<(&'static str, Link)> {

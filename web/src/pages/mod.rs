@@ -15,6 +15,7 @@ mod gate;
 mod grants;
 mod history;
 mod holders;
+mod holds;
 mod incidents;
 mod instant;
 mod journal;

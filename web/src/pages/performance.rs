@@ -3,7 +3,7 @@
 use super::figures::Figures;
 use super::period::{HOUR_MS, Period};
 use super::prelude::*;
-use super::{entries, gate, shedding};
+use super::{entries, gate, holds, shedding};
 use crate::chart::{Chart, Frame, Kind, Series};
 use crate::format::Unit;
 use api::{Percentiles, Performance, RefusalKind, Stage, Window};
@@ -100,7 +100,7 @@ pub(super) fn wait_chart(cx: &Context<'_>, figures: &Figures) -> String {
 }
 
 /// The chart of P50, P99 and P99.9.
-fn latency(
+pub(super) fn latency(
     cx: &Context<'_>,
     id: &'static str,
     title: &str,
@@ -128,7 +128,11 @@ fn latency(
         window: &figures.performance.window,
         frame: Frame::of(cx, &figures.outages),
         series,
-        empty: if id == "wait" { "No wait ended" } else { "No traffic" },
+        empty: match id {
+            "wait" => "No wait ended",
+            "hold" => "No lock was released",
+            _ => "No traffic",
+        },
     }
     .draw()
 }

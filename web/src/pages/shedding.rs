@@ -25,6 +25,9 @@ pub(super) fn explain(reason: &str) -> (&str, &'static str) {
         "domain" => ("Domain's share", "The domain exceeded its share of the Raft log"),
         "timeout" => ("Too slow", "The Raft log could not meet the client's deadline"),
         "wait" => ("Wait too long", "The predicted wait exceeded the client's limit"),
+        "holders" => {
+            ("Slow resource", "The resource behind the locks had no room for more holders")
+        }
         "policy" => ("Shed by policy", "A policy told the client to retry later"),
         "policy_denied" => ("Denied by policy", "The request broke a policy's rule"),
         "not_yet" => ("Not yet", "A policy paused the lock, and told the client when to retry"),

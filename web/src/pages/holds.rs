@@ -1,0 +1,68 @@
+//! How long locks are held, by how many, and the limit that a hold target has put on them.
+
+use super::figures::Figures;
+use super::performance::latency;
+use super::period::Period;
+use super::prelude::*;
+use crate::chart::{Chart, Frame, Kind, Series};
+use crate::format::Unit;
+use api::{Performance, Problem, Refusals, Window};
+
+/// A domain's hold target, and what that does at present.
+pub(super) struct Protection {
+    pub(super) target_ms: Option<u64>,
+    /// `None` while the holders are not limited.
+    pub(super) limit: Option<u64>,
+    pub(super) holders: u64,
+    /// In the last [`Window::MIN_MS`].
+    pub(super) refused: u64,
+}
+
+pub(super) async fn protection(cx: &Context<'_>, domain: &str) -> Block<Protection> {
+    let get = |path| Period::Last(Window::MIN_MS).get(cx, path).query("domain", domain);
+    let (settings, figures, refusals) = join!(
+        cx.get("/v1/domains").query("domain", domain).send::<api::Domain<'_>>(),
+        get("/v1/performance").send::<Performance>(),
+        get("/v1/refusals").query("limit", 1).send::<Refusals>(),
+    );
+    let target_ms = match settings {
+        Err(Failure { status: 404, .. }) => None,
+        settings => settings?.hold_target_ms,
+    };
+    let figures = figures?;
+    // The newest second may not have its sample yet.
+    let sampled = figures.window.steps.saturating_sub(2);
+    let shed = refusals?.reasons.into_iter().find(|it| it.reason == Problem::HOLDERS);
+    Ok(Protection {
+        target_ms,
+        limit: figures.holders_limit.get(sampled).copied().flatten(),
+        holders: figures.holder_seconds.get(sampled).copied().unwrap_or(0),
+        refused: shed.map_or(0, |it| it.count),
+    })
+}
+
+pub(super) fn time_chart(cx: &Context<'_>, figures: &Figures) -> String {
+    latency(cx, "hold", "Hold time", figures, &figures.performance.hold.points)
+}
+
+pub(super) fn holders_chart(cx: &Context<'_>, figures: &Figures) -> String {
+    let Performance { window, holder_seconds, holders_limit, .. } = &figures.performance;
+    let series = |name: &str, values| Series { name: name.to_owned(), colour: None, values };
+    let mut all = vec![series("Holders", window.rates(holder_seconds.iter().copied()))];
+    // The limit of one domain says nothing beside the holders of all.
+    if !cx.domain().is_empty() && holders_limit.iter().any(Option::is_some) {
+        all.push(series("Limit", holders_limit.iter().map(|it| Some((*it)? as f64)).collect()));
+    }
+    Chart {
+        id: "holder-count",
+        title: "Holders",
+        note: "Mean, excluding elections",
+        kind: Kind::Lines,
+        unit: Unit::Plain,
+        window,
+        frame: Frame::of(cx, &figures.outages),
+        series: all,
+        empty: "No holders",
+    }
+    .draw()
+}
