@@ -8,6 +8,7 @@ mod chaos;
 mod clocks;
 mod disks;
 mod frozen;
+mod hold_target;
 mod killed;
 mod load;
 mod members;

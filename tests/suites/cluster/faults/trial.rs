@@ -238,6 +238,9 @@ fn play(cluster: &mut Cluster, scene: &Scene, seed: u64, harm: impl FnOnce(&mut 
         if has_small_history {
             working.push(scope.spawn(|| small_history::keep_asking(scene)));
         }
+        if scene.workload.has(Feature::HoldTarget) {
+            working.push(scope.spawn(|| super::hold_target::keep_changing(scene)));
+        }
         let mut trial = Trial { cluster: &mut *cluster, random, scene, ends_at: OnceLock::new() };
         trial.progress("before anything goes wrong");
         harm(&mut trial);

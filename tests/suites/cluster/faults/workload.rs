@@ -87,6 +87,8 @@ pub(super) enum Feature {
     Rules,
     /// The load overruns the history, beside a daily job and a quiet domain. It needs [`Self::Rules`].
     SmallHistory,
+    /// The domain has a hold target for half of the time.
+    HoldTarget,
 }
 
 impl Feature {
@@ -130,7 +132,7 @@ impl Workload {
 
     pub(super) fn everything() -> Self {
         let mut features = BTreeSet::from(Feature::USUAL);
-        features.insert(Feature::Combining);
+        features.extend([Feature::Combining, Feature::HoldTarget]);
         Self { kinds: Kind::ALL.into(), features, ttl_min: LAN_TTL_MIN }
     }
 
@@ -145,6 +147,10 @@ impl Workload {
         }
         if features.contains(&Feature::RustClient) {
             features.insert(Feature::Combining);
+        }
+        // Its own generator leaves the later draws of each seed as they are.
+        if random.clone().fork().chance(50) {
+            features.insert(Feature::HoldTarget);
         }
         Self { kinds, features, ttl_min }
     }
