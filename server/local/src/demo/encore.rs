@@ -7,24 +7,21 @@ use super::cluster::Cluster;
 use super::ledger::Ledger;
 use super::narrator::Narrator;
 use super::workers::{STORY_ACCOUNT, Worker};
-use super::{Failure, PATIENCE, flood, jobs, pause, policies};
+use super::{Failure, PATIENCE, jobs, pause, policies};
 use leasehold_client::Client;
 use leasehold_wire::api::NodeRole;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
-/// The time between two scenes. It keeps the floods and the expiries below the thresholds of concerns.
-const INTERVAL: Duration = Duration::from_secs(40);
+/// The time between two scenes. It keeps the expiries below the threshold of their concern.
+const INTERVAL: Duration = Duration::from_secs(60);
 /// Long enough to see on the lock's timeline, where these workers sometimes wait for each other.
 const SLOW_WORK: Duration = Duration::from_secs(3);
 
-/// What the scenes rely on: the revision of each binding, and the flooded domain's limit.
+/// What the scenes rely on: the revision of each binding.
 #[derive(PartialEq)]
-struct Rules {
-    revisions: Vec<(String, u64)>,
-    queue_max: Option<u64>,
-}
+struct Rules(Vec<(String, u64)>);
 
 pub(super) struct Encore {
     client: Client,
@@ -46,10 +43,9 @@ impl Encore {
         for round in 0_u64.. {
             self.pay_slowly().await;
             let scene = async {
-                match round % 3 {
+                match round % 2 {
                     _ if !self.is_untouched().await? => Ok(()),
-                    0 => flood::play(client, ledger, &silent).await,
-                    1 => pause::play(client, ledger, &silent).await,
+                    0 => pause::play(client, ledger, &silent).await,
                     _ => policies::play_denial(client, &silent).await,
                 }
             };
@@ -83,8 +79,6 @@ impl Encore {
 impl Rules {
     async fn read(client: &Client) -> Result<Self, Failure> {
         let bindings = client.bindings().all().await?;
-        let revisions = bindings.into_iter().map(|it| (it.name, it.current.revision)).collect();
-        let queue_max = client.domain(flood::DOMAIN).await?.queue_max;
-        Ok(Self { revisions, queue_max })
+        Ok(Self(bindings.into_iter().map(|it| (it.name, it.current.revision)).collect()))
     }
 }

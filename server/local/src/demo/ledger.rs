@@ -3,22 +3,28 @@
 //! A worker reads a balance and writes a new one, so a late write would erase other payments. The
 //! ledger knows nothing of the service: only the fence prevents that.
 
-use super::{Failure, PATIENCE};
+use super::Failure;
 use leasehold_client::fence::{Fence as _, MemoryFence, Usage};
 use leasehold_wire::api::Grant;
+use parking_lot::Mutex;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Write as _};
 use std::path::Path;
-use tokio::sync::watch;
+use std::time::Duration;
+use tokio::sync::Semaphore;
 
 /// The journal starts anew after this many payments, which keeps it near 10 MB.
 const JOURNAL_LINES_MAX: u64 = 100_000;
+/// Like a database behind a pool, the ledger makes only so many writes at a time.
+const CONNECTIONS: usize = 3;
 
 pub(super) struct Ledger {
     fence: MemoryFence,
-    books: watch::Sender<Books>,
+    books: Mutex<Books>,
+    connections: Semaphore,
+    write_time: Mutex<Duration>,
     /// One line of JSON for each accepted write.
     journal: File,
 }
@@ -27,13 +33,18 @@ pub(super) struct Ledger {
 struct Books {
     balances: BTreeMap<String, u64>,
     payments: u64,
-    highest_token: u64,
 }
 
 impl Ledger {
     pub(super) fn create(journal: &Path) -> io::Result<Self> {
         let journal = File::options().create_new(true).append(true).open(journal)?;
-        Ok(Self { fence: MemoryFence::new(), books: watch::Sender::new(Books::default()), journal })
+        Ok(Self {
+            fence: MemoryFence::new(),
+            books: Mutex::default(),
+            connections: Semaphore::new(CONNECTIONS),
+            write_time: Mutex::default(),
+            journal,
+        })
     }
 
     /// Reads the account of a grant. From here on, the fence refuses older tokens.
@@ -49,33 +60,29 @@ impl Ledger {
         read: u64,
         amount: u64,
     ) -> Result<u64, Failure> {
+        let _connection = self.connections.acquire().await?;
+        let write_time = *self.write_time.lock();
+        tokio::time::sleep(write_time).await;
         let _pass = self.fence.admit(&grant.resource, grant.token, Usage::Many).await?;
         let balance = read + amount;
         self.append(grant, amount, balance)?;
-        self.books.send_modify(|books| {
-            books.balances.insert(grant.resource.to_string(), balance);
-            books.payments += 1;
-            books.highest_token = books.highest_token.max(grant.token);
-        });
+        let mut books = self.books.lock();
+        books.balances.insert(grant.resource.to_string(), balance);
+        books.payments += 1;
         Ok(balance)
     }
 
     pub(super) fn balance(&self, account: &str) -> u64 {
-        self.books.borrow().balances.get(account).copied().unwrap_or(0)
+        self.books.lock().balances.get(account).copied().unwrap_or(0)
     }
 
     pub(super) fn payments(&self) -> u64 {
-        self.books.borrow().payments
+        self.books.lock().payments
     }
 
-    /// Waits for a payment whose lock was granted after this token.
-    pub(super) async fn payment_after(&self, token: u64) -> Result<(), Failure> {
-        let mut books = self.books.subscribe();
-        let paid = books.wait_for(|books| books.highest_token > token);
-        tokio::time::timeout(PATIENCE, paid)
-            .await
-            .map_err(|_| "the demo's workers made no new payment in time")??;
-        Ok(())
+    /// Lets each write take this long.
+    pub(super) fn set_write_time(&self, time: Duration) {
+        *self.write_time.lock() = time;
     }
 
     fn append(&self, grant: &Grant<'_>, amount: u64, balance: u64) -> io::Result<()> {

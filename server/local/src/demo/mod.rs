@@ -5,18 +5,18 @@
 //! | file | does |
 //! | --- | --- |
 //! | `story`, `encore` | the order of the scenes, and their repeats after the story |
-//! | `pause`, `policies`, `flood`, `failover` | the scenes |
+//! | `pause`, `policies`, `brownout`, `failover` | the scenes |
 //! | `jobs` | the company's other locks, its semaphore and its election |
 //! | `workers`, `ledger` | the payments, and the storage behind the fence |
 //! | `narrator` | prints events and links |
 //! | `cluster`, `port` | the nodes and their addresses |
 //! | [`cleanup`], `stop` | leaves nothing behind; notices when to end |
 
+mod brownout;
 pub mod cleanup;
 mod cluster;
 mod encore;
 mod failover;
-mod flood;
 mod jobs;
 mod ledger;
 mod narrator;
@@ -39,7 +39,7 @@ pub const NAME: &str = "demo";
 
 const AFTER_HELP: &str = "\
 Starts three nodes in a temporary directory, with the jobs, policies and fenced ledger of a small
-company. A worker pauses and its late write is refused, a policy denies a request, a flood is shed,
+company. A worker pauses and its late write is refused, a policy denies a request, a slow ledger is protected,
 and the leader is killed. The jobs then go on until you press Ctrl-C, which removes everything.
 LEASEHOLD_ variables are ignored.
 

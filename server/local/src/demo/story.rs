@@ -5,7 +5,7 @@ use super::encore::Encore;
 use super::ledger::Ledger;
 use super::narrator::Narrator;
 use super::workers::Worker;
-use super::{Failure, POLL_EVERY, failover, flood, jobs, pause, policies};
+use super::{Failure, POLL_EVERY, brownout, failover, jobs, pause, policies};
 use leasehold_process::log::STDOUT;
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,7 +31,7 @@ pub(super) async fn play(cluster: &mut Cluster) -> Result<(), Failure> {
     let client = cluster.client_of(DASHBOARD_NODE)?;
     // Bound early, so that every node has compiled the policies before it has to lead.
     policies::bind(&client, &narrator).await?;
-    flood::limit_queues(&client).await?;
+    brownout::set_hold_target(&client).await?;
     pause::play(&client, &ledger, &narrator).await?;
 
     let all_nodes = cluster.client()?;
@@ -46,7 +46,7 @@ pub(super) async fn play(cluster: &mut Cluster) -> Result<(), Failure> {
         traffic.spawn(worker(name, QUICK_WORK).keep_paying(narrator.clone()));
     }
     policies::play_denial(&client, &narrator).await?;
-    flood::play(&client, &ledger, &narrator).await?;
+    brownout::play(&client, &ledger, &narrator).await?;
     failover::play(cluster, &worker("checkout-4", Duration::ZERO), &narrator).await?;
 
     traffic.spawn(Encore::new(cluster, ledger).await?.play(narrator.clone()));

@@ -14,7 +14,7 @@ fn every_event_of_the_story_has_happened() {
     check_late_write(&demo);
     check_stale_holder(&demo);
     check_denial(&demo);
-    check_flood(&demo);
+    check_brownout(&demo);
     check_failover(&demo);
     check_elections(&demo);
     check_ledger(&demo);
@@ -67,33 +67,29 @@ fn check_denial(demo: &Demo) {
     assert!(told.contains(text(&denial["detail"])), "{told}: {denial}");
 }
 
-fn check_flood(demo: &Demo) {
+fn check_brownout(demo: &Demo) {
     let mut api = demo.api();
-    let domain = api.get("/v1/domains?domain=reports").ok();
-    assert_eq!(domain["queue_max"], demo.number_after("The domain reports allows"));
+    assert_eq!(api.get("/v1/domains?domain=payments").ok()["hold_target_ms"], 1_000);
 
-    let shed = demo.number_after("The service shed");
-    let served = demo.number_after("and served");
-    assert!(shed >= served && served > 0, "{shed} and {served}");
+    let told = demo.number_after("late, and refuses");
+    assert!(told > 0);
     eventually("the service has counted as many", || {
-        let report = api.get("/v1/refusals?domain=reports").ok();
-        let reasons = items(&report["reasons"]).iter();
-        // The client library repeats these by itself, so the demo does not see them.
-        let is_hidden = |reason: &Value| reason == "overloaded" || reason == "timeout";
-        let seen = reasons.filter(|it| it["kind"] == "shed" && !is_hidden(&it["reason"]));
-        seen.map(|it| number(&it["count"])).sum::<u64>() == shed
+        let report = api.get("/v1/refusals?domain=payments").ok();
+        let mut reasons = items(&report["reasons"]).iter();
+        // The patient workers are refused too, and their client library hides that.
+        reasons.any(|it| it["reason"] == "holders" && number(&it["count"]) >= told)
     });
+    let all = api.get("/v1/refusals").ok();
+    let mut limited = items(&all["domains"]).iter().filter(|it| it["reason"] == "holders");
+    assert!(limited.all(|it| it["domain"] == "payments"), "{all}");
 
-    let grants = api.list("grants", 100, "&resource=reports/monthly");
-    let mut tokens: Vec<u64> = grants.iter().map(|grant| number(&grant["token"])).collect();
-    tokens.sort_unstable();
-    let waves = demo.number_after("while it is held,");
-    assert_eq!(tokens.len() as u64, waves + served);
-    let flood = tokens[0]..tokens[tokens.len() - 1];
-    let paid = ledger(demo).iter().filter(|it| flood.contains(&number(&it["token"]))).count();
-    let told = demo.number_after("the ledger accepted");
-    // At either end, each of the three workers may have had a payment under way.
-    assert!(paid > 0 && told.abs_diff(paid as u64) <= 6, "{told} and {paid}");
+    let figures = api.get("/v1/performance?domain=payments&window_ms=3600000").ok();
+    assert!(number(&figures["hold"]["total"]["p99_us"]) > 500_000, "{figures}");
+    assert!(items(&figures["holders_limit"]).iter().any(Value::is_number), "{figures}");
+    let concerns = api.get("/v1/attention").ok();
+    let is_of_load =
+        |it: &Value| ["holders_slow", "shedding", "always_shed"].contains(&text(&it["code"]));
+    assert!(!items(&concerns["items"]).iter().any(is_of_load), "{concerns}");
 }
 
 fn check_failover(demo: &Demo) {
