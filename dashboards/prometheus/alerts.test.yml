@@ -525,6 +525,79 @@ tests:
         exp_samples:
           - { labels: '{alertname="LeaseholdShedding", job="leasehold"}', value: 1 }
 
+  - name: refusals for slow holders are neither overload nor failures
+    interval: 1m
+    input_series:
+      - *up
+      - { series: 'leasehold_operations_total{job="leasehold", instance="a", outcome="ok"}', values: 0+60x40 }
+      - { series: 'leasehold_operations_total{job="leasehold", instance="a", outcome="shed"}', values: 0+6000x40 }
+      - { series: 'leasehold_operations_total{job="leasehold", instance="a", outcome="unavailable"}', values: 0x40 }
+      - { series: 'leasehold_shed_total{job="leasehold", instance="a", reason="holders"}', values: 0+6000x40 }
+      - { series: 'leasehold_shed_total{job="leasehold", instance="a", reason="overloaded"}', values: 0x40 }
+    promql_expr_test:
+      - { eval_time: 40m, expr: "count_over_time(ALERTS[1h])" }
+      - eval_time: 40m
+        expr: sum by (job, namespace) (job:leasehold_operations_failed:ratio_rate1h)
+        exp_samples:
+          - { labels: '{job="leasehold"}', value: 0 }
+
+  - name: refusals for slow holders do not hide an overload
+    interval: 1m
+    input_series:
+      - *up
+      - { series: 'leasehold_operations_total{job="leasehold", instance="a", outcome="shed"}', values: 0+6600x20 }
+      - { series: 'leasehold_operations_total{job="leasehold", instance="a", outcome="unavailable"}', values: 0x20 }
+      - { series: 'leasehold_shed_total{job="leasehold", instance="a", reason="holders"}', values: 0+6000x20 }
+      - { series: 'leasehold_shed_total{job="leasehold", instance="a", reason="overloaded"}', values: 0+600x20 }
+    promql_expr_test:
+      - eval_time: 20m
+        expr: *firing
+        exp_samples:
+          - { labels: '{alertname="LeaseholdOperationsFailing", job="leasehold"}', value: 1 }
+          - { labels: '{alertname="LeaseholdErrorBudgetBurn", job="leasehold"}', value: 1 }
+          - { labels: '{alertname="LeaseholdShedding", job="leasehold"}', value: 1 }
+
+  - name: holders are slow under two leaders, limited in a second domain, and briefly slow in a third
+    interval: 1m
+    input_series:
+      - *up
+      - { series: 'leasehold_domain_holders_slowdown{job="leasehold", instance="a", domain="payments"}', values: 40x4 stale }
+      - { series: 'leasehold_domain_holders_slowdown{job="leasehold", instance="b", domain="payments"}', values: _x6 40x3 stale }
+      - { series: 'leasehold_domain_holders_slowdown{job="leasehold", instance="a", domain="orders"}', values: 0x2 stale }
+      - { series: 'leasehold_domain_holders_slowdown{job="leasehold", instance="a", domain="mail"}', values: 15 stale }
+      - { series: 'leasehold_attention{job="leasehold", instance="a", code="holders_slow", severity="warning"}', values: 1x4 0x9 }
+    promql_expr_test:
+      - { eval_time: 1m, expr: *firing }
+      - eval_time: 2m
+        expr: *firing
+        exp_samples:
+          - { labels: '{alertname="LeaseholdHoldersSlow", job="leasehold", domain="payments"}', value: 1 }
+          - { labels: '{alertname="LeaseholdHoldersSlow", job="leasehold", domain="orders"}', value: 1 }
+      - eval_time: 6m
+        expr: *firing
+        exp_samples:
+          - { labels: '{alertname="LeaseholdHoldersSlow", job="leasehold", domain="payments"}', value: 1 }
+      - { eval_time: 11m, expr: *firing }
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: LeaseholdHoldersSlow
+        exp_alerts:
+          - exp_labels: { severity: warning, job: leasehold, domain: payments }
+            exp_annotations:
+              summary: The holders in the domain payments of leasehold are slow.
+              description: >-
+                They keep their locks 40 times as long as usual.
+                Leasehold itself is not slow, so look at the database or service behind these locks.
+                A hold target protects it: `leasehold domains set DOMAIN --hold-target TIME`.
+              runbook_url: docs/runbooks.md#leaseholdholdersslow
+          - exp_labels: { severity: warning, job: leasehold, domain: orders }
+            exp_annotations:
+              summary: The holders in the domain orders of leasehold are slow.
+              description: >-
+                They are too slow for the domain's hold target, so surplus acquires are refused.
+                Leasehold itself is not slow, so look at the database or service behind these locks.
+              runbook_url: docs/runbooks.md#leaseholdholdersslow
+
   - name: an enforced policy fails on few of its requests, and one in shadow mode
     interval: 1m
     input_series:

@@ -249,8 +249,9 @@ groups:
           description: In the last hour {{ $value | humanizePercentage }} failed. The objective is 0.1%.
           runbook_url: docs/runbooks.md#leaseholderrorbudgetburn
 
+      # Refusals for slow holders protect a slow database, and LeaseholdHoldersSlow reports that.
       - alert: LeaseholdShedding
-        expr: sum by (job, namespace) (increase(leasehold_shed_total[5m])) >= 100
+        expr: sum by (job, namespace) (increase(leasehold_shed_total{reason!="holders"}[5m])) >= 100
         for: 10m
         labels: { severity: warning }
         annotations:
@@ -295,6 +296,21 @@ groups:
           summary: Cluster {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} has reached its limit {{ $labels.bound }}.
           description: Requests that need more are refused.
           runbook_url: docs/runbooks.md#leaseholdboundreached
+
+      # The leader judges the hold times, and exports this gauge only while they are slow. So any value
+      # counts. It is 0 if a hold target limits the domain, but the leader has measured no slowdown.
+      - alert: LeaseholdHoldersSlow
+        expr: max by (job, namespace, domain) (max_over_time(leasehold_domain_holders_slowdown[1m]))
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: The holders in the domain {{ $labels.domain }} of {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} are slow.
+          description: >-
+            {{ if $value }}They keep their locks {{ $value | printf "%.0f" }} times as long as usual.
+            {{- else }}They are too slow for the domain's hold target, so surplus acquires are refused.{{ end }}
+            Leasehold itself is not slow, so look at the database or service behind these locks.
+            {{- if $value }} A hold target protects it: `leasehold domains set DOMAIN --hold-target TIME`.{{ end }}
+          runbook_url: docs/runbooks.md#leaseholdholdersslow
 
       - alert: LeaseholdOldWaiter
         expr: max by (job, namespace) (max_over_time(leasehold_oldest_waiter_age_seconds[1m])) > 900

@@ -8,7 +8,8 @@ groups:
         expr: sum by (job, namespace) (rate(leasehold_operations_total[2m]))
 
       # Shedding by a policy, or at the bound of one queue or one client, protects the other
-      # clients as configured. It must not page anybody.
+      # clients as configured. Shedding for slow holders protects their database. Neither must
+      # page anybody.
       - record: job:leasehold_operations_failed:rate2m
         expr: |
           sum by (job, namespace) (rate(leasehold_operations_total{outcome="unavailable"}[2m]))

@@ -151,9 +151,10 @@ test("rules and runbooks name only metrics and label values that exist", () => {
 });
 
 test("every warning of attention leads to an alert", () => {
-  // Alerts derive these from the metrics behind them, so that an operator can move the threshold.
+  // Alerts derive these from the metrics behind them, so that an operator can move the threshold,
+  // or so that the alert can name the domain.
   const derived =
-    "fsync_slow|shedding|old_waiter|expiries|policy_failing|members_unreachable|.+_max.*|tokens";
+    "fsync_slow|shedding|old_waiter|holders_slow|expiries|policy_failing|members_unreachable|.+_max.*|tokens";
   const covered = new RegExp(`^(${[derived, ...findAll(queries, /code=~?"(.*?)"/g)].join("|")})$`);
   const cells = findAll(page("metrics.md"), /^\|([^|]+)\| (?:critical[^|]*)?warning/gm);
   const codes = findAll(cells.join(), /`(\w+)`/g);

@@ -76,7 +76,8 @@ const CONDITIONS = {
     `Measured over ${range}, more than ${percent(share)} of the operations have failed, ` +
     `and operations have kept failing for at least ${time}.`,
   Shedding: ({ time, range, limits: [count] }) =>
-    `For ${time}, the cluster has been shedding operations at a rate of at least ${count} in ${range}.`,
+    `For ${time}, the cluster has been shedding operations at a rate of at least ${count} in ${range}. ` +
+    "Refusals for [slow holders](#leaseholdholdersslow) do not count.",
   Overloaded: ({ time }) =>
     `For ${time}, [admission control](overload.md) has been refusing acquires because the cluster is overloaded.`,
   AcquireSlow: ({ time, range, bucket, limits: [count, share] }) =>
@@ -86,6 +87,9 @@ const CONDITIONS = {
     `For ${time}, the cluster has used at least ${percent(share)} of one of its [bounds](operating.md#bounds), ` +
     "such as the maximum number of grants. At 100 %, requests that need more are refused.",
   BoundReached: ({ time }) => `For ${time}, the cluster has used 100 % of one of its bounds.`,
+  HoldersSlow: ({ time, range }) =>
+    `For ${time}, the holders in one domain have been [far slower than usual](monitoring.md#slow-holders), ` +
+    `or too slow for the domain's hold target. The alert clears ${range} after the leader last reported that.`,
   OldWaiter: ({ time, limits: [seconds] }) =>
     `A client has been waiting in a lock's queue for more than ${seconds / 60} minutes. ` +
     `The alert fires once there has been such a client for ${time}.`,
