@@ -52,6 +52,18 @@ export const byMember = (query) => `max by (member) (${query})`;
 export const orRow = (query, column, text) =>
   `${query} or on () label_replace(group(leasehold_leading), "${column}", "${text}", "", "")`;
 
+/** The rates of shed operations by legend. Slow holders stand apart, because they are no overload. */
+export const SHED = {
+  shed: rate('leasehold_shed_total{reason!="holders"}'),
+  "slow holders": rate('leasehold_shed_total{reason="holders"}'),
+};
+
+/** Each domain's holders, and their limit while there is one, by legend. */
+export const HOLDERS = {
+  "{{domain}}": "max by (domain) (leasehold_domain_holders)",
+  "{{domain}}: limit": "max by (domain) (leasehold_domain_holders_limit)",
+};
+
 /** Leaves out the two bounds that are meant to be reached. */
 export const BOUND_USAGE =
   'max by (bound) (leasehold_bound_used{bound!~"remembered_max|history_max"} / (leasehold_bound_max > 0))';

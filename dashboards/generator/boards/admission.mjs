@@ -2,9 +2,12 @@
 
 import { dashboard } from "../dashboard.mjs";
 import { graph } from "../panels.mjs";
-import { BOUND_USAGE, percentiles, quantile, rate, rateFromZero } from "../queries.mjs";
+import { BOUND_USAGE, SHED, percentiles, quantile, rate, rateFromZero } from "../queries.mjs";
 
-const REFUSED = 'leasehold_operations_total{outcome=~"shed|unavailable|policy"}';
+const REFUSED = 'leasehold_operations_total{outcome=~"unavailable|policy"}';
+
+/** @param {string} part A rate of operations. */
+const share = (part) => `${part} / on () group_left () (${rate("leasehold_operations_total")} > 0)`;
 
 export default dashboard({
   name: "admission",
@@ -14,15 +17,17 @@ export default dashboard({
     "Is the service shedding?",
     [
       graph("Share of operations", {
-        help: "Shed: refused to protect others. Unavailable: the service could not serve. Policy: a policy denied or failed.",
+        help: "Shed: refused to protect others. Slow holders: refused to protect a slow database. Unavailable: the service could not serve. Policy: a policy denied or failed.",
         show: {
-          "{{outcome}}": `${rate(REFUSED, "outcome")} / on () group_left () (${rate("leasehold_operations_total")} > 0)`,
+          "{{outcome}}": share(rate(REFUSED, "outcome")),
+          shed: share(SHED.shed),
+          "slow holders": share(SHED["slow holders"]),
         },
         unit: "percentunit",
         empty: "No operations",
       }),
       graph("Shed by reason", {
-        help: "queue_full is one busy lock, client is one busy client, domain is one flood, overloaded and timeout are a slow log.",
+        help: "queue_full is one busy lock, client is one busy client, domain is one flood, overloaded and timeout are a slow log. holders is a slow database behind the locks: see Locks.",
         show: { "{{reason}}": rate("leasehold_shed_total", "reason") },
         unit: "ops",
       }),
@@ -66,7 +71,7 @@ export default dashboard({
         unit: "ops",
       }),
       graph("Shed by domain", {
-        help: "Shedding in a single domain points to its clients or its policy.",
+        help: "Shedding in a single domain points to its clients or its policy. The reason holders points to its database.",
         show: {
           "{{domain}}: {{reason}}": `${rateFromZero("leasehold_domain_shed_total", "domain, reason")} > 0`,
         },

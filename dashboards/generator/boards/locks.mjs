@@ -2,7 +2,7 @@
 
 import { dashboard } from "../dashboard.mjs";
 import { bars, graph, stat } from "../panels.mjs";
-import { ofLeader, percentiles, rate } from "../queries.mjs";
+import { HOLDERS, ofLeader, percentiles, quantile, rate } from "../queries.mjs";
 
 /** @param {string} gauge */
 const top = (gauge) =>
@@ -69,6 +69,27 @@ export default dashboard({
         show: percentiles("leasehold_handover_seconds"),
         unit: "s",
         empty: "No handovers",
+      }),
+    ],
+    "In which domain are the holders slow?",
+    [
+      graph("Hold time by domain", {
+        help: "Released grants, without elections. A hold target must lie well above a healthy domain's hold times.",
+        show: {
+          "{{domain}}: P50": quantile(0.5, "leasehold_domain_hold_seconds", "domain"),
+          "{{domain}}: P99": quantile(0.99, "leasehold_domain_hold_seconds", "domain"),
+        },
+        unit: "s",
+        empty: "No lock was released",
+      }),
+      graph("Holders and their limit", {
+        help: "Live grants by domain, without elections. A limit shows only while the domain's hold target refuses acquires.",
+        show: HOLDERS,
+      }),
+      graph("Slowdown by domain", {
+        help: "How many times slower than usual the holders are, while the leader reports them. 0 means that they are limited, but no slowdown was measured.",
+        show: { "{{domain}}": "max by (domain) (leasehold_domain_holders_slowdown)" },
+        empty: "No slow holders",
       }),
     ],
     "Do holders lose their locks?",

@@ -2,7 +2,17 @@
 
 import { dashboard } from "../dashboard.mjs";
 import { bars, graph, stat, table } from "../panels.mjs";
-import { BOUND_USAGE, ofLeader, orRow, percentiles, quantile, rate, total } from "../queries.mjs";
+import {
+  BOUND_USAGE,
+  HOLDERS,
+  SHED,
+  ofLeader,
+  orRow,
+  percentiles,
+  quantile,
+  rate,
+  total,
+} from "../queries.mjs";
 
 const ACQUIRE = 'leasehold_operation_seconds{operation="acquire"}';
 // The failures of recording.yml.
@@ -78,8 +88,11 @@ export default dashboard({
     "What do clients get?",
     [
       graph("Operations by outcome", {
-        help: "Only shed and unavailable are failures of the service. Contention is a lock that was taken.",
-        show: { "{{outcome}}": rate("leasehold_operations_total", "outcome") },
+        help: "Only shed and unavailable are failures of the service. Contention is a lock that was taken. Slow holders are acquires that were refused to protect a slow database.",
+        show: {
+          "{{outcome}}": rate('leasehold_operations_total{outcome!="shed"}', "outcome"),
+          ...SHED,
+        },
         unit: "ops",
       }),
       graph("Acquire without its wait", {
@@ -111,6 +124,19 @@ export default dashboard({
         help: "Successful operations on the leader. Renewals must stay far below the shortest TTL.",
         show: { "{{operation}}": quantile(0.99, "leasehold_operation_seconds", "operation") },
         unit: "s",
+      }),
+    ],
+    "Is the database behind the locks slow?",
+    [
+      graph("Median hold time by domain", {
+        help: "The latency of whatever the locks protect, counted at each release. In a freeze the line ends, and the holders stay.",
+        show: { "{{domain}}": quantile(0.5, "leasehold_domain_hold_seconds", "domain") },
+        unit: "s",
+        empty: "No lock was released",
+      }),
+      graph("Holders and their limit", {
+        help: "Live grants by domain, without elections. A limit shows only while the domain's hold target refuses acquires.",
+        show: HOLDERS,
       }),
     ],
   ],

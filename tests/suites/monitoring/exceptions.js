@@ -7,9 +7,18 @@ export const EMPTY_WHEN_HEALTHY = [
   "admission: Time to refuse",
   "annotation: New leader",
   "annotation: Restart",
+  "locks: Holders and their limit",
+  "locks: Slowdown by domain",
   "overview: Firing alerts",
+  "overview: Holders and their limit",
   "policies: Failures by kind",
   "policies: Nodes where a version cannot run",
+];
+
+/** Families that a healthy cluster does not export. A drill must give their panels data. */
+export const ABSENT_WHEN_HEALTHY = [
+  "leasehold_domain_holders_limit",
+  "leasehold_domain_holders_slowdown",
 ];
 
 /** Alerts without a drill. Their selectors must find series, and the rule tests fire them. */

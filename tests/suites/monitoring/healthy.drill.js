@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { after, test } from "node:test";
 import { findProgram, until } from "../browser/harness/process.js";
-import { EMPTY_WHEN_HEALTHY, UNUSED } from "./exceptions.js";
+import { ABSENT_WHEN_HEALTHY, EMPTY_WHEN_HEALTHY, UNUSED } from "./exceptions.js";
 import { queries, read, rules, selectorsIn } from "./harness/shipped.js";
 import { startStage } from "./harness/stage.js";
 
@@ -49,7 +49,8 @@ test("every selector finds series, for each value that it lists", async () => {
       if (!(await prometheus.finds(`last_over_time(${single}[1m])`))) missing.push(single);
     }
   }
-  assert.deepEqual(missing, []);
+  const names = new Set(missing.map((selector) => selector.replace(/\{.*/, "")));
+  assert.deepEqual([...names].sort(), ABSENT_WHEN_HEALTHY, missing.join("\n"));
 });
 
 test("promtool accepts every scrape", () => {
@@ -68,8 +69,8 @@ test("every metric that is named is exported, and every exported one is read or 
   const ofNodes = names.filter((name) => !name.startsWith("leasehold_fence_proxy_"));
   const named = new Set(ofNodes.map((name) => name.replace(/_(bucket|sum|count)$/, "")));
   assert.deepEqual(
-    [...named].filter((name) => !exported.has(name)),
-    [],
+    [...named].filter((name) => !exported.has(name)).sort(),
+    ABSENT_WHEN_HEALTHY,
   );
   assert.deepEqual([...exported].filter((name) => !named.has(name)).sort(), Object.keys(UNUSED));
 });

@@ -116,6 +116,36 @@ test("Served counts the failures that the alerts count", () => {
   assert.deepEqual(query("overview: Served").match(failures), expr.match(failures));
 });
 
+test("refusals for slow holders are shown apart from the service's own shedding", () => {
+  const input_series = series({
+    'leasehold_operations_total{instance="a", outcome="ok"}': "0+180x8",
+    'leasehold_operations_total{instance="a", outcome="unavailable"}': "0x8",
+    'leasehold_operations_total{instance="a", outcome="shed"}': "0+60x4 300+60x3",
+    // The holders are slow for four minutes, and then the cluster is overloaded.
+    'leasehold_shed_total{instance="a", reason="holders"}': "0+60x4 240x3",
+    'leasehold_shed_total{instance="a", reason="overloaded"}': "0x4 60+60x3",
+  });
+  /** @param {string} title @param {string} legend @param {string} eval_time @param {number} value */
+  function line(title, legend, eval_time, value) {
+    const { expr } =
+      panel(title).targets.find((one) => one.legendFormat === legend) ?? assert.fail(legend);
+    return { expr: fillIn(expr, { __range: "1m" }), eval_time, exp_samples: [{ labels: "{}", value }] };
+  }
+  const promql_expr_test = [
+    line("Served", "", "3m", 1),
+    line("Served", "", "7m", 0.75),
+    ...Object.entries({ "Operations by outcome": 1, "Share of operations": 0.25 }).flatMap(
+      ([title, value]) => [
+        line(title, "shed", "3m", 0),
+        line(title, "slow holders", "3m", value),
+        line(title, "shed", "7m", value),
+        line(title, "slow holders", "7m", 0),
+      ],
+    ),
+  ];
+  runScenarios([{ input_series, promql_expr_test }]);
+});
+
 test("a diverged node is red, and digests that match are not", () => {
   assert(panel("State digests").targets.some((one) => one.legendFormat === "diverged nodes"));
   assert.equal(colour("State digests", 0, "diverged nodes"), "green");
