@@ -1,4 +1,4 @@
-"""How each worker is built, with its snippet as it is or with a line taken out."""
+"""How each worker is built, with its whole snippet or with a line taken out."""
 
 import json
 import os
@@ -17,6 +17,14 @@ Command = list[str | Path]
 # A text of the snippet, and what replaces it.
 Edit = tuple[str, str]
 
+# A snippet has the short wait of a request handler, but a successor must outwait a stopped worker.
+LONG_WAIT: dict[str, Edit] = {
+    "python": ("wait=2", "wait=60"),
+    "node": ("waitMs: 2000", "waitMs: 60_000"),
+    "go": ("2 * time.Second", "time.Minute"),
+    "java": ("ofSeconds(2)", "ofSeconds(60)"),
+}
+
 
 @dataclass(frozen=True)
 class Tool:
@@ -33,7 +41,7 @@ class Tool:
         libraries = shutil.ignore_patterns("node_modules")
         shutil.copytree(HERE / self.client, home, ignore=libraries, dirs_exist_ok=True)
         copy = home / self.file
-        for old, new in edits:
+        for old, new in (LONG_WAIT[self.client], *edits):
             source = copy.read_text()
             assert source.count(old) == 1, f"{self.file} must have {old!r} once"
             copy.write_text(source.replace(old, new))

@@ -19,7 +19,7 @@ type payment struct {
 // The client's README shows the rest of this file.
 func pay(ctx context.Context, locks *leasehold.Client, db *pgxpool.Pool, p payment) error {
 	resource := fmt.Sprintf("account/%d", p.account)
-	options := leasehold.Options{Wait: time.Minute}
+	options := leasehold.Options{Wait: 2 * time.Second}
 	return locks.Do(ctx, resource, options, func(ctx context.Context, guard *leasehold.Guard) error {
 		return pgx.BeginFunc(ctx, db, func(tx pgx.Tx) error {
 			_, err := tx.Exec(ctx, "SELECT leasehold.guard($1, $2)", guard.Resource(), guard.Token())

@@ -1,6 +1,6 @@
 package billing;
 
-import static java.time.Duration.ofMinutes;
+import static java.time.Duration.ofSeconds;
 
 import jakarta.persistence.EntityManager;
 import leasehold.Client;
@@ -11,7 +11,7 @@ import org.springframework.transaction.support.TransactionTemplate;
 record Payments(Client locks, TransactionTemplate transaction, EntityManager entities) {
   void pay(Payment loaded) throws InterruptedException {
     String resource = "account/" + loaded.getAccount().getId();
-    try (Guard guard = locks.lock(resource).waitUpTo(ofMinutes(1)).acquire()) {
+    try (Guard guard = locks.lock(resource).waitUpTo(ofSeconds(2)).acquire()) {
       transaction.executeWithoutResult(status -> {
         entities.clear(); // Otherwise even a new query returns the old entities.
         entities.createNativeQuery("SELECT leasehold.guard(?1, ?2)")

@@ -15,7 +15,7 @@ pool.on("error", console.warn); // Idle.
 export const db = drizzle(pool, { schema });
 
 export async function pay(locks: Client, loaded: Payment): Promise<void> {
-  await locks.request(`account/${loaded.accountId}`, { waitMs: 60_000 }, (guard) =>
+  await locks.request(`account/${loaded.accountId}`, { waitMs: 2000 }, (guard) =>
     db.transaction(async (tx) => {
       await tx.execute(sql`SELECT leasehold.guard(${guard.resource}, ${guard.token})`);
       const where = eq(payments.id, loaded.id);

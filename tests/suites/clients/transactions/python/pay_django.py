@@ -25,7 +25,7 @@ class Payment(models.Model):
 
 # The client's README shows the rest of this file.
 def pay(locks: Client, payment: Payment) -> None:
-    with locks.lock(f"account/{payment.account_id}", wait=60) as guard:
+    with locks.lock(f"account/{payment.account_id}", wait=2) as guard:
         with transaction.atomic(durable=True), connection.cursor() as cursor:
             cursor.execute("SELECT leasehold.guard(%s, %s)", [guard.resource, guard.token])
             payment = Payment.objects.select_related("account").get(pk=payment.pk)  # Read again.

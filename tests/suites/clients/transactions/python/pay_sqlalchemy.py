@@ -26,7 +26,7 @@ class Payment(Row):
 def pay(locks: Client, session: Session, payment: Payment) -> None:
     resource = f"account/{payment.account_id}"
     session.commit()  # Ends the transaction that loaded the payment.
-    with locks.lock(resource, wait=60) as guard, session.begin():
+    with locks.lock(resource, wait=2) as guard, session.begin():
         session.execute(select(func.leasehold.guard(guard.resource, guard.token)))
         session.expire_all()  # Otherwise even a new query can return the old objects.
         if not payment.paid:

@@ -12,7 +12,7 @@ async def pay(locks: Client, session: AsyncSession, payment: Payment) -> None:
     resource = f"account/{payment.account_id}"
     read_again = select(Payment).filter_by(id=payment.id).options(joinedload(Payment.account))
     await session.commit()  # Ends the transaction that loaded the payment.
-    async with locks.lock(resource, wait=60) as guard, session.begin():
+    async with locks.lock(resource, wait=2) as guard, session.begin():
         await session.execute(select(func.leasehold.guard(guard.resource, guard.token)))
         session.expire_all()  # Otherwise the query returns the old objects.
         payment = (await session.scalars(read_again)).one()
