@@ -7,7 +7,7 @@ SCHEDULED_PARTS=(long-tests long-node long-cluster long-fencing long-kills
     long-openapi long-browser long-clients shedlock long-monitoring kubernetes systemd memory postgres stores
     bite portable rustdoc advisories packages)
 # These assert speeds, so they need a quiet machine.
-MEASURING_PARTS=(comparisons distance benchmarks client-speed semaphores overload endurance)
+MEASURING_PARTS=(comparisons distance benchmarks client-speed semaphores overload endurance brownout)
 FULL_PARTS=("${SCHEDULED_PARTS[@]}" "${MEASURING_PARTS[@]}")
 
 # Release 0.7.0.
@@ -164,6 +164,25 @@ endurance() {
         --mostly-at-most herd-onset-p99-ms=600
 }
 
+# Takes the suite's name, and scenes and options. `tests/suites/brownout/run.py --help` explains the figures.
+brownout_suite() {
+    suite "$1" "" tests/suites/brownout/run.py "${@:2}" \
+        --binary target/dist/leasehold --seed "${LEASEHOLD_SEED:-$RANDOM}" \
+        --at-most false-refusals=0 --at-least useful=0.9 --at-most late=0.05 \
+        --at-most first-refusal=2.5 --at-most freeze-first-refusal=0.9 --at-most last-refusal=2.5 \
+        --at-most freed-ms=250 --at-least refusals-in-0.1-ms=0.98 --at-most neighbour-p99-times=2.2 \
+        --at-most control-useful=0.2 --at-most control-concern-s=45 --at-most errors=0
+}
+
+brownout() {
+    local busy=(--rate 200 --threads 160 --pool 8 --write 0.01 --target 1.5)
+    brownout_suite brownout-8 --rounds 5 --jobs 5
+    brownout_suite brownout-released slowdown freeze --jobs 2 --client "$LAST_RELEASE"
+    # At this rate, runs side by side would compete for the CPUs. So the long control runs only once.
+    brownout_suite brownout-200 healthy slowdown freeze failover "${busy[@]}" --rounds 5
+    brownout_suite brownout-200-control control "${busy[@]}"
+}
+
 # The parts that consist of Rust tests.
 run_long_tests() {
     case "$1" in
@@ -232,6 +251,11 @@ run_full_part() {
             can_run "the part $1" "$(needs_of "$1")" || return 0
             suite dist "" build_for_benchmarks
             "$1"
+            ;;
+        brownout)
+            can_run "the part $1" "Python tools, $(needs_of "$1")" || return 0
+            suite dist "" cargo build --profile dist --locked -q -p leasehold
+            brownout
             ;;
         chaos | swarm) suite "$1" "nextest, CAP_SYS_ADMIN, TUN, nftables" run_long_tests "$1" ;;
         proof | proof-controls | faults-leader | faults-network)

@@ -85,6 +85,8 @@ suites_with_deadlines() {
     fi
     if runs clients; then
         client_suites "" --short
+        suite brownout "Python tools, PostgreSQL" tests/suites/brownout/run.py short \
+            --binary "$LEASEHOLD_BIN" --rate 30 --pool 4 --write 0.005 --target 1
     fi
     if runs browser; then
         browser_suite browser
