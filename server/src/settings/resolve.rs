@@ -89,6 +89,13 @@ impl Raw {
         settings.fence_urls = read.fence_urls();
         settings.fence_ca_file = read.path("ca_file");
         settings.warnings = read.empty_settings(&settings.node);
+        let oldest = leasehold_core::Command::OLDEST_SERVED;
+        if settings.node.command_version_max.is_some_and(|max| max < oldest) {
+            settings.warnings.push(format!(
+                "command_version_max is below {oldest}, so this node will not start on data that is \
+                 held there: remove the setting from every node before you upgrade"
+            ));
+        }
         if read.mistakes.is_empty() { Ok(settings) } else { Err(read.mistakes) }
     }
 }

@@ -368,6 +368,14 @@ fn an_empty_value_that_nobody_gave_or_that_a_flag_overrides_gets_no_warning() {
 }
 
 #[test]
+fn a_check_before_an_upgrade_warns_of_a_command_version_that_is_held_too_low() {
+    for (max, count) in [("6", 1), ("7", 0)] {
+        let settings = raw(&["--command-version-max", max], &[]).resolve().expect("no mistakes");
+        assert_eq!(settings.warnings.len(), count, "{:?}", settings.warnings);
+    }
+}
+
+#[test]
 fn an_empty_value_never_falls_back_to_a_default() {
     for flag in ["--auth", "--data-dir", "--listen", "--node-id", "--policy-redact", "--drain-ms"] {
         raw(&[flag, ""], &[]).resolve().expect_err(flag);

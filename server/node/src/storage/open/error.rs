@@ -60,8 +60,9 @@ pub enum OpenError {
     /// The settings hold the data at a command version at which this release does not serve.
     #[error(
         "--command-version-max (LEASEHOLD_COMMAND_VERSION_MAX) is {max}, but this release needs \
-         command version {} or higher. Remove that setting from every node, and start again. No \
-         data was changed, so the old release still runs on this data directory",
+         command version {} or higher. No data was changed. Remove that setting from every node, \
+         and restart the nodes with the old release until `leasehold cluster status` shows that \
+         version. Then upgrade",
         leasehold_core::Command::OLDEST_SERVED
     )]
     HeldBack {
