@@ -42,10 +42,19 @@ pub(crate) fn run(mut command: Command) -> Output {
 pub(crate) fn start_job(server: &Server, flags: &[&str], script: &str) -> (Child, TempDir) {
     let dir = TempDir::new().expect("a directory");
     let mark = dir.path().join("mark");
-    let script = format!("echo $$ > {}; {script}", mark.display());
+    let script = leaving_mark(script, &mark);
     let child = exec(server, flags, &script).spawn().expect("the binary is there");
     eventually("the job runs", || fs::read_to_string(&mark).is_ok_and(|pid| pid.ends_with('\n')));
     (child, dir)
+}
+
+/// Lets a script write its process id to `mark`. It first sets its traps, because a signal may follow.
+fn leaving_mark(script: &str, mark: &std::path::Path) -> String {
+    let (traps, rest) = match script.starts_with("trap ") {
+        true => script.split_at(script.find("while ").expect("a loop follows the traps")),
+        false => ("", script),
+    };
+    format!("{traps}echo $$ > {}; {rest}", mark.display())
 }
 
 pub(crate) fn job(dir: &TempDir) -> u32 {
@@ -325,7 +334,7 @@ fn joined_by_root(server: &Server, ttl: &str, script: &str) -> (Child, u32, Chil
     let copied = Command::new("install").args(["-m", "755", leasehold_bin(), &program]).status();
     assert!(copied.expect("it runs").success());
     let mark = dir.path().join("mark");
-    let script = format!("echo $$ > {}; {script}", mark.display());
+    let script = leaving_mark(script, &mark);
     let mut command = exec_from(&program, server, &["--resource", "r", "--ttl", ttl], &script);
     let child = command.uid(NOBODY).gid(NOBODY).spawn().expect("the binary is there");
     eventually("the job runs", || fs::read_to_string(&mark).is_ok_and(|pid| pid.ends_with('\n')));
