@@ -23,7 +23,7 @@ pub enum Error {
     /// The grant or lease has ended, or is somebody else's.
     #[error("{}", .0.detail)]
     Ended(Box<Problem<'static>>),
-    /// A quota is reached; see [`Error::retry_after`].
+    /// A quota is reached, or the resource behind the lock is slow; see [`Error::retry_after`].
     #[error("{}", .0.detail)]
     Shed(Box<Problem<'static>>),
     /// No server could serve the call before its budget was over, or a policy failed on it.

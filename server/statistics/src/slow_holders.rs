@@ -113,7 +113,7 @@ impl Watch {
         let is_frozen = slow < SLOW_HOLDS_MIN.max(quick + 1);
         let now = if is_frozen { *stuck.first()? } else { released.median_and_longest()?.0 };
         // A few workers can all be in long jobs at the same time.
-        let is_sure = !is_frozen || now > 2 * usual.longest;
+        let is_sure = now > 2 * usual.longest || (!is_frozen && slow >= RELEASES_MIN);
         Some((Slowdown { usual: usual.median, now, is_frozen }, is_sure))
     }
 
@@ -174,8 +174,8 @@ pub(crate) fn concern(
         "The holders in the domain `{domain}` {symptom}. Leasehold itself is not slow, and commits \
          in {commit:.1?}, so look at the database or service behind these locks. {remedy}"
     );
-    let times = slowdown.map_or(0, |slow| slow.times() as u64);
-    let mut concern = Concern::new(Severity::Warning, CODE, message, times, SLOW_TIMES.into());
+    let (times, threshold) = slowdown.map_or((0, 0), |slow| (slow.times() as u64, SLOW_TIMES));
+    let mut concern = Concern::new(Severity::Warning, CODE, message, times, threshold.into());
     let command = format!("leasehold domains set {domain} --hold-target TIME");
     concern.command = (status.is_none() && is_plain_word(domain)).then_some(command);
     Some(concern.about(About { domain: Some(domain.to_owned()), ..About::default() }))

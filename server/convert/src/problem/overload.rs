@@ -9,8 +9,8 @@ pub(super) fn holders_slow(slow: HoldersSlow) -> Problem<'static> {
     let HoldersSlow { domain, status, retry_after_ms } = slow;
     let limit = status.limit.unwrap_or_default();
     let detail = format!(
-        "the resource behind this domain's locks is slow, and finishes only {limit} holders within \
-         the hold target of {} ms; nothing was done",
+        "the resource behind this domain's locks is slow, so only {limit} holders are admitted, to \
+         keep their holds within {} ms; nothing was done",
         status.target.as_millis()
     );
     let mut problem =
