@@ -7,6 +7,7 @@ import assert from "node:assert/strict";
 import { cpSync } from "node:fs";
 import { connect } from "node:net";
 import { after, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { Node } from "../browser/harness/cluster.js";
 import { freePort, temporaryDirectory, until } from "../browser/harness/process.js";
 import { NOT_PROVOKED } from "./exceptions.js";
@@ -82,6 +83,27 @@ drill("a binding denies one client every time", async (t) => {
   await bindPolicy(first, "required-metadata", "payroll", "--mode=enforce", "--set=keys=ticket");
   t.after(repeat(() => first.acquire("payroll/run", "forgetful"), 20));
   await fires("WorkloadFailing", { code: "policy_denies" });
+});
+
+// It comes before the flood, after which LeaseholdShedding may fire.
+drill("the database behind a domain with a hold target is slow, and recovers", async (t) => {
+  await first.command("domains", "set", "accounts", "--hold-target=500ms");
+  let [account, holdMs] = [0, 2000];
+  const pay = async () => {
+    const grant = await first.acquire(`accounts/${account++}`, "teller");
+    await sleep(holdMs);
+    await first.release(grant);
+  };
+  // Callers keep arriving, however slow the earlier ones are.
+  t.after(repeat(async () => void pay().catch(() => {}), 20));
+  await fires("HoldersSlow", { domain: "accounts" });
+  const refused = 'sum(increase(leasehold_shed_total{reason="holders"}[5m] offset 5s))';
+  await until("the refusals would have raised LeaseholdShedding", () =>
+    prometheus.finds(`${refused} >= 100`),
+  );
+  holdMs = 0;
+  const limited = "leasehold_domain_holders_limit or leasehold_domain_holders_slowdown";
+  await until("the limit lifts", async () => !(await prometheus.finds(limited)));
 });
 
 drill("clients flood a full queue", async (t) => {
@@ -241,6 +263,14 @@ test("the panel Needs attention showed a concern", async () => {
   const { expr } =
     queries.find(({ name }) => name === "overview: Needs attention") ?? assert.fail();
   assert((await prometheus.query(expr, started)).some(({ labels }) => labels.code === "no_leader"));
+});
+
+test("no fault of the cluster was blamed on slow holders", async () => {
+  const blamed = await prometheus.query("group by (domain) (leasehold_domain_holders_slowdown)", started);
+  assert.deepEqual(
+    blamed.map(({ labels }) => labels.domain),
+    ["accounts"],
+  );
 });
 
 test("every alert has a drill or is listed", () => {
