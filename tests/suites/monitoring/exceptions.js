@@ -25,6 +25,7 @@ export const ABSENT_WHEN_HEALTHY = [
 export const NOT_PROVOKED = {
   BackupOld: "Needs a day without a backup.",
   MemberLagging: "Needs a member that answers and stays 5,000 entries behind.",
+  NeedsAttentionNow: "Needs a critical concern that no other alert covers, such as a stalled commit.",
   OldWaiter: "Needs a wait of 15 minutes.",
   VersionSkew: "Needs the binary of a second release.",
 };
