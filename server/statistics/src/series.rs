@@ -216,6 +216,7 @@ impl DomainFamilies {
     }
 
     fn series(&self, name: &str) -> Series {
+        self.holders.with_label_values(&[name]).set(0);
         Series {
             outcomes: outcomes().map(|it| self.outcomes.with_label_values(&[name, it])).collect(),
             shed: Shed::ALL.map(|(_, reason)| self.shed.with_label_values(&[name, reason])),

@@ -1,6 +1,6 @@
 //! The gate: what is refused at once, what goes first, and what is never begun.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use leasehold_harness::{
     Builder, Client, Server, Value, ask, eventually, json, leasehold_bin, slow_sync, with, within,
@@ -52,6 +52,29 @@ fn waiter(resource: &str, client: &str, wait_ms: u64) -> Value {
 
 fn release(resource: &str, token: u64) -> Value {
     json!({"op": "release", "resource": resource, "token": token})
+}
+
+#[test]
+fn holders_that_wait_for_a_stalled_log_are_not_refused_as_slow() {
+    let slowed = Slowed::start(configured());
+    let mut client = slowed.server.client();
+    let target = br#"{"hold_target_ms":4000}"#;
+    client.call("PUT", "/v1/domains?domain=pay", &[("If-None-Match", "*")], target).ok();
+    let acquire = |name: &str| ask(&format!("pay/{name}"), "shop", HOUR_MS);
+    let began = Instant::now();
+    let pass_until =
+        |ms| std::thread::sleep(Duration::from_millis(ms).saturating_sub(began.elapsed()));
+    for nth in 0..4 {
+        client.acquire(&acquire(&format!("old-{nth}"))).token();
+    }
+    pass_until(2_000);
+    client.acquire(&acquire("newer")).token();
+    slowed.set(HOUR_MS);
+    let _stalled = slowed.begin(&acquire("stalled"), 1);
+
+    // By now the old holders have outlasted the target, and the newer one half of it.
+    pass_until(5_500);
+    slowed.begin(&acquire("admitted"), 2);
 }
 
 #[test]

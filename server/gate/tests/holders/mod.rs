@@ -1,5 +1,7 @@
 //! The limit on holders, with a simulated application. `--nocapture` prints the figures.
 
+#![allow(clippy::print_stdout)]
+
 mod fleet;
 
 use fleet::{Fleet, Outcome, Story, run};

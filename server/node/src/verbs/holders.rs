@@ -33,14 +33,14 @@ impl Node {
     pub fn check_holders_of_batch(&self, operations: &[Operation]) -> Vec<Result<(), Failure>> {
         let table = self.table();
         let mut verdicts = BTreeMap::new();
-        let verdict_on = |operation| match operation {
-            &Operation::Acquire(ref request) if self.adds_holder(&table, request) => {
+        let results = operations.iter().map(|operation| match operation {
+            Operation::Acquire(request) if self.adds_holder(&table, request) => {
                 let judge = || self.admit_holder(&table, request, Some(Wait::default())).map(drop);
                 verdicts.entry(request.resource.domain()).or_insert_with(judge).clone()
             }
             _ => Ok(()),
-        };
-        operations.iter().map(verdict_on).collect()
+        });
+        results.collect()
     }
 
     /// Counts an acquire among the holders of its domain, or refuses it. Without `wait`, the acquire
@@ -62,15 +62,28 @@ impl Node {
             Some(wait) if repeats && wait.ms > SHORT_WAIT_MS_MAX => Asking::Patiently,
             Some(_) => Asking::Once,
         };
-        self.hub().holders.admit(table, request, asking).map_err(|status| {
-            let must_be_freed = repeats && asking == Asking::Once;
-            let retry_after = RETRY_AFTER_MAX.min(status.target / 2);
-            Failure::HoldersSlow(Box::new(HoldersSlow {
-                domain: request.resource.domain().to_owned(),
-                status,
-                retry_after_ms: (!must_be_freed).then(|| runtime::ms(retry_after)),
-            }))
-        })
+        let status = match self.hub().holders.admit(table, request, asking) {
+            Ok(admitted) => return Ok(admitted),
+            Err(status) => status,
+        };
+        let domain = request.resource.domain();
+        // Holders that only wait for the log to take their releases are not slow.
+        if status.refused == 1 && self.has_waited_for_commit(status.target / 4) {
+            self.hub().holders.forget_domain(domain);
+            return Ok(None);
+        }
+        let must_be_freed = repeats && asking == Asking::Once;
+        let retry_after = RETRY_AFTER_MAX.min(status.target / 2);
+        Err(Failure::HoldersSlow(Box::new(HoldersSlow {
+            domain: domain.to_owned(),
+            status,
+            retry_after_ms: (!must_be_freed).then(|| runtime::ms(retry_after)),
+        })))
+    }
+
+    fn has_waited_for_commit(&self, time: Duration) -> bool {
+        let since = self.hub().memory().waits_for_commit_since();
+        since.is_some_and(|since| runtime::since(since) > time)
     }
 
     /// Whether the request would add a holder to a domain that has a hold target.

@@ -29,6 +29,22 @@ fn scrape_of_a_node_in_transition() -> String {
     text(&mut client, "/metrics")
 }
 
+/// Two metrics exist only while a domain's holders are limited.
+fn scrape_of_slow_holders() -> String {
+    let server = Server::builder(leasehold_bin()).start();
+    let mut client = server.client();
+    let target = br#"{"hold_target_ms":500}"#;
+    client.call("PUT", "/v1/domains?domain=pay", &[("If-None-Match", "*")], target).ok();
+    let (mut page, mut asked) = (String::new(), 0);
+    eventually("both are exported", || {
+        asked += 1;
+        client.acquire(&ask(&format!("pay/{asked}"), "shop", 600_000));
+        page = text(&mut client, "/metrics");
+        ["holders_limit{", "holders_slowdown{"].iter().all(|name| page.contains(name))
+    });
+    page
+}
+
 #[test]
 fn a_leader_exports_what_the_manual_lists_and_all_that_was_released() {
     let cluster = nodes().flag("--memory-max-bytes", 1 << 30).start(3);
@@ -45,7 +61,7 @@ fn a_leader_exports_what_the_manual_lists_and_all_that_was_released() {
     });
     let page = text(&mut client, "/metrics") + &text(&mut client, RESOURCES);
 
-    reference::check(&(scrape_of_a_node_in_transition() + &page));
+    reference::check(&(scrape_of_a_node_in_transition() + &scrape_of_slow_holders() + &page));
 
     let series = parse(&page);
     for line in include_str!("released.txt").lines().skip(1) {
@@ -71,7 +87,7 @@ fn an_idle_node_has_few_series_and_ten_thousand_names_add_none() {
     let (first, rest) = operations.split_at(16);
     client.batch(first);
     let before = scrape(&mut client);
-    assert!(before.len() <= idle + 550, "{} series", before.len());
+    assert!(before.len() <= idle + 820, "{} series", before.len());
     for chunk in rest.chunks(250) {
         client.batch(chunk);
     }

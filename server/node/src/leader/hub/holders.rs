@@ -48,7 +48,7 @@ impl HolderLimits {
                 EventKind::Granted { grant, .. } => (grant, None),
                 EventKind::Ended(record) => (&record.grant, Some(record)),
                 EventKind::DomainChanged { domain } if table.hold_target(domain).is_none() => {
-                    self.0.lock().remove(&**domain);
+                    self.forget_domain(domain);
                     continue;
                 }
                 _ => continue,
@@ -110,6 +110,10 @@ impl HolderLimits {
     /// about the holders.
     pub(crate) fn forget(&self) {
         self.0.lock().clear();
+    }
+
+    pub(crate) fn forget_domain(&self, name: &str) {
+        self.0.lock().remove(name);
     }
 
     /// Calls `act` if the domain has a hold target. A new target begins with no holders.
