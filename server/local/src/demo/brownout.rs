@@ -17,8 +17,8 @@ const DOMAIN: &str = "payments";
 /// A customer waits for this long, and the hold target is half of that.
 const DEADLINE: Duration = Duration::from_secs(2);
 const CUSTOMERS_A_SECOND: u32 = 25;
-/// The ledger's three connections then finish ten payments a second.
-const SLOW_WRITE: Duration = Duration::from_millis(300);
+/// The ledger's two connections then finish four payments a second.
+const SLOW_WRITE: Duration = Duration::from_millis(500);
 
 /// What became of the payments of one phase.
 #[derive(Default)]

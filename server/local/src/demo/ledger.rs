@@ -18,7 +18,7 @@ use tokio::sync::Semaphore;
 /// The journal starts anew after this many payments, which keeps it near 10 MB.
 const JOURNAL_LINES_MAX: u64 = 100_000;
 /// Like a database behind a pool, the ledger makes only so many writes at a time.
-const CONNECTIONS: usize = 3;
+const CONNECTIONS: usize = 2;
 
 pub(super) struct Ledger {
     fence: MemoryFence,
