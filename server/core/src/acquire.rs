@@ -381,7 +381,7 @@ pub(crate) fn outdated(request: &Acquire) -> Outcome {
 impl State {
     /// Whether a new request can have the lock at once: the holders admit it, and the next waiter,
     /// if there is one, has a lower priority than the request.
-    fn is_free_for(&self, lock: &Lock, request: &Acquire) -> bool {
+    pub(crate) fn is_free_for(&self, lock: &Lock, request: &Acquire) -> bool {
         let next = self.next_in_turn(lock);
         let no_waiter_ahead = next.is_none_or(|(Reverse(priority), _)| priority < request.priority);
         no_waiter_ahead && lock.admits(request.mode, request.permits)

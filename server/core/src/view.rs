@@ -310,6 +310,13 @@ impl LockTable {
         self.state.locks.get(resource).is_none_or(|lock| lock.admits(mode, permits))
     }
 
+    /// Whether a new request would have its lock at once, without waiting behind anybody.
+    #[must_use]
+    pub fn is_free_for(&self, request: &Acquire) -> bool {
+        let lock = self.state.locks.get(&request.resource);
+        lock.is_none_or(|lock| self.state.is_free_for(lock, request))
+    }
+
     /// Whether the enforced bindings of a grant's lock may have changed since the grant was made.
     #[must_use]
     pub fn is_rebound_since(&self, grant: &Grant) -> bool {

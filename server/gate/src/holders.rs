@@ -43,6 +43,7 @@ pub struct HolderLimit {
     /// Newest first.
     slots: [Slot; SLOTS],
     slot_began: Instant,
+    now: Instant,
     /// For how many more slots the domain is limited.
     limited_slots: usize,
     refused: u64,
@@ -66,7 +67,7 @@ impl HolderLimit {
     #[must_use]
     pub fn new(target: Duration, now: Instant) -> Self {
         let slots = [Slot::default(); SLOTS];
-        Self { target, slots, slot_began: now, limited_slots: 0, refused: 0 }
+        Self { target, slots, slot_began: now, now, limited_slots: 0, refused: 0 }
     }
 
     /// The longest hold time that is still of use.
@@ -77,29 +78,36 @@ impl HolderLimit {
 
     /// Moves on to `now`. The other methods act at the time of the last such call.
     pub fn advance(&mut self, now: Instant) {
+        self.now = now;
         let elapsed = now.saturating_duration_since(self.slot_began);
         let passed = elapsed.div_duration_f64(self.slot_length()) as u32;
         self.slot_began += self.slot_length() * passed;
         self.begin_slots(SLOTS.min(passed as usize));
     }
 
-    /// Moves on to `now`, but by one slot at most.
+    /// Moves on by the time that has `passed`, on a node that does not lead.
     ///
-    /// This is for a node that does not lead. It cannot tell slow holders from holders that had no
-    /// leader to release to, so it leaves out the time in which nothing happened.
-    pub fn advance_over_gap(&mut self, now: Instant) {
-        if now.saturating_duration_since(self.slot_began) >= self.slot_length() {
-            self.slot_began = now;
-            self.begin_slots(1);
+    /// Such a node sees no refusals. So it asks for room once in each slot, and is then limited
+    /// whenever a leader would be.
+    pub fn follow(&mut self, passed: Duration) {
+        let until = self.now + passed;
+        for _ in 0..2 * SLOTS {
+            let next_slot = self.slot_began + self.slot_length();
+            if next_slot > until {
+                break;
+            }
+            self.advance(next_slot);
+            let _ = self.admit(0, false);
         }
+        self.advance(until);
     }
 
-    /// Lets a new leader go on with the limit, if its predecessor probably had one. Otherwise every
-    /// caller would be admitted until the holders have proved slow again.
-    pub fn take_over(&mut self) {
-        if 2 * self.holders() > self.limit() && self.sum(3..=15).held >= PROBES {
-            self.limited_slots = SLOTS;
-        }
+    /// Lets a new leader go on at `now` where it has stopped following. Its holders had no leader to
+    /// release to in between, so that time does not count.
+    pub fn take_over(&mut self, now: Instant) {
+        self.now = now;
+        self.slot_began = now;
+        self.refused = 0;
     }
 
     /// Counts a new grant.

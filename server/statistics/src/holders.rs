@@ -24,7 +24,7 @@ impl Statistics {
     pub(crate) fn sample_holders(&self, is_leading: bool) {
         let node = &self.node;
         let holders = |domain: Option<&str>| if is_leading { node.holders_in(domain) } else { 0 };
-        let limit = |domain: &str| node.holder_status(domain).filter(|_status| is_leading)?.limit;
+        let limit = |domain: &str| node.holder_status(domain)?.limit;
         self.recorder.count_holders(&holders, &limit);
         let slow = self.holder_concerns(&Scope::default());
         self.gauges.set_slow_holders(&slow);

@@ -212,12 +212,12 @@ test("the lost quorum is an outage, with the stops that caused it", async (t) =>
   await shows(page, /Node \d shut down/);
 });
 
-test("the overview begins its events with an outage, and shades it in both charts", async (t) => {
+test("the overview begins its events with an outage, and shades it in every chart", async (t) => {
   const page = await fromOverview(t);
   const [worst] = await rows(page, "#events");
   assert.match(worst, /Outage No leader for/);
   assert.match(await page.innerText("#tile-outage strong"), /\d/);
-  assert.equal(await page.locator(".chart:has(.chart-outage)").count(), 2);
+  assert.equal(await page.locator(".chart:has(.chart-outage)").count(), 4);
 });
 
 test("the crash is named, with the time that it lost", async (t) => {

@@ -146,6 +146,22 @@ fn whoever_adds_no_load_is_served_while_the_domain_is_limited() {
 }
 
 #[test]
+fn a_reader_behind_a_waiting_writer_joins_the_queue_of_a_limited_domain() {
+    let server = server();
+    let mut frozen = Frozen::new(&server);
+    let request = |client, mode| {
+        with(ask("pay/x", client, HOUR_MS), json!({"mode": mode, "wait_ms": 20_000}))
+    };
+    let [mut first, mut writer, mut second] = [(); 3].map(|()| server.client());
+    first.acquire(&request("first", "shared")).token();
+    writer.begin_acquire(&request("writer", "exclusive"));
+    eventually("the writer waits", || first.queue_length("pay/x") == 1);
+    frozen.refusal(&json!({"wait_ms": 20_000}));
+    second.begin_acquire(&request("second", "shared"));
+    eventually("the second reader waits", || first.queue_length("pay/x") == 2);
+}
+
+#[test]
 fn only_a_counted_lock_of_the_domain_admits_its_holder_to_another() {
     let server = server();
     let mut frozen = Frozen::new(&server);
@@ -212,7 +228,9 @@ fn an_operator_sees_the_slow_resource_blamed_and_the_limit_lift_by_itself() {
             && operator.concern("holders_slow").is_some_and(|it| it["about"]["domain"] == "pay")
     });
     assert_eq!([operator.concern("shedding"), operator.concern("always_shed")], [None, None]);
+    // The journal lists a concern only if it has lasted for some seconds.
     eventually("the journal has the concern and the refusals", || {
+        frozen.refusal(&json!({}));
         let journal = operator.get("/v1/journal?domain=pay").ok();
         let entries = journal["entries"].as_array().expect("a list");
         ["holders", "holders_slow"]

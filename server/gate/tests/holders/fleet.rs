@@ -68,6 +68,7 @@ struct Run<'a> {
     rng: fastrand::Rng,
     start: Instant,
     now: f64,
+    applied_at: f64,
     events: BinaryHeap<Reverse<(Duration, Event)>>,
     leader: HolderLimit,
     follower: Option<HolderLimit>,
@@ -89,6 +90,7 @@ pub(super) fn run(fleet: Fleet, story: &Story, seed: u64) -> Outcome {
         rng: fastrand::Rng::with_seed(seed),
         start,
         now: 0.0,
+        applied_at: 0.0,
         events: BinaryHeap::new(),
         leader: limit(),
         follower: story.failover_at.map(|_| limit()),
@@ -121,8 +123,7 @@ impl Run<'_> {
         self.leader.advance(self.start + at);
         let has_failed_over = self.story.failover_at.is_some_and(|it| self.now >= it);
         if let Some(mut follower) = self.follower.take_if(|_| has_failed_over) {
-            follower.advance_over_gap(self.start + at);
-            follower.take_over();
+            follower.take_over(self.start + at);
             self.leader = follower;
         }
     }
@@ -131,7 +132,8 @@ impl Run<'_> {
     fn apply(&mut self, entry: impl Fn(&mut HolderLimit)) {
         entry(&mut self.leader);
         if let Some(follower) = &mut self.follower {
-            follower.advance_over_gap(self.start + Duration::from_secs_f64(self.now));
+            follower.follow(Duration::from_secs_f64(self.now - self.applied_at));
+            self.applied_at = self.now;
             entry(follower);
         }
     }

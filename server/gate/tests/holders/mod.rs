@@ -139,6 +139,22 @@ fn a_new_leader_admits_no_second_backlog() {
     }
 }
 
+#[test]
+fn a_new_leader_limits_a_frozen_domain_but_none_with_a_few_long_lived_locks() {
+    let start = crate::start();
+    for (grants, apart_ms, expected) in [(40, 50, Err(2)), (4, 1_000, Ok(()))] {
+        let mut follower = HolderLimit::new(Duration::from_millis(2_500), start);
+        for token in 0..grants {
+            follower.follow(Duration::from_millis(apart_ms));
+            follower.granted(token);
+        }
+        follower.follow(Duration::from_secs(2));
+        follower.take_over(start + Duration::from_secs(60));
+        follower.advance(start + Duration::from_secs(62));
+        assert_eq!(follower.admit(0, false), expected, "{grants} grants");
+    }
+}
+
 /// A domain whose sixteen holders have outlasted a target of 8 s, and have released nothing.
 fn slow_domain() -> HolderLimit {
     let start = crate::start();

@@ -89,15 +89,16 @@ impl Node {
     /// Whether the request would add a holder to a domain that has a hold target.
     fn adds_holder(&self, table: &LockTable, request: &Acquire) -> bool {
         table.hold_target(request.resource.domain()).is_some()
-            && table.admits(&request.resource, request.mode, request.permits)
+            && table.is_free_for(request)
             && !request.is_candidacy()
             && !table.remembers(request)
             && !self.inner.leader.quota.follows_another(request)
     }
 
-    /// The limit on a domain's holders. `None` if it has no hold target. Ask only the leader.
+    /// The limit on a domain's holders. `None` if it has no hold target, or this node does not lead.
     #[must_use]
     pub fn holder_status(&self, domain: &str) -> Option<HolderStatus> {
+        self.hub().term()?;
         self.hub().holders.status(&self.table(), domain)
     }
 

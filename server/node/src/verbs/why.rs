@@ -25,7 +25,7 @@ pub struct WhyStatus {
     pub holders: Vec<Holder>,
     /// The rest of its wait, or the wait of a new exclusive request.
     pub prediction: Option<leasehold_gate::Prediction>,
-    /// The holders of the resource's domain, if that has a hold target.
+    /// The holders of the resource's domain, if that has a hold target and is wholly in the scope.
     pub domain_holders: Option<leasehold_gate::HolderStatus>,
 }
 
@@ -51,11 +51,12 @@ impl Node {
         let now_ms = self.wall_clock_ms();
         let place = client_position.ahead_total + 1;
         let ahead = client_position.ahead.iter().enumerate();
+        let domain = Some(resource.domain()).filter(|name| scope.covers_domain(name));
         let value = WhyStatus {
             waiter: client_position.ticket.as_ref().map(|ticket| waiter(place, ticket, now_ms)),
             ahead: ahead.map(|(at, ticket)| waiter(at + 1, ticket, now_ms)).collect(),
             holders: client_position.holders.iter().map(|grant| self.holder(grant)).collect(),
-            domain_holders: self.holder_status(resource.domain()),
+            domain_holders: domain.and_then(|name| self.holder_status(name)),
             resource,
             subject,
             prediction,

@@ -41,7 +41,7 @@ impl Sink for Hub {
         if own.as_ref().is_some_and(|batch| runtime::since(batch.handed) > SILENT) {
             self.holders.forget();
         }
-        self.holders.record(table, &applied.events, leading);
+        self.holders.record(table, &applied.events, term, leading);
         if !leading && own.is_none() {
             return;
         }

@@ -11,7 +11,10 @@ use leasehold_core::outcome::{Event, EventKind};
 use leasehold_gate::{HolderLimit, HolderStatus};
 use parking_lot::Mutex;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
+
+/// So much of the time before a takeover may have been without a leader.
+const ELECTION_MAX: Duration = Duration::from_secs(4);
 
 /// The caller of each method holds the table lock, so no entry is applied meanwhile.
 #[derive(Debug, Default)]
@@ -22,6 +25,16 @@ struct Domain {
     limit: HolderLimit,
     /// Each of its clones is an acquire that was admitted and is not applied yet.
     admitted: Admitted,
+    last_event: Option<Moment>,
+}
+
+/// When a grant began or ended. A follower goes by the leader's stamps, because it may apply an entry
+/// late.
+#[derive(Debug, Clone, Copy)]
+struct Moment {
+    term: u64,
+    stamp_ms: u64,
+    applied: Instant,
 }
 
 /// Counts an acquire among the holders of its domain until this value is dropped. Without that, each
@@ -42,7 +55,7 @@ pub(crate) enum Asking {
 
 impl HolderLimits {
     /// Counts the grants and the ends of an applied entry.
-    pub(crate) fn record(&self, table: &LockTable, events: &[Event], is_leading: bool) {
+    pub(crate) fn record(&self, table: &LockTable, events: &[Event], term: u64, is_leading: bool) {
         for event in events {
             let (grant, end) = match &event.kind {
                 EventKind::Granted { grant, .. } => (grant, None),
@@ -53,15 +66,21 @@ impl HolderLimits {
                 }
                 _ => continue,
             };
-            self.with(table, grant.resource.domain(), is_leading, |domain| match end {
-                _ if grant.is_elected() => {}
-                None => domain.limit.granted(grant.token.0),
-                Some(end) => {
-                    let held_ms = end.ended_at_ms.saturating_sub(grant.granted_at_ms);
-                    let is_released = end.how == EndedHow::Released;
-                    let released_after = is_released.then(|| Duration::from_millis(held_ms));
-                    domain.limit.ended(grant.token.0, released_after);
+            if grant.is_elected() {
+                continue;
+            }
+            self.with(table, grant.resource.domain(), |Domain { limit, last_event, .. }| {
+                let stamp_ms = end.map_or(grant.granted_at_ms, |end| end.ended_at_ms);
+                let applied = runtime::now();
+                let before = last_event.replace(Moment { term, stamp_ms, applied });
+                if is_leading {
+                    limit.advance(applied);
+                } else if let Some(before) = before.filter(|before| before.term == term) {
+                    limit.follow(Duration::from_millis(stamp_ms.saturating_sub(before.stamp_ms)));
                 }
+                let Some(end) = end else { return limit.granted(grant.token.0) };
+                let held = Duration::from_millis(stamp_ms.saturating_sub(grant.granted_at_ms));
+                limit.ended(grant.token.0, (end.how == EndedHow::Released).then_some(held));
             });
         }
     }
@@ -77,7 +96,8 @@ impl HolderLimits {
         asking: Asking,
     ) -> Result<Option<Admitted>, HolderStatus> {
         let name = request.resource.domain();
-        let verdict = self.with(table, name, true, |Domain { limit, admitted }| {
+        let verdict = self.with(table, name, |Domain { limit, admitted, .. }| {
+            limit.advance(runtime::now());
             let mut held = request.holding.iter().filter_map(|named| table.grant(named.token));
             let is_inside = held.any(|grant| {
                 grant.resource.domain() == name
@@ -93,16 +113,20 @@ impl HolderLimits {
         verdict.transpose()
     }
 
-    /// `None` if the domain has no hold target.
+    /// `None` if the domain has no hold target. Only the leader may ask.
     pub(crate) fn status(&self, table: &LockTable, name: &str) -> Option<HolderStatus> {
-        self.with(table, name, true, |domain| domain.limit.status())
+        self.with(table, name, |Domain { limit, .. }| {
+            limit.advance(runtime::now());
+            limit.status()
+        })
     }
 
     /// Call it when this node begins to lead.
     pub(crate) fn take_over(&self) {
-        for Domain { limit, .. } in self.0.lock().values_mut() {
-            limit.advance_over_gap(runtime::now());
-            limit.take_over();
+        for Domain { limit, last_event, .. } in self.0.lock().values_mut() {
+            let idle = last_event.map_or(Duration::ZERO, |event| runtime::since(event.applied));
+            limit.follow(idle.saturating_sub(ELECTION_MAX));
+            limit.take_over(runtime::now());
         }
     }
 
@@ -121,22 +145,17 @@ impl HolderLimits {
         &self,
         table: &LockTable,
         name: &str,
-        is_leading: bool,
         act: impl FnOnce(&mut Domain) -> T,
     ) -> Option<T> {
         let target = table.hold_target(name)?;
         let mut domains = self.0.lock();
-        let now = runtime::now();
         if domains.get(name).is_none_or(|domain| domain.limit.target() != target) {
-            let limit = HolderLimit::new(target, now);
-            domains.insert(name.to_owned(), Domain { limit, admitted: Admitted::default() });
+            let limit = HolderLimit::new(target, runtime::now());
+            domains.insert(
+                name.to_owned(),
+                Domain { limit, admitted: Admitted::default(), last_event: None },
+            );
         }
-        let domain = domains.get_mut(name)?;
-        if is_leading {
-            domain.limit.advance(now);
-        } else {
-            domain.limit.advance_over_gap(now);
-        }
-        Some(act(domain))
+        domains.get_mut(name).map(act)
     }
 }
