@@ -180,6 +180,10 @@ fn only_a_counted_lock_of_the_domain_admits_its_holder_to_another() {
     for second in ["pay/a", "pay/b", "pay/c"] {
         waiter.acquire(&with(ask(second, "job", HOUR_MS), holding("pay/1", first))).token();
     }
+    let acquire = |name| with(ask(name, "job", HOUR_MS), json!({"op": "acquire"}));
+    let batch = [acquire("pay/d"), with(acquire("pay/e"), holding("pay/1", first))];
+    let results = waiter.batch(&batch);
+    assert!(results.iter().all(|result| result["status"] == 200), "{results:?}");
 }
 
 #[test]

@@ -12,6 +12,7 @@ use crate::verbs::batch::Operation;
 use leasehold_core::command::Acquire;
 use leasehold_core::{LockTable, Token};
 use leasehold_gate::HolderStatus;
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -32,15 +33,22 @@ impl Node {
     #[must_use]
     pub fn check_holders_of_batch(&self, operations: &[Operation]) -> Vec<Result<(), Failure>> {
         let table = self.table();
-        let mut verdicts = BTreeMap::new();
-        let results = operations.iter().map(|operation| match operation {
-            Operation::Acquire(request) if self.adds_holder(&table, request) => {
-                let judge = || self.admit_holder(&table, request, Some(Wait::default())).map(drop);
-                verdicts.entry(request.resource.domain()).or_insert_with(judge).clone()
-            }
-            _ => Ok(()),
+        let new_holders = operations.iter().map(|operation| match operation {
+            Operation::Acquire(request) if self.adds_holder(&table, request) => Some(request),
+            _ => None,
         });
-        results.collect()
+        let new_holders = Vec::from_iter(new_holders);
+        // A caller that holds a lock of the domain is admitted, so an acquire that names held locks
+        // speaks for the others.
+        let mut speakers = Vec::from_iter(new_holders.iter().flatten());
+        speakers.sort_by_key(|request| Reverse(request.holding.len()));
+        let mut verdicts = BTreeMap::new();
+        for request in speakers {
+            let judge = || self.admit_holder(&table, request, Some(Wait::default())).map(drop);
+            verdicts.entry(request.resource.domain()).or_insert_with(judge);
+        }
+        let verdict = |request: &Acquire| verdicts[request.resource.domain()].clone();
+        new_holders.into_iter().map(|request| request.map_or(Ok(()), verdict)).collect()
     }
 
     /// Counts an acquire among the holders of its domain, or refuses it. Without `wait`, the acquire
