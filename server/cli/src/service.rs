@@ -185,8 +185,9 @@ impl Service {
         let flags: Connection = args::parsed(given)?;
         // The admin's secret must not travel in the clear because of a mistyped URL.
         let has_tls = servers.iter().all(|url| url.starts_with("https://"));
-        let secret = |name| Some(flags.secrets_dir().filter(|_| has_tls)?.join(name));
-        let (admin_file, generated_ca) = (secret("admin.secret"), secret("ca.pem"));
+        let secrets = if has_tls { flags.secrets_dir() } else { None };
+        let admin_file = secrets.as_ref().map(|dir| dir.join("admin.secret"));
+        let generated_ca = secrets.as_ref().map(|dir| dir.join("ca.pem"));
         let mut builder = Client::builder()
             .servers(servers)
             .client_id(client_id.unwrap_or_else(own_label))

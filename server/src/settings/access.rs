@@ -83,7 +83,7 @@ impl Reader<'_> {
         }
         let has_plain_peers =
             access.cluster_keys.as_ref().is_none_or(|keys| keys.get().accepts_plain());
-        let open_peer_port = remote_peer_port.filter(|_| has_plain_peers && !is_required);
+        let open_peer_port = if has_plain_peers && !is_required { remote_peer_port } else { None };
         access.allows_anonymous =
             open_peer_port.is_some() || (remote_api.is_some() && !is_required);
         if is_insecure {

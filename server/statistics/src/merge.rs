@@ -138,7 +138,7 @@ impl Merged {
         let mut domains = Vec::new();
         for (domain, tally) in self.domains() {
             let timings = tally.timings.each_ref().map(Histogram::percentiles);
-            let holders_limit = tally.holds.limit().filter(|_limit| domain.is_some());
+            let holders_limit = if domain.is_some() { tally.holds.limit() } else { None };
             if timings.iter().any(|timing| timing.count > 0) || holders_limit.is_some() {
                 let [acquire, release, renew, wait] = timings;
                 let hold = tally.holds.times.percentiles();

@@ -134,7 +134,8 @@ impl Operations {
         let mut others = holders(None);
         let DomainFamilies { holders: counts, holders_limit: limits, .. } = &self.by_domain;
         for name in names {
-            let (count, limit) = (holders(Some(&name)), limit(&name));
+            let count = holders(Some(&name));
+            let limit = limit(&name);
             let mut domains = self.domains.lock();
             if domains.get_mut(&name).is_some() {
                 others = others.saturating_sub(count);

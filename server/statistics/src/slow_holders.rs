@@ -73,8 +73,8 @@ impl Watch {
         live: impl FnOnce(u64) -> Vec<Duration>,
     ) {
         self.slowdown = None;
-        let usual = self.usual().filter(|_usual| self.slow_steps < SLOW_STEPS_MAX);
-        if let Some(usual) = usual
+        if self.slow_steps < SLOW_STEPS_MAX
+            && let Some(usual) = self.usual()
             && let Some((slowdown, is_sure)) = self.compare(released, usual, live)
         {
             self.slow_steps += 1;

@@ -156,11 +156,11 @@ fn entry(concern: &api::Concern<'static>, now_ms: u64) -> Entry {
     let is_of_lock = CONCERN_OWNER.contains(&&*concern.code);
     // The journal finds the events of a domain by the names of their locks.
     let whole_domain = about.domain.as_ref().map(|domain| format!("{domain}/*"));
-    let resource = about.resource.as_ref().or(whole_domain.as_ref()).filter(|_name| is_of_lock);
-    let client = about.client_id.as_deref().filter(|_name| is_of_lock);
+    let resource = if is_of_lock { about.resource.clone().or(whole_domain) } else { None };
+    let client = if is_of_lock { about.client_id.as_deref() } else { None };
     let is_of_cluster = concerns::is_of_cluster(&concern.code);
     let names = Names::Of {
-        resource: resource.and_then(|name| ResourceName::parse(name).ok()),
+        resource: resource.and_then(|name| ResourceName::parse(&name).ok()),
         client: client.and_then(|name| ClientId::parse(name).ok()),
         node: about.node.filter(|_id| !is_of_cluster),
     };
