@@ -44,13 +44,15 @@ class Call:
         return "op" in self.body
 
     @property
+    def path(self) -> str:
+        return urlsplit(self.head.split()[1]).path
+
+    @property
     def verb(self) -> str:
         """An ordinary batch counts as its first operation, and an independent one as `batch`."""
         if self.is_combined:
             return str(self.body["op"])
-        path = (
-            urlsplit(self.head.split()[1]).path.removeprefix("/v1").strip("/").removesuffix("-lock")
-        )
+        path = self.path.removeprefix("/v1").strip("/").removesuffix("-lock")
         is_ordinary_batch = path == "batch" and not self.body.get("independent")
         return str(self.body["operations"][0]["op"]) if is_ordinary_batch else path
 
@@ -67,7 +69,11 @@ class Proxy:
         self.rules: dict[str, list[Rule]] = {}
         # For the requests that no rule of `next` is left for.
         self.otherwise: Rule = pass_on
+        # It sees each request as a whole. A rule that it returns replaces the request's own rule.
+        self.gateway: Callable[[Call], Rule | None] = lambda _: None
         self.connections_opened = 0
+        self.most_connections_at_once = 0
+        self._connections_open = 0
 
     async def start(self, tls: ssl.SSLContext | None, listener: socket.socket | None) -> "Proxy":
         listener = listener or socket.create_server(("127.0.0.1", 0))
@@ -102,6 +108,8 @@ class Proxy:
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.connections_opened += 1
         connection = self.connections_opened
+        self._connections_open += 1
+        self.most_connections_at_once = max(self.most_connections_at_once, self._connections_open)
         tasks: list[asyncio.Future[Any]] = [asyncio.ensure_future(read_message(reader))]
         with contextlib.suppress(OSError, EOFError, asyncio.CancelledError):
             while True:
@@ -116,6 +124,7 @@ class Proxy:
                     break
                 writer.write(answer)
         writer.close()
+        self._connections_open -= 1
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
@@ -130,10 +139,10 @@ class Proxy:
         call = Call(time.monotonic(), connection, head, json.loads(data or "{}"), forward)
         if call.verb == "batch":
             self.batches.append(call)
-            rule = self._take_rule(call, pass_on)
+            rule = self.gateway(call) or self._take_rule(call, pass_on)
         else:
             self.calls.append(call)
-            rule = self._take_rule(call, self.otherwise)
+            rule = self.gateway(call) or self._take_rule(call, self.otherwise)
         if (answer := await rule(call)) is None:
             return b""
         more, status = answer.pop("head", ""), answer["status"]
@@ -261,6 +270,11 @@ def page(status: int, content: str | Json, head: str = "") -> Rule:
 
 
 BAD_GATEWAY = page(502, "<h1>Bad Gateway</h1>")
+
+
+def for_every_batch(rule: Rule) -> Callable[[Call], Rule | None]:
+    """A value for `Proxy.gateway`. Unlike the verb `batch`, it includes batches of renewals."""
+    return lambda request: rule if request.path == "/v1/batch" else None
 
 
 class Tunnel:

@@ -138,8 +138,8 @@ class Scene:
 
         await until("the rival has released", is_released)
 
-    async def lock(self) -> Json:
-        return await self.node.call(f"/v1/lock?resource={quote(self.resource)}")
+    async def lock(self, resource: str = "") -> Json:
+        return await self.node.call(f"/v1/lock?resource={quote(resource or self.resource)}")
 
     async def until_in_line(self, count: int, holders: int = 1, within: float = 60) -> None:
         async def holds() -> bool:

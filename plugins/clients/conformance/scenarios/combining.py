@@ -9,14 +9,12 @@ import itertools
 import secrets
 from collections.abc import Iterator
 
-from proxy import CONTINUE_ALONE, Call, Proxy, Rule, page, pass_on, problem
+from proxy import CONTINUE_ALONE, Call, Proxy, Rule, for_every_batch, page, pass_on, problem
 from scene import HOUR_MS, TTL_MS, Scene, scenario
 from stage import Driver, Json, header, until
 
 CALLERS = 16
 ROUNDS_MAX = 30
-# A client's first batch may be this small, because it is a trial that may be refused.
-TRIAL_OPERATIONS = 2
 NO_SUCH_ROUTE = "<h1>No such route</h1>"
 _round_numbers = itertools.count()
 
@@ -69,14 +67,14 @@ async def play_round(s: Scene, client: Driver, names: list[str]) -> None:
 
 @scenario
 async def concurrent_calls_share_requests_and_get_their_own_answers(s: Scene) -> None:
-    def verbs_in_large_batches() -> set[str]:
+    def verbs_in_batches() -> set[str]:
         batches = [it.body["operations"] for it in proxy.batches if "results" in it.answer]
-        return {it["op"] for batch in batches if len(batch) > TRIAL_OPERATIONS for it in batch}
+        return {it["op"] for batch in batches for it in batch}
 
     proxy, client = await s.begin()
     for names in rounds(s):
         await play_round(s, client, names)
-        if verbs_in_large_batches() == {"acquire", "release"}:
+        if verbs_in_batches() == {"acquire", "release"}:
             break
     # A client that ignored the results would still get its grants, by repeating each call.
     granted = [call.body["resource"] for call in proxy.seen("acquire") if "token" in call.answer]
@@ -191,10 +189,12 @@ async def a_cancelled_call_is_withdrawn_again_after_its_batch(s: Scene) -> None:
 
 async def go_on_without_batches(s: Scene, refusal: Rule) -> None:
     proxy, client = await s.begin()
-    proxy.next("batch", refusal)
+    proxy.gateway = for_every_batch(refusal)
     await check_and_release(s, client, await acquire_until_a_batch(s, proxy, client))
+    # Several batches may have left before the first refusal arrived.
+    refused = len(proxy.batches)
     await play_round(s, client, next(rounds(s)))
-    assert len(proxy.batches) == 1, "it goes on sending batches"
+    assert len(proxy.batches) == refused, "it goes on sending batches"
 
 
 @scenario

@@ -9,6 +9,7 @@ from pathlib import Path
 from proxy import (
     CONTINUE_ALONE,
     Call,
+    problem,
     swallow,
 )
 from scene import (
@@ -101,6 +102,9 @@ async def a_thousand_waiters_need_few_threads_and_starve_no_renewal(s: Scene) ->
     async def keep_waiting(call: Call) -> Json | None:
         if call.is_combined:
             return {"status": CONTINUE_ALONE, "held": True}
+        # In a burst, a client may first ask without the wait.
+        if not call.body.get("wait_ms"):
+            return await problem(409, "held")(call)
         waiting.add(call.body["resource"])
         await swallow(call)
         return None
