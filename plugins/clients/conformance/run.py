@@ -14,7 +14,7 @@ import traceback
 from pathlib import Path
 
 import scenarios
-from scene import ALONE, NEED_NAMESPACES, SCENARIOS, TOGETHER, WITH_A_CLUSTER, Scene
+from scene import ALONE, HEAVY, NEED_NAMESPACES, SCENARIOS, TOGETHER, WITH_A_CLUSTER, Scene
 from stage import Node
 
 # Most scenarios wait. With more at once, two cores miss the renewals of a short TTL.
@@ -80,10 +80,11 @@ def allow_many_sockets() -> None:
 async def main(options: argparse.Namespace, home: Path) -> list[bool]:
     node = Node(options.binary, home)
     seats = asyncio.Semaphore(AT_ONCE)
+    heavy_seat = asyncio.Semaphore(1)
     clients = dict(it.split("=", 1) for it in options.clients)
 
     async def seated(name: str, commands: dict[str, str]) -> bool:
-        async with seats:
+        async with heavy_seat if name in HEAVY else seats:
             return await play(node, name, commands, options.full)
 
     names = [name for name in SCENARIOS if is_chosen(name, options)]

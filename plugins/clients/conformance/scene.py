@@ -188,6 +188,7 @@ class Scene:
 Scenario = Callable[[Scene], Awaitable[None]]
 SCENARIOS: dict[str, Scenario] = {}
 ALONE: set[str] = set()
+HEAVY: set[str] = set()
 TOGETHER: set[str] = set()
 WITH_A_CLUSTER: set[str] = set()
 NEED_NAMESPACES: set[str] = set()
@@ -201,6 +202,12 @@ def scenario(function: Scenario) -> Scenario:
 def alone(function: Scenario) -> Scenario:
     """It fills the machine, so nothing runs beside it."""
     ALONE.add(function.__name__)
+    return function
+
+
+def heavy(function: Scenario) -> Scenario:
+    """Only one such scenario runs at a time. Several would make the others miss their renewals."""
+    HEAVY.add(function.__name__)
     return function
 
 

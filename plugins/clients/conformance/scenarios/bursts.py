@@ -3,7 +3,7 @@
 import asyncio
 
 from proxy import Call, Proxy, Rule, page, swallow
-from scene import HOUR_MS, ROOMY_TTL_MS, Scene, alone, scenario
+from scene import HOUR_MS, ROOMY_TTL_MS, Scene, alone, heavy, scenario
 from stage import Driver, Json, until
 
 BURST = 600
@@ -49,6 +49,7 @@ async def play_burst(s: Scene, proxy: Proxy, client: Driver, **more: object) -> 
 
 
 @scenario
+@heavy
 async def the_first_burst_is_combined(s: Scene) -> None:
     proxy, client = await begin_far_away(s)
     await play_burst(s, proxy, client)
@@ -81,6 +82,7 @@ async def a_burst_has_few_connections_if_batches_are_refused(s: Scene) -> None:
 
 
 @scenario
+@heavy
 async def more_waiters_than_turns_reach_their_queues_and_block_no_acquire(s: Scene) -> None:
     async def are_all_in_line() -> bool:
         while not_in_line and (await s.lock(not_in_line[-1])).get("queue_length"):
@@ -109,6 +111,7 @@ async def more_waiters_than_turns_reach_their_queues_and_block_no_acquire(s: Sce
 
 
 @scenario
+@heavy
 async def a_renewal_a_release_and_a_withdrawal_overtake_a_stuck_burst(s: Scene) -> None:
     def hold_up_acquires(request: Call) -> Rule | None:
         operations = request.body.get("operations", [{"op": request.verb}])

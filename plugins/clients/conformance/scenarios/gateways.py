@@ -3,7 +3,7 @@
 import asyncio
 
 from proxy import Call, Proxy, Rule, for_every_batch, hang_up, page, problem, swallow
-from scene import ROOMY_TTL_MS, Scene, scenario
+from scene import ROOMY_TTL_MS, Scene, heavy, scenario
 from stage import Driver, header
 
 # Locks that are taken together are due together, so a client may renew them in one batch.
@@ -73,6 +73,7 @@ async def locks_are_kept_if_batches_get_no_answer(s: Scene) -> None:
 
 
 @scenario
+@heavy
 async def many_locks_are_kept_under_a_body_limit(s: Scene) -> None:
     def limit_the_body(request: Call) -> Rule | None:
         is_too_large = int(header(request.head, "content-length") or 0) > BODY_BYTES_MAX
