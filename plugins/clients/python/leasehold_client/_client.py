@@ -29,6 +29,7 @@ from ._settings import (
     parse_servers,
     read_ca,
     seconds,
+    unless_blank,
 )
 from ._steps import run_blocking
 from ._transport import Service, Transport
@@ -80,14 +81,14 @@ class Client:
     ) -> None:
         self._settings = Settings(
             servers=parse_servers(servers),
-            credential=Credential(credential, credential_file),
+            credential=Credential(unless_blank(credential), unless_blank(credential_file)),
             tls=tls,
             ca=None if tls else read_ca(ca_file),
-            proxy=parse_proxy(proxy),
+            proxy=parse_proxy(unless_blank(proxy)),
         )
-        self._extra_headers = ExtraHeaders(headers)
+        self._extra_headers = ExtraHeaders(headers, self._settings)
         self._combine = combine
-        self._client_id = client_id
+        self._client_id = unless_blank(client_id)
         self._timeout = seconds("timeout", timeout)
         self._runtimes: dict[Process, Runtime] = {}
         if MUST_START_EARLY:

@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping
 
 from ._log import log
 from ._process import Process
+from ._settings import Settings
 from ._steps import Flag, Steps, Wait
 
 Headers = Mapping[str, str]
@@ -15,33 +16,26 @@ NAME = re.compile(r"[A-Za-z0-9!#$%&'*+.^_`|~-]+")
 VALUE = re.compile(r"[\t -~]*")
 # Gateways commonly refuse more.
 BYTES_MAX = 16 * 1024
-# The client sets these, or they would change how a request is framed.
-RESERVED = {
-    "accept-encoding",
-    "authorization",
-    "connection",
-    "content-encoding",
-    "content-length",
-    "content-type",
-    "expect",
-    "host",
-    "leasehold-correlation-id",
-    "leasehold-timeout-ms",
-    "proxy-authorization",
-    "transfer-encoding",
-    "upgrade",
-    "user-agent",
-}
+# The client sets these, or they would change how a request is framed or what it means.
+RESERVED = re.compile(
+    "accept-encoding|connection|content-(encoding|length|type)|expect|host|if-(none-)?match"
+    "|keep-alive|leasehold-.*|te|trailer|transfer-encoding|upgrade|user-agent"
+)
 
 
 class ExtraHeaders:
-    def __init__(self, source: Headers | AddHeaders | None) -> None:
+    def __init__(self, source: Headers | AddHeaders | None, settings: Settings) -> None:
         #: Those that are the same for all calls. A function has none.
         self.fixed: Headers = {}
         self._add: AddHeaders | None = None
         self._has_warned = False
+        # Without these options, an identity proxy may have the header that the option would set.
+        self._taken_by_option = {
+            "authorization": "a credential" if settings.credential.get() else None,
+            "proxy-authorization": "a proxy" if settings.proxy else None,
+        }
         if isinstance(source, Mapping):
-            self.fixed = _checked(source)
+            self.fixed = _checked(source, self._taken_by_option)
         elif callable(source):
             _check_function(source)
             self._add = source
@@ -62,7 +56,7 @@ class ExtraHeaders:
                 "the function in headers must add to the dict that it gets, "
                 f"but has returned a {type(result).__name__}"
             )
-        return _checked(headers)
+        return _checked(headers, self._taken_by_option)
 
     def for_caller_or_none(self) -> Headers:
         """For a request that must be sent even if the function fails, such as a release."""
@@ -117,20 +111,25 @@ def _check_function(function: AddHeaders) -> None:
         pass
 
 
-def _checked(headers: Headers) -> Headers:
-    """Returns a copy. No error shows a value, which may be a secret."""
-    copy = dict(headers)
-    for name, value in copy.items():
+def _checked(headers: Headers, taken_by_option: Mapping[str, str | None]) -> Headers:
+    """Returns a copy without the blank values. No error shows a value, which may be a secret."""
+    copy = {}
+    for name, given in headers.items():
         if not isinstance(name, str) or not NAME.fullmatch(name):
             # A whole line may have been given as the name.
             shown = re.sub("(?s):.+", ":...", name) if isinstance(name, str) else name
             raise ValueError(f"headers has the key {shown!r}, which is not the name of a header")
-        if name.lower() in RESERVED:
-            raise ValueError(f"headers has {name!r}, which only the client itself may set")
-        if not isinstance(value, str) or not VALUE.fullmatch(value):
+        if not isinstance(given, str) or not VALUE.fullmatch(value := given.strip()):
             raise ValueError(
                 f"the value of the header {name!r} is not one line of printable ASCII in a str"
             )
+        if not value:
+            continue
+        if RESERVED.fullmatch(name.lower()):
+            raise ValueError(f"headers has {name!r}, which only the client itself may set")
+        if option := taken_by_option.get(name.lower()):
+            raise ValueError(f"headers has {name!r}, which a client with {option} sets itself")
+        copy[name] = value
     size = sum(len(name) + len(value) for name, value in copy.items())
     if size > BYTES_MAX:
         raise ValueError(f"headers has {size} bytes, and may have at most {BYTES_MAX}")

@@ -9,17 +9,31 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from datetime import timedelta
 from pathlib import Path
+from typing import TypeVar
 from urllib.parse import SplitResult, quote, unquote_to_bytes, urlsplit
 
 from ._clock import boot
 from ._log import log
 
+T = TypeVar("T")
 Duration = float | timedelta
 
+DEFAULT_SERVER = "http://127.0.0.1:7070"
+# A node prints its address without a scheme. Only a loopback address may be given so, because plain
+# HTTP to another machine could give a credential away.
+LOOPBACK = re.compile(r"(localhost|127(\.[0-9]{1,3}){3}|\[::1\]):[0-9]+")
+# Finds the node in the address of a dashboard page. Behind a gateway, `/ui/prod` may be the prefix
+# of a node, so the name of a page counts only if a query or a fragment follows it.
+DASHBOARD = re.compile(r"(\w+://[^?#]+)/ui(/?|(/[^/?#]*)?[?#].*)")
 # About 30 years. It stands in for `math.inf`, which cannot be rounded to milliseconds.
 FOREVER = 1e9
 # A rotated credential is picked up this soon, without a look at the file for each request.
 CREDENTIAL_AGE_MAX = 5.0
+
+
+def unless_blank(value: T) -> T | None:
+    """A template leaves a blank where a setting has no value, so a blank counts as left out."""
+    return None if isinstance(value, str) and not value.strip() else value
 
 
 def seconds(name: str, value: object, least: float = 0.001) -> float:
@@ -56,16 +70,19 @@ class Proxy:
 
 def parse_servers(servers: str | Sequence[str] | None) -> list[Url]:
     if servers is None:
-        servers = os.environ.get("LEASEHOLD_SERVER") or "http://127.0.0.1:7070"
+        variable = os.environ.get("LEASEHOLD_SERVER", "")
+        servers = variable if variable.replace(",", "").strip() else DEFAULT_SERVER
     listed = servers if isinstance(servers, str) else ",".join(servers)
     urls = []
     for text in filter(None, map(str.strip, listed.split(","))):
-        url = _parse_url(text)
-        if url is None or "@" in urlsplit(text).netloc:
+        address = f"http://{text}" if LOOPBACK.fullmatch(text) else text
+        page = DASHBOARD.fullmatch(address)
+        url = _parse_url(page[1] if page else address)
+        if url is None or "@" in urlsplit(address).netloc:
             # The split may have cut a password at a comma.
             shown = _redacted(listed) if "@" in listed else text
             raise ValueError(
-                f"the server address {shown!r} is not a single URL like http://127.0.0.1:7070"
+                f"the server address {shown!r} is not a single URL like {DEFAULT_SERVER}"
             )
         urls.append(url)
     if not urls:
@@ -74,13 +91,13 @@ def parse_servers(servers: str | Sequence[str] | None) -> list[Url]:
 
 
 def parse_proxy(text: object) -> Proxy | None:
-    if text is None or text == "":
+    if text is None:
         return None
     if not isinstance(text, str):
         # The value may hold a password.
         raise ValueError(f"proxy must be a URL like http://proxy:3128, not {type(text).__name__}")
     url = _parse_url(text)
-    if url is None or url.is_tls or url.path or urlsplit(text).port == 0:
+    if url is None or url.is_tls or url.path:
         raise ValueError(f"proxy={_redacted(text)!r} is not a URL like http://proxy:3128")
     return Proxy(url, _proxy_headers(urlsplit(text)))
 
@@ -101,7 +118,7 @@ def _parse_url(text: str) -> Url | None:
         return None
     if parts.scheme not in ("http", "https") or not re.fullmatch("[!-~]+", host):
         return None
-    if parts.query or parts.fragment or "://" in parts.path:
+    if port == 0 or parts.query or parts.fragment or "://" in parts.path:
         return None
     is_tls = parts.scheme == "https"
     path = quote(parts.path.rstrip("/"), safe="/%:@!$&'()*+;=")
@@ -114,7 +131,7 @@ def _redacted(url: str) -> str:
 
 def read_ca(file: str | Path | None) -> str | None:
     """Returns the certificates as PEM, or None for those of the machine."""
-    file = file or os.environ.get("LEASEHOLD_SERVER_CA")
+    file = unless_blank(file) or unless_blank(os.environ.get("LEASEHOLD_SERVER_CA"))
     if not file:
         return None
     # PEM is ASCII. Other bytes are a byte order mark or comments, and `ssl` refuses them.
@@ -131,8 +148,8 @@ def read_ca(file: str | Path | None) -> str | None:
 class Credential:
     def __init__(self, text: str | None, file: str | Path | None) -> None:
         if text is None and file is None:
-            text = os.environ.get("LEASEHOLD_CREDENTIAL")
-            file = os.environ.get("LEASEHOLD_CREDENTIAL_FILE")
+            text = unless_blank(os.environ.get("LEASEHOLD_CREDENTIAL"))
+            file = unless_blank(os.environ.get("LEASEHOLD_CREDENTIAL_FILE"))
         self._file = Path(file) if file and not text else None
         self._checked_at = boot()
         self._version = _version(self._file) if self._file else None

@@ -38,7 +38,7 @@ class FakeClient(Client):
     def __init__(self, *, client_id: str = "fake", clock_tokens: bool = False) -> None:
         # With all of these given, no LEASEHOLD_* variable is read.
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        super().__init__("http://fake.invalid", client_id=client_id, credential="", tls=tls)
+        super().__init__("http://fake.invalid", client_id=client_id, credential="fake", tls=tls)
         self._memory = _MemoryService(_CLOCK_TOKENS if clock_tokens else itertools.count(1))
 
     def refuse(self, resource: str, error: Exception | type[Exception] | None = None) -> None:

@@ -125,7 +125,6 @@ def test_a_function_that_blocks_delays_no_report_of_a_loss(server: Scripted) -> 
 
 BAD_HEADERS = [
     ({"Key": "secret\r\nOther: x"}, "the value of the header 'Key'"),
-    ({"Key": "secret\n"}, "the value of the header 'Key'"),
     ({"Key": "secret ü"}, "the value of the header 'Key'"),
     ({"Key": b"secret"}, "the value of the header 'Key'"),
     ({"Key\r\nOther": "secret"}, r"'Key\\r\\nOther', which is not the name"),
@@ -151,10 +150,11 @@ def test_a_bad_header_is_named_without_its_value(
 
 def test_no_header_of_the_client_can_be_set(server: Scripted) -> None:
     proxy = server.url.replace("//", "//me:password@")
-    Client(server.url, credential="word", proxy=proxy).lock("a").acquire().release()
+    options = {"credential": "word", "proxy": proxy}
+    Client(server.url, **options).lock("a").acquire().release()
     for name in server.seen["acquire"][0].headers:
         with pytest.raises(ValueError, match=name):
-            Client(headers={name: "x"})
+            Client(server.url, headers={name: "x"}, **options)
 
 
 @pytest.mark.parametrize(
