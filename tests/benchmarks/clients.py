@@ -51,6 +51,14 @@ async def build_python(source: Path) -> list[str]:
 
 # Each returns the command of the driver.
 BUILDS = {"go": build_go, "java": build_java, "node": build_node, "python": build_python}
+# The caller builds Rust's driver, so that Cargo can use its cache.
+LANGUAGES = [*BUILDS, "rust"]
+
+
+def copy_work_tree(home: Path) -> Path:
+    """Returns a copy of the work tree's clients, without anything that was built there."""
+    built = shutil.ignore_patterns("node_modules", "dist", "target")
+    return shutil.copytree(TOP / CLIENTS, home / "new", ignore=built)
 
 
 async def copy_sources(release: str, home: Path) -> tuple[Path, Path]:
@@ -58,9 +66,24 @@ async def copy_sources(release: str, home: Path) -> tuple[Path, Path]:
     archive = home / "release.tar"
     await run("git", "archive", "--prefix=old/", "-o", archive, f"{release}:{CLIENTS}", cwd=TOP)
     await run("tar", "-xf", archive, "-C", home)
-    built = shutil.ignore_patterns("node_modules", "dist", "target")
-    shutil.copytree(TOP / CLIENTS, home / "new", ignore=built)
-    return home / "old", home / "new"
+    return home / "old", copy_work_tree(home)
+
+
+async def start_node(binary: str, home: Path, exits: contextlib.AsyncExitStack) -> Node:
+    node = Node(binary, home)
+    exits.push_async_callback(node.kill)
+    await node.ready()
+    return node
+
+
+async def start_driver(
+    command: list[str], node: Node, log: Path, exits: contextlib.AsyncExitStack
+) -> Driver:
+    driver = Driver(log)
+    await driver.start(command, {"LEASEHOLD_SERVER": node.url, "TIMEOUT_MS": "20000"})
+    exits.callback(lambda: sys.stderr.write(driver.log()))
+    exits.push_async_callback(driver.stop)
+    return driver
 
 
 async def rate(driver: Driver, workers: int, cycles: float) -> float:
@@ -106,20 +129,14 @@ def report(case: str, old_rates: list[float], new_rates: list[float], at_least: 
 async def compare(
     language: str, sources: tuple[Path, Path], home: Path, options: argparse.Namespace
 ) -> bool:
+    if language == "rust":
+        old_command, new_command = ([driver] for driver in options.rust)
+    else:
+        old_command, new_command = [await BUILDS[language](it / language) for it in sources]
     async with contextlib.AsyncExitStack() as exits:
-        node = Node(options.binary, home)
-        exits.push_async_callback(node.kill)
-        await node.ready()
-
-        async def start_driver(source: Path) -> Driver:
-            command = await BUILDS[language](source)
-            driver = Driver(source / "driver.log")
-            await driver.start(command, {"LEASEHOLD_SERVER": node.url, "TIMEOUT_MS": "20000"})
-            exits.callback(lambda: sys.stderr.write(driver.log()))
-            exits.push_async_callback(driver.stop)
-            return driver
-
-        old, new = [await start_driver(source / language) for source in sources]
+        node = await start_node(options.binary, home, exits)
+        old = await start_driver(old_command, node, home / "old.log", exits)
+        new = await start_driver(new_command, node, home / "new.log", exits)
         passed = []
         for workers in WORKER_COUNTS:
             old_rates, new_rates = await measure(old, new, workers, options)
@@ -129,19 +146,23 @@ async def compare(
 
 async def main(options: argparse.Namespace, home: Path) -> bool:
     sources = await copy_sources(options.release, home)
-    return all([await compare(it, sources, home, options) for it in options.only or BUILDS])
+    languages = options.only or (LANGUAGES if options.rust else BUILDS)
+    return all([await compare(it, sources, home, options) for it in languages])
 
 
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--binary", required=True, help="an optimised server")
     parser.add_argument("--release", required=True, help="the commit to compare with")
-    parser.add_argument("--only", action="append", choices=BUILDS, help="one language")
+    parser.add_argument("--rust", nargs=2, metavar=("OLD", "NEW"), help="Rust's optimised drivers")
+    parser.add_argument("--only", action="append", choices=LANGUAGES, help="one language")
     parser.add_argument("--pairs", type=int, default=5, help="how often each version runs")
     parser.add_argument("--seconds", type=float, default=1.5, help="the length of one run")
     parser.add_argument("--at-least", type=float, default=0, help="the lowest median ratio")
     arguments = parser.parse_args()
     if arguments.pairs < 1 or not arguments.seconds > 0:
         parser.error(f"--pairs {arguments.pairs} and --seconds {arguments.seconds} must be above 0")
+    if "rust" in (arguments.only or ()) and not arguments.rust:
+        parser.error("--only rust needs --rust OLD NEW")
     with tempfile.TemporaryDirectory() as directory:
         sys.exit(0 if asyncio.run(main(arguments, Path(directory))) else 1)

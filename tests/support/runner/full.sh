@@ -66,9 +66,19 @@ conformance_on_released_node() {
 }
 
 # No client may be slower than in the last release. The threshold leaves a tenth for noise.
+# And a held lock may not cost more because the client holds many others.
 client_speed() {
-    cargo build --profile dist --locked -q -p leasehold &&
-        python3 -B tests/benchmarks/clients.py --binary target/dist/leasehold --release "$LAST_RELEASE" --at-least 0.9
+    local source=target/released/$LAST_RELEASE driver=target/release/examples/driver status=0
+    local build_driver=(cargo build --release --locked -q -p leasehold-client --example driver)
+    cargo build --profile dist --locked -q -p leasehold || return
+    "${build_driver[@]}" || return
+    mkdir -p "$source"
+    git archive "$LAST_RELEASE" | tar -x -C "$source" || return
+    (cd "$source" && "${build_driver[@]}") || return
+    python3 -B tests/benchmarks/clients.py --binary target/dist/leasehold --release "$LAST_RELEASE" \
+        --rust "$source/$driver" "$driver" --at-least 0.9 || status=1
+    python3 -B tests/benchmarks/held_locks.py --binary target/dist/leasehold --rust "$driver" --at-most 1.5 || status=1
+    return "$status"
 }
 
 semaphores() {
