@@ -51,7 +51,6 @@ test("a proxy's tunnel is opened without them", async (t) => {
 test("a bad header is named at the construction, without its value", () => {
   const cases: [unknown, RegExp][] = [
     [{ Key: "secret\r\nOther: x" }, /the value of the header "Key" is not one line/],
-    [{ Key: "secret\n" }, /the value of the header "Key" is not one line/],
     [{ Key: "secret ü" }, /the value of the header "Key" is not one line/],
     [{ Key: undefined }, /the value of the header "Key" must be a string, not undefined/],
     [{ "Key: secret": "" }, /"Key:...", which is not the name/],
@@ -74,8 +73,9 @@ test("a bad header is named at the construction, without its value", () => {
 test("no header of the client can be set", async (t) => {
   const node = await MockNode.start(t);
   const proxy = node.url.replace("//", "//me:password@");
-  await new Client({ servers: node.url, credential: "word", proxy }).release("r", 1);
+  const options = { servers: node.url, credential: "word", proxy };
+  await new Client(options).release("r", 1);
   for (const name of Object.keys(node.calls[0]!.request.headers)) {
-    assert.throws(() => new Client({ headers: { [name]: "x" } }), /only the client/);
+    assert.throws(() => new Client({ ...options, headers: { [name]: "x" } }), /only the client/);
   }
 });

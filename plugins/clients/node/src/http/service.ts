@@ -23,7 +23,7 @@ import { Combiner } from "./combiner.js";
 import { type Leftover, Leftovers } from "./leftovers.js";
 import { batchRequest, gapRequest, holdersRequest, releaseRequest } from "./protocol.js";
 import { Server } from "./server.js";
-import { readCredential, readHeaders, readProxy, readServers, readTls } from "./settings.js";
+import { given, readCredential, readHeaders, readProxy, readServers, readTls } from "./settings.js";
 import { ATTEMPT_MAX_MS, type CallLimits, Transport, withRoomForRetry } from "./transport.js";
 
 /** Each takes a connection. This is enough for a thousand waits that are cancelled together. */
@@ -45,10 +45,11 @@ export class HttpService implements Service {
   constructor(options: ClientOptions, log: Logger) {
     const tls = readTls(options);
     const proxy = readProxy(options);
-    const headers = readHeaders(options);
+    const credential = readCredential(options, log);
+    const headers = readHeaders(options, credential.current());
     const servers = readServers(options).map((url) => new Server(url, tls, proxy, headers));
-    this.clientId = options.clientId ?? `${hostname()}/${process.pid}`;
-    this.#transport = new Transport(servers, readCredential(options, log), log);
+    this.clientId = given(options.clientId) ?? `${hostname()}/${process.pid}`;
+    this.#transport = new Transport(servers, credential, log);
     this.timeoutMs = callTimeoutMs(options);
     this.#combiner = new Combiner(this.#transport, log, this.timeoutMs, options.combine);
     this.#log = log;

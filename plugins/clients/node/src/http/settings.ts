@@ -8,28 +8,19 @@ import type { ClientOptions } from "../options.js";
 import { Credential } from "./credential.js";
 
 const DEFAULT_SERVER = "http://127.0.0.1:7070";
+/** Only this machine may be named without a scheme. Another host might have needed https://. */
+const LOOPBACK = /^(localhost|127(\.\d+){3}|\[::1\]):\d+(\/|$)/i;
+/** A page of the dashboard. `/ui/prod` may be a gateway's prefix, but no prefix has a query. */
+const DASHBOARD = /^(\w+:\/\/[^?#]+)\/ui(\/?|(\/[^/?#]*)?[?#].*)$/;
 const HEADER_NAME = /^[\w!#$%&'*+.^`|~-]+$/;
 const HEADER_VALUE = /^[\t -~]*$/;
 /** Gateways commonly refuse more. */
 const HEADER_BYTES_MAX = 16 * 1024;
-/** The client sets these, or they would change how a request is framed. */
-const RESERVED_HEADERS = new Set([
-  "accept-encoding",
-  "authorization",
-  "connection",
-  "content-encoding",
-  "content-length",
-  "content-type",
-  "expect",
-  "host",
-  "leasehold-correlation-id",
-  "leasehold-timeout-ms",
-  "proxy-authorization",
-  "trailer",
-  "transfer-encoding",
-  "upgrade",
-  "user-agent",
-]);
+/** The client sets these, or they would change how a request is framed or what it means. */
+const RESERVED_HEADERS = [
+  /^(accept-encoding|connection|expect|host|keep-alive|te|trailer|transfer-encoding|upgrade)$/i,
+  /^(content-(encoding|length|type)|if-match|if-none-match|leasehold-.*|user-agent)$/i,
+];
 
 export interface HttpProxy {
   /** It has no user and no password. */
@@ -37,23 +28,27 @@ export interface HttpProxy {
   readonly headers: Readonly<Record<string, string>>;
 }
 
-export function readServers(options: ClientOptions): URL[] {
-  const lists = [options.servers ?? (process.env.LEASEHOLD_SERVER || DEFAULT_SERVER)].flat();
-  const list = lists.join(",");
-  // This comes before the split, because a password may have a comma.
-  if (list.includes("@")) throw malformedServer(list);
-  const urls = list
-    .split(",")
-    .map((url) => url.trim())
-    .filter(Boolean);
-  if (urls.length === 0) throw new RangeError("the list of server addresses is empty");
-  return urls.map(parseServer);
+/** A blank value means that the setting was left out, as an unset variable in a template gives. */
+export function given(value: string | undefined): string | undefined {
+  return `${value ?? ""}`.trim() ? value : undefined;
 }
 
-function parseServer(url: string): URL {
-  const hasOneScheme = url.split("://").length === 2;
-  if (hasOneScheme && /^https?:\/\/[^@?#]+$/i.test(url) && URL.canParse(url)) return new URL(url);
-  throw malformedServer(url);
+export function readServers(options: ClientOptions): URL[] {
+  const list = [options.servers ?? process.env.LEASEHOLD_SERVER].flat().join(",");
+  // This comes before the split, because a password may have a comma.
+  if (list.includes("@")) throw malformedServer(list);
+  const addresses = list.split(",").filter(given);
+  if (addresses.length > 0) return addresses.map((address) => parseServer(address.trim()));
+  // An empty option does not mean the default, which could be another service.
+  if (options.servers === undefined || options.servers === null) return [new URL(DEFAULT_SERVER)];
+  throw new RangeError("the list of server addresses is empty");
+}
+
+function parseServer(address: string): URL {
+  const url = (LOOPBACK.test(address) ? `http://${address}` : address).replace(DASHBOARD, "$1");
+  const isUrl = url.split("://").length === 2 && /^https?:\/\/[^@?#]+$/i.test(url);
+  if (isUrl && URL.canParse(url) && new URL(url).port !== "0") return new URL(url);
+  throw malformedServer(address);
 }
 
 function malformedServer(url: string): RangeError {
@@ -63,14 +58,15 @@ function malformedServer(url: string): RangeError {
 }
 
 export function readCredential(options: ClientOptions, log: Logger): Credential {
-  const isInOptions = Boolean(options.credential ?? options.credentialFile);
-  if (isInOptions) return new Credential(options.credential, options.credentialFile, log);
+  const { credential, credentialFile } = options;
+  const isInOptions = given(credential) ?? given(credentialFile);
+  if (isInOptions) return new Credential(given(credential), given(credentialFile), log);
   const { env } = process;
-  return new Credential(env.LEASEHOLD_CREDENTIAL, env.LEASEHOLD_CREDENTIAL_FILE, log);
+  return new Credential(given(env.LEASEHOLD_CREDENTIAL), given(env.LEASEHOLD_CREDENTIAL_FILE), log);
 }
 
 export function readTls(options: ClientOptions): SecureContextOptions {
-  const caFile = options.caFile ?? process.env.LEASEHOLD_SERVER_CA;
+  const caFile = given(options.caFile) ?? given(process.env.LEASEHOLD_SERVER_CA);
   const ca = caFile ? readFileSync(caFile, "utf8").trim() : undefined;
   const tls = { ca, ...options.tls };
   // An empty text would mean the machine's CAs.
@@ -79,7 +75,7 @@ export function readTls(options: ClientOptions): SecureContextOptions {
 }
 
 export function readProxy({ proxy }: ClientOptions): HttpProxy | undefined {
-  if (proxy === undefined || proxy === "") return undefined;
+  if (given(proxy) === undefined) return undefined;
   if (typeof proxy !== "string") throw new TypeError(`proxy must be a string, not ${typeof proxy}`);
   const isUrl = /^http:\/\/[^/?#]+\/?$/i.test(proxy) && URL.canParse(proxy);
   if (!isUrl || new URL(proxy).port === "0") {
@@ -92,17 +88,23 @@ export function readProxy({ proxy }: ClientOptions): HttpProxy | undefined {
   return { url, headers: { "Proxy-Authorization": `Basic ${login}` } };
 }
 
-/** Returns a copy. No error shows a value, which may be a secret. */
-export function readHeaders({ headers = {} }: ClientOptions): Record<string, string> {
+/** Returns a copy without the blank headers. No error shows a value, which may be a secret. */
+export function readHeaders(options: ClientOptions, credential: string): Record<string, string> {
+  const { headers = {} } = options;
   // A Map, a Headers or a Promise would pass for an empty object.
   if (Object.prototype.toString.call(headers) !== "[object Object]") {
     throw new TypeError('headers must be a plain object, like { "X-Api-Key": key }');
   }
-  const pairs = Object.entries(headers);
+  const pairs = Object.entries(headers).filter(([name, value]) => checkedValue(name, value));
+  const reserved = [...RESERVED_HEADERS];
+  if (credential) reserved.push(/^authorization$/i);
+  if (given(options.proxy)) reserved.push(/^proxy-authorization$/i);
   const names = new Set<string>();
   let bytes = 0;
   for (const [name, value] of pairs) {
-    checkHeader(name, value);
+    if (reserved.some((pattern) => pattern.test(name))) {
+      throw new RangeError(`headers has ${quote(name)}, which only the client itself may set`);
+    }
     if (names.has(name.toLowerCase())) throw new RangeError(`headers has ${quote(name)} twice`);
     names.add(name.toLowerCase());
     bytes += name.length + value.length;
@@ -110,24 +112,21 @@ export function readHeaders({ headers = {} }: ClientOptions): Record<string, str
   if (bytes > HEADER_BYTES_MAX) {
     throw new RangeError(`headers has ${bytes} bytes, and may have at most ${HEADER_BYTES_MAX}`);
   }
-  return Object.fromEntries(pairs);
+  return Object.fromEntries(pairs.map(([name, value]) => [name, value.trim()]));
 }
 
-function checkHeader(name: string, value: unknown): void {
+/** Returns the value without the white space around it, such as the last newline of a file. */
+function checkedValue(name: string, value: unknown): string {
   // A whole line may have been given as the name.
   const shown = quote(name.replace(/:.+/s, ":..."));
   if (!HEADER_NAME.test(name)) {
     throw new RangeError(`headers has the key ${shown}, which is not the name of a header`);
   }
-  if (RESERVED_HEADERS.has(name.toLowerCase())) {
-    throw new RangeError(`headers has ${shown}, which only the client itself may set`);
-  }
   if (typeof value !== "string") {
     throw new TypeError(`the value of the header ${shown} must be a string, not ${typeof value}`);
   }
-  if (!HEADER_VALUE.test(value)) {
-    throw new RangeError(`the value of the header ${shown} is not one line of printable ASCII`);
-  }
+  if (HEADER_VALUE.test(value.trim())) return value.trim();
+  throw new RangeError(`the value of the header ${shown} is not one line of printable ASCII`);
 }
 
 function redact(url: string): string {
