@@ -40,7 +40,7 @@ import {
   TtlRefused,
 } from "./service.js";
 import { acquireInOrder, type Guards, runUnder } from "./several.js";
-import { startTimer, stopTimer } from "./timers.js";
+import { startTimer } from "./timers.js";
 
 const RELEASED_BY_TOKEN = {
   code: "grant_ended",
@@ -338,12 +338,12 @@ export class Client implements AsyncDisposable {
   async #awaitShutdown(timeoutMs: number): Promise<boolean> {
     // Once these have ended, each has started its clean-up.
     const drained = Promise.allSettled(this.#acquires.values()).then(() => this.#drain());
-    let timer: NodeJS.Timeout | undefined;
+    let stopTimer!: () => void;
     const timedOut = new Promise<boolean>((resolve) => {
-      timer = startTimer(timeoutMs, () => resolve(false));
+      stopTimer = startTimer(timeoutMs, () => resolve(false));
     });
     const areAllFreed = await Promise.race([drained, timedOut]);
-    stopTimer(timer);
+    stopTimer();
     this.#scheduler.stop();
     this.#service.close?.();
     return areAllFreed;

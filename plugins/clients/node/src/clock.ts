@@ -2,6 +2,7 @@
 
 import { uptime } from "node:os";
 import { performance } from "node:perf_hooks";
+import { runInNewContext } from "node:vm";
 
 export interface Instant {
   readonly steady: number;
@@ -11,9 +12,11 @@ export interface Instant {
   readonly wall: number;
 }
 
-// These are taken at load, so that a test's fake timers do not replace them later.
-export const steadyNow: () => number = performance.now.bind(performance);
-const wallNow = Date.now;
+// A test may have faked the clocks before this module loads. A clock that stands still would keep an
+// expired lock valid, and one that jumps would lose a valid lock. The tools replace the global `Date`
+// and the object `performance`, but not that object's class or the `Date` of a new context.
+export const steadyNow: () => number = Object.getPrototypeOf(performance).now.bind(performance);
+const wallNow: () => number = runInNewContext("Date.now");
 
 /** Elsewhere the uptime may have steps of a second. */
 const bootNow = process.platform === "linux" ? () => uptime() * 1000 : () => 0;

@@ -13,7 +13,7 @@ import type {
   Service,
   Validity,
 } from "./service.js";
-import { startTimer, stopTimer } from "./timers.js";
+import { startTimer } from "./timers.js";
 
 interface Waiter {
   readonly request: LockRequest;
@@ -130,7 +130,7 @@ export class MemoryService implements Service {
   #wait(lock: Lock, request: LockRequest, signal: AbortSignal): Promise<Grant> {
     return new Promise((resolve, reject) => {
       const leaveQueue = () => {
-        stopTimer(timer);
+        stopTimer();
         lock.queue.delete(waiter);
       };
       const giveUp = (error: unknown) => {
@@ -146,7 +146,7 @@ export class MemoryService implements Service {
           resolve(this.#grant(lock, request));
         },
       };
-      const timer = startTimer(request.waitMs, () => giveUp(notFree(request, this.clientId)));
+      const stopTimer = startTimer(request.waitMs, () => giveUp(notFree(request, this.clientId)));
       signal.addEventListener("abort", () => giveUp(signal.reason));
       lock.queue.add(waiter);
     });

@@ -14,7 +14,7 @@ import {
   saysGrantHasEnded,
   type Service,
 } from "./service.js";
-import { startTimer, stopTimer } from "./timers.js";
+import { startTimer } from "./timers.js";
 
 /** Timers stand still in a suspend, so only a look at the clocks shows one. */
 const SLEEP_MAX_MS = 1000;
@@ -51,7 +51,7 @@ export class Scheduler {
   /** Only a lock whose work depends on the timer keeps the process alive. */
   readonly #keepingAlive = new Set<Hold>();
   readonly #unloggedLosses: string[] = [];
-  #alarm: { timer: NodeJS.Timeout; at: number } | undefined;
+  #alarm: { at: number; isBackground: boolean; stop(): void } | undefined;
   /** The oldest comes first. They do not count as under way. */
   readonly #overdue = new Set<OverdueBatch>();
   #batchesUnderWay = 0;
@@ -305,23 +305,16 @@ export class Scheduler {
 
   #wakeWithin(ms: number): void {
     if (this.#holds.size === 0) return;
-    const sleepMs = Math.min(ms, SLEEP_MAX_MS);
-    const at = steadyNow() + sleepMs;
-    if (!this.#alarm || at < this.#alarm.at) {
-      this.#stopAlarm();
-      const timer = withoutCaller(() => startTimer(sleepMs, () => this.#wake()));
-      this.#alarm = { timer, at };
-    }
-    this.#updateKeepAlive();
-  }
-
-  #updateKeepAlive(): void {
-    if (this.#keepingAlive.size > 0) this.#alarm?.timer.ref();
-    else this.#alarm?.timer.unref();
+    const at = Math.min(steadyNow() + Math.min(ms, SLEEP_MAX_MS), this.#alarm?.at ?? Infinity);
+    const isBackground = this.#keepingAlive.size === 0;
+    if (at === this.#alarm?.at && isBackground === this.#alarm.isBackground) return;
+    this.#stopAlarm();
+    const start = () => startTimer(at - steadyNow(), () => this.#wake(), { isBackground });
+    this.#alarm = { at, isBackground, stop: withoutCaller(start) };
   }
 
   #stopAlarm(): void {
-    stopTimer(this.#alarm?.timer);
+    this.#alarm?.stop();
     this.#alarm = undefined;
   }
 
@@ -329,7 +322,7 @@ export class Scheduler {
     this.#holds.delete(hold);
     this.#keepingAlive.delete(hold);
     this.#restIfIdle();
-    this.#updateKeepAlive();
+    this.#wakeWithin(Infinity);
   }
 
   #restIfIdle(): void {

@@ -1,9 +1,17 @@
 // Timers that run in real time, also under a test's fake timers.
+//
+// A call that waited for a fake timer would never end, and a renewal would never come. Jest replaces
+// only the globals. Sinon, Vitest and node:test patch `node:timers` too, so we take its functions at
+// load. If those are fake even then, we use the methods of the scheduler's class in
+// `node:timers/promises`, which no tool replaces. They are slower, because each stop makes an error.
 
 import timers from "node:timers";
+import { scheduler } from "node:timers/promises";
 
-// Jest replaces the globals. Other tools patch this module too, but after it was loaded.
-const { setTimeout, clearTimeout, setImmediate } = timers;
+const { setTimeout, clearTimeout } = timers;
+const unpatched: typeof scheduler = Object.getPrototypeOf(scheduler);
+/** Recognises Node's own functions by their source. A wrong "no" would cost only speed. */
+const areTimersReal = /new Timeout\(/.test(`${setTimeout}`) && /unenroll/.test(`${clearTimeout}`);
 
 /** Node.js fires a longer timer at once. This is almost 25 days. */
 const TIMER_MAX_MS = 2 ** 31 - 1;
@@ -15,29 +23,38 @@ export interface Lifetime {
   readonly isBackground?: boolean;
 }
 
-export function startTimer(ms: number, callback: () => void, lifetime?: Lifetime): NodeJS.Timeout {
-  const timer = setTimeout(callback, Math.min(Math.max(Math.ceil(ms), 1), TIMER_MAX_MS));
-  return lifetime?.isBackground ? timer.unref() : timer;
+/** Returns the function that stops the timer. */
+export function startTimer(ms: number, callback: () => void, lifetime?: Lifetime): () => void {
+  const delayMs = Math.min(Math.max(Math.ceil(ms), 1), TIMER_MAX_MS);
+  if (areTimersReal) {
+    const timer = setTimeout(callback, delayMs);
+    if (lifetime?.isBackground) timer.unref();
+    return () => clearTimeout(timer);
+  }
+  const stop = new AbortController();
+  const options = { signal: stop.signal, ref: !lifetime?.isBackground };
+  unpatched.wait.call(scheduler, delayMs, options).then(callback, () => {});
+  return () => stop.abort();
 }
 
-export const stopTimer: (timer: NodeJS.Timeout | undefined) => void = clearTimeout;
-
 /** Calls back once the event loop has served the sockets that are ready. */
-export const afterThisTurn: (callback: () => void) => void = setImmediate;
+export function afterIo(callback: () => void): void {
+  void unpatched.yield.call(scheduler).then(callback);
+}
 
 /** Rejects with the signal's own reason. */
 export function sleep(ms: number, signal?: AbortSignal, lifetime?: Lifetime): Promise<void> {
   return new Promise((resolve, reject) => {
     signal?.throwIfAborted();
     const abort = () => {
-      stopTimer(timer);
+      stopTimer();
       reject(signal?.reason);
     };
     const wake = () => {
       signal?.removeEventListener("abort", abort);
       resolve();
     };
-    const timer = startTimer(ms, wake, lifetime);
+    const stopTimer = startTimer(ms, wake, lifetime);
     signal?.addEventListener("abort", abort, { once: true });
   });
 }
@@ -55,22 +72,17 @@ export function startIoTimeout(
   const sliceMs = ms / TIMEOUT_SLICES;
   let slicesLeft = TIMEOUT_SLICES;
   let isStopped = false;
-  let timer = startTimer(delayMs + sliceMs, endSlice, lifetime);
+  let stopTimer = startTimer(delayMs + sliceMs, endSlice, lifetime);
 
   function endSlice(): void {
     slicesLeft -= 1;
-    if (slicesLeft > 0) {
-      timer = startTimer(sliceMs, endSlice, lifetime);
-      return;
-    }
-    // The event loop reads its sockets after the timers and before the immediates.
-    setImmediate(() => {
-      if (!isStopped) expire();
-    });
+    if (slicesLeft > 0) stopTimer = startTimer(sliceMs, endSlice, lifetime);
+    // An answer that has arrived during a stall is read first.
+    else afterIo(() => isStopped || expire());
   }
 
   return () => {
     isStopped = true;
-    stopTimer(timer);
+    stopTimer();
   };
 }

@@ -5,7 +5,7 @@
 import { performance } from "node:perf_hooks";
 
 let nowMs = 1;
-performance.now = () => nowMs;
+Object.getPrototypeOf(performance).now = () => nowMs;
 
 export function advanceClock(ms: number): void {
   nowMs += ms;

@@ -18,7 +18,7 @@ import { after, before, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 
-const PATIENCE_MS = 120_000;
+const TIMEOUT_MS = 120_000;
 const HERE = fileURLToPath(new URL(".", import.meta.url));
 assert.ok(
   process.env.BINARY && process.env.BUILT,
@@ -29,6 +29,7 @@ const BUILT = resolve(process.env.BUILT);
 
 const project = mkdtempSync(join(tmpdir(), "node-consumers-"));
 const env = { PATH: process.env.PATH, HOME: project, TMPDIR: project };
+env.NODE_PATH = join(HERE, "node_modules");
 // The oldest supported Node.js cannot `require` an ES module.
 if (process.features.require_module) env.NODE_OPTIONS = "--no-experimental-require-module";
 let server;
@@ -38,7 +39,7 @@ function run(program, ...args) {
     cwd: project,
     env,
     encoding: "utf8",
-    timeout: PATIENCE_MS,
+    timeout: TIMEOUT_MS,
   });
   assert.equal(done.status, 0, `${program}: ${done.error ?? ""}\n${done.stdout}${done.stderr}`);
   return done.stdout;
@@ -66,7 +67,7 @@ async function startNode() {
     stdio: ["ignore", output, output],
   });
   server.unref();
-  const deadline = performance.now() + PATIENCE_MS;
+  const deadline = performance.now() + TIMEOUT_MS;
   while (server.exitCode === null && performance.now() < deadline) {
     const announcement = /^leasehold \S+ listening on (\S+)\n/m.exec(readFileSync(log, "utf8"));
     if (announcement) return announcement[1];
@@ -96,10 +97,16 @@ test("require and import give the same classes", () => {
 });
 
 test("Jest runs the client and the fake, with its timers faked from the start", () => {
-  const config = { fakeTimers: { enableGlobally: true }, testTimeout: PATIENCE_MS };
+  const config = { fakeTimers: { enableGlobally: true }, testTimeout: TIMEOUT_MS };
   const report = tool("jest", "--runInBand", "--json", "--config", JSON.stringify(config));
   assert.ok(JSON.parse(report).numPassedTests > 0);
 });
+
+for (const name of ["sinon", "node:test"]) {
+  test(`calls, renewals and time-outs work if the client is loaded under the timers of ${name}`, () => {
+    assert.equal(run("node", "faked.cjs", name), "done\n");
+  });
+}
 
 const TYPESCRIPT = [
   { module: "commonjs", resolution: "node10", source: "commonjs.ts" },

@@ -8,7 +8,7 @@ import { withoutCaller } from "../context.js";
 import { NotAcquired } from "../errors.js";
 import type { Logger } from "../log.js";
 import { saysNotFree } from "../service.js";
-import { afterThisTurn, startIoTimeout, startTimer, stopTimer } from "../timers.js";
+import { afterIo, startIoTimeout, startTimer } from "../timers.js";
 import { AttemptFailure, UnknownRoute } from "./failure.js";
 import { independentRequest, type Result, type SharedCall } from "./protocol.js";
 import { mayBeTraced } from "./tracing.js";
@@ -68,7 +68,7 @@ export class Combiner {
   #trialPauseMs = 0;
   #loneCalls = 0;
   #isFlushPlanned = false;
-  #linger: NodeJS.Timeout | undefined;
+  #stopLinger: (() => void) | undefined;
 
   constructor(
     private readonly transport: Transport,
@@ -174,14 +174,14 @@ export class Combiner {
   #planFlush(): void {
     if (this.#isFlushPlanned || this.#queue.size === 0) return;
     this.#isFlushPlanned = true;
-    afterThisTurn(() => this.#flushIfRoom());
+    afterIo(() => this.#flushIfRoom());
   }
 
   #flushIfRoom(): void {
     this.#isFlushPlanned = false;
-    stopTimer(this.#linger);
+    this.#stopLinger?.();
     const roomInMs = this.#roomInMs();
-    if (roomInMs > 0) this.#linger = startTimer(roomInMs, () => this.#planFlush());
+    if (roomInMs > 0) this.#stopLinger = startTimer(roomInMs, () => this.#planFlush());
     else this.flush();
   }
 

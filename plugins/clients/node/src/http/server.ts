@@ -96,7 +96,7 @@ export class Server {
 
   #scheduleProbe(): void {
     this.#isProbing = this.#waits.size > 0;
-    if (this.#isProbing) startTimer(PROBE_MS, () => void this.#probe()).unref();
+    if (this.#isProbing) startTimer(PROBE_MS, () => void this.#probe(), { isBackground: true });
   }
 
   async #probe(): Promise<void> {

@@ -21,15 +21,20 @@ describe.each([Client, FakeClient])("%p", (Kind) => {
       LockLost,
     );
   });
+
+  test("a lock is kept through a jump of the fake clocks", async () => {
+    await new Kind().request("jest/jump", { maxHoldMs: DAY / 2 }, (guard) => {
+      expect(jest.getTimerCount()).toBe(0);
+      jest.advanceTimersByTime(DAY);
+      jest.setSystemTime(Date.now() + DAY);
+      expect(guard.state).toBe("held");
+    });
+  });
 });
 
-test("the fake keeps a lock through a jump of the clocks, until the test loses it", async () => {
+test("the test can lose a lock of the fake", async () => {
   const locks = new FakeClient();
-  const guard = await locks.acquire("invoice", { maxHoldMs: DAY / 2 });
-  expect(jest.getTimerCount()).toBe(0);
-  jest.advanceTimersByTime(DAY);
-  jest.setSystemTime(Date.now() + DAY);
-  expect(guard.state).toBe("held");
+  const guard = await locks.acquire("invoice");
   locks.lose("invoice");
   await expect(guard.release()).rejects.toThrow(LockLost);
 });
