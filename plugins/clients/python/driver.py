@@ -200,7 +200,7 @@ class Driver:
 async def main() -> None:
     logging.basicConfig(level=logging.DEBUG if os.environ.get("LOG") == "1" else logging.ERROR)
     # Few scenarios keep enough locks busy, so the driver combines whenever two calls meet.
-    _combiner.BUSY_LOCKS_MIN = 2
+    _combiner.COMPANY_MIN = 2
     timeout = int(os.environ["TIMEOUT_MS"]) / 1000
     driver = Driver(Client(timeout=timeout, proxy=os.environ.get("PROXY"), headers=add_trace))
     lines = asyncio.StreamReader()

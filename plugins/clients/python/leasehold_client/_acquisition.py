@@ -17,7 +17,7 @@ from ._transport import NoSuchRoute, Service
 
 # Long enough to pass over a frozen server.
 CLEAN_UP = 2.5
-# Each takes a connection. Further ones take their turn among the leftovers.
+# Each takes a connection. Further clean-ups wait among the leftovers.
 CLEAN_UPS_MAX = 2048
 # Spreads out callers that were turned away together.
 JITTER = 0.1
@@ -35,7 +35,9 @@ class Acquisition:
         self._wait_ends = request.wait_ends or boot()
         is_plain = not request.options.permits and not request.holding
         headers = keeper.headers.for_caller()
-        self._call = Call(self._wait_ends + timeout, headers, may_combine=is_plain)
+        self._call = Call(
+            self._wait_ends + timeout, headers, may_combine=is_plain, takes_turns=True
+        )
         self._hold: Hold | None = None
         self._is_cleaning_up = False
         # At a wrong address, repeats of the clean-up would be in vain, and hold up the shutdown.
@@ -166,7 +168,7 @@ class Acquisition:
         )
 
     def _withdraw(self, call: Call) -> Steps[None]:
-        """Each turn asks anew, because a gateway's routes may have changed meanwhile."""
+        """Each try asks anew, because a gateway's routes may have changed meanwhile."""
         if self._unwanted_grant:
             yield from self._service.call(Release(self._unwanted_grant), call)
             return

@@ -24,6 +24,7 @@ class Call:
         *,
         is_renewal: bool = False,
         may_combine: bool = False,
+        takes_turns: bool = False,
     ) -> None:
         self.deadline = deadline
         #: The application's own.
@@ -31,7 +32,11 @@ class Call:
         self.is_renewal = is_renewal
         #: Whether its next request may travel in a batch with those of other calls.
         self.may_combine = may_combine
-        #: It is set when such a batch can no longer take effect for this call.
+        #: True for an application's acquire, but not for the acquire that a withdrawal repeats.
+        self.takes_turns = takes_turns
+        #: Whether it may wait in the service's queue, on a connection of its own, without a turn.
+        self.is_waiter = False
+        #: It is set when its batch can no longer take effect for this call.
         self.batch_ended: Flag | None = None
         #: Whether an attempt may have taken effect.
         self.is_in_doubt = False
@@ -39,7 +44,7 @@ class Call:
         self.keeps_waiting: KeepsWaiting | None = None
         #: Whether such a time-out has passed. The server has been left for it then.
         self.is_overdue = False
-        self._aborted = Flag()
+        self.aborted = Flag()
         self._connection: Connection | None = None
 
     def limit(self, timeout: float) -> float:
@@ -47,16 +52,16 @@ class Call:
         return min(timeout, max(self.deadline - boot(), ATTEMPT_MIN))
 
     def abort(self) -> None:
-        self._aborted.set()
+        self.aborted.set()
         self.hang_up()
 
     def check(self) -> None:
         # A caller that has cancelled is gone, so this error is seen only after a shutdown.
-        if self._aborted.is_set:
+        if self.aborted.is_set:
             raise Unavailable("the client is shut down")
 
     def sleep_until(self, deadline: float, *flags: Flag) -> Steps[None]:
-        yield Wait(deadline, (self._aborted, *flags))
+        yield Wait(deadline, (self.aborted, *flags))
         self.check()
 
     def attach(self, connection: Connection) -> None:

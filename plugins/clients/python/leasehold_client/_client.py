@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar
 
 from ._blocks import current_guard
-from ._combiner import CombiningTransport
+from ._combiner import Combiner
 from ._election import Candidate, election_metadata
 from ._errors import NOT_FREE, NotAcquired
 from ._guard import Guard
@@ -329,7 +329,7 @@ class Client:
         return self._runtimes[process]
 
     def _new_service(self, process: Process) -> Service:
-        transport = CombiningTransport if self._combine else Transport
+        transport = Combiner if self._combine else Transport
         return transport(self._settings, self._extra_headers, process)
 
 

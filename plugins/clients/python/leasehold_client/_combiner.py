@@ -1,7 +1,11 @@
-"""Lets concurrent acquires and releases share a request.
+"""Lets concurrent acquires and releases share a request. See docs/client-design.md.
 
-It changes only how the first attempt of a call travels. The transport reads the result as the
-answer to that attempt, and sends any retry alone. Withdrawing remains the caller's job.
+A call `_enter`s the queue and sleeps. The thread of the calls `_flush`es the queue into batches
+while fewer than `YOUNG_MAX` requests are young, and `_deliver`s each result to its seat. The
+transport reads that result as the answer to the call's first attempt, and sends any retry alone.
+
+So the combiner changes only how one attempt travels, and whoever pops a seat from the queue decides
+that. A call that gives up in an open batch stays in doubt, and its caller withdraws it.
 
 Batches are formed and sent on the thread of the calls, so no signal or cancellation of one caller
 ends them for the others. There is no mutex, because a signal handler may release a lock at any
@@ -18,7 +22,7 @@ from typing import TypeVar
 from ._call import BATCH_WAIT_MAX, Call
 from ._clock import Instant, boot
 from ._connection import Response
-from ._errors import NOT_FREE, Json, LeaseholdError, NotAcquired, Unavailable
+from ._errors import Json, LeaseholdError, Unavailable
 from ._headers import ExtraHeaders
 from ._log import log
 from ._process import Process
@@ -27,7 +31,9 @@ from ._server import Server
 from ._settings import Settings
 from ._steps import Flag, Steps, Wait
 from ._transport import (
+    CONNECTIONS_MAX,
     OTHER_SERVER,
+    PAUSE_MAX,
     Exchange,
     MadeAttempt,
     NoSuchRoute,
@@ -40,28 +46,23 @@ T = TypeVar("T")
 
 # Calls go alone until so many locks have calls under way. Smaller batches save no CPU time in
 # Python, so waiting for them would only add latency.
-BUSY_LOCKS_MIN = 16
-# The client counts as busy for this much longer, since the calls of a batch all end together.
-BUSY_FOR = 0.1
+COMPANY_MIN = 16
+# The company counts for this much longer. The calls of a batch all end together, and without this
+# the next `COMPANY_MIN` calls would go alone.
+COMPANY_FOR = 0.1
 # Calls gather in the queue while this many requests from it are young.
 YOUNG_MAX = 2
 # A request is young until it is answered or this old, so a stuck one holds back others no longer.
 # A busy process often needs more than the GIL's switch interval of 5 ms to read an answer.
 LINGER = 0.01
-# After this long a call leaves the queue and goes alone, in case the thread of the calls is stuck.
-QUEUE_WAIT_MAX = 0.1
+# A call leaves the queue and goes alone if the thread of the calls is blocked for this long.
+BLOCKED_MAX = 0.1
+OPERATIONS_MIN = 4
 OPERATIONS_MAX = 128
 # A larger call goes alone. That keeps a full batch under 200 KiB, which gateways accept.
 OPERATION_BYTES_MAX = 1536
-# A service that refuses a batch counts each lock in it, so a trial batch is small.
-TRIAL_OPERATIONS = 2
-# After a refused batch, calls go alone for this long. Then batches may be accepted again.
-PAUSE = 600.0
-# A gateway may refuse batches with what looks like an outage, so failed trials back off too.
-TRIAL_PAUSE_FIRST = 5.0
-# Calls for a lock go alone for this long after it was found held, because no batch waits for it.
-HELD_FOR = 1.0
-HELD_LOCKS_MAX = 1024
+# A gateway may fail every batch with what looks like an outage. The first such pause is this long.
+PAUSE_FIRST = 5.0
 # The status of an operation that has had no effect, and must be sent as a request of its own.
 CONTINUE_ALONE = 307
 STRICT_JSON = json.JSONEncoder(ensure_ascii=False, allow_nan=False)
@@ -88,6 +89,7 @@ class Seat:
 @dataclass
 class IndependentBatch(Request[None]):
     path = "/v1/batch"
+    is_batch = True
     may_redial = False
 
     seats: Sequence[Seat]
@@ -110,30 +112,29 @@ class IndependentBatch(Request[None]):
                 raise ServerFailure(problem["detail"], problem)
 
 
-class CombiningTransport(Transport):
+class Combiner(Transport):
     def __init__(self, settings: Settings, headers: ExtraHeaders, process: Process) -> None:
         super().__init__(settings, headers, process)
         self._fixed_headers = headers.fixed
-        # Whoever pops a seat decides how it travels: a caller, or the thread of the calls.
         self._queue: dict[Seat, bool] = {}
-        # A race can lose an entry. The service then sees concurrent calls in an arbitrary order.
-        self._seats_by_lock: dict[str, list[Seat]] = {}
-        self._held_until: dict[str, float] = {}
-        self._busy_until = -math.inf
+        # The calls under way, by lock. A race can lose an entry, and the service then sees two
+        # concurrent calls for that lock in an arbitrary order.
+        self._busy: dict[str, list[Seat]] = {}
+        self._has_company_until = -math.inf
         # A flush is planned until then. A flag would stay set if a signal kept it from starting.
         self._flush_expected_by = -math.inf
         # Only the thread of the calls writes the rest.
-        # One wait for each request from the queue, which is over when that stops being young.
-        self._young: list[Wait] = []
+        self._young = 0
+        self._open_batches: list[Sequence[Seat]] = []
         self._has_batch_succeeded = False
         self._paused_until = -math.inf
-        self._trial_pause = 0.0
+        self._next_pause = PAUSE_FIRST
 
     def call(self, request: Request[T], call: Call) -> Steps[T]:
         seat = _seat_for(request, call)
         if seat is None:
             return (yield from super().call(request, call))
-        same_lock = self._seats_by_lock.setdefault(seat.resource, [])
+        same_lock = self._busy.setdefault(seat.resource, [])
         same_lock.append(seat)
         try:
             first = same_lock[0]
@@ -141,32 +142,28 @@ class CombiningTransport(Transport):
                 yield from self._follow(seat, first)
             elif self._may_combine(seat) and (operation := self._operation(seat, request)):
                 seat.operation = operation
-                yield from self._wait_for_batch(seat)
+                yield from self._enter(seat)
             return (yield from self._repeat(request, call, seat.attempt))
-        except NotAcquired as refusal:
-            if refusal.code in NOT_FREE:
-                self._mark_held(seat.resource)
-            raise
         finally:
             same_lock.remove(seat)
             if not same_lock:
-                self._seats_by_lock.pop(seat.resource, None)
+                self._busy.pop(seat.resource, None)
             seat.ended.set()
 
     def _may_combine(self, seat: Seat) -> bool:
         at = boot()
-        if len(self._seats_by_lock) >= BUSY_LOCKS_MIN:
-            self._busy_until = at + BUSY_FOR
+        if len(self._busy) >= COMPANY_MIN:
+            self._has_company_until = at + COMPANY_FOR
         # Headers that a function has made for this call may be its trace.
         is_plain = seat.call.may_combine and seat.call.headers == self._fixed_headers
-        alone_until = max(self._paused_until, self._held_until.get(seat.resource, -math.inf))
-        return is_plain and alone_until <= at < self._busy_until
+        is_combining = self._paused_until <= at < self._has_company_until
+        return is_plain and is_combining and not self._was_found_held(seat.resource)
 
     def _follow(self, seat: Seat, first: Seat) -> Steps[None]:
         """Keeps an acquire from overtaking a call for the same lock that the queue has delayed."""
-        self._leave_queue(first)
+        self._go_alone(first)
         if first.operation and not seat.is_release:
-            # A try that overtook a release would find the lock still held.
+            # An acquire that overtook a release would find the lock still held.
             awaited = first.ended if first.is_release else first.ready
             yield from seat.call.sleep_until(boot() + LINGER, awaited)
 
@@ -181,7 +178,8 @@ class CombiningTransport(Transport):
                 return operation
         return None
 
-    def _wait_for_batch(self, seat: Seat) -> Steps[None]:
+    def _enter(self, seat: Seat) -> Steps[None]:
+        """Queues the call, and returns when its batch has ended or it may go alone."""
         call = seat.call
         call.check()
         # A signal can end this wait anywhere, so the call is in doubt until the opposite is known.
@@ -189,84 +187,114 @@ class CombiningTransport(Transport):
         call.is_in_doubt = True
         try:
             self._queue[seat] = True
-            queued_at = boot()
-            if queued_at >= self._flush_expected_by:
-                self._flush_expected_by = queued_at + QUEUE_WAIT_MAX
-                self._process.calls.spawn(self._flush_when_room())
-            yield from call.sleep_until(queued_at + call.limit(QUEUE_WAIT_MAX), seat.ready)
-            self._leave_queue(seat)
+            # An `on_lost` callback can block the thread of the calls. A thread that is only busy
+            # keeps its queue, because calls that go alone would give it even more work.
+            rounds = None
+            while seat in self._queue and rounds != self._process.calls.rounds:
+                rounds = self._process.calls.rounds
+                self._plan_flush()
+                yield from call.sleep_until(boot() + call.limit(BLOCKED_MAX), seat.ready)
+                if boot() >= call.deadline:
+                    break
+            self._go_alone(seat)
             if not seat.ready.is_set:
                 # Only the deadline ends this wait, so that no retry overtakes an open batch.
                 yield from call.sleep_until(boot() + call.limit(BATCH_WAIT_MAX), seat.ready)
             if not seat.ready.is_set:
                 raise Unavailable("no server could serve the request: the connection timed out")
         finally:
-            self._leave_queue(seat)
+            self._go_alone(seat)
             if seat.ready.is_set:
                 call.is_in_doubt = seat.is_in_doubt
 
-    def _leave_queue(self, seat: Seat) -> None:
+    def _go_alone(self, seat: Seat) -> None:
+        """Does nothing if the call has left the queue already."""
         if self._queue.pop(seat, False):
             seat.ready.set()
 
-    def _flush_when_room(self) -> Steps[None]:
-        self._young = [request for request in self._young if not request.is_over(boot())]
-        latest = self._young[-YOUNG_MAX:]
-        if len(latest) == YOUNG_MAX:
-            yield Wait(latest[0].deadline, tuple(request.flags[0] for request in latest))
+    def _has_room(self, queued: int) -> bool:
+        return self._young < YOUNG_MAX or queued >= OPERATIONS_MAX
+
+    def _plan_flush(self) -> None:
+        """Without room it does nothing, because the end of a request's youth brings a flush."""
+        if self._has_room(len(self._queue)) and boot() >= self._flush_expected_by:
+            self._flush_expected_by = boot() + BLOCKED_MAX
+            self._process.calls.spawn(self._flush_soon())
+
+    def _flush_soon(self) -> Steps[None]:
+        yield from ()
         self._flush_expected_by = -math.inf
-        self._dispatch([seat for seat in self._queue.copy() if self._queue.pop(seat, False)])
+        self._flush()
 
-    def _dispatch(self, seats: list[Seat]) -> None:
+    def _count_as_young(self, until: Flag) -> None:
+        def age() -> Steps[None]:
+            yield Wait(boot() + LINGER, (until,))
+            self._young -= 1
+            self._flush()
+
+        self._young += 1
+        self._process.calls.spawn(age())
+
+    def _flush(self) -> None:
         # Releases come first, because others may be waiting for their locks.
-        seats.sort(key=lambda seat: not seat.is_release)
-        while len(seats) > 1 and boot() >= self._paused_until:
-            is_trial = not self._has_batch_succeeded
-            if is_trial:
-                # Other calls go alone while the trial is open.
-                self._paused_until = boot() + PAUSE
-            count = TRIAL_OPERATIONS if is_trial else OPERATIONS_MAX
-            self._young.append(Wait(boot() + LINGER, (seats[0].ready,)))
-            self._process.calls.spawn(self._send(seats[:count], is_trial))
-            del seats[:count]
-        for seat in seats:
-            self._young.append(Wait(boot() + LINGER, (seat.ended,)))
-            seat.ready.set()
+        queued = sorted(self._queue.copy(), key=lambda seat: not seat.is_release)
+        if boot() < self._paused_until:
+            for seat in queued:
+                self._go_alone(seat)
+            return
+        while queued and self._has_room(len(queued)):
+            # With unequal halves, the client and the node would wait for each other.
+            half = math.ceil((len(queued) + sum(map(len, self._open_batches))) / 2)
+            size = min(max(half, OPERATIONS_MIN), OPERATIONS_MAX)
+            if len(self._open_batches) >= CONNECTIONS_MAX:
+                queued = [seat for seat in queued if seat.is_release]
+            seats = [seat for seat in queued[:size] if self._queue.pop(seat, False)]
+            del queued[:size]
+            if len(seats) > 1:
+                self._open_batches.append(seats)
+                self._process.calls.spawn(self._send_batch(seats))
+                self._count_as_young(until=seats[0].ready)
+            elif seats:
+                seats[0].ready.set()
+                self._count_as_young(until=seats[0].ended)
 
-    def _send(self, seats: Sequence[Seat], is_trial: bool) -> Steps[None]:
-        """Makes the one attempt of a batch, which lasts as long as its most patient call."""
+    def _send_batch(self, seats: Sequence[Seat]) -> Steps[None]:
+        """Makes the one attempt of a batch. Its deadline is the latest among its calls."""
         server = self._current
         batch = IndependentBatch(seats)
         call = Call(max(seat.call.deadline for seat in seats), self._fixed_headers)
-        is_refused = False
         failure = None
         try:
             yield from self._attempt_at(server, batch, call, call.limit(self._attempt_timeout(1)))
-        except NoSuchRoute as error:
-            log.debug("calls go alone for %d s, as a batch is refused: %r", PAUSE, str(error))
-            is_refused = True
+        except NoSuchRoute as refusal:
+            self._pause(PAUSE_MAX, refusal)
         except LeaseholdError as error:
-            # After a stale connection or a lasting failure, each call has to find out by itself.
-            failure = batch.exchange or (error if type(error) is ServerFailure else None)
+            # There is neither if the pooled connection was closed. The calls then go alone.
+            failure = batch.exchange or (error if isinstance(error, ServerFailure) else None)
+            # A closed connection counts too, because a gateway may hang up on every batch.
+            is_route_suspect = not batch.results and not self._has_batch_succeeded
+            # Batches that fail together must not each double the pause.
+            if is_route_suspect and boot() >= self._paused_until:
+                self._pause(self._next_pause, error)
+                self._next_pause = min(2 * self._next_pause, PAUSE_MAX)
         finally:
-            if is_refused:
-                self._has_batch_succeeded = False
-                self._paused_until = boot() + PAUSE
-            elif is_trial:
-                self._has_batch_succeeded = bool(batch.results)
-                doubled = max(2 * self._trial_pause, TRIAL_PAUSE_FIRST)
-                self._trial_pause = 0.0 if batch.results else min(doubled, PAUSE)
-                self._paused_until = boot() + self._trial_pause
+            self._has_batch_succeeded |= bool(batch.results)
+            self._open_batches.remove(seats)
             for index, seat in enumerate(seats):
                 seat.is_in_doubt = call.is_in_doubt
                 if batch.exchange and batch.results:
-                    self._give_result(seat, server, batch.exchange, batch.results[index])
+                    self._deliver(seat, server, batch.exchange, batch.results[index])
                 elif failure and not seat.is_release:
-                    # A release goes alone instead, since a draining node still serves that.
+                    # A release goes alone instead, since a full or stopping node still serves that.
                     seat.attempt = MadeAttempt(server, failure)
                 seat.ready.set()
+            self._flush()
 
-    def _give_result(self, seat: Seat, server: Server, exchange: Exchange, result: Json) -> None:
+    def _pause(self, duration: float, why: Exception) -> None:
+        log.debug("calls go alone for %d s, because a batch has failed: %r", duration, str(why))
+        self._paused_until = boot() + duration
+
+    def _deliver(self, seat: Seat, server: Server, exchange: Exchange, result: Json) -> None:
         """Makes of a result the response that the call would have got alone."""
         if result["status"] == CONTINUE_ALONE:
             seat.is_in_doubt = False
@@ -279,22 +307,10 @@ class CombiningTransport(Transport):
         seat.attempt = MadeAttempt(server, own)
 
     def _read(self, server: Server, request: Request[T], exchange: Exchange) -> T:
-        """Tells a batch that a node or gateway does not take from one that has merely failed."""
-        batch = request if isinstance(request, IndependentBatch) else None
-        if batch:
-            batch.exchange = exchange
-        try:
-            return super()._read(server, request, exchange)
-        except (LeaseholdError, ValueError) as error:
-            if not batch or batch.results or _would_fail_alone(exchange.response.status, error):
-                raise
-            raise NoSuchRoute(str(error)) from None
-
-    def _mark_held(self, resource: str) -> None:
-        # A forgotten mark costs only a round trip.
-        if len(self._held_until) >= HELD_LOCKS_MAX:
-            self._held_until.clear()
-        self._held_until[resource] = boot() + HELD_FOR
+        """Keeps the response to a batch, so that each of its calls can read that response too."""
+        if isinstance(request, IndependentBatch):
+            request.exchange = exchange
+        return super()._read(server, request, exchange)
 
 
 def _seat_for(request: Request[T], call: Call) -> Seat | None:
@@ -303,11 +319,3 @@ def _seat_for(request: Request[T], call: Call) -> Seat | None:
     if isinstance(request, Release):
         return Seat(request.grant.resource, is_release=True, call=call)
     return None
-
-
-def _would_fail_alone(status: int, error: Exception) -> bool:
-    """Whether a batch has failed for a reason that would also strike a single call."""
-    if status == 401:
-        # A gateway may answer so for a route that it does not know.
-        return isinstance(error, LeaseholdError) and error.code is not None
-    return status in (408, 429) or (status >= 500 and status != 501)

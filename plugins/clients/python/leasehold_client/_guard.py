@@ -1,4 +1,8 @@
-"""The handle of a held lock."""
+"""The handle of a held lock. See "The guard" in docs/client-design.md.
+
+A guard keeps no state of the lock. Each question goes through the keeper to the lock's `Renewal`,
+with the present time. So the first look after a pause of the process already finds a lost lock.
+"""
 
 import asyncio
 import math

@@ -1,40 +1,54 @@
-"""Keeps the grants of a client: schedules renewals, reports losses and sends releases."""
+"""Renews the locks of a client, reports their losses, and sends their releases.
 
+See "The keeper" in docs/client-design.md. `_plan` puts a lock into the heap `_timers`, at the next
+moment at which it needs attention. `_wake` takes out the locks whose moment has come, and those
+that are due wait in `_due`. `_next_request` picks from there, `_send` sends, and `_settle` applies
+the answer. No step looks at the other locks, so a lock costs the same however many there are.
+
+Only the thread of the renewals touches the heaps, so a signal handler that releases a lock never
+finds one half changed. Other code puts a lock into `_unplanned`. Most locks are released before
+the keeper wakes, and never reach a heap.
+
+The keeper holds its mutex neither while it waits for the network nor while it runs the
+application's code, so it reports a loss on time.
+"""
+
+import heapq
+import itertools
 import math
 import threading
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
+from typing import Any, NamedTuple
 
 from ._call import Call
 from ._clock import Instant, boot
-from ._errors import LeaseholdError, LockLost, Unavailable, is_definite
+from ._errors import ENDED, LeaseholdError, LockLost, Unavailable, is_definite
 from ._headers import ExtraHeaders, Headers
 from ._leftovers import Leftover, Leftovers
 from ._log import log
 from ._process import CleanUps, Process
-from ._renewal import Renewal, State
-from ._requests import Batch, Grant, GrantId, Outcome, Release, Validity
+from ._renewal import Phase, Renewal, State
+from ._requests import Batch, Grant, GrantId, Operation, Outcome, Release, Renew, Request, Validity
 from ._steps import Flag, Steps, Wait
-from ._transport import ATTEMPT_MAX, Service
+from ._transport import ATTEMPT_MAX, CONNECTIONS_MAX, PAUSE_MAX, NoSuchRoute, Service
 
-# Timers stand still in a suspend, so only a look at the clock notices one.
+# Timers stand still in a suspend, and ignore a jump of the wall clock. Only a look notices either.
 SLEEP_MAX = 1.0
 # The service takes no more operations in a batch.
 BATCH_MAX = 256
-# Four batches under way renew a thousand locks in one round trip.
-BATCHES_MAX = 4
-# A renewal that is due within this share of its TTL joins a batch that is sent anyway.
-EARLY = 1 / 10
-# After this share of the TTL a renewal is overdue, and the next attempt starts beside it. So three
-# fit into the validity.
-ATTEMPT = 1 / 5
+# The open requests can renew so many locks in one round trip.
+RENEWALS_OPEN_MAX = 1024
+# After this share of the TTL a request is overdue, and the next attempt starts beside it. So three
+# attempts fit into the validity.
+TIMEOUT_SHARE = 1 / 5
+# Each overdue request takes a connection.
+OVERDUE_MAX = 12
 # Proxies cut a request that is silent for longer.
-PATIENCE_MAX = 30.0
-# Each overdue batch takes a connection, and a thousand locks have up to 24. Further ones are cut.
-OVERDUE_MAX = 32
-# A check under a late renewal pauses for a turn of the sender, but for a tenth of the time at most.
+SILENCE_MAX = 30.0
+# `check` pauses so that a late renewal can run, but for a tenth of the time at most.
 YIELD = 0.002
 YIELD_INTERVAL = 0.02
 
@@ -54,6 +68,23 @@ class Hold:
     finished: Flag = field(default_factory=Flag)
     is_loss_reported: bool = False
     callbacks: list[Callable[[LockLost], object]] = field(default_factory=list)
+    #: The number of its latest timer.
+    timer: int | None = None
+
+
+Operations = dict[Hold, Operation]
+
+
+class Timer(NamedTuple):
+    """An entry of a heap. A heap cannot remove an entry cheaply, so a stale entry stays in it."""
+
+    moment: float
+    number: int
+    hold: Hold
+
+    @property
+    def is_live(self) -> bool:
+        return self.hold.timer == self.number and self.hold.renewal.is_kept
 
 
 class Keeper:
@@ -66,21 +97,34 @@ class Keeper:
         # It is reentrant, since a signal handler may release a lock.
         self._mutex = threading.RLock()
         self._holds: set[Hold] = set()
+        self._holds_by_resource: dict[str, set[Hold]] = {}
+        self._unplanned: set[Hold] = set()
         self._held_at_shutdown: list[Hold] | None = None
-        # Overdue batches do not count among these.
-        self._batches = 0
-        self._overdue: set[Call] = set()
         self._yielded_at = -math.inf
-        # The sleep of the scheduler, which runs only while there are grants.
+        # The sleep of `_run`, which runs only while there are grants.
         self._sleep: Wait | None = None
+        # Only the thread of the renewals uses the rest.
+        self._timers: list[Timer] = []
+        self._due: list[Timer] = []
+        self._timer_numbers = itertools.count()
+        # The time of the heaps. From one wake to the next it advances as far as the faster clock,
+        # so a suspend or a jump of the wall clock makes no timer late.
+        self._heap_time = 0.0
+        self._woke_at = service.now()
+        self._batch_size = BATCH_MAX
+        self._batch_size_until = math.inf
+        # The requests that are not yet overdue. Those that avoid batches have a bound of their own.
+        self._open: set[Call] = set()
+        self._open_alone: set[Call] = set()
+        # The oldest comes first.
+        self._overdue: list[Call] = []
 
     def keep(self, hold: Hold) -> None:
         with self._mutex:
             at = self._service.now()
             if self._held_at_shutdown is not None:
                 raise Unavailable("the client is shut down")
-            self._holds.add(hold)
-            self._plan(hold, at)
+            self._add(hold, at)
 
     def remaining(self, hold: Hold) -> float:
         with self._mutex:
@@ -90,15 +134,15 @@ class Keeper:
         return remaining
 
     def has_work_under(self, resource: str) -> bool:
-        return any(
-            hold.grant.id.resource == resource and not hold.renewal.has_work_ended
-            for hold in self._holds.copy()
-        )
+        return any(not hold.renewal.has_work_ended for hold in self._holds_of(resource))
+
+    def _holds_of(self, resource: str) -> list[Hold]:
+        return list(self._holds_by_resource.get(resource, ()))
 
     def yield_if_late(self, hold: Hold) -> None:
-        """Lets the sender run, which gevent or a long hold of the GIL may have kept from it."""
+        """Lets a renewal run that gevent or a long hold of the GIL has delayed."""
         at = self._service.now()
-        is_late = hold.renewal.is_scheduled and hold.renewal.until_renewal(at) < -YIELD_INTERVAL
+        is_late = hold.renewal.is_kept and hold.renewal.until_renewal(at) < -YIELD_INTERVAL
         if is_late and at.boot - self._yielded_at > YIELD_INTERVAL:
             self._yielded_at = at.boot
             time.sleep(YIELD)
@@ -110,8 +154,7 @@ class Keeper:
 
     def revoke(self, resource: str, why: LeaseholdError, token: int | None = None) -> list[GrantId]:
         """Takes the news that one or all grants of a resource have ended, and returns them."""
-        holds = [hold for hold in self._holds.copy() if hold.grant.id.resource == resource]
-        holds = [hold for hold in holds if token in (None, hold.grant.id.token)]
+        holds = [hold for hold in self._holds_of(resource) if token in (None, hold.grant.id.token)]
         with self._mutex:
             at = self._service.now()
             for hold in holds:
@@ -131,16 +174,15 @@ class Keeper:
             hold.renewal.end_work(at, keeps_at_least)
             if not hold.renewal.loss:
                 hold.callbacks.clear()
-            if hold.renewal.state in (State.LINGERING, State.RELEASING):
+            if hold.renewal.phase is not Phase.IDLE:
                 # A lost lock is released too, and a shutdown waits for that.
-                self._holds.add(hold)
-            self._plan(hold, at)
+                self._add(hold, at)
         self._report([hold])
         return True
 
     def release(self, hold: Hold, headers: Headers) -> Steps[None]:
         """Sends the release, if one is called for. It may be repeated after an interruption."""
-        if hold.renewal.state is State.RELEASING:
+        if hold.renewal.phase is Phase.RELEASING:
             call = Call(boot() + min(hold.grant.ttl, ATTEMPT_MAX), headers, may_combine=True)
             try:
                 yield from self._service.call(Release(hold.grant.id), call)
@@ -151,10 +193,10 @@ class Keeper:
                 raise
             else:
                 with self._mutex:
-                    hold.renewal.released()
+                    hold.renewal.end()
                 self._report([hold])
         if not self._holds and self.process.is_uwsgi_master:
-            yield from self._park_scheduler()
+            yield from self._park()
 
     def release_all(self, holds: Sequence[Hold], headers: Headers) -> Steps[None]:
         """The first goes last, so that its next holder finds the others free.
@@ -169,12 +211,12 @@ class Keeper:
         if holds:
             yield from self.release(holds[0], headers)
 
-    def _park_scheduler(self) -> Steps[None]:
+    def _park(self) -> Steps[None]:
         """uWSGI forks without Python's hooks, and a worker hangs if a thread wanted the GIL then.
 
         It polls, because a thread that signals still needs the GIL afterwards.
         """
-        self._wake_scheduler()
+        self._end_sleep()
         deadline = boot() + SLEEP_MAX
         while boot() < deadline:
             yield Wait(boot() + YIELD_INTERVAL)
@@ -185,7 +227,7 @@ class Keeper:
         if not is_definite(error):
             self._repeat_releases([hold], error)
             return
-        refusal = error if isinstance(error, LeaseholdError) else _without_verdict(error)
+        refusal = error if isinstance(error, LeaseholdError) else _as_failure(error)
         with self._mutex:
             hold.renewal.release_failed(refusal, self._service.now())
         self._report([hold])
@@ -204,7 +246,7 @@ class Keeper:
                 grant = hold.grant.id
                 free = partial(self._service.call, Release(grant))
                 if self.leftovers.add(Leftover(grant.resource, free)):
-                    hold.renewal.hand_over()
+                    hold.renewal.end()
                     taken.append(hold)
                 else:
                     hold.renewal.give_up()
@@ -241,8 +283,8 @@ class Keeper:
         callbacks = []
         with self._mutex:
             for hold in holds:
-                if hold.renewal.state in (State.EXPIRING, State.ENDED):
-                    self._holds.discard(hold)
+                if hold.renewal.phase is Phase.IDLE:
+                    self._remove(hold)
                 if hold.renewal.is_finished:
                     finished.append(hold)
                 if loss := hold.renewal.loss:
@@ -252,7 +294,7 @@ class Keeper:
                         hold.is_loss_reported = True
                         lost.append(hold)
         for hold in holds:
-            if hold.renewal.state is not State.HELD and not hold.over.is_set:
+            if hold.renewal.phase is not Phase.WORKING and not hold.over.is_set:
                 hold.over.set()
         for hold in finished:
             hold.finished.set()
@@ -261,133 +303,203 @@ class Keeper:
         if lost:
             _warn("lost %s: %r", lost, lost[0].renewal.loss)
 
-    def _plan(self, hold: Hold, at: Instant) -> None:
-        """Wakes the scheduler only if it would oversleep. Most locks are released before that."""
-        if not hold.renewal.is_scheduled:
+    def _add(self, hold: Hold, at: Instant) -> None:
+        """Has the lock planned, but wakes the keeper only if the keeper would oversleep."""
+        self._holds.add(hold)
+        # The set is stored last, because a signal handler may drop it from the index meanwhile.
+        same = self._holds_by_resource.get(hold.grant.id.resource, set())
+        same.add(hold)
+        self._holds_by_resource[hold.grant.id.resource] = same
+        if not hold.renewal.is_kept:
             return
-        sleep = self._sleep_for([hold], at)
+        self._unplanned.add(hold)
+        delay = min(hold.renewal.until_due(at), hold.renewal.until_transition(at), SLEEP_MAX)
         if self._sleep is None:
-            self.process.renewals.spawn(self._schedule(sleep))
+            sleep = Wait(at.boot + delay, (Flag(),))
+            self.process.renewals.spawn(self._run(sleep))
             self._sleep = sleep
-        elif sleep.deadline < self._sleep.deadline:
-            self._wake_scheduler()
+        elif at.boot + delay < self._sleep.deadline:
+            self._end_sleep()
 
-    def _wake_scheduler(self) -> None:
+    def _remove(self, hold: Hold) -> None:
+        self._holds.discard(hold)
+        self._unplanned.discard(hold)
+        same = self._holds_by_resource.get(hold.grant.id.resource, set())
+        same.discard(hold)
+        if not same:
+            self._holds_by_resource.pop(hold.grant.id.resource, None)
+
+    def _end_sleep(self) -> None:
         if self._sleep is not None:
             self._sleep.flags[0].set()
 
-    def _sleep_for(self, holds: Sequence[Hold], at: Instant) -> Wait:
-        times = [SLEEP_MAX, *(hold.renewal.until_transition(at) for hold in holds)]
-        if self._batches < BATCHES_MAX:
-            times += [hold.renewal.until_due(at) for hold in holds]
-        return Wait(at.boot + min(times), (Flag(),))
-
-    def _schedule(self, sleep: Wait | None) -> Steps[None]:
-        """It never waits for the network, so a loss is reported on time."""
+    def _run(self, sleep: Wait | None) -> Steps[None]:
         while sleep is not None:
             yield sleep
-            holds = list(self._holds)
             with self._mutex:
                 at = self._service.now()
-                for hold in holds:
-                    hold.renewal.advance(at)
-                scheduled = [hold for hold in self._holds.copy() if hold.renewal.is_scheduled]
-                self._start_batches(scheduled, at)
-                sleep = self._sleep_for(scheduled, at) if scheduled else None
+                touched = self._wake(at)
+                moment = self._timers[0].moment if _first(self._timers) else math.inf
+                delay = min(moment - self._heap_time, SLEEP_MAX)
+                sleep = Wait(at.boot + delay, (Flag(),)) if self._holds else None
                 self._sleep = sleep
-            self._report(holds)
+            self._report(touched)
 
-    def _start_batches(self, holds: Sequence[Hold], at: Instant) -> None:
-        if all(hold.renewal.until_due(at) > 0 for hold in holds):
-            return
-        due = [hold for hold in holds if hold.renewal.until_due(at, EARLY) <= 0]
-        due.sort(key=lambda hold: hold.renewal.until_transition(at))
-        while due and self._batches < BATCHES_MAX:
-            members = due[:BATCH_MAX]
-            del due[:BATCH_MAX]
-            batch = Batch([(hold.renewal.begin_operation(at), hold.grant.id) for hold in members])
-            self._batches += 1
-            self.process.renewals.spawn(self._send(batch, members))
+    def _wake(self, at: Instant) -> list[Hold]:
+        """Starts the requests that are due, and returns the locks whose state may have changed."""
+        self._heap_time += at.since(self._woke_at)
+        self._woke_at = at
+        if at.boot >= self._batch_size_until:
+            self._batch_size = BATCH_MAX
+        touched, self._unplanned = self._unplanned, set()
+        while _first(self._timers) and self._timers[0].moment <= self._heap_time:
+            touched.add(heapq.heappop(self._timers).hold)
+        for hold in touched:
+            self._plan(hold, at)
+        while first := _first(self._due):
+            if self._may_avoid_batches(first, at):
+                self._start([heapq.heappop(self._due).hold], self._open_alone, at)
+            elif len(self._open) < min(RENEWALS_OPEN_MAX / self._batch_size, CONNECTIONS_MAX):
+                self._start(self._next_request(at), self._open, at)
+            else:
+                break
+        # Renewals leave a few stale timers for each lock. But with a long TTL, the timers of
+        # released locks would pile up. This pass is rare, since it drops most of the heap.
+        if len(self._timers) > 8 * len(self._holds):
+            self._timers = sorted(timer for timer in self._timers if timer.is_live)
+        return list(touched)
 
-    def _send(self, batch: Batch, holds: Sequence[Hold]) -> Steps[None]:
-        timeout = min(ATTEMPT_MAX, *(ATTEMPT * hold.grant.ttl for hold in holds))
-        headers = yield from self.headers.for_nobody(self.process, boot() + timeout)
+    def _plan(self, hold: Hold, at: Instant) -> None:
+        """Gives the lock a new timer, which makes its earlier timers stale."""
+        hold.renewal.advance(at)
+        hold.timer = next(self._timer_numbers)
+        delay = hold.renewal.until_transition(at)
+        until_due = hold.renewal.until_due(at)
+        # The timer of a due lock is the end of its validity, which is also the order of `_due`.
+        if until_due > 0:
+            delay = min(delay, until_due)
+        timer = Timer(self._heap_time + delay, hold.timer, hold)
+        heapq.heappush(self._timers, timer)
+        if until_due <= 0:
+            heapq.heappush(self._due, timer)
+
+    def _next_request(self, at: Instant) -> list[Hold]:
+        """Takes locks that are due, and fills the request up with locks that are nearly due."""
+        holds: list[Hold] = []
+        while len(holds) < self._batch_size and (hold := _first(self._due)):
+            if self._may_avoid_batches(hold, at):
+                return holds
+            holds.append(heapq.heappop(self._due).hold)
+        while len(holds) < self._batch_size and (hold := _first(self._timers)):
+            if not hold.renewal.is_nearly_due(at):
+                break
+            holds.append(heapq.heappop(self._timers).hold)
+        return holds
+
+    def _may_avoid_batches(self, hold: Hold, at: Instant) -> bool:
+        return len(self._open_alone) < CONNECTIONS_MAX and hold.renewal.must_avoid_batches(at)
+
+    def _start(self, holds: Sequence[Hold], among: set[Call], at: Instant) -> None:
+        operations = {hold: hold.renewal.begin_operation(at) for hold in holds}
+        # A validity can end while the request is open.
+        for hold in holds:
+            self._plan(hold, at)
+        call = Call(is_renewal=True)
+        among.add(call)
+        self.process.renewals.spawn(self._send(operations, call, among))
+
+    def _send(self, operations: Operations, call: Call, among: set[Call]) -> Steps[None]:
+        holds = list(operations)
+        timeout = min(ATTEMPT_MAX, *(TIMEOUT_SHARE * hold.grant.ttl for hold in holds))
+        call.headers = yield from self.headers.for_nobody(self.process, boot() + timeout)
         began = self._service.now()
-        patience = max(timeout, self._patience(holds, began))
-        call = Call(began.boot + patience, headers, is_renewal=True)
+        call.deadline = began.boot + max(timeout, self._helpful_for(holds, began))
+        request = _request(operations)
 
         def on_silence(failure: Unavailable) -> bool:
-            if call not in self._overdue:
-                if len(self._overdue) >= OVERDUE_MAX:
-                    return False
-                self._overdue.add(call)
-                # The silence has been pause enough.
-                self._end_turn(batch, holds, [_without_verdict(failure)] * len(holds), jitter=0)
-            return self._patience(holds, began) > 0
+            if call in among:
+                among.remove(call)
+                self._overdue.append(call)
+                for oldest in self._overdue[:-OVERDUE_MAX]:
+                    oldest.abort()
+                self._settle(operations, [_as_failure(failure)] * len(holds))
+            return self._helpful_for(holds, began) > 0
 
         try:
-            outcomes = yield from self._service.attempt(batch, call, timeout, on_silence)
+            answer = yield from self._service.attempt(request, call, timeout, on_silence)
+            outcomes = answer if request.is_batch else [answer]
+        except NoSuchRoute as refusal:
+            log.debug("a batch of %d operations is refused: %r", len(holds), str(refusal))
+            self._batch_size = max(min(len(holds) // 4, self._batch_size), 1)
+            self._batch_size_until = boot() + PAUSE_MAX
+            outcomes = [None] * len(holds)
         except Exception as error:
-            log.debug("a batch of %d operations has failed: %r", len(holds), str(error))
-            outcomes = [_without_verdict(error)] * len(holds)
-        if call in self._overdue:
-            self._overdue.remove(call)
-            self._apply_late(holds, outcomes)
-        else:
-            # With one jitter for all, they stay in one batch.
-            self._end_turn(batch, holds, outcomes, self.process.random.uniform(0.5, 1))
+            log.debug("a request with %d operations has failed: %r", len(holds), str(error))
+            outcomes = [_as_failure(error)] * len(holds)
+        is_late = call in self._overdue
+        (self._overdue if is_late else among).remove(call)
+        self._settle(operations, outcomes, is_late)
 
-    def _patience(self, holds: Sequence[Hold], began: Instant) -> float:
-        """How much longer the answer to a batch is worth waiting for."""
+    def _helpful_for(self, holds: Sequence[Hold], began: Instant) -> float:
+        """How much longer the answer to a request is worth waiting for."""
         with self._mutex:
             at = self._service.now()
-            longest = max(hold.renewal.patience(began, at) for hold in holds)
-        return min(longest, began.boot + PATIENCE_MAX - at.boot)
+            longest = max(hold.renewal.helpful_for(began, at) for hold in holds)
+        return min(longest, began.boot + SILENCE_MAX - at.boot)
 
-    def _end_turn(
-        self, batch: Batch, holds: Sequence[Hold], outcomes: Sequence[Outcome], jitter: float
+    def _settle(
+        self, operations: Operations, outcomes: Sequence[Outcome | None], is_late: bool = False
     ) -> None:
-        """Makes way for the next batch, when this one has ended or has become overdue."""
-        were_well = [hold for hold in holds if not hold.renewal.failure]
-        self._apply(holds, outcomes, jitter)
-        unreleased = [
-            hold
-            for hold, (operation, _) in zip(holds, batch.operations, strict=True)
-            if operation == "release" and hold.renewal.state is State.LINGERING
-        ]
+        """Applies the outcomes of a request. None stands for the refusal of the whole batch."""
+        # With one jitter for all, the locks stay in one batch.
+        jitter = self.process.random.uniform(0.5, 1)
+        were_well = [hold for hold in operations if not hold.renewal.failure]
+        unreleased: dict[Hold, LeaseholdError] = {}
+        with self._mutex:
+            at = self._service.now()
+            for (hold, operation), outcome in zip(operations.items(), outcomes, strict=True):
+                if is_late:
+                    hold.renewal.answered_late(outcome, at)
+                elif outcome is None:
+                    hold.renewal.refused(operation)
+                elif isinstance(outcome, Validity):
+                    hold.renewal.renewed(outcome, at)
+                elif operation == "renew" and isinstance(outcome, LeaseholdError):
+                    hold.renewal.failed(outcome, at, jitter)
+                elif isinstance(outcome, LeaseholdError) and outcome.code not in ENDED:
+                    unreleased[hold] = outcome
+                else:
+                    hold.renewal.end()
+            self._unplanned.update(operations)
+            self._end_sleep()
+        self._report(list(operations))
         if unreleased:
-            self._repeat_releases(unreleased, unreleased[0].renewal.failure)
-        failing = [hold for hold in were_well if hold.renewal.failure and hold.renewal.is_scheduled]
+            self._repeat_releases(list(unreleased), unreleased.popitem()[1])
+        failing = [hold for hold in were_well if hold.renewal.failure and hold.renewal.is_kept]
         if failing:
             message = "a renewal failed, so the state of %s is uncertain: %r"
             _warn(message, failing, failing[0].renewal.failure)
 
-    def _apply(self, holds: Sequence[Hold], outcomes: Sequence[Outcome], jitter: float) -> None:
-        with self._mutex:
-            at = self._service.now()
-            self._batches -= 1
-            for hold, outcome in zip(holds, outcomes, strict=True):
-                if outcome is None:
-                    hold.renewal.released()
-                elif isinstance(outcome, Validity):
-                    hold.renewal.renewed(outcome, at)
-                else:
-                    hold.renewal.failed(outcome, at, jitter)
-            self._wake_scheduler()
-        self._report(holds)
 
-    def _apply_late(self, holds: Sequence[Hold], outcomes: Sequence[Outcome]) -> None:
-        with self._mutex:
-            at = self._service.now()
-            for hold, outcome in zip(holds, outcomes, strict=True):
-                hold.renewal.answered_late(outcome, at)
-        self._report(holds)
+def _first(heap: list[Timer]) -> Hold | None:
+    """Drops stale timers from the top of the heap, and returns the lock that is then first."""
+    while heap and not heap[0].is_live:
+        heapq.heappop(heap)
+    return heap[0].hold if heap else None
 
 
-def _without_verdict(error: Exception) -> Unavailable:
-    """The failure of a whole request says nothing about a grant, whatever its code is."""
-    retry_after = error.retry_after if isinstance(error, LeaseholdError) else 0
-    failure = Unavailable(str(error), {"retry_after_ms": retry_after * 1000})
+def _request(operations: Operations) -> Request[Any]:
+    """A single operation goes to its own route, which passes a gateway that refuses batches."""
+    if len(operations) > 1:
+        return Batch([(operation, hold.grant.id) for hold, operation in operations.items()])
+    ((hold, operation),) = operations.items()
+    return Renew(hold.grant.id) if operation == "renew" else Release(hold.grant.id)
+
+
+def _as_failure(error: Exception) -> Unavailable:
+    """For a whole request, `not_found` means that the route is missing, and must end no lock."""
+    problem = error.problem if isinstance(error, LeaseholdError) else {}
+    failure = Unavailable(str(error), None if problem.get("code") == "not_found" else problem)
     failure.__cause__ = error.__cause__ or error
     return failure
 

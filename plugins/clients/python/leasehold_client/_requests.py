@@ -86,6 +86,8 @@ class Request(ABC, Generic[T]):
     path: ClassVar[str]
     #: Whether the caller can do without the route, so that its absence is no server's failure.
     has_fallback: ClassVar[bool] = False
+    #: Whether its operations can go alone if a gateway or an older node refuses it.
+    is_batch: ClassVar[bool] = False
     #: Whether it is sent again at once if an idle connection turns out to be closed.
     may_redial: ClassVar[bool] = True
 
@@ -287,13 +289,27 @@ class Release(Request[bool]):
         return _field(answer, "released", bool)
 
 
-#: A renewal gives a validity, a release gives None, and either may be refused.
-Outcome = Validity | LeaseholdError | None
+@dataclass
+class Renew(Request[Validity]):
+    path = "/v1/renew-lock"
+
+    grant: GrantId
+
+    def body(self) -> Json:
+        return self.grant._asdict()
+
+    def read(self, answer: object, sent: Instant) -> Validity:
+        return _validity(answer, sent)
+
+
+#: A renewal gives a validity, a release says whether it has freed the lock, and either may fail.
+Outcome = Validity | bool | LeaseholdError
 
 
 @dataclass
 class Batch(Request[list[Outcome]]):
     path = "/v1/batch"
+    is_batch = True
 
     operations: Sequence[tuple[Operation, GrantId]]
 
@@ -323,8 +339,7 @@ def _outcome(operation: Operation, result: Json, sent: Instant) -> Outcome:
         return LeaseholdError(problem["detail"], problem)
     if operation == "renew":
         return _validity(_field(result, "renewed", dict), sent)
-    _field(result, "released", dict)
-    return None
+    return _field(_field(result, "released", dict), "released", bool)
 
 
 def read_problem(answer: object, status: int) -> Json:

@@ -1,32 +1,52 @@
-"""Calls to the service: whose answer it is, failover and retries."""
+"""Takes a call to a server that can answer it. See "The transport" in docs/client-design.md.
 
+`_repeat` makes attempts until the service has answered, or until the call's deadline. Each attempt
+goes to the current server. `_read` decides whether a response is Leasehold's answer to this very
+request. If it is not, or the server is failing, the next server becomes the current one. Before
+each attempt of an acquire, `_take_turn` bounds the number of connections.
+
+Repeating is safe, because an acquire has a request id, and a renewal or a release has a token. An
+acquire that may have taken effect is *in doubt*, and its caller withdraws it after a failure.
+"""
+
+import dataclasses
 import json
 import math
 import re
 from collections.abc import Callable
-from typing import NamedTuple, Protocol, TypeVar
+from typing import NamedTuple, Protocol, TypeVar, cast
 
 from ._call import Call
 from ._clock import Instant, boot, now
 from ._connection import Connection, NetworkError, Response, TimedOut
-from ._errors import POLICY_FAILED, Json, LeaseholdError, Unavailable, refusal
+from ._errors import NOT_FREE, POLICY_FAILED, Json, LeaseholdError, Unavailable, refusal
 from ._headers import ExtraHeaders
 from ._log import log
 from ._process import Process
-from ._requests import ForeignAnswer, MisdirectedAnswer, Request, read_problem
+from ._requests import Acquire, ForeignAnswer, MisdirectedAnswer, Request, read_problem
 from ._server import Server, TunnelRefused
 from ._settings import Settings
-from ._steps import Steps
+from ._steps import Flag, Steps
+from ._turns import Turns
 
 T = TypeVar("T")
 
+# With several servers, the first attempts are short, so that a frozen one leaves time for the rest.
+ATTEMPT_FIRST = 1.0
 # The default time-out of a call has room for three attempts.
 ATTEMPT_MAX = 5.0
 # The backoff doubles with each round of the servers, up to about the length of an election.
 BACKOFF = 0.03
 DOUBLINGS_MAX = 4
 # How long the search for the leader passes over a server that has failed.
-AVOID = 30.0
+AVOID_FOR = 30.0
+# For this long after a lock was found held, its acquires are waiters, and are not combined.
+HELD_FOR = 1.0
+HELD_LOCKS_MAX = 1024
+# The keeper and the combiner each have at most so many batches open.
+CONNECTIONS_MAX = 64
+# This long after a refusal, the keeper and the combiner try their full batches again.
+PAUSE_MAX = 600.0
 # The node needs a moment after a wait to say that it is over.
 WAIT_MARGIN_MS = 250
 OTHER_SERVER = {"no_leader", "outcome_unknown", "shutting_down", "not_ready", "storage_full"}
@@ -55,7 +75,7 @@ class Service(Protocol):
 
 
 class NoSuchRoute(Unavailable):
-    """The cluster is too old for a request that has a fallback, or a gateway refuses its route."""
+    """A gateway or an older node has refused a batch, or another request that has a fallback."""
 
 
 class Retryable(Unavailable):
@@ -104,6 +124,8 @@ class Transport:
         self._current = self._servers[0]
         self._credential = settings.credential
         self._process = process
+        self._turns = Turns()
+        self._held_until: dict[str, float] = {}
         # Whether any attempt has ended otherwise than by a lasting failure. A wait is silent, so
         # a standby may have reached Leasehold without an answer.
         self._is_address_plausible = False
@@ -123,15 +145,31 @@ class Transport:
         failures = 0
         hopeless: set[Server] = set()
         while True:
-            server = made.server if made else self._current
             growth = 2 ** min(failures // count, DOUBLINGS_MAX)
-            timeout = self._attempt_timeout(growth)
+            turn = Flag() if call.takes_turns and not made else None
+            sent = request
             try:
+                if turn and isinstance(request, Acquire):
+                    sent = cast(Request[T], (yield from self._take_turn(turn, request, call)))
+                server = made.server if made else self._current
                 if made:
                     return self._replay(made, request, call)
-                return (yield from self._attempt_at(server, request, call, call.limit(timeout)))
+                timeout = call.limit(self._attempt_timeout(growth))
+                return (yield from self._attempt_at(server, sent, call, timeout))
             except Retryable as error:
                 failure = error
+            except (LeaseholdError, ValueError) as error:
+                # The mark must be there before the next acquire of this lock gets the turn.
+                if isinstance(request, Acquire) and getattr(error, "code", None) in NOT_FREE:
+                    self._mark_held(request.options.resource)
+                if sent is request:
+                    raise
+                # The wait was left out, and the caller must get the answer to its own request.
+                call.is_waiter = True
+                continue
+            finally:
+                if turn:
+                    self._turns.give_back(turn)
             made = None
             failures += 1
             if isinstance(failure, LastingFailure):
@@ -150,12 +188,40 @@ class Transport:
             log.debug("retrying %s in %.3f s: %r", request.path, pause, str(failure))
             yield from call.sleep_until(boot() + pause)
 
+    def _take_turn(self, turn: Flag, request: Acquire, call: Call) -> Steps[Acquire]:
+        """Returns what to send: the request itself, or the request without its wait."""
+        if self._is_waiter(request, call):
+            return request
+        may_wait = yield from self._turns.take(turn, call)
+        if self._is_waiter(request, call):
+            self._turns.give_back(turn)
+        elif request.waits and not may_wait:
+            return dataclasses.replace(request, wait_ends=None)
+        # From now on it may have a place in the queue, which an attempt without the wait gives up.
+        call.is_waiter = request.waits
+        return request
+
+    def _is_waiter(self, request: Acquire, call: Call) -> bool:
+        if request.waits and self._was_found_held(request.options.resource):
+            call.is_waiter = True
+        return call.is_waiter
+
+    def _mark_held(self, resource: str) -> None:
+        # A forgotten mark costs only a round trip.
+        if len(self._held_until) >= HELD_LOCKS_MAX:
+            self._held_until.clear()
+        self._held_until[resource] = boot() + HELD_FOR
+
+    def _was_found_held(self, resource: str) -> bool:
+        return boot() < self._held_until.get(resource, -math.inf)
+
     def _replay(self, made: MadeAttempt, request: Request[T], call: Call) -> T:
         """Ends a call's first attempt with the outcome of its batch."""
         server, outcome = made
         if isinstance(outcome, ServerFailure):
             # Each call gets an error of its own, since a traceback is written into it.
-            raise ServerFailure(str(outcome), outcome.problem) from outcome.__cause__
+            kind = LastingFailure if isinstance(outcome, LastingFailure) else ServerFailure
+            raise kind(str(outcome), outcome.problem) from outcome.__cause__
         try:
             return self._read(server, request, outcome)
         except (LeaseholdError, ValueError) as error:
@@ -164,8 +230,7 @@ class Transport:
             raise
 
     def _attempt_timeout(self, growth: int) -> float:
-        """With several servers it starts at 1 s, so that a frozen one leaves time for the rest."""
-        return ATTEMPT_MAX if len(self._servers) == 1 else min(growth, ATTEMPT_MAX)
+        return ATTEMPT_MAX if len(self._servers) == 1 else min(growth * ATTEMPT_FIRST, ATTEMPT_MAX)
 
     def attempt(
         self, request: Request[T], call: Call, timeout: float, on_silence: OnSilence
@@ -259,8 +324,8 @@ class Transport:
             body = request.body()
             wait_ms = body.get("wait_ms", 0)
             # A slow node would give up at the time-out, although its answer is still awaited.
-            patience = call.limit(math.inf) if call.keeps_waiting else timeout
-            timeout_ms = announced_timeout_ms(body, patience)
+            awaited_for = call.limit(math.inf) if call.keeps_waiting else timeout
+            timeout_ms = announced_timeout_ms(body, awaited_for)
             headers = {**call.headers, **_headers(correlation_id, credential, timeout_ms)}
             text = json.dumps(body, ensure_ascii=False) if body else ""
             data = server.encode(request.method, request.target, headers, text.encode())
@@ -293,13 +358,15 @@ class Transport:
             ) from None
         except ForeignAnswer:
             why = f"the answer (HTTP {response.status}) is not from Leasehold"
-            if request.has_fallback and response.status in UNLISTED_ROUTE:
+            is_unlisted = request.has_fallback and response.status in UNLISTED_ROUTE
+            if is_unlisted or (request.is_batch and is_refused(response.status, problem=None)):
                 raise NoSuchRoute(why) from None
             raise _foreign_failure(server, why, response) from None
         if problem["code"] in OTHER_SERVER:
             raise ServerFailure(problem["detail"], problem)
         self._note_answer(server, response)
-        if request.has_fallback and problem["code"] == "not_found":
+        is_unknown = request.has_fallback and problem["code"] == "not_found"
+        if is_unknown or (request.is_batch and is_refused(response.status, problem)):
             raise NoSuchRoute(problem["detail"])
         if self._is_worth_repeating(problem, exchange.credential):
             raise Retryable(problem["detail"], problem)
@@ -331,14 +398,22 @@ class Transport:
         if self._current is server:
             after = self._servers.index(server) + 1
             ring = self._servers[after:] + self._servers[:after]
-            long_ago = boot() - AVOID
+            long_ago = boot() - AVOID_FOR
             self._current = min(ring, key=lambda other: max(other.failed_at, long_ago))
 
 
-def announced_timeout_ms(body: Json, patience: float) -> int:
+def is_refused(status: int, problem: Json | None) -> bool:
+    """Whether a batch without results got an answer that a single call would not have got."""
+    if status == 401:
+        # Without Leasehold's problem, this may be how a gateway refuses a route.
+        return problem is None
+    return status == 501 or (status < 500 and status not in (408, 429))
+
+
+def announced_timeout_ms(body: Json, timeout: float) -> int:
     """How long the node may take to answer."""
     wait_ms: int = body.get("wait_ms", 0)
-    return wait_ms + WAIT_MARGIN_MS if wait_ms else int(patience * 1000)
+    return wait_ms + WAIT_MARGIN_MS if wait_ms else int(timeout * 1000)
 
 
 def _headers(correlation_id: str, credential: str, timeout_ms: int) -> dict[str, str]:

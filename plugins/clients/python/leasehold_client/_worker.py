@@ -25,6 +25,8 @@ T = TypeVar("T")
 
 class Worker:
     def __init__(self, name: str) -> None:
+        #: How often it has looked at its steps. The number stands still while a step blocks.
+        self.rounds = 0
         self._name = name
         self._pid = os.getpid()
         self._mutex = threading.RLock()
@@ -80,6 +82,7 @@ class Worker:
             ready = self._sleep()
 
     def _advance_all(self, ready: set[int]) -> None:
+        self.rounds += 1
         at = boot()
         for steps, wait in list(self._waiting.items()):
             if wait.is_over(at) or (wait.sock and wait.sock.fileno() in ready):

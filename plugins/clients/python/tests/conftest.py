@@ -33,9 +33,9 @@ def no_lasting_repeats(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
 
 
 @pytest.fixture(autouse=True)
-def busy_locks_min(monkeypatch: pytest.MonkeyPatch) -> None:
+def company_min(monkeypatch: pytest.MonkeyPatch) -> None:
     """Tests script and count single requests, so chance must not put their calls in a batch."""
-    monkeypatch.setattr("leasehold_client._combiner.BUSY_LOCKS_MIN", 1000)
+    monkeypatch.setattr("leasehold_client._combiner.COMPANY_MIN", 1000)
 
 
 @pytest.fixture

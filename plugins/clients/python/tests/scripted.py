@@ -6,6 +6,7 @@ import json
 import socket
 import ssl
 import threading
+import time
 from collections import defaultdict
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -55,6 +56,28 @@ def altered(*headers: str, **fields: object) -> Rule:
 
 def silence(_: Seen) -> None:
     return None
+
+
+class Gate:
+    """A rule that keeps its answer back until it is opened."""
+
+    def __init__(self, rule: Rule | None = None) -> None:
+        self._rule = rule or altered()
+        self._opened = threading.Event()
+
+    def open(self) -> None:
+        self._opened.set()
+
+    def __call__(self, seen: Seen) -> bytes | None:
+        self._opened.wait(PATIENCE)
+        return self._rule(seen)
+
+
+def wait_until(is_so: Callable[[], bool]) -> None:
+    deadline = time.monotonic() + PATIENCE
+    while not is_so():
+        assert time.monotonic() < deadline
+        time.sleep(0.01)
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -130,6 +153,8 @@ class Scripted(ThreadingHTTPServer):
             self._ttls[token] = body["ttl_ms"]
             self._last_grant = body | {"token": token, "valid_for_ms": body["ttl_ms"]}
             return self._last_grant
+        if verb == "renew":
+            return {"valid_for_ms": self._ttls[body["token"]]}
         if verb == "withdraw":
             return {"request_id": body["request_id"], "was": "waiting"}
         if verb == "grants":
@@ -142,7 +167,7 @@ class Scripted(ThreadingHTTPServer):
             return {"status": 200, "grant": self._as_a_node("acquire", operation)}
         if operation["op"] == "release":
             return {"status": 200, "released": {"released": True}}
-        return {"status": 200, "renewed": {"valid_for_ms": self._ttls[operation["token"]]}}
+        return {"status": 200, "renewed": self._as_a_node("renew", operation)}
 
 
 def due_soon(seen: Seen) -> bytes:

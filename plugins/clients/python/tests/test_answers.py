@@ -76,7 +76,7 @@ def test_only_a_holder_means_not_free(server: Scripted, client: Client, code: st
         client.run_if_free("a", Guard.check, at_least=0)
 
 
-def test_failed_batches_end_no_lock_and_are_logged_once(
+def test_failed_renewals_end_no_lock_and_are_logged_once(
     server: Scripted, client: Client, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.INFO)

@@ -12,11 +12,20 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 import pytest
-from leasehold_client import Client, Denied, Guard, LockLost, NotAcquired, Unavailable, _combiner
+from leasehold_client import (
+    Client,
+    Denied,
+    Guard,
+    LockLost,
+    NotAcquired,
+    Unavailable,
+    _combiner,
+    _transport,
+)
 from leasehold_client._clock import boot
 from leasehold_client._steps import Flag, Steps, Wait
 from leasehold_client._worker import run_async
-from scripted import HOUR, PATIENCE, Json, Rule, Scripted, Seen, altered, http, problem, reply
+from scripted import HOUR, PATIENCE, Gate, Json, Rule, Scripted, Seen, altered, http, problem, reply
 
 T = TypeVar("T")
 
@@ -36,21 +45,6 @@ def results(*replacements: Json | None) -> Rule:
         return http(200, {"results": [new or old for new, old in pairs]})
 
     return rule
-
-
-class Gate:
-    """A rule that keeps its answer back until it is opened."""
-
-    def __init__(self, rule: Rule | None = None) -> None:
-        self._rule = rule or altered()
-        self._opened = threading.Event()
-
-    def open(self) -> None:
-        self._opened.set()
-
-    def __call__(self, seen: Seen) -> bytes | None:
-        self._opened.wait(PATIENCE)
-        return self._rule(seen)
 
 
 class Rig:
@@ -73,7 +67,9 @@ class Rig:
     def plug(self) -> None:
         """Acts as if two requests were young."""
         self._answered = Flag()
-        self.transport._young += [Wait(boot() + _combiner.LINGER, (self._answered,))] * 2
+        self.settle()
+        for _ in range(2):
+            self.transport._count_as_young(until=self._answered)
 
     def flush(self) -> None:
         self._answered.set()
@@ -129,11 +125,12 @@ def outcomes(futures: list["Future[Any]"]) -> list[type]:
 
 
 @pytest.fixture(autouse=True)
-def busy_locks_min(monkeypatch: pytest.MonkeyPatch, long_limits: None) -> None:
+def company_min(monkeypatch: pytest.MonkeyPatch, long_limits: None) -> None:
     """Replaces the fixture that prevents batches, and keeps the timers out of the tests."""
-    monkeypatch.setattr(_combiner, "BUSY_LOCKS_MIN", 1)
-    for name in ("LINGER", "QUEUE_WAIT_MAX", "HELD_FOR", "BUSY_FOR"):
+    monkeypatch.setattr(_combiner, "COMPANY_MIN", 1)
+    for name in ("LINGER", "BLOCKED_MAX", "COMPANY_FOR"):
         monkeypatch.setattr(_combiner, name, HOUR)
+    monkeypatch.setattr(_transport, "HELD_FOR", HOUR)
 
 
 @pytest.fixture
@@ -157,7 +154,7 @@ def rig(make_rig: Callable[..., Rig], server: Scripted) -> Rig:
 def test_calls_go_alone_until_enough_locks_are_busy(
     rig: Rig, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(_combiner, "BUSY_LOCKS_MIN", 2)
+    monkeypatch.setattr(_combiner, "COMPANY_MIN", 2)
     assert not rig.is_queued("a")
     gate = Gate()
     rig.server.script("acquire", gate)
@@ -167,7 +164,7 @@ def test_calls_go_alone_until_enough_locks_are_busy(
     gate.open()
     other.result(PATIENCE)
     assert rig.is_queued("just afterwards")
-    rig.transport._busy_until -= _combiner.BUSY_FOR
+    rig.transport._has_company_until -= _combiner.COMPANY_FOR
     assert not rig.is_queued("later")
 
 
@@ -180,13 +177,10 @@ def test_single_calls_from_the_queue_count_as_young_too(rig: Rig) -> None:
     assert rig.batches() == [["a", "b"]]
 
 
-def test_calls_behind_two_open_batches_share_one_with_releases_first(
-    rig: Rig, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_calls_behind_two_open_batches_share_one_with_releases_first(rig: Rig) -> None:
     held = rig.hold("held")
     gates = [Gate(), Gate()]
     rig.server.script("combined", *gates)
-    monkeypatch.setattr(_combiner, "OPERATIONS_MAX", 3)
     earlier = rig.batch(*"123456")
     rig.server.wait_for("combined", 2)
     queued = [rig.acquire("a", wait=5), rig.acquire("b"), rig.start(held.release_async())]
@@ -218,17 +212,54 @@ def test_a_thread_does_not_depend_on_a_stuck_thread_of_the_calls(
         yield Wait(0)
         acquired.set_result(rig.hold("a"))
 
-    monkeypatch.setattr(_combiner, "QUEUE_WAIT_MAX", 0.01)
+    monkeypatch.setattr(_combiner, "BLOCKED_MAX", 0.01)
     rig.plug()
     rig.client._runtime().process.calls.spawn(acquire_on_that_thread())
     assert acquired.result(PATIENCE / 2).resource == "a"
 
 
-def test_a_batch_has_a_limit(rig: Rig, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_full_batch_leaves_without_room(rig: Rig, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(_combiner, "OPERATIONS_MAX", 2)
-    assert outcomes(rig.batch(*"abcde")) == [Guard] * 5
+    rig.plug()
+    futures = [rig.acquire(name) for name in "abcde"]
+    assert outcomes(futures[:4]) == [Guard] * 4
+    assert len(rig.transport._queue) == 1
+    rig.flush()
+    assert outcomes(futures[4:]) == [Guard]
     assert sorted(rig.batches()) == [["a", "b"], ["c", "d"]]
     assert rig.sent("acquire") == ["e"]
+
+
+@pytest.mark.parametrize(("count", "sizes"), [(4, [4]), (6, [2, 4]), (11, [5, 6])])
+def test_a_new_client_splits_its_calls_evenly(
+    make_rig: Callable[..., Rig], server: Scripted, count: int, sizes: list[int]
+) -> None:
+    rig = make_rig(server, is_proven=False)
+    assert outcomes(rig.batch(*map(str, range(count)))) == [Guard] * count
+    assert sorted(map(len, rig.batches())) == sizes
+
+
+def test_at_the_bound_of_open_batches_only_releases_leave(
+    rig: Rig, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(_combiner, "CONNECTIONS_MAX", 1)
+    held = rig.hold("held")
+    gate = Gate()
+    rig.server.script("combined", gate)
+    futures = rig.batch("a", "b") + [rig.acquire("c"), rig.acquire("d")]
+    rig.start(held.release_async()).result(PATIENCE)
+    assert len(rig.transport._queue) == 2
+    gate.open()
+    assert outcomes(futures) == [Guard] * 4
+    assert rig.batches() == [["a", "b"], ["c", "d"]]
+
+
+def test_a_thread_of_the_calls_that_is_not_blocked_keeps_its_queue(
+    rig: Rig, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(_combiner, "BLOCKED_MAX", 0)
+    assert outcomes(rig.batch("a", "b")) == [Guard, Guard]
+    assert rig.batches() == [["a", "b"]]
 
 
 def test_the_validity_counts_from_the_sending_of_the_batch(rig: Rig) -> None:
@@ -255,7 +286,7 @@ def test_special_calls_go_alone(rig: Rig) -> None:
 
 def test_the_option_turns_it_off(server: Scripted) -> None:
     service = Client(server.url, combine=False)._runtime()._service
-    assert not isinstance(service, _combiner.CombiningTransport)
+    assert not isinstance(service, _combiner.Combiner)
 
 
 def test_a_call_with_a_trace_goes_alone(make_rig: Callable[..., Rig], server: Scripted) -> None:
@@ -310,7 +341,7 @@ def test_after_307_a_call_goes_alone_and_is_not_in_doubt(rig: Rig) -> None:
 def test_a_lock_that_was_held_goes_alone_for_a_while(
     rig: Rig, monkeypatch: pytest.MonkeyPatch, result: Json, held_for: float
 ) -> None:
-    monkeypatch.setattr(_combiner, "HELD_FOR", held_for)
+    monkeypatch.setattr(_transport, "HELD_FOR", held_for)
     rig.server.script("combined", results(result, None))
     outcomes(rig.batch("a", "b"))
     assert rig.is_queued("a") == (held_for == 0)
@@ -318,11 +349,11 @@ def test_a_lock_that_was_held_goes_alone_for_a_while(
 
 
 def test_the_memory_of_locks_is_bounded(rig: Rig, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(_combiner, "HELD_LOCKS_MAX", 2)
+    monkeypatch.setattr(_transport, "HELD_LOCKS_MAX", 2)
     rig.server.script("combined", results(HELD, HELD, HELD))
     outcomes(rig.batch(*"abc"))
     assert len(rig.transport._held_until) <= 2
-    assert not rig.transport._seats_by_lock
+    assert not rig.transport._busy
 
 
 def test_a_repeat_after_a_refusal_goes_alone(rig: Rig) -> None:
@@ -359,23 +390,10 @@ def test_a_try_does_not_overtake_a_queued_release(rig: Rig) -> None:
     release = rig.start(guard.release_async())
     again = rig.acquire("a")
     rig.server.wait_for("release")
-    assert len(rig.transport._seats_by_lock["a"]) == 2
-    assert not rig.transport._seats_by_lock["a"][1].call.is_in_doubt
+    assert len(rig.transport._busy["a"]) == 2
+    assert not rig.transport._busy["a"][1].call.is_in_doubt
     gate.open()
     assert outcomes([release, again]) == [type(None), Guard]
-
-
-def test_the_first_batch_is_a_trial_of_two(make_rig: Callable[..., Rig], server: Scripted) -> None:
-    rig = make_rig(server, is_proven=False)
-    gate = Gate()
-    server.script("combined", gate)
-    futures = rig.batch(*"abcd")
-    assert outcomes(futures[2:]) == [Guard, Guard]
-    assert not rig.is_queued("during the trial")
-    gate.open()
-    outcomes(futures)
-    outcomes(rig.batch(*"efg"))
-    assert rig.batches() == [["a", "b"], ["e", "f", "g"]]
 
 
 @pytest.mark.parametrize(
@@ -398,12 +416,12 @@ def test_after_a_refused_batch_calls_go_alone_and_stay_in_doubt(rig: Rig, rule: 
     assert rig.transport._current.failed_at == -math.inf
 
 
-def test_after_the_pause_comes_another_trial(rig: Rig) -> None:
+def test_after_the_pause_comes_another_batch(rig: Rig) -> None:
     rig.server.script("combined", problem(400, "invalid"))
     outcomes(rig.batch(*"abc"))
-    rig.transport._paused_until -= _combiner.PAUSE
+    rig.transport._paused_until -= _transport.PAUSE_MAX
     outcomes(rig.batch(*"def"))
-    assert rig.batches() == [["a", "b", "c"], ["d", "e"]]
+    assert rig.batches() == [["a", "b", "c"], ["d", "e", "f"]]
 
 
 def expect_pause_after(rig: Rig, rule: Rule, pause: float) -> None:
@@ -418,7 +436,7 @@ def expect_pause_after(rig: Rig, rule: Rule, pause: float) -> None:
 @pytest.mark.parametrize(
     "rule", [reply(500, "a gateway's page"), problem(503, "overloaded"), lambda _: b""]
 )
-def test_each_failed_trial_doubles_the_pause(
+def test_each_failure_before_the_first_success_doubles_the_pause(
     make_rig: Callable[..., Rig], server: Scripted, rule: Rule
 ) -> None:
     rig = make_rig(server, is_proven=False)
@@ -426,14 +444,28 @@ def test_each_failed_trial_doubles_the_pause(
         expect_pause_after(rig, rule, pause)
 
 
-def test_a_trial_that_gets_results_ends_the_doubling(
+def test_after_a_batch_with_results_only_a_refusal_pauses(
     make_rig: Callable[..., Rig], server: Scripted
 ) -> None:
     rig = make_rig(server, is_proven=False)
-    expect_pause_after(rig, reply(502, "a gateway's page"), 5)
-    expect_pause_after(rig, results(refused(503, "no_leader"), None), 0)
+    for rule in (results(refused(503, "no_leader"), None), reply(502, "a gateway's page")):
+        server.script("combined", rule)
+        assert outcomes(rig.batch("a", "b")) == [Guard, Guard]
+        assert rig.is_queued("c")
     expect_pause_after(rig, problem(400, "invalid"), 600)
-    expect_pause_after(rig, reply(502, "a gateway's page"), 5)
+
+
+def test_a_pause_empties_the_queue_and_batches_that_fail_in_it_do_not_lengthen_it(
+    make_rig: Callable[..., Rig], server: Scripted
+) -> None:
+    rig = make_rig(server, is_proven=False)
+    gate = Gate(reply(502, "a gateway's page"))
+    server.script("combined", gate, gate)
+    futures = rig.batch(*"abcdef") + [rig.acquire("g"), rig.acquire("h")]
+    gate.open()
+    assert outcomes(futures) == [Guard] * 8
+    assert len(rig.batches()) == 2
+    assert rig.transport._next_pause == 2 * _combiner.PAUSE_FIRST
 
 
 @pytest.mark.parametrize(

@@ -4,12 +4,27 @@ import asyncio
 import logging
 import signal
 import threading
+import time
 from collections.abc import Iterator
+from concurrent.futures import Future
 
 import freezegun
 import pytest
+import time_machine
 from leasehold_client import Client, LockLost, Unavailable
-from scripted import HOUR, PATIENCE, Rule, Scripted, Seen, altered, due_soon, http, problem, silence
+from scripted import (
+    HOUR,
+    PATIENCE,
+    Rule,
+    Scripted,
+    Seen,
+    altered,
+    due_soon,
+    http,
+    problem,
+    silence,
+    wait_until,
+)
 
 
 @pytest.fixture
@@ -102,6 +117,19 @@ def test_a_frozen_clock_stops_no_deadline(server: Scripted) -> None:
     client.close()
 
 
+def test_a_jump_of_the_wall_clock_is_reported_unasked_and_named(
+    client: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("leasehold_client._keeper.SLEEP_MAX", 0.01)
+    loss: Future[LockLost] = Future()
+    guard = client.lock("a", ttl=HOUR).acquire()
+    guard.on_lost(loss.set_result)
+    keeper = client._runtime().keeper
+    wait_until(lambda: bool(keeper._timers))
+    with time_machine.travel(time.time() + 2 * HOUR):
+        assert "the wall clock has jumped" in str(loss.result(PATIENCE))
+
+
 def test_max_hold_frees_the_lock_of_work_that_hangs(server: Scripted, client: Client) -> None:
     with pytest.raises(LockLost, match="max_hold"), client.lock("a", ttl=HOUR, max_hold=0.01):
         server.wait_for("release")
@@ -123,6 +151,4 @@ def test_a_shutdown_reports_a_lock_that_is_not_freed_after_at_least(
     with client.lock("a", ttl=HOUR, at_least=0.5):
         pass
     server.wait_for("release")
-    if "operations" not in server.seen["release"][0].body:
-        pytest.skip("the machine has stalled for all of at_least")
     assert not client.shutdown(timeout=0)

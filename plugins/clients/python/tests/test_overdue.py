@@ -1,36 +1,29 @@
 """A renewal that is overdue runs on beside the next attempt."""
 
 import threading
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 
 import pytest
 from leasehold_client import Client, Guard
-from scripted import HOUR, PATIENCE, Scripted, Seen, due_soon, http, silence
+from scripted import HOUR, PATIENCE, Scripted, Seen, due_soon, http, silence, wait_until
 
 TIMEOUT = 0.05
-# More attempts than fit into a test's patience.
+# More attempts than fit into the time that a test waits.
 SILENCE = [silence] * 1000
 
 
 @pytest.fixture
 def hasty(server: Scripted, client: Client, monkeypatch: pytest.MonkeyPatch) -> Iterator[Client]:
     """Its lock with a TTL of an hour is renewed at once, and each attempt is soon overdue."""
-    monkeypatch.setattr("leasehold_client._keeper.ATTEMPT", TIMEOUT / HOUR)
-    monkeypatch.setattr("leasehold_client._keeper.PATIENCE_MAX", HOUR)
+    monkeypatch.setattr("leasehold_client._keeper.TIMEOUT_SHARE", TIMEOUT / HOUR)
+    monkeypatch.setattr("leasehold_client._keeper.SILENCE_MAX", HOUR)
+    monkeypatch.setattr("leasehold_client._renewal.BACKOFF_MAX", 0)
     monkeypatch.setattr("leasehold_client._connection.OVERDUE_TURN", TIMEOUT)
     server.script("acquire", due_soon)
     yield client
     # Attempts that are still under way would write to the log of a later test.
     keeper = client._runtime().keeper
-    wait_until(lambda: not keeper._batches and not keeper._overdue)
-
-
-def wait_until(is_so: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + PATIENCE
-    while not is_so():
-        assert time.monotonic() < deadline
-        time.sleep(0.01)
+    wait_until(lambda: not keeper._open and not keeper._overdue)
 
 
 def is_renewed(guard: Guard) -> bool:
@@ -68,7 +61,7 @@ def test_it_ends_when_a_later_attempt_has_succeeded(server: Scripted, hasty: Cli
         assert is_renewed(guard)
 
 
-def test_beyond_the_bound_it_is_cut_and_a_release_ends_all(
+def test_beyond_the_bound_the_oldest_is_cut_and_a_release_ends_all(
     server: Scripted, hasty: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("leasehold_client._keeper.OVERDUE_MAX", 1)
@@ -76,8 +69,6 @@ def test_beyond_the_bound_it_is_cut_and_a_release_ends_all(
     second = Unanswered()
     server.script("renew", first, second, *SILENCE)
     with hasty.lock("a", ttl=HOUR):
-        wait_until(lambda: first.hung_up.is_set() or second.hung_up.is_set())
+        assert first.hung_up.wait(PATIENCE)
         server.wait_for("renew", 3)
-        assert first.hung_up.is_set() != second.hung_up.is_set()
-    assert first.hung_up.wait(PATIENCE)
     assert second.hung_up.wait(PATIENCE)

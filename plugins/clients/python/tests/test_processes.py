@@ -66,10 +66,8 @@ def test_a_child_combines_its_own_calls_and_none_of_its_parent(
     server: Scripted, first: str
 ) -> None:
     code = """
-        from leasehold_client._steps import Flag, Wait
-
-        leasehold_client._combiner.BUSY_LOCKS_MIN = 1
-        leasehold_client._combiner.QUEUE_WAIT_MAX = 3600
+        leasehold_client._combiner.COMPANY_MIN = 1
+        leasehold_client._combiner.BLOCKED_MAX = 3600
 
         def acquire(name):
             try:
@@ -79,8 +77,7 @@ def test_a_child_combines_its_own_calls_and_none_of_its_parent(
 
         def queue(*names):
             transport = client._runtime()._service
-            answered = Flag()
-            transport._young += [Wait(float("inf"), (answered,))] * 2
+            transport._young += 2
             threads = [threading.Thread(target=acquire, args=(name,)) for name in names]
             for thread in threads:
                 thread.start()
@@ -88,7 +85,8 @@ def test_a_child_combines_its_own_calls_and_none_of_its_parent(
                 time.sleep(0.001)
 
             def flush():
-                answered.set()
+                transport._young -= 2
+                transport._plan_flush()
                 for thread in threads:
                     thread.join()
 
@@ -122,7 +120,7 @@ def test_the_renewing_greenlet_does_not_live_on_in_a_child(server: Scripted) -> 
     server.script("acquire", due_soon, due_soon)
     with running(server, code, GEVENT) as process:
         assert output(process) == "held"
-    assert [seen.body["operations"][0]["resource"] for seen in server.seen["renew"]] == ["child"]
+    assert [seen.body["resource"] for seen in server.seen["renew"]] == ["child"]
 
 
 def test_under_gevent_a_loop_that_checks_is_renewed(server: Scripted) -> None:

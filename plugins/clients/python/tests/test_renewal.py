@@ -53,10 +53,45 @@ def test_the_wall_clock_only_shortens_and_a_loss_is_final() -> None:
     assert renewal.remaining(at(2)) == 0
 
 
+@pytest.mark.parametrize(
+    ("moment", "max_hold", "reason"),
+    [
+        (Instant(boot=2, wall=102), math.inf, "the wall clock has jumped ahead by 100.0 s"),
+        (Instant(boot=2, wall=102), 60, "the wall clock has jumped"),
+        (Instant(boot=10, wall=102), math.inf, "stalled"),
+        (Instant(boot=8.999, wall=9.001), math.inf, "stalled"),
+    ],
+)
+def test_only_the_wall_clock_alone_is_blamed(moment: Instant, max_hold: float, reason: str) -> None:
+    renewal = granted(max_hold)
+    renewal.advance(moment)
+    assert reason in str(renewal.loss)
+
+
+def test_a_refused_batch_leaves_a_lock_certain_and_due() -> None:
+    renewal = granted(at_least=5)
+    renewal.refused(renewal.begin_operation(at(3)))
+    assert (renewal.state, renewal.until_due(at(3))) == (State.CONFIRMED, 0)
+    renewal.end_work(at(4), keeps_at_least=True)
+    renewal.refused(renewal.begin_operation(at(5)))
+    assert renewal.until_due(at(5)) == 0
+    assert renewal.begin_operation(at(5)) == "release"
+
+
+def test_it_avoids_batches_only_late_and_without_an_answer_from_leasehold() -> None:
+    renewal = granted()
+    assert not renewal.must_avoid_batches(at(5))
+    renewal.failed(SILENCE, at(4), jitter=0)
+    assert not renewal.must_avoid_batches(at(4))
+    assert renewal.must_avoid_batches(at(5))
+    renewal.failed(Unavailable("electing", {"code": "no_leader"}), at(5), jitter=0)
+    assert not renewal.must_avoid_batches(at(5))
+
+
 def test_a_late_answer_revives_nothing() -> None:
     renewal = granted()
     renewal.renewed(sent_at(8), at(9.5))
-    assert renewal.state is State.EXPIRING
+    assert renewal.state is State.EXPIRED
 
 
 def in_its_second_attempt() -> Renewal:
@@ -83,9 +118,9 @@ def test_an_overdue_answer_counts_and_makes_the_next_failure_moot() -> None:
 @pytest.mark.parametrize("outcome", [sent_at(3), SILENCE])
 def test_an_attempt_that_was_overtaken_changes_nothing(outcome: Outcome) -> None:
     renewal = in_its_second_attempt()
-    assert renewal.patience(at(3), at(6)) == 3
+    assert renewal.helpful_for(at(3), at(6)) == 3
     renewal.renewed(sent_at(5), at(6))
-    assert renewal.patience(at(3), at(6)) == 0
+    assert renewal.helpful_for(at(3), at(6)) == 0
     renewal.answered_late(outcome, at(7))
     assert renewal.remaining(at(7)) == 7
     assert renewal.failure is None
@@ -103,8 +138,10 @@ def test_an_overdue_answer_can_end_a_lock_but_not_revive_it(
 def test_advice_leaves_time_for_a_retry_and_the_loss_has_its_cause() -> None:
     renewal = granted()
     failure = Unavailable("busy", {"retry_after_ms": 60_000})
-    renewal.failed(failure, at(3), jitter=1)
-    assert renewal.until_due(at(3)) == pytest.approx(3.3)
+    renewal.begin_operation(at(5))
+    renewal.failed(failure, at(5), jitter=1)
+    assert renewal.state is State.BACKOFF
+    assert renewal.until_due(at(5)) == pytest.approx(2.3)
     renewal.advance(at(9))
     assert renewal.loss and renewal.loss.__cause__ is failure
 
@@ -112,7 +149,8 @@ def test_advice_leaves_time_for_a_retry_and_the_loss_has_its_cause() -> None:
 def test_a_draining_grant_runs_out_without_renewals() -> None:
     renewal = granted()
     renewal.failed(LeaseholdError("forced", {"reason": "draining"}), at(3), jitter=1)
-    assert renewal.until_due(at(3)) == renewal.remaining(at(3)) == 6
+    assert renewal.state is State.DRAINING
+    assert (renewal.until_due(at(3)), renewal.remaining(at(3))) == (math.inf, 6)
 
 
 def test_an_ended_grant_is_lost_and_needs_no_release() -> None:
