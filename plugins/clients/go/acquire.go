@@ -16,7 +16,7 @@ import (
 
 const (
 	// A long wait is sent in parts, because proxies cut a request that is silent for 30 s or more.
-	maxWaitPart = 25 * time.Second
+	partMax = 25 * time.Second
 	// It keeps callers that were shed together from coming back together.
 	shedJitter = 100 * time.Millisecond
 	// The advice for a full queue rests on the last holds, and one long hold makes it far too long.
@@ -136,7 +136,7 @@ func (c *Client) handOut(ctx context.Context, guard *Guard) (*Guard, error) {
 	if c.onGuard != nil {
 		c.onGuard(guard)
 	}
-	if !c.scheduler.add(guard) {
+	if !c.keeper.add(guard) {
 		guard.releaseInBackground(ctx)
 		return nil, closedError()
 	}
@@ -148,7 +148,7 @@ func (a *acquisition) obtain(ctx context.Context) (*Guard, error) {
 	for time.Now().Before(a.deadline) {
 		grant, delivery, err := a.client.service.Acquire(ctx, a.nextPart, a.deadline)
 		a.needsCleanUp = a.needsCleanUp || delivery.InDoubt
-		a.request.IsPlain = false
+		a.request.IsPlain, a.request.IsWaiter = false, delivery.IsWaiter
 		a.batchEnded = delivery.BatchEnded
 		if err != nil {
 			if !a.prepareRetry(ctx, err) {
@@ -157,10 +157,10 @@ func (a *acquisition) obtain(ctx context.Context) (*Guard, error) {
 			continue
 		}
 		terms := renewal.Terms{TTL: grant.TTL.Duration(), MaxHold: a.options.MaxHold, AtLeast: a.atLeast}
-		lease := renewal.New(clock.Now(), delivery.SentAt, grant.ValidFor.Duration(), terms)
-		if lease.Phase() == renewal.Active && !lease.IsShortAfterWait() {
+		r := renewal.New(clock.Now(), delivery.SentAt, grant.ValidFor.Duration(), terms)
+		if r.Phase() == renewal.Active && !r.IsShortAfterWait() {
 			origin := context.WithoutCancel(ctx)
-			return &Guard{client: a.client, grant: grant, origin: origin, lease: lease}, nil
+			return &Guard{client: a.client, grant: grant, origin: origin, renewal: r}, nil
 		}
 		// The wait or the network has used up the validity. A repeat renews the grant.
 		a.needsCleanUp = true
@@ -171,10 +171,10 @@ func (a *acquisition) obtain(ctx context.Context) (*Guard, error) {
 
 func (a *acquisition) nextPart() api.Acquire {
 	left := time.Until(a.waitEnds)
-	a.isLastPart = left <= maxWaitPart
+	a.isLastPart = left <= partMax
 	part := a.request
 	if a.options.Wait > 0 {
-		part.Wait = max(api.ToMillis(min(left, maxWaitPart)), 1)
+		part.Wait = max(api.ToMillis(min(left, partMax)), 1)
 		part.KeepPlace = !a.isLastPart
 		part.ShedEarly = a.options.ShedEarly && a.isLastPart
 	}

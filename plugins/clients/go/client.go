@@ -30,7 +30,7 @@ type Client struct {
 	log       func() *slog.Logger
 	service   api.Service
 	activity  *activity
-	scheduler *scheduler
+	keeper    *keeper
 	leftovers *leftovers
 	// onGuard shows each new guard to the fake. It is nil in a real client.
 	onGuard func(*Guard)
@@ -53,7 +53,7 @@ func newClient(service api.Service, config Config) *Client {
 		log:       config.logger,
 		service:   service,
 		activity:  activity,
-		scheduler: newScheduler(service, activity, config.logger),
+		keeper:    newKeeper(service, activity, config.logger),
 		leftovers: newLeftovers(activity, config.logger),
 	}
 }
@@ -133,9 +133,9 @@ func (c *Client) Close(ctx context.Context) error {
 	defer c.service.CloseIdleConnections()
 
 	c.activity.close()
-	c.scheduler.shutDown()
+	c.keeper.shutDown()
 	err := c.activity.wait(ctx)
-	unfreed := append(c.scheduler.abandon(), c.leftovers.abandon()...)
+	unfreed := append(c.keeper.abandon(), c.leftovers.abandon()...)
 	slices.Sort(unfreed)
 	unfreed = slices.Compact(unfreed)
 	if len(unfreed) > 0 {

@@ -122,10 +122,10 @@ func startLogged(t *testing.T) (*node, *leasehold.Client, logLines) {
 func TestAnOutageIsLoggedOnceAndSoIsAFailedRelease(t *testing.T) {
 	t.Parallel()
 	node, client, lines := startLogged(t)
-	node.next(batchPath, answer(502, ""), hangUp, hangUp)
+	node.next(renewPath, answer(502, ""), hangUp, hangUp)
 	guard := acquire(t, client, "a\nb", renewing)
 	parts := []string{"are failing", `in time" resource="a\nb"`, "back", "held again"}
-	// Each batch logs on a goroutine of its own, so the order is not certain.
+	// Each request logs on a goroutine of its own, so the order is not certain.
 	var logged strings.Builder
 	for range parts {
 		logged.WriteString(expect.Receive(t, lines))

@@ -8,8 +8,10 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"net/netip"
 	"net/url"
 	"os"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -23,7 +25,12 @@ const (
 	defaultTimeout = 15 * time.Second
 )
 
-// Config describes a [Client]. What is left out comes from the LEASEHOLD_* variables.
+// dashboardPage matches an address from the browser's address bar. Behind a gateway, /ui/prod may
+// be the prefix of a node, so a page below /ui counts only if it has a query or a fragment.
+var dashboardPage = regexp.MustCompile(`^(\w+://[^?#]+)/ui(/|(/[^/?#]*)?[?#].*)?$`)
+
+// Config describes a [Client]. What is left out comes from the LEASEHOLD_* variables. A blank
+// string counts as left out, except among the Servers.
 type Config struct {
 	// Servers are the URLs of all nodes, or of one address in front of them.
 	Servers []string
@@ -69,9 +76,17 @@ const (
 // logger is asked for each line, so that a later slog.SetDefault takes effect.
 func (c Config) logger() *slog.Logger { return cmp.Or(c.Logger, slog.Default()) }
 
+// given returns "" for a blank setting, such as a variable that a template has left unfilled.
+func given(setting string) string {
+	if strings.TrimSpace(setting) == "" {
+		return ""
+	}
+	return setting
+}
+
 func (c Config) clientID() string {
 	host, _ := os.Hostname() // The id is only a label, and the process id alone will do.
-	id := cmp.Or(c.ClientID, fmt.Sprintf("%s/%d", host, os.Getpid()))
+	id := cmp.Or(given(c.ClientID), fmt.Sprintf("%s/%d", host, os.Getpid()))
 	// JSON would replace such bytes too, and the grant would then seem to be another client's.
 	return strings.ToValidUTF8(id, "\ufffd")
 }
@@ -93,7 +108,7 @@ func (c Config) transport() (*transport.Transport, error) {
 	if err != nil {
 		return nil, err
 	}
-	headers, err := c.headers()
+	headers, err := c.headers(credential.IsSet(), proxy != nil)
 	if err != nil {
 		return nil, err
 	}
@@ -110,14 +125,21 @@ func (c Config) transport() (*transport.Transport, error) {
 }
 
 func (c Config) servers() ([]*url.URL, error) {
-	list := cmp.Or(strings.Join(c.Servers, ","), os.Getenv("LEASEHOLD_SERVER"), defaultServer)
+	list := strings.Join(c.Servers, ",")
+	// Only the variable may be blank. For blank Servers, the default could be another service.
+	if len(c.Servers) == 0 {
+		list = cmp.Or(strings.Trim(os.Getenv("LEASEHOLD_SERVER"), ", \t\r\n"), defaultServer)
+	}
 	// This comes before the split, because a password may have a comma.
 	if strings.Contains(list, "@") {
 		return nil, fmt.Errorf("the server %q must be a URL without a password", redact(list))
 	}
 	var servers []*url.URL
-	for _, server := range strings.Fields(strings.ReplaceAll(list, ",", " ")) {
-		parsed, ok := parseBaseURL(server)
+	for _, server := range strings.Split(list, ",") {
+		if server = strings.TrimSpace(server); server == "" {
+			continue
+		}
+		parsed, ok := parseBaseURL(serverURL(server))
 		if !ok {
 			return nil, fmt.Errorf("the server address %q is not a single URL like %s",
 				server, defaultServer)
@@ -130,30 +152,36 @@ func (c Config) servers() ([]*url.URL, error) {
 	return servers, nil
 }
 
+// serverURL also reads the address that a node prints, and the address of a page of its dashboard.
+func serverURL(text string) string {
+	// To another machine, plain HTTP could give the credential away.
+	address, _ := netip.ParseAddrPort(strings.Replace(text, "localhost:", "127.0.0.1:", 1))
+	if address.Addr().IsLoopback() {
+		return "http://" + text
+	}
+	return dashboardPage.ReplaceAllString(text, "$1")
+}
+
 // parseBaseURL leaves the parser's error out, because that would repeat a password.
 func parseBaseURL(text string) (*url.URL, bool) {
 	parsed, err := url.Parse(strings.TrimRight(text, "/"))
-	if err != nil || parsed.Host == "" || strings.ContainsAny(text, "?#") {
+	if err != nil || parsed.Hostname() == "" || strings.ContainsAny(text, "?# ") {
 		return nil, false
 	}
-	return parsed, parsed.Scheme == "http" || parsed.Scheme == "https"
+	port, err := strconv.ParseUint(cmp.Or(parsed.Port(), "80"), 10, 16)
+	return parsed, err == nil && port != 0 && (parsed.Scheme == "http" || parsed.Scheme == "https")
 }
 
 // proxy returns nil if there is none.
 func (c Config) proxy() (*url.URL, error) {
-	if c.Proxy == "" {
+	if given(c.Proxy) == "" {
 		return nil, nil
 	}
-	proxy, ok := parseBaseURL(c.Proxy)
-	if !ok || proxy.Scheme != "http" || proxy.Path != "" || !hasValidAddress(proxy) {
+	proxy, ok := parseBaseURL(strings.TrimSpace(c.Proxy))
+	if !ok || proxy.Scheme != "http" || proxy.Path != "" {
 		return nil, fmt.Errorf("the proxy %q is not a URL like http://host:3128", redact(c.Proxy))
 	}
 	return proxy, nil
-}
-
-func hasValidAddress(proxy *url.URL) bool {
-	port, err := strconv.ParseUint(cmp.Or(proxy.Port(), "80"), 10, 16)
-	return proxy.Hostname() != "" && err == nil && port != 0
 }
 
 // redact hides what may be a password in a URL that does not parse.
@@ -165,14 +193,14 @@ func redact(text string) string {
 }
 
 func (c Config) credential() (*transport.Credential, error) {
-	if c.Credential == "" && c.CredentialFile == "" {
+	if given(c.Credential) == "" && given(c.CredentialFile) == "" {
 		c.Credential = os.Getenv("LEASEHOLD_CREDENTIAL")
 		c.CredentialFile = os.Getenv("LEASEHOLD_CREDENTIAL_FILE")
 	}
 	switch {
-	case c.Credential != "":
+	case given(c.Credential) != "":
 		return transport.FixedCredential(c.Credential)
-	case c.CredentialFile != "":
+	case given(c.CredentialFile) != "":
 		return transport.FileCredential(c.CredentialFile)
 	}
 	return &transport.Credential{}, nil
@@ -180,7 +208,7 @@ func (c Config) credential() (*transport.Credential, error) {
 
 func (c Config) tlsConfig() (*tls.Config, error) {
 	config := cmp.Or(c.TLS.Clone(), &tls.Config{MinVersion: tls.VersionTLS12})
-	file := cmp.Or(c.CAFile, os.Getenv("LEASEHOLD_SERVER_CA"))
+	file := cmp.Or(given(c.CAFile), given(os.Getenv("LEASEHOLD_SERVER_CA")))
 	if file == "" || config.RootCAs != nil {
 		return config, nil
 	}

@@ -36,9 +36,12 @@ type Guard struct {
 	isLossLogged atomic.Bool
 	isLeftover   atomic.Bool
 
-	mu    sync.Mutex
-	lease renewal.Lease
-	// err is set when the lease stops being active, and the contexts are cancelled with it.
+	// timer and due are the guard's entries in the keeper's heaps. The keeper's mutex protects them.
+	timer, due heapEntry
+
+	mu      sync.Mutex
+	renewal renewal.Renewal
+	// err is set when the renewal stops being active, and the contexts are cancelled with it.
 	err      error
 	contexts map[*guardContext]struct{}
 }
@@ -73,7 +76,7 @@ func (g *Guard) Header() http.Header {
 // Remaining is how long the lock is certain to last from now: 0 once it is lost or released.
 func (g *Guard) Remaining() time.Duration {
 	s := g.snapshot()
-	return s.lease.Remaining(s.now)
+	return s.renewal.Remaining(s.now)
 }
 
 // State reads the clock, so it is right even straight after a pause of the process.
@@ -81,7 +84,7 @@ func (g *Guard) State() State {
 	switch s := g.snapshot(); {
 	case s.err != nil:
 		return Lost
-	case s.lease.Failure() != nil:
+	case s.renewal.Failure() != nil:
 		return Uncertain
 	}
 	return Held
@@ -92,37 +95,41 @@ func (g *Guard) Check() error { return g.snapshot().err }
 
 // snapshot is a copy of a guard's state at one time.
 type snapshot struct {
-	now   clock.Instant
-	lease renewal.Lease
-	err   error
+	now     clock.Instant
+	renewal renewal.Renewal
+	err     error
 }
 
 // loss is the guard's error if the lock was lost before its work ended, or else nil.
 func (s *snapshot) loss() error {
-	if s.lease.Loss() == nil {
+	if s.renewal.Loss() == nil {
 		return nil
 	}
 	return s.err
 }
 
 func (g *Guard) snapshot() snapshot {
-	return g.update(func(*renewal.Lease, clock.Instant) {})
+	return g.update(func(*renewal.Renewal, clock.Instant) {})
 }
 
-// update is the only way to the lease. It applies the passing of time and then the event, and ends
-// the guard's contexts if the lock is no longer held.
-func (g *Guard) update(event func(lease *renewal.Lease, now clock.Instant)) snapshot {
+// update is the only way to the renewal. It applies the passing of time and then the event, and
+// ends the guard's contexts if the lock is no longer held.
+//
+// So every question to a guard reads the clocks. If the guard relied on the keeper's timer, the
+// application could run before that timer after a pause of the process, and see a lost lock as
+// held. See docs/client-design.md.
+func (g *Guard) update(event func(r *renewal.Renewal, now clock.Instant)) snapshot {
 	g.mu.Lock()
 	now := clock.Now()
-	g.lease.Advance(now)
-	event(&g.lease, now)
+	g.renewal.Advance(now)
+	event(&g.renewal, now)
 	var ended map[*guardContext]struct{}
-	if g.err == nil && g.lease.Phase() != renewal.Active {
+	if g.err == nil && g.renewal.Phase() != renewal.Active {
 		g.err = g.endError()
 		ended = g.contexts
 		g.contexts = nil
 	}
-	s := snapshot{now: now, lease: g.lease, err: g.err}
+	s := snapshot{now: now, renewal: g.renewal, err: g.err}
 	g.mu.Unlock()
 
 	// Cancelling a context calls its parent, which may check this very guard.
@@ -134,15 +141,15 @@ func (g *Guard) update(event func(lease *renewal.Lease, now clock.Instant)) snap
 
 // lose has the effect of a renewal that is answered with the problem.
 func (g *Guard) lose(problem *api.Problem) {
-	g.update(func(lease *renewal.Lease, now clock.Instant) { lease.Refused(now, problem, 0) })
-	g.client.scheduler.pass()
+	g.update(func(r *renewal.Renewal, now clock.Instant) { r.Refused(now, problem, 0) })
+	g.client.keeper.replan(g)
 }
 
 func (g *Guard) endError() error {
 	if g.client == nil {
 		return neverAcquiredError()
 	}
-	if cause := g.lease.Loss(); cause != nil {
+	if cause := g.renewal.Loss(); cause != nil {
 		return lostError(g.grant.Resource, cause)
 	}
 	return NewError(ErrLost, "", "the lock "+strconv.Quote(g.grant.Resource)+" was released")

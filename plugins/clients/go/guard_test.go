@@ -47,8 +47,7 @@ func TestMaxHoldEndsTheContextsAndFreesTheLockOfWorkThatHangs(t *testing.T) {
 	defer cancel()
 	expect.Receive(t, derived.Done())
 	expect.Is(t, context.Cause(derived), leasehold.ErrLost)
-	expect.Eventually(t, func() bool { return len(node.seen(batchPath)) > 0 })
-	expect.Equal(t, node.seen(batchPath)[0].Operations[0].Verb, "release")
+	expect.Eventually(t, func() bool { return len(node.seen(releasePath)) > 0 })
 }
 
 func TestAPanicReleasesTheLock(t *testing.T) {

@@ -1,6 +1,7 @@
 package leasehold
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"regexp"
@@ -14,28 +15,18 @@ const maxHeaderBytes = 16 << 10
 var (
 	headerName  = regexp.MustCompile("^[A-Za-z0-9!#$%&'*+.^_`|~-]+$")
 	headerValue = regexp.MustCompile("^[\t -~]*$")
-	// The client sets these, or they would change how a request is framed.
+	// The client sets these headers, or they would change how a request is framed or answered. All
+	// names that begin with Leasehold- are reserved too.
 	reservedHeaders = []string{
-		"Accept-Encoding",
-		"Authorization",
-		"Connection",
-		"Content-Encoding",
-		"Content-Length",
-		"Content-Type",
-		"Expect",
-		"Host",
-		"Leasehold-Correlation-Id",
-		"Leasehold-Timeout-Ms",
-		"Proxy-Authorization",
-		"Trailer",
-		"Transfer-Encoding",
-		"Upgrade",
-		"User-Agent",
+		"Accept-Encoding", "Connection", "Content-Encoding", "Content-Length", "Content-Type",
+		"Expect", "Host", "If-Match", "If-None-Match", "Keep-Alive", "Te", "Trailer",
+		"Transfer-Encoding", "Upgrade", "User-Agent",
 	}
 )
 
-// headers returns a copy with canonical names. No error shows a value, which may be a secret.
-func (c Config) headers() (http.Header, error) {
+// headers returns a copy with canonical names, and without blank values. No error shows a value,
+// which may be a secret.
+func (c Config) headers(hasCredential, hasProxy bool) (http.Header, error) {
 	checked := http.Header{}
 	size := 0
 	for name, values := range c.Headers {
@@ -43,12 +34,21 @@ func (c Config) headers() (http.Header, error) {
 			return nil, err
 		}
 		for _, value := range values {
+			if value = strings.TrimSpace(value); value == "" {
+				continue
+			}
 			if !headerValue.MatchString(value) {
 				return nil, fmt.Errorf("the value of the header %q is not one line of printable ASCII", name)
 			}
 			checked.Add(name, value)
 			size += len(name) + len(value)
 		}
+	}
+	if hasCredential && checked.Get("Authorization") != "" {
+		return nil, errors.New(`the header "Authorization" cannot be set beside a credential`)
+	}
+	if hasProxy && checked.Get("Proxy-Authorization") != "" {
+		return nil, errors.New(`the header "Proxy-Authorization" cannot be set beside a Proxy`)
 	}
 	if size > maxHeaderBytes {
 		return nil, fmt.Errorf("the headers have %d bytes, and the limit is %d", size, maxHeaderBytes)
@@ -64,7 +64,8 @@ func validateHeaderName(name string) error {
 	if !headerName.MatchString(name) {
 		return fmt.Errorf("%q is not the name of a header", name)
 	}
-	if slices.Contains(reservedHeaders, http.CanonicalHeaderKey(name)) {
+	canonical := http.CanonicalHeaderKey(name)
+	if slices.Contains(reservedHeaders, canonical) || strings.HasPrefix(canonical, "Leasehold-") {
 		return fmt.Errorf("only the client itself may set the header %q", name)
 	}
 	return nil

@@ -24,7 +24,7 @@ func TestEveryRequestHasTheHeadersAsTheyWereAtTheStart(t *testing.T) {
 		values[0] = "changed"
 	}
 	guard := acquire(t, client, "a", renewing)
-	expect.Eventually(t, func() bool { return len(node.seen(batchPath)) > 0 })
+	expect.Eventually(t, func() bool { return len(node.seen(renewPath)) > 0 })
 	expect.NoError(t, guard.Release())
 
 	caller, cancel := context.WithCancel(ctx)
@@ -33,7 +33,7 @@ func TestEveryRequestHasTheHeadersAsTheyWereAtTheStart(t *testing.T) {
 	node.next(probePath, interrupt(cancel))
 	expect.Is(t, client.Do(caller, "a", patient, nothing), context.Canceled)
 	expect.NoError(t, client.Close(ctx))
-	for _, path := range []string{acquirePath, batchPath, releasePath, probePath, withdrawPath} {
+	for _, path := range []string{acquirePath, renewPath, releasePath, probePath, withdrawPath} {
 		expect.Equal(t, node.seen(path)[0].header.Get(keyHeader), "secret")
 	}
 }
@@ -64,7 +64,7 @@ func TestAProxysTunnelIsOpenedWithoutTheHeaders(t *testing.T) {
 func TestABadHeaderIsNamedWithoutItsValue(t *testing.T) {
 	for message, headers := range map[string]http.Header{
 		`the value of the header "Lines"`:     {"Lines": {"secret\r\nOther: x"}},
-		`the value of the header "Second"`:    {"Second": {"x", "secret\n"}},
+		`the value of the header "Second"`:    {"Second": {"x", "secret\nx"}},
 		`the value of the header "Umlaut"`:    {"Umlaut": {"secret ü"}},
 		`"Key:..." is not the name`:           {"Key: secret": nil},
 		`"" is not the name`:                  {"": {"secret"}},
@@ -84,7 +84,8 @@ func TestNoHeaderOfTheClientCanBeSet(t *testing.T) {
 	config := leasehold.Config{Servers: []string{node.URL}, Credential: "word", Proxy: proxy}
 	acquire(t, connect(t, config), "a", once)
 	for name, values := range node.seen(acquirePath)[0].header {
-		_, err := leasehold.New(leasehold.Config{Headers: http.Header{name: values}})
+		config.Headers = http.Header{name: values}
+		_, err := leasehold.New(config)
 		expect.Is(t, err, leasehold.ErrInvalid)
 	}
 }

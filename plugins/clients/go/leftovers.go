@@ -71,7 +71,7 @@ func (l *leftovers) enqueue(entry leftover) bool {
 
 func (l *leftovers) workOff(entry leftover) {
 	for hasMore := true; hasMore; {
-		err := entry.free(l.ctx, time.Now().Add(transport.MaxAttempt))
+		err := entry.free(l.ctx, time.Now().Add(transport.AttemptMax))
 		l.log().Debug("leasehold: repeated a release", "resource", entry.resource, "error", err)
 		isSettled := api.IsDefinite(err)
 		if !isSettled && clock.Sleep(l.ctx, leftoverPause+rand.N(leftoverPause)) != nil {

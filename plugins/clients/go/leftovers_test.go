@@ -64,11 +64,11 @@ func (r releaser) Release(context.Context, api.GrantID, time.Time) error {
 	return nil
 }
 
-func (r releaser) Batch(
-	_ context.Context, batch api.Batch, _ api.Patience,
-) ([]api.Result, api.Delivery, error) {
-	r.verbs <- batch.Operations[0].Verb
-	return make([]api.Result, 1), api.Delivery{}, nil
+func (r releaser) Keep(
+	_ context.Context, operations []api.Operation, _ api.Limits,
+) ([]api.Result, error) {
+	r.verbs <- operations[0].Verb
+	return make([]api.Result, 1), nil
 }
 
 func TestAJobThatHasLostItsLockReleasesItAfterAtLeast(t *testing.T) {
@@ -77,8 +77,8 @@ func TestAJobThatHasLostItsLockReleasesItAfterAtLeast(t *testing.T) {
 	client := newClient(service, Config{})
 	now := clock.Now()
 	expired := renewal.New(now, now, 0, renewal.Terms{TTL: time.Hour, AtLeast: time.Second})
-	guard := &Guard{client: client, lease: expired}
-	client.scheduler.add(guard)
+	guard := &Guard{client: client, renewal: expired}
+	client.keeper.add(guard)
 	expect.Is(t, guard.endTask(context.Background()), ErrLost)
 	expect.Equal(t, expect.Receive(t, service.verbs), api.Release)
 }

@@ -52,9 +52,9 @@ func (g *Guard) logLoss(loss error) {
 	if loss == nil || g.isLossLogged.Load() {
 		return
 	}
-	// A pass logs all locks that were lost together in one line. It misses only a loss that the
-	// answer to the release has shown, or that of a guard which the scheduler has forgotten.
-	g.client.scheduler.pass()
+	// The keeper logs all locks that were lost together in one line. It misses only a loss that the
+	// answer to the release has shown, or that of a guard which the keeper has forgotten.
+	g.client.keeper.replan(g)
 	var lost tally
 	lost.addLoss(g, loss)
 	lost.log(g.client.log(), slog.LevelWarn, messageLost)

@@ -24,6 +24,7 @@ const (
 	releasePath  = "/v1/release-lock"
 	withdrawPath = "/v1/withdraw"
 	cancelPath   = "/v1/cancel-wait"
+	renewPath    = "/v1/renew-lock"
 	batchPath    = "/v1/batch"
 	grantsPath   = "/v1/grants"
 )
@@ -100,6 +101,8 @@ func (n *node) record(path string, got request) http.HandlerFunc {
 	switch path {
 	case acquirePath:
 		return grant(got.Resource, got.ClientID, got.Mode, got.TTL, len(n.requests[path]))
+	case renewPath:
+		return renewed
 	case batchPath:
 		result := `,{"renewed":{"valid_for_ms":36000000},"released":{"released":true}}`
 		return answer(200, `{"results":[`+strings.Repeat(result, len(got.Operations))[1:]+`]}`)
@@ -134,6 +137,8 @@ func answer(status int, body string) http.HandlerFunc {
 		_, _ = io.WriteString(w, body)
 	}
 }
+
+var renewed = answer(200, `{"valid_for_ms":36000000}`)
 
 func grant(resource, clientID string, mode api.Mode, ttl api.Millis, token int) http.HandlerFunc {
 	format := `{"resource":%q,"client_id":%q,"mode":%q,"ttl_ms":%d,"token":%d,"valid_for_ms":3600000}`

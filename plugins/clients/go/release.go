@@ -29,7 +29,7 @@ func (c *Client) Release(ctx context.Context, resource string, token int64) (boo
 		return false, closedError()
 	}
 	grant := api.GrantID{Resource: resource, Token: token}
-	if own := c.scheduler.find(grant); own != nil {
+	if own := c.keeper.find(grant); own != nil {
 		// The guard is lost first, so that it is never valid beside a successor.
 		own.lose(api.ReleasedByToken())
 		if errors.Is(context.Cause(ctx), own.Check()) {
@@ -71,9 +71,9 @@ func (g *Guard) ReleaseContext(ctx context.Context) error {
 	if g.isReleased.Swap(true) {
 		return nil
 	}
-	s := g.update(func(lease *renewal.Lease, now clock.Instant) {
-		lease.WaiveAtLeast()
-		lease.EndWork(now)
+	s := g.update(func(r *renewal.Renewal, now clock.Instant) {
+		r.WaiveAtLeast()
+		r.EndWork(now)
 	})
 	if errors.Is(context.Cause(ctx), s.err) {
 		var cancel context.CancelFunc
@@ -99,7 +99,7 @@ func (g *Guard) endTask(ctx context.Context) (loss error) {
 	if g.isReleased.Swap(true) {
 		return nil
 	}
-	pending, loss := g.release(ctx, g.update((*renewal.Lease).EndWork))
+	pending, loss := g.release(ctx, g.update((*renewal.Renewal).EndWork))
 	if pending != nil {
 		awaitBriefly(pending)
 	}
@@ -108,7 +108,7 @@ func (g *Guard) endTask(ctx context.Context) (loss error) {
 
 // releaseUnused frees a lock under which no work has run, without waiting for atLeast.
 func (g *Guard) releaseUnused(ctx context.Context) {
-	g.update(func(lease *renewal.Lease, _ clock.Instant) { lease.WaiveAtLeast() })
+	g.update(func(r *renewal.Renewal, _ clock.Instant) { r.WaiveAtLeast() })
 	_ = g.endTask(ctx) // Without work, a loss does no harm.
 }
 
@@ -120,12 +120,12 @@ func (g *Guard) release(ctx context.Context, s snapshot) (pending <-chan struct{
 	}
 	loss = s.loss()
 	g.logLoss(loss)
-	if s.lease.Phase() == renewal.Kept {
-		// The scheduler has forgotten a lock that was lost for want of renewals.
-		g.client.scheduler.add(g)
+	if s.renewal.Phase() == renewal.Kept {
+		// The keeper has forgotten a lock that was lost for want of renewals.
+		g.client.keeper.add(g)
 	}
-	if s.lease.Phase() != renewal.Releasing {
-		g.client.scheduler.reschedule(g)
+	if s.renewal.Phase() != renewal.Releasing {
+		g.client.keeper.replan(g)
 		return nil, loss
 	}
 	if ctx.Err() != nil {
@@ -147,25 +147,25 @@ func (g *Guard) releaseInBackground(ctx context.Context) <-chan struct{} {
 
 func (g *Guard) sendRelease(ctx context.Context) error {
 	// The caller is not kept for longer than the lock would last by itself.
-	timeout := min(g.grant.TTL.Duration(), transport.MaxAttempt)
+	timeout := min(g.grant.TTL.Duration(), transport.AttemptMax)
 	return g.client.service.Release(ctx, g.grant.GrantID, time.Now().Add(timeout))
 }
 
 // recordRelease applies and logs the outcome of a release. It returns a loss that the answer shows.
 func (g *Guard) recordRelease(err error) error {
-	defer g.client.scheduler.reschedule(g)
+	defer g.client.keeper.replan(g)
 	if err != nil && !endsGrant(err) {
 		g.client.log().Warn(messageReleaseFailed, "resource", g.Resource(), "error", err)
 		if !api.IsDefinite(err) {
 			g.repeatRelease()
 		}
-		g.update(func(lease *renewal.Lease, _ clock.Instant) { lease.Abandon() })
+		g.update(func(r *renewal.Renewal, _ clock.Instant) { r.Abandon() })
 		return nil
 	}
-	s := g.update(func(lease *renewal.Lease, _ clock.Instant) { lease.Released() })
+	s := g.update(func(r *renewal.Renewal, _ clock.Instant) { r.Released() })
 	problem, hadEnded := api.AsProblem(err)
 	// An expiry after the validity has come after the work too.
-	if !hadEnded || (problem.How == "expired" && s.lease.Validity(s.now) == 0) {
+	if !hadEnded || (problem.How == "expired" && s.renewal.Validity(s.now) == 0) {
 		return nil
 	}
 	loss := lostError(g.Resource(), problem)
@@ -173,7 +173,7 @@ func (g *Guard) recordRelease(err error) error {
 	return loss
 }
 
-// repeatRelease leaves a failed release to the client's queue. Call it before the lease is
+// repeatRelease leaves a failed release to the client's queue. Call it before the grant is
 // abandoned, so that [Client.Close] always has something to wait for.
 func (g *Guard) repeatRelease() {
 	// The work may release a lock whose longest hold has failed to.
@@ -185,7 +185,7 @@ func (g *Guard) repeatRelease() {
 func (g *Guard) free(ctx context.Context, deadline time.Time) error {
 	_, err := g.client.service.ReleaseByToken(ctx, g.grant.GrantID, deadline)
 	if err == nil || endsGrant(err) {
-		g.update(func(lease *renewal.Lease, _ clock.Instant) { lease.Released() })
+		g.update(func(r *renewal.Renewal, _ clock.Instant) { r.Released() })
 	}
 	return err
 }

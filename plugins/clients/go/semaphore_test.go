@@ -21,7 +21,7 @@ func TestAPermitHasTheLowestFreeSlot(t *testing.T) {
 	expect.Is(t, client.Do(ctx, "a", withPermits(3), nothing), leasehold.ErrNotAcquired)
 
 	nested := withPermits(1)
-	nested.Wait = expect.Patience
+	nested.Wait = expect.Timeout
 	nested.Holding = []*leasehold.Guard{first}
 	err := client.Do(ctx, "a", nested, nothing)
 	expect.Equal(t, expect.As[*leasehold.Error](t, err).Code, "would_deadlock")

@@ -8,7 +8,7 @@ import (
 func init() {
 	testhook.NewClient = func(service api.Service, id string, onGuard func(int64, testhook.Lose)) any {
 		client := newClient(service, Config{ClientID: id})
-		client.scheduler.alarm.RuntimeOnly = true
+		client.keeper.alarm.RuntimeOnly = true
 		client.onGuard = func(g *Guard) { onGuard(g.Token(), g.lose) }
 		return client
 	}

@@ -65,13 +65,28 @@ func TestALastingForeignAnswerFailsOnceEveryServerHasGivenOne(t *testing.T) {
 func TestAForeignAnswerToARenewalEndsNoLock(t *testing.T) {
 	t.Parallel()
 	node, client := start(t)
-	node.next(batchPath,
+	node.next(renewPath,
 		answer(410, `{"code":"grant_ended"}`),
-		answer(200, `{"results":[{}]}`),
-		answer(200, `{"results":[{"problem":{"code":"grant_ended"}}]}`),
+		answer(200, `{}`),
+		answer(404, ""),
 	)
 	guard := acquire(t, client, "a", renewing)
 	expect.Eventually(t, func() bool { return guard.Remaining() > time.Hour })
+}
+
+func TestLeaseholdsAnswerToASingleRenewalEndsTheLock(t *testing.T) {
+	node, client := start(t)
+	node.next(renewPath, problem(410, "grant_ended", 0))
+	guard := acquire(t, client, "a", renewing)
+	expect.Receive(t, guard.Context(ctx).Done())
+	expect.Equal(t, expect.As[*leasehold.Error](t, guard.Check()).Code, "grant_ended")
+}
+
+func TestTheDetailOfA404ReachesTheCaller(t *testing.T) {
+	node, client := start(t)
+	node.next(acquirePath, answer(404,
+		`{"type":"urn:leasehold:problem:not_found","code":"not_found","detail":"remove /v1"}`))
+	expect.Contains(t, client.Do(ctx, "a", patient, nothing).Error(), "remove /v1")
 }
 
 func TestAnAnswerCountsAfterTheNextAttemptHasBegun(t *testing.T) {
@@ -80,13 +95,13 @@ func TestAnAnswerCountsAfterTheNextAttemptHasBegun(t *testing.T) {
 	nextBegun, begin := context.WithCancel(ctx)
 	defer begin()
 	announced := make(chan string, 1)
-	node.next(batchPath, func(w http.ResponseWriter, r *http.Request) {
+	node.next(renewPath, func(w http.ResponseWriter, r *http.Request) {
 		announced <- r.Header.Get("Leasehold-Timeout-Ms")
 		<-nextBegun.Done()
-		answer(200, `{"results":[{"renewed":{"valid_for_ms":36000000}}]}`)(w, r)
+		renewed(w, r)
 	})
 	for range 100 {
-		node.next(batchPath, interrupt(begin))
+		node.next(renewPath, interrupt(begin))
 	}
 	guard := acquire(t, client, "a", renewing)
 	expect.Eventually(t, func() bool { return guard.Remaining() > time.Hour })
@@ -98,7 +113,7 @@ func TestARenewalThatALaterOneHasOvertakenHangsUp(t *testing.T) {
 	t.Parallel()
 	node, client := start(t)
 	hungUp := make(chan struct{})
-	node.next(batchPath, func(_ http.ResponseWriter, r *http.Request) {
+	node.next(renewPath, func(_ http.ResponseWriter, r *http.Request) {
 		<-r.Context().Done()
 		close(hungUp)
 	})

@@ -68,7 +68,7 @@ func (w *withdrawal) free(ctx context.Context, deadline time.Time) error {
 		RequestID: w.request.RequestID,
 		Resource:  w.request.Resource,
 	}
-	if err := service.Withdraw(ctx, request, deadline); !errors.Is(err, api.ErrUnknownRoute) {
+	if err := service.Withdraw(ctx, request, deadline); !errors.Is(err, api.ErrRouteRefused) {
 		return err
 	}
 	// On a slow network, what is left of the time might never suffice.
@@ -84,6 +84,8 @@ func (w *withdrawal) freeInSteps(ctx context.Context, deadline time.Time) error 
 	if err != nil || wasQueued {
 		return err
 	}
+	// A clean-up must not queue behind acquires, so this repeat takes no turn.
+	w.request.IsWaiter = true
 	grant, _, err := service.Acquire(ctx, func() api.Acquire { return w.request }, deadline)
 	if problem, ok := api.AsProblem(err); ok && (problem.Code == api.CodeHeld || problem.EndsGrant()) {
 		return nil

@@ -102,17 +102,17 @@ func (service) GapBefore(context.Context, api.GrantID, time.Time) (time.Duration
 	return api.NoEarlierGrant, nil
 }
 
-func (s service) Batch(
-	_ context.Context, batch api.Batch, _ api.Patience,
-) ([]api.Result, api.Delivery, error) {
-	results := make([]api.Result, len(batch.Operations))
-	for i, operation := range batch.Operations {
+func (s service) Keep(
+	_ context.Context, operations []api.Operation, _ api.Limits,
+) ([]api.Result, error) {
+	results := make([]api.Result, len(operations))
+	for i, operation := range operations {
 		if operation.Verb == api.Release {
 			s.fake.release(operation.GrantID)
 		}
-		results[i].ValidFor = validity
+		results[i] = api.Result{ValidFor: validity, SentAt: clock.Now()}
 	}
-	return results, api.Delivery{SentAt: clock.Now()}, nil
+	return results, nil
 }
 
 func (service) IsAddressPlausible() bool { return true }

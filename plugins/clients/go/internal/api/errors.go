@@ -16,8 +16,9 @@ const (
 	CodeGrantEnded    = "grant_ended"
 )
 
-// ErrUnknownRoute means that a gateway does not pass the route on.
-var ErrUnknownRoute = errors.New("the server does not know the route")
+// ErrRouteRefused means that a gateway or an older service does not accept a batch or a withdrawal.
+// The caller has another way, so the application never sees this error.
+var ErrRouteRefused = errors.New("the server refuses the route")
 
 // Holder is a client that holds a lock.
 type Holder = struct {

@@ -1,10 +1,11 @@
 package api
 
+import "leasehold.invalid/leasehold.git/plugins/clients/go/internal/clock"
+
 // The service's limits on one request.
 const (
-	MaxOperations = 256
-	MaxHolding    = 256
-	MaxPermits    = 1024
+	MaxHolding = 256
+	MaxPermits = 1024
 )
 
 // Mode says whether a grant admits other holders.
@@ -41,6 +42,8 @@ type Acquire struct {
 	// IsPlain is set for the first use of a request id, without permits or holding. Only such a
 	// request may join a batch.
 	IsPlain bool `json:"-"`
+	// IsWaiter is set if the request is sent without a turn.
+	IsWaiter bool `json:"-"`
 }
 
 // Grant is the answer to an [Acquire].
@@ -99,6 +102,7 @@ type Operation struct {
 type Result struct {
 	// Problem is nil if the operation was done.
 	Problem *Problem
-	// ValidFor is the validity that a renewal gives.
+	// ValidFor is the validity that a renewal gives, counted from SentAt.
 	ValidFor Millis
+	SentAt   clock.Instant
 }

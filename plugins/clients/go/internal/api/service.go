@@ -19,7 +19,7 @@ import (
 type Service interface {
 	// Acquire calls request for each attempt, because the time left to wait shrinks.
 	Acquire(ctx context.Context, request func() Acquire, deadline time.Time) (Grant, Delivery, error)
-	// Withdraw can also fail with [ErrUnknownRoute].
+	// Withdraw can also fail with [ErrRouteRefused].
 	Withdraw(ctx context.Context, request Withdraw, deadline time.Time) error
 	// CancelWait reports whether the request was in the queue.
 	CancelWait(ctx context.Context, request CancelWait, deadline time.Time) (bool, error)
@@ -32,19 +32,20 @@ type Service interface {
 	// GapBefore returns the time between the grant and the one before it in its lock's history.
 	// That is [NoEarlierGrant] if there is none, and zero if the grant is not the newest.
 	GapBefore(ctx context.Context, grant GrantID, deadline time.Time) (time.Duration, error)
-	// Batch makes one attempt, and returns a result for each operation.
-	Batch(ctx context.Context, batch Batch, patience Patience) ([]Result, Delivery, error)
+	// Keep makes one attempt at some renewals and releases, and returns a result for each. A single
+	// operation goes to its own route. A batch can also fail with [ErrRouteRefused].
+	Keep(ctx context.Context, operations []Operation, limits Limits) ([]Result, error)
 	// IsAddressPlausible reports whether any attempt has ended otherwise than by a lasting failure.
 	// A wait is silent, so a standby may have reached Leasehold without an answer.
 	IsAddressPlausible() bool
 	CloseIdleConnections()
 }
 
-// Patience has the terms of an attempt that runs on after its time-out.
-type Patience struct {
+// Limits are those of an attempt that stays open after its time-out.
+type Limits struct {
 	Timeout time.Duration
-	// Limit ends the attempt. The service is told of it.
-	Limit time.Duration
+	// HangUpAfter ends the attempt. The service is told of this limit.
+	HangUpAfter time.Duration
 	// OnOverdue is called at the time-out, at most once, and returns before the attempt does.
 	OnOverdue func(failure error)
 }
@@ -57,6 +58,8 @@ type Delivery struct {
 	InDoubt bool
 	// BatchEnded is nil unless the call has given up on a batch. It is closed when that has ended.
 	BatchEnded <-chan struct{}
+	// IsWaiter is the value for [Acquire.IsWaiter] in the next request of the same acquisition.
+	IsWaiter bool
 }
 
 // Forever outlasts any process, and is short enough that a sum of two does not overflow.

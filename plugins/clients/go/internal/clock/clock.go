@@ -6,21 +6,31 @@ import (
 	"time"
 )
 
+var origin = time.Now()
+
 // Instant is a reading of every clock.
 type Instant struct {
 	// Boot runs through a suspend. It is zero where the system has no such clock.
-	Boot time.Duration
-	time time.Time
+	Boot      time.Duration
+	Monotonic time.Duration
+	Wall      time.Duration
 }
 
 // Now reads the clocks.
-func Now() Instant { return Instant{Boot: boot(), time: time.Now()} }
+func Now() Instant {
+	now := time.Now()
+	return Instant{Boot: boot(), Monotonic: now.Sub(origin), Wall: time.Duration(now.UnixNano())}
+}
 
 // Since is the most time that any clock has counted. A step of the wall clock may be the only
 // trace of a paused machine.
 func (at Instant) Since(earlier Instant) time.Duration {
-	wall := at.time.Round(0).Sub(earlier.time.Round(0))
-	return max(at.Boot-earlier.Boot, at.time.Sub(earlier.time), wall)
+	return max(at.SteadySince(earlier), at.Wall-earlier.Wall)
+}
+
+// SteadySince is like Since, but leaves the wall clock out.
+func (at Instant) SteadySince(earlier Instant) time.Duration {
+	return max(at.Boot-earlier.Boot, at.Monotonic-earlier.Monotonic)
 }
 
 // Sleep pauses, and returns the context's error if that ends first.

@@ -9,10 +9,11 @@ import (
 )
 
 func TestTheClockThatHasCountedMostDecides(t *testing.T) {
-	before := Instant{time: time.Unix(100, 0)}
-	setForward := Instant{Boot: time.Second, time: time.Unix(160, 0)}
-	setBack := Instant{Boot: time.Second, time: time.Unix(40, 0)}
+	before := Instant{Wall: 100 * time.Second}
+	setForward := Instant{Boot: time.Second, Wall: 160 * time.Second}
+	setBack := Instant{Boot: time.Second, Wall: 40 * time.Second}
 	expect.Equal(t, setForward.Since(before), time.Minute)
+	expect.Equal(t, setForward.SteadySince(before), time.Second)
 	expect.Equal(t, setBack.Since(before), time.Second)
 }
 

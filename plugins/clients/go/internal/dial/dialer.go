@@ -36,17 +36,17 @@ func New() *Dialer {
 	}
 }
 
-type patienceKey struct{}
+type overtimeKey struct{}
 
-type patience struct {
+type overtime struct {
 	onTimeout func()
 	// Package http passes on the values of a request's context, but not its end.
 	ended <-chan struct{}
 }
 
-// WithPatience lets a dial report its time-out, and go on until the context ends.
-func WithPatience(ctx context.Context, onTimeout func()) context.Context {
-	return context.WithValue(ctx, patienceKey{}, patience{onTimeout, ctx.Done()})
+// WithOvertime lets a dial report its time-out, and go on until the context ends.
+func WithOvertime(ctx context.Context, onTimeout func()) context.Context {
+	return context.WithValue(ctx, overtimeKey{}, overtime{onTimeout, ctx.Done()})
 }
 
 // DialContext is like [net.Dialer.DialContext].
@@ -91,7 +91,7 @@ func (d *Dialer) race(
 	timeout := time.NewTimer(connectTimeout)
 	defer timeout.Stop()
 	var failures []error
-	var patienceEnded <-chan struct{}
+	var overtimeEnded <-chan struct{}
 	for next := 0; len(failures) < len(addresses); next++ {
 		var isSlow <-chan time.Time
 		if next < len(addresses) {
@@ -108,13 +108,13 @@ func (d *Dialer) race(
 		case <-isSlow:
 			d.resolver.demote(addresses[next])
 		case <-timeout.C:
-			caller, isPatient := ctx.Value(patienceKey{}).(patience)
-			if !isPatient {
+			caller, hasOvertime := ctx.Value(overtimeKey{}).(overtime)
+			if !hasOvertime {
 				return nil, errTimeout
 			}
-			patienceEnded = caller.ended
+			overtimeEnded = caller.ended
 			caller.onTimeout()
-		case <-patienceEnded:
+		case <-overtimeEnded:
 			return nil, errTimeout
 		case <-ctx.Done():
 			return nil, ctx.Err()

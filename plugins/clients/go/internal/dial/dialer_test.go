@@ -77,14 +77,14 @@ func TestSilentAndRefusingAddressesArePassedOver(t *testing.T) {
 	expect.Equal(t, conn, alive)
 }
 
-func TestAPatientDialOutlastsItsTimeout(t *testing.T) {
+func TestADialWithOvertimeOutlastsItsTimeout(t *testing.T) {
 	timedOut := make(chan struct{})
 	dialer := New()
 	dialer.connect = func(context.Context, string, string) (net.Conn, error) {
 		<-timedOut
 		return &net.TCPConn{}, nil
 	}
-	patient := WithPatience(context.Background(), func() { close(timedOut) })
-	_, err := dialer.DialContext(patient, "tcp", "127.0.0.1:1")
+	withOvertime := WithOvertime(context.Background(), func() { close(timedOut) })
+	_, err := dialer.DialContext(withOvertime, "tcp", "127.0.0.1:1")
 	expect.NoError(t, err)
 }

@@ -14,7 +14,7 @@ const (
 	// After that, the last good addresses are used.
 	lookupGrace = 20 * time.Millisecond
 	// It leaves the system's resolver time to turn to its second name server, which takes 5 s.
-	firstLookupPatience = 7 * time.Second
+	firstLookupTimeout = 7 * time.Second
 	// A lookup goes on so long for later connections, which covers three name servers.
 	lookupTimeout = 30 * time.Second
 )
@@ -35,9 +35,9 @@ func (r *resolver) resolve(ctx context.Context, host string) ([]string, error) {
 	if _, err := netip.ParseAddr(host); err == nil || host == "" {
 		return []string{host}, nil
 	}
-	patience := firstLookupPatience
+	limit := firstLookupTimeout
 	if len(r.addresses(host)) > 0 {
-		patience = lookupGrace
+		limit = lookupGrace
 	}
 	outcome := make(chan error, 1)
 	go func() { outcome <- r.refresh(host) }()
@@ -45,7 +45,7 @@ func (r *resolver) resolve(ctx context.Context, host string) ([]string, error) {
 	var err error
 	select {
 	case err = <-outcome:
-	case <-time.After(patience):
+	case <-time.After(limit):
 		err = &net.DNSError{Err: "no answer in time", Name: host, IsTimeout: true}
 	case <-ctx.Done():
 		return nil, ctx.Err()

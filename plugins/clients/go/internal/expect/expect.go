@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// Patience is how long a test waits for what must happen. It leaves room for a slow machine.
-const Patience = time.Minute
+// Timeout is how long a test waits for what must happen. It leaves room for a slow machine.
+const Timeout = time.Minute
 
 // Equal fails the test unless both are equal.
 func Equal[T comparable](t testing.TB, got, want T) {
@@ -56,7 +56,7 @@ func Receive[T any](t testing.TB, channel <-chan T) (value T) {
 	t.Helper()
 	select {
 	case value = <-channel:
-	case <-time.After(Patience):
+	case <-time.After(Timeout):
 		t.Fatal("nothing was received")
 	}
 	return value
@@ -66,7 +66,7 @@ func Receive[T any](t testing.TB, channel <-chan T) (value T) {
 func Eventually(t testing.TB, condition func() bool) {
 	t.Helper()
 	for began := time.Now(); !condition(); time.Sleep(time.Millisecond) {
-		if time.Since(began) > Patience {
+		if time.Since(began) > Timeout {
 			t.Fatal("the condition never held")
 		}
 	}

@@ -1,8 +1,10 @@
 package transport
 
 import (
+	"cmp"
 	"encoding/json"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -118,46 +120,67 @@ func decodeCancelled(data []byte) (bool, error) {
 	return *answer.Cancelled, nil
 }
 
-type releaseAnswer struct {
-	Released *bool `json:"released"`
-}
-
-type renewAnswer struct {
-	ValidFor *api.Millis `json:"valid_for_ms"`
-}
-
 func decodeReleased(data []byte) (bool, error) {
-	var answer releaseAnswer
+	var answer struct {
+		Released *bool `json:"released"`
+	}
 	if err := json.Unmarshal(data, &answer); err != nil || answer.Released == nil {
 		return false, errForeignOK
 	}
 	return *answer.Released, nil
 }
 
-func decodeResults(data []byte, operations []api.Operation) ([]api.Result, error) {
+// decodeKept reads the answer to a renewal or a release of the keeper.
+func decodeKept(data []byte, verb api.Verb, result *api.Result) error {
+	if verb == api.Release {
+		_, err := decodeReleased(data)
+		return err
+	}
 	var answer struct {
-		Results []struct {
-			Renewal renewAnswer   `json:"renewed"`
-			Release releaseAnswer `json:"released"`
-			Problem *api.Problem  `json:"problem"`
-		} `json:"results"`
+		ValidFor *api.Millis `json:"valid_for_ms"`
 	}
-	if err := json.Unmarshal(data, &answer); err != nil || len(answer.Results) != len(operations) {
-		return nil, errForeignOK
+	if err := json.Unmarshal(data, &answer); err != nil || answer.ValidFor == nil {
+		return errForeignOK
 	}
-	results := make([]api.Result, len(operations))
-	for i, result := range answer.Results {
-		switch verb := operations[i].Verb; {
-		case result.Problem != nil && isOwn(result.Problem):
-			results[i].Problem = result.Problem
-		case verb == api.Renew && result.Renewal.ValidFor != nil:
-			results[i].ValidFor = *result.Renewal.ValidFor
-		case verb == api.Release && result.Release.Released != nil:
-		default:
-			return nil, errForeignOK
+	result.ValidFor = *answer.ValidFor
+	return nil
+}
+
+// decodeResults reads the answer to a batch of the keeper.
+func decodeResults(data []byte, operations []api.Operation, results []api.Result) error {
+	answers, err := decodeBatch(data, len(operations))
+	for i, answer := range answers {
+		decode := func(body []byte) error { return decodeKept(body, operations[i].Verb, &results[i]) }
+		failure := answer.read(decode)
+		if results[i].Problem, _ = api.AsProblem(failure); failure != nil && results[i].Problem == nil {
+			return errForeignOK
 		}
 	}
-	return results, nil
+	return err
+}
+
+// result is the service's answer to one operation. Only an independent batch gives it a Status.
+type result struct {
+	Status                            int
+	Held                              bool
+	Grant, Renewed, Released, Problem json.RawMessage
+}
+
+// decodeBatch takes an answer that lacks a result for some operation for a refusal of the batch.
+func decodeBatch(data []byte, operations int) ([]result, error) {
+	var answer struct{ Results []result }
+	if json.Unmarshal(data, &answer) != nil || len(answer.Results) != operations {
+		return nil, api.ErrRouteRefused
+	}
+	return answer.Results, nil
+}
+
+// read treats the result like the answer to a request of its own.
+func (r result) read(decode func([]byte) error) error {
+	if r.Problem != nil {
+		return decodeFailure(r.Problem, r.Status)
+	}
+	return decode(slices.Concat(r.Grant, r.Renewed, r.Released))
 }
 
 // decodeFailure returns what an answer with another status than 200 stands for.
@@ -166,7 +189,7 @@ func decodeFailure(data []byte, status int) error {
 	if err := json.Unmarshal(data, &problem); err != nil || !isOwn(&problem) {
 		return &foreignError{status: status}
 	}
-	problem.Status = status
+	problem.Status = cmp.Or(status, problem.Status)
 	return &problem
 }
 

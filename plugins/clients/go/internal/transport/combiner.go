@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -16,112 +17,187 @@ import (
 )
 
 const (
-	// Calls queue up while this many requests are young. With more, the batches would be smaller.
-	maxYoung = 2
-	// A request is young until it is answered or this old, so a stuck one holds up others no longer.
-	defaultLinger = 3 * time.Millisecond
-	maxRiders     = 128
+	companyMin = 2
+	// With two young requests, the node works on one while the client prepares the other.
+	youngMax = 2
+	// A stuck or distant request holds later calls back for no longer than this.
+	linger        = 3 * time.Millisecond
+	operationsMin = 4
+	operationsMax = 128
 	// A larger call goes alone, which keeps a full batch under 200 KiB.
-	maxOperationBytes = 1536
-	// A service that refuses a batch counts each lock in it, so a trial batch is small.
-	trialRiders       = 2
-	pauseAfterRefusal = 10 * time.Minute
-	// A gateway may refuse batches with what looks like an outage, so failed trials back off too.
-	firstTrialPause = 5 * time.Second
-	// Calls for a lock that was found held go alone for this long, because no batch waits for a lock.
-	heldFor = time.Second
-	maxHeld = 1024
+	operationBytesMax = 1536
+	pauseFirst        = 5 * time.Second
+	// PauseMax is how long a refused batch keeps the combiner paused, or the keeper's batches small.
+	PauseMax = 10 * time.Minute
+	// ConnectionsMax bounds the open requests of the combiner, and those of the keeper.
+	ConnectionsMax = 64
 )
 
 // combiner sends the first attempts of concurrent acquires and releases as one independent batch.
-// It never retries or withdraws: both remain with each call.
+// docs/client-design.md has its rules and their reasons.
+//
+// A call enters, and gets a seat in the queue unless it must go alone. While fewer than youngMax
+// requests are young, flush makes a request of the head of the queue. Each batch is sent by a
+// goroutine of its own, which delivers the results to the seats. Each caller then reads its result
+// as if it were the answer to a request of its own.
+//
+// Combining cannot change the outcome of a call, because the combiner never retries or withdraws.
+// Whatever a batch leaves undecided, the call repeats alone with the same request id or token.
 type combiner struct {
 	*Transport
+	// linger is the constant of that name, except in tests.
 	linger time.Duration
 
-	mu    sync.Mutex
-	queue []*rider
-	// young has the times at which the latest open requests stop being young, in order.
-	young []time.Time
-	// timer flushes the queue at the first of those times.
-	timer *time.Timer
-	// byLock has all first attempts under way, including those that go alone.
-	byLock    map[string][]*rider
-	heldUntil map[string]time.Time
-	// pausedUntil also keeps further batches back while a trial batch is open.
-	pausedUntil time.Time
-	// isProven is set once a batch has succeeded, and cleared by a refusal.
-	isProven bool
-	// trialPause followed the last trial. It doubles with each one that fails.
-	trialPause time.Duration
+	mu sync.Mutex
+	// queue has the releases first, because others may be waiting for their locks.
+	queue []*seat
+	young []*youngRequest
+	// timer flushes the queue when the oldest young request stops being young.
+	timer       *time.Timer
+	openBatches int
+	// callsInBatches counts the operations of the open batches.
+	callsInBatches    int
+	busy              map[string]busyLock
+	pausedUntil       time.Time
+	lastPause         time.Duration
+	hasBatchSucceeded bool
 }
 
-// rider is the first attempt of a call.
-type rider struct {
+// busyLock counts the calls under way for one lock. Only the first of them can have had a seat.
+type busyLock struct {
+	calls int
+	seat  *seat
+}
+
+// youngRequest is a request from the queue.
+type youngRequest struct {
+	until time.Time
+	// unanswered counts the callers that have not picked up their answer. If the request ended with
+	// its response instead, the first caller to wake would find room and send its next call alone,
+	// just before all the others arrive.
+	unanswered int
+}
+
+// seat is the place of a call's first attempt: in the queue, and then in a batch or alone.
+type seat struct {
 	call *call
 	// callerErr returns an error once the caller has given up.
 	callerErr func() error
-	// operation is nil if the call must go alone.
 	operation []byte
 	timeout   time.Duration
-	// ready is closed when the call may go alone or its batch has ended, and ended when it returns.
-	ready, ended chan struct{}
-	isInBatch    bool
-	// youngUntil is set if the call leaves the queue alone.
-	youngUntil time.Time
-
-	// The batch fills in the rest. failure is that of the whole batch.
-	delivery api.Delivery
-	failure  error
-	result   result
-}
-
-// result is the service's answer to one operation. Its Status is 0 if there is none.
-type result struct {
-	Status                   int
-	Held                     bool
-	Grant, Released, Problem json.RawMessage
+	// ready is closed when the call may go alone, or when its batch has ended.
+	ready chan struct{}
+	// ended is closed when the first attempt is over.
+	ended   chan struct{}
+	request *youngRequest
+	// batch is nil unless the seat is in a batch.
+	batch *call
+	// failure is that of the whole batch. It counts only if the result's Status is 0.
+	failure error
+	result  result
 }
 
 func newCombiner(t *Transport) *combiner {
-	m := &combiner{Transport: t, linger: defaultLinger, byLock: map[string][]*rider{}}
-	m.heldUntil = map[string]time.Time{}
-	m.timer = time.AfterFunc(0, func() { m.makeRoom(time.Time{}) })
+	m := &combiner{Transport: t, linger: linger, busy: map[string]busyLock{}}
+	m.timer = time.AfterFunc(0, func() {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		m.flush()
+	})
 	return m
 }
 
-// attemptFirst makes the first attempt of an acquire or a release, in a batch or alone.
-func (m *combiner) attemptFirst(ctx context.Context, c *call, deadline time.Time) (err error) {
-	r := newRider(ctx, c, m.attemptTimeout(0, deadline))
-	if first := m.enter(r); first != r && first.operation != nil && first.call.verb == api.Release {
-		// A try that overtook the release would find the lock held.
-		_ = await(ctx, first.ended, m.linger)
+// newSeat returns nil if the call itself or its lock rules a batch out.
+func (m *combiner) newSeat(ctx context.Context, c *call) *seat {
+	// A caller's trace hooks would not see a batch.
+	if c.verb == "" || httptrace.ContextClientTrace(ctx) != nil || m.wasFoundHeld(c.lock) {
+		return nil
 	}
-	// Only the call's deadline may end this wait early, so that no retry overtakes an open batch.
-	gaveUp := await(ctx, r.ready, max(time.Until(deadline), minAttempt)+readGrace)
-	defer func() { m.leave(r, gaveUp != nil, err) }()
-	if gaveUp == nil && r.isInBatch {
-		if isFinal, err := r.readResult(); isFinal {
-			return err
-		}
+	s := &seat{call: c, callerErr: ctx.Err, timeout: m.attemptTimeout(0, c.deadline)}
+	s.ready, s.ended = make(chan struct{}), make(chan struct{})
+	request, wait := c.body(false)
+	body, _ := json.Marshal(request) // Strings and integers cannot fail.
+	const format = `{"op":"%s","timeout_ms":%d,%s`
+	s.operation = fmt.Appendf(nil, format, c.verb, announced(ctx, wait, s.timeout), body[1:])
+	if len(s.operation) > operationBytesMax {
+		return nil
 	}
-	if cause := cmp.Or(gaveUp, ctx.Err()); cause != nil {
-		return &api.NoAnswerError{Server: m.preferred().url, Cause: cause}
-	}
-	return m.attempt(ctx, m.preferred(), c, m.credential.current(), m.attemptTimeout(0, deadline))
+	return s
 }
 
-func newRider(ctx context.Context, c *call, timeout time.Duration) *rider {
-	r := &rider{call: c, callerErr: ctx.Err, timeout: timeout}
-	r.ready, r.ended = make(chan struct{}), make(chan struct{})
-	// A caller's trace hooks would not see a batch.
-	if c.verb != "" && httptrace.ContextClientTrace(ctx) == nil {
-		request, wait := c.body()
-		body, _ := json.Marshal(request) // Strings and integers cannot fail.
-		const format = `{"op":"%s","timeout_ms":%d,%s`
-		r.operation = fmt.Appendf(nil, format, c.verb, announced(ctx, wait, timeout), body[1:])
+// enter counts a call as under way until leave. It returns nil if the call must go alone.
+func (m *combiner) enter(ctx context.Context, c *call) *seat {
+	s := m.newSeat(ctx, c)
+	m.mu.Lock()
+	lock, isBusy := m.busy[c.lock]
+	if s == nil || isBusy || len(m.busy)+1 < companyMin || time.Now().Before(m.pausedUntil) {
+		m.busy[c.lock] = busyLock{calls: lock.calls + 1, seat: lock.seat}
+		m.mu.Unlock()
+		m.follow(ctx, c, lock.seat)
+		return nil
 	}
-	return r
+	defer m.mu.Unlock()
+	m.busy[c.lock] = busyLock{calls: 1, seat: s}
+	place := len(m.queue)
+	if c.verb == api.Release {
+		place = m.queuedReleases()
+	}
+	m.queue = slices.Insert(m.queue, place, s)
+	m.flush()
+	return s
+}
+
+func (m *combiner) leave(c *call) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if lock := m.busy[c.lock]; lock.calls > 1 {
+		m.busy[c.lock] = busyLock{calls: lock.calls - 1, seat: lock.seat}
+	} else {
+		delete(m.busy, c.lock)
+	}
+}
+
+// follow keeps a call from overtaking the first call for its lock, if that has had a seat.
+func (m *combiner) follow(ctx context.Context, c *call, first *seat) {
+	if first == nil {
+		return
+	}
+	m.mu.Lock()
+	if m.dequeue(first) {
+		first.goAlone()
+	}
+	m.mu.Unlock()
+	if c.isAcquire && first.call.verb == api.Release {
+		// An acquire that overtook the release would find its own client's lock still held.
+		_ = await(ctx, first.ended, m.linger)
+	}
+}
+
+// attemptSeated makes the first attempt of a call that has a seat.
+func (m *combiner) attemptSeated(ctx context.Context, s *seat) error {
+	defer close(s.ended)
+	// Only the call's deadline may end this wait early, so that no retry overtakes an open batch.
+	limit := max(time.Until(s.call.deadline), minAttempt) + readGrace
+	if err := cmp.Or(await(ctx, s.ready, limit), ctx.Err()); err != nil {
+		m.vacate(s)
+		if s.batch != nil {
+			s.call.delivery = api.Delivery{InDoubt: true, BatchEnded: s.ready}
+		}
+		return &api.NoAnswerError{Server: m.preferred().url, Cause: err}
+	}
+	if s.batch == nil {
+		defer m.vacate(s)
+		return m.attemptAlone(ctx, s.call, 0)
+	}
+	isFinal, err := s.readResult()
+	if s.result.Held || saysHeld(err) {
+		m.markHeld(s.call.lock)
+	}
+	m.vacate(s)
+	if isFinal {
+		return err
+	}
+	return m.attemptAlone(ctx, s.call, 0)
 }
 
 func await(ctx context.Context, event <-chan struct{}, limit time.Duration) error {
@@ -137,145 +213,136 @@ func await(ctx context.Context, event <-chan struct{}, limit time.Duration) erro
 	}
 }
 
-// enter queues a call or lets it go alone. It returns the oldest call for the same lock.
-func (m *combiner) enter(r *rider) (first *rider) {
+// vacate gives a seat up, because its caller has its answer or no longer waits for one.
+func (m *combiner) vacate(s *seat) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	lock := r.call.lock
-	m.byLock[lock] = append(m.byLock[lock], r)
-	first = m.byLock[lock][0]
-	// A release that has a waiter in this client is never the first, so no hand-over lingers.
-	isContended := first != r || time.Now().Before(m.heldUntil[lock])
-	if !isContended && r.operation != nil && len(r.operation) <= maxOperationBytes {
-		m.queue = append(m.queue, r)
-		m.flush()
-		return first
-	}
-	r.operation = nil
-	for slices.Contains(m.queue, first) {
-		m.dispatch()
-	}
-	close(r.ready)
-	return first
-}
-
-// leave ends an attempt. If the call has given up on a batch, it tells the caller's clean-up.
-func (m *combiner) leave(r *rider, hasGivenUp bool, err error) {
-	m.mu.Lock()
-	close(r.ended)
-	lock := r.call.lock
-	isThis := func(other *rider) bool { return other == r }
-	m.queue = slices.DeleteFunc(m.queue, isThis)
-	m.byLock[lock] = slices.DeleteFunc(m.byLock[lock], isThis)
-	if len(m.byLock[lock]) == 0 {
-		delete(m.byLock, lock)
-	}
-	problem, ok := api.AsProblem(err)
-	isRefusedAsHeld := ok && (problem.Code == api.CodeHeld || problem.Code == api.CodeWaitTimeout)
-	if hasGivenUp && r.isInBatch {
-		r.call.delivery = api.Delivery{InDoubt: true, BatchEnded: r.ready}
-	} else if isRefusedAsHeld || r.result.Held {
-		m.heldUntil[lock] = time.Now().Add(heldFor)
-	}
-	if len(m.heldUntil) > maxHeld {
-		clear(m.heldUntil)
-	}
-	m.mu.Unlock()
-	m.makeRoom(r.youngUntil)
-}
-
-// makeRoom stops counting the request that is young until that time, and flushes the queue.
-func (m *combiner) makeRoom(youngUntil time.Time) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.young = slices.DeleteFunc(m.young, youngUntil.Equal)
-	m.flush()
-}
-
-// flush sends what there is room for. During a pause, queueing would gain nothing.
-// The caller has the mutex.
-func (m *combiner) flush() {
-	for len(m.queue) > 0 {
-		isFull := len(m.young) == maxYoung && time.Now().Before(m.young[0])
-		if isFull && time.Now().After(m.pausedUntil) {
-			m.timer.Reset(time.Until(m.young[0]))
-			return
-		}
-		m.dispatch()
-	}
-}
-
-// dispatch makes one request of the head of the queue. The caller has the mutex.
-func (m *combiner) dispatch() {
-	youngUntil := time.Now().Add(m.linger)
-	m.young = append(m.young[max(len(m.young)+1-maxYoung, 0):], youngUntil)
-	if len(m.queue) == 1 || time.Now().Before(m.pausedUntil) {
-		m.queue[0].youngUntil = youngUntil
-		close(m.queue[0].ready)
-		m.queue = m.queue[1:]
+	if s.request == nil {
+		m.dequeue(s)
 		return
 	}
-	count := min(len(m.queue), maxRiders)
-	if !m.isProven {
-		count = trialRiders
-		m.pausedUntil = time.Now().Add(pauseAfterRefusal)
+	if s.request.unanswered--; s.request.unanswered == 0 {
+		m.flush()
 	}
-	for _, r := range m.queue[:count] {
-		r.isInBatch = true
-	}
-	go m.send(slices.Clone(m.queue[:count]), youngUntil, !m.isProven)
-	m.queue = m.queue[count:]
 }
 
-// send makes the one attempt of a batch, which belongs to no caller's context.
-func (m *combiner) send(riders []*rider, youngUntil time.Time, isTrial bool) {
-	c, timeout := newBatchCall(riders)
-	err := m.attempt(context.Background(), m.preferred(), c, m.credential.current(), timeout)
-	hasResults := err == nil || riders[0].result.Status != 0
+// dequeue reports whether the seat was in the queue. The caller has the mutex.
+func (m *combiner) dequeue(s *seat) bool {
+	before := len(m.queue)
+	m.queue = slices.DeleteFunc(m.queue, func(other *seat) bool { return other == s })
+	return len(m.queue) < before
+}
+
+// queuedReleases needs the mutex.
+func (m *combiner) queuedReleases() int {
+	if i := slices.IndexFunc(m.queue, func(s *seat) bool { return s.call.isAcquire }); i >= 0 {
+		return i
+	}
+	return len(m.queue)
+}
+
+// flush sends as much of the queue as there is room for. The caller has the mutex.
+func (m *combiner) flush() {
+	now := time.Now()
+	isOver := func(r *youngRequest) bool { return r.unanswered == 0 || !now.Before(r.until) }
+	m.young = slices.DeleteFunc(m.young, isOver)
+	for len(m.queue) > 0 {
+		if len(m.young) >= youngMax && len(m.queue) < operationsMax {
+			m.timer.Reset(m.young[0].until.Sub(now))
+			return
+		}
+		// With unequal halves, the client and the node would wait for each other.
+		half := (len(m.queue) + m.callsInBatches + 1) / 2
+		count := min(len(m.queue), max(half, operationsMin), operationsMax)
+		if m.openBatches >= ConnectionsMax {
+			count = min(count, m.queuedReleases())
+		}
+		if count == 0 {
+			return
+		}
+		m.start(slices.Clone(m.queue[:count]), now)
+		m.queue = slices.Delete(m.queue, 0, count)
+	}
+}
+
+// start makes one request of these seats. The caller has the mutex.
+func (m *combiner) start(seats []*seat, now time.Time) {
+	request := &youngRequest{until: now.Add(m.linger), unanswered: len(seats)}
+	m.young = append(m.young, request)
+	if len(seats) == 1 {
+		seats[0].request = request
+		seats[0].goAlone()
+		return
+	}
+	batch := &call{path: "/v1/batch", isBatch: true}
+	for _, s := range seats {
+		s.request, s.batch = request, batch
+	}
+	m.openBatches++
+	m.callsInBatches += len(seats)
+	go m.sendBatch(batch, seats)
+}
+
+// goAlone wakes the caller of a seat that has left the queue without a batch.
+func (s *seat) goAlone() { close(s.ready) }
+
+// sendBatch makes the one attempt of a batch, with the longest time-out of its seats. The batch has
+// no caller's context, so one caller's cancellation cannot end it for the others.
+func (m *combiner) sendBatch(batch *call, seats []*seat) {
+	var timeout time.Duration
+	operations := make([][]byte, len(seats))
+	for i, s := range seats {
+		operations[i] = s.operation
+		timeout = max(timeout, s.timeout)
+	}
+	const format = `{"independent":true,"operations":[%s]}`
+	batch.body = fixedBody(fmt.Appendf(nil, format, bytes.Join(operations, []byte(","))))
+	batch.decode = func(data []byte) error { return shareResults(data, seats) }
+	m.deliver(seats, m.attempt(context.Background(), batch, timeout))
+}
+
+// deliver learns from the outcome of a batch, and wakes its callers.
+func (m *combiner) deliver(seats []*seat, failure error) {
 	m.mu.Lock()
+	m.openBatches--
+	m.callsInBatches -= len(seats)
 	switch {
-	case errors.Is(err, api.ErrUnknownRoute):
-		m.isProven, m.pausedUntil = false, time.Now().Add(pauseAfterRefusal)
-	case isTrial && hasResults:
-		m.isProven, m.pausedUntil, m.trialPause = true, time.Now(), 0
-	case isTrial:
-		m.trialPause = min(max(2*m.trialPause, firstTrialPause), pauseAfterRefusal)
-		m.pausedUntil = time.Now().Add(m.trialPause)
+	case seats[0].result.Status != 0:
+		m.hasBatchSucceeded = true
+	case errors.Is(failure, api.ErrRouteRefused):
+		m.pause(PauseMax)
+	case !m.hasBatchSucceeded && time.Now().After(m.pausedUntil):
+		// A gateway may fail every batch in a way that looks like an outage.
+		m.pause(min(max(2*m.lastPause, pauseFirst), PauseMax))
 	}
+	m.flush()
 	m.mu.Unlock()
-	m.makeRoom(youngUntil)
-	for _, r := range riders {
-		r.delivery = c.delivery
-		r.failure = err
-		close(r.ready)
+	for _, s := range seats {
+		s.failure = failure
+		close(s.ready)
 	}
 }
 
-// newBatchCall sorts the releases first. The batch lasts as long as its most patient attempt.
-func newBatchCall(riders []*rider) (c *call, timeout time.Duration) {
-	releasesFirst := func(a, b *rider) int { return cmp.Compare(b.call.verb, a.call.verb) }
-	slices.SortStableFunc(riders, releasesFirst)
-	operations := make([]json.RawMessage, len(riders))
-	for i, r := range riders {
-		operations[i] = r.operation
-		timeout = max(timeout, r.timeout)
+// pause lets the queued calls and all later ones go alone. The caller has the mutex.
+func (m *combiner) pause(span time.Duration) {
+	m.pausedUntil, m.lastPause = time.Now().Add(span), span
+	for _, s := range m.queue {
+		s.goAlone()
 	}
-	body := map[string]any{"independent": true, "operations": operations}
-	decode := func(data []byte) error { return shareResults(data, riders) }
-	return &call{path: "/v1/batch", body: fixedBody(body), decode: decode, isShared: true}, timeout
+	m.queue = nil
 }
 
-// shareResults gives each rider its result. If one shows that the server is failing, it returns
-// that failure, so that the server is judged once.
-func shareResults(data []byte, riders []*rider) (serverFailure error) {
-	var answer struct{ Results []result }
-	if json.Unmarshal(data, &answer) != nil || len(answer.Results) != len(riders) {
-		return api.ErrUnknownRoute
+// shareResults gives each seat its result. If a result shows that the server is failing, it returns
+// that failure, so that the transport judges the server once for the whole batch.
+func shareResults(data []byte, seats []*seat) (serverFailure error) {
+	results, err := decodeBatch(data, len(seats))
+	if err != nil || results[0].Status == 0 {
+		return api.ErrRouteRefused
 	}
-	for i, result := range answer.Results {
-		riders[i].result = result
+	for i, result := range results {
+		seats[i].result = result
 		// A caller's short deadline can cause outcome_unknown, which says nothing about the server.
-		if result.Problem == nil || riders[i].callerErr() != nil {
+		if result.Problem == nil || seats[i].callerErr() != nil {
 			continue
 		}
 		if failure := decodeFailure(result.Problem, result.Status); isServerFailure(failure) {
@@ -285,24 +352,25 @@ func shareResults(data []byte, riders []*rider) (serverFailure error) {
 	return serverFailure
 }
 
-// readResult returns the answer that the call would have got alone. If that is not final, the call
-// goes on alone.
-func (r *rider) readResult() (isFinal bool, err error) {
-	c := r.call
-	c.delivery = r.delivery
-	if r.result.Status == 0 && r.failure != nil {
-		// A node may admit a single release while it refuses batches.
-		goesAlone := c.verb == api.Release || errors.Is(r.failure, api.ErrUnknownRoute)
-		return !goesAlone && !errors.Is(r.failure, errStale), r.failure
+// readResult returns the outcome of the call's first attempt, unless the call must go alone.
+func (s *seat) readResult() (isFinal bool, err error) {
+	c := s.call
+	c.server, c.credential, c.delivery = s.batch.server, s.batch.credential, s.batch.delivery
+	switch s.result.Status {
+	case 0:
+		// A node that is full or stopping refuses batches, and still serves single releases.
+		mayPassAlone := !c.isAcquire || errors.Is(s.failure, api.ErrRouteRefused)
+		return s.failure != nil && !mayPassAlone && !errors.Is(s.failure, errStale), s.failure
+	case http.StatusTemporaryRedirect:
+		c.delivery.InDoubt = false
+		return false, nil
 	}
-	if r.result.Status == http.StatusOK {
-		err = c.decode(slices.Concat(r.result.Grant, r.result.Released))
-	} else {
-		err = decodeFailure(r.result.Problem, r.result.Status)
+	err = s.result.read(c.decode)
+	_, isProblem := api.AsProblem(err)
+	if err != nil && !isProblem {
+		c.delivery.InDoubt = true
+		return true, &api.NoAnswerError{Server: c.server.url, Cause: err}
 	}
-	_, isRefused := api.AsProblem(err)
-	isFinal = err == nil || isRefused
-	isUnreadable := !isFinal && r.result.Status != http.StatusTemporaryRedirect
-	c.delivery.InDoubt = isUnreadable || r.result.Status >= http.StatusInternalServerError
-	return isFinal, err
+	c.delivery.InDoubt = s.result.Status >= http.StatusInternalServerError
+	return true, err
 }

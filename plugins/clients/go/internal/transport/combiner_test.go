@@ -41,16 +41,64 @@ func TestAStuckRequestHoldsCallsBackOnlyForTheLinger(t *testing.T) {
 	r.next("acquire a")
 }
 
-func TestABatchIsBounded(t *testing.T) {
+// queueReleases fills the queue of a blocked client.
+func queueReleases(r *rig, count int) {
+	r.Helper()
+	for i := range count {
+		r.release(fmt.Sprint("queued", i))
+	}
+	r.queued(count, nil)
+}
+
+func TestANewClientSplitsItsFirstBurstEvenly(t *testing.T) {
+	for calls, sizes := range map[int][2]int{6: {4, 2}, 40: {20, 20}} {
+		r := newRig(t)
+		unblock := r.block()
+		queueReleases(r, calls)
+		unblock()
+		first := len(expect.Receive(t, r.requests).Operations)
+		second := len(expect.Receive(t, r.requests).Operations)
+		expect.Equal(t, [2]int{max(first, second), min(first, second)}, sizes)
+	}
+}
+
+func TestAFullQueueLeavesWithoutRoomAndABatchIsBounded(t *testing.T) {
+	r := start(t)
+	r.block()
+	queued := 0
+	// Each batch takes half of the queue and the open batches together.
+	for round, size := range []int{64, 96, 128, 128} {
+		for i := queued; i < 128; i++ {
+			r.release(fmt.Sprint(round, "/", i))
+		}
+		expect.Equal(t, len(expect.Receive(t, r.requests).Operations), size)
+		queued = 128 - size
+	}
+}
+
+func TestOnlyReleasesLeaveWhileTooManyBatchesAreOpen(t *testing.T) {
 	r := start(t)
 	unblock := r.block()
-	for i := range 130 {
-		r.queued(i+1, r.release(fmt.Sprint(i)))
+	r.transport.AssumeOpenBatches(transport.ConnectionsMax - 1)
+	for i, lock := range []string{"a", "b", "c", "d", "e", "f"} {
+		r.queued(i+1, r.acquire(ctx, lock, once))
 	}
 	unblock()
-	first, second := expect.Receive(t, r.requests), expect.Receive(t, r.requests)
-	expect.Equal(t, max(len(first.Operations), len(second.Operations)), 128)
-	expect.Equal(t, min(len(first.Operations), len(second.Operations)), 2)
+	batch := r.next("[acquire a, acquire b, acquire c, acquire d]")
+	release := r.release("g")
+	r.succeed("release g")
+	r.ends(release, nil)
+	expect.Equal(t, r.transport.Queued(), 2)
+	batch.results(granted("a"), granted("b"), granted("c"), granted("d"))
+	r.next("[acquire e, acquire f]")
+}
+
+func TestACallWithoutCompanyHoldsNobodyBack(t *testing.T) {
+	r := start(t)
+	r.transport.EndCompany()
+	r.occupy()
+	r.block()
+	r.queued(1, r.release("a"))
 }
 
 func TestOnlyThePlainCaseQueues(t *testing.T) {
@@ -156,20 +204,20 @@ func TestAHandOverToAWaiterOfThisClientGoesAlone(t *testing.T) {
 	r.next("release a")
 }
 
-func TestASecondCallForALockFlushesTheFirstAndDoesNotOvertakeARelease(t *testing.T) {
+func TestASecondCallForALockSendsTheFirstAloneAndDoesNotOvertakeARelease(t *testing.T) {
 	r := start(t)
 	r.block()
 	r.queued(1, r.release("a"))
 	r.queued(2, r.release("b"))
 	r.acquire(ctx, "a", once)
-	batch := r.next("[release a, release b]")
+	release := r.next("release a")
 	// Whole calls pass in which the try could have arrived.
 	for range 10 {
 		other := r.acquire(ctx, "c", leasehold.Options{Permits: leasehold.Permits(2)})
 		r.next("acquire c").answer(403, problem("forbidden"))
 		r.ends(other, leasehold.ErrDenied)
 	}
-	batch.results(released, released)
+	release.succeed()
 	r.next("acquire a")
 }
 
@@ -270,39 +318,39 @@ func TestARefusalOfBatchesPausesCombiningWithoutAnError(t *testing.T) {
 			r.occupy()()
 			unblock()
 			r.transport.Age(5 * time.Minute)
-			expectTrial(r)
+			r.pair(ctx)
 		})
 	}
 }
 
-// expectTrial returns the open trial batch, once everything else has gone alone and ended.
-func expectTrial(r *rig) (trial *request, rider call) {
-	r.Helper()
-	unblock := r.block()
-	rider = r.queued(1, r.release("1"))
-	r.queued(2, r.release("2"))
-	third := r.queued(3, r.release("3"))
-	fourth := r.queued(4, r.release("4"))
-	unblock()
-	open := r.expect("[release 1, release 2]", "release 3", "release 4")
-	open[1].succeed()
-	open[2].succeed()
-	r.ends(third, nil)
-	r.ends(fourth, nil)
-	return open[0], rider
+func TestARefusalLetsTheQueuedCallsGoAlone(t *testing.T) {
+	r := start(t)
+	batch, _, _ := r.pair(ctx)
+	r.occupy()
+	r.queued(1, r.release("c"))
+	r.queued(2, r.release("d"))
+	batch.answer(403, "")
+	r.expect("acquire a", "release b", "release c", "release d")
 }
 
-func TestBatchesAreFullOnceATrialHasSucceeded(t *testing.T) {
-	r := newRig(t)
-	trial, rider := expectTrial(r)
-	trial.results(released, released)
-	r.ends(rider, nil)
-	unblock := r.block()
-	for i, lock := range []string{"a", "b", "c"} {
-		r.queued(i+1, r.release(lock))
+func TestOnlyARefusalLengthensAPause(t *testing.T) {
+	for status, isLong := range map[int]bool{502: false, 403: true} {
+		r := newRig(t)
+		unblock := r.block()
+		queueReleases(r, 8)
+		unblock()
+		first, second := expect.Receive(t, r.requests), expect.Receive(t, r.requests)
+		first.answer(502, "")
+		for range first.Operations {
+			expect.Receive(t, r.requests)
+		}
+		// However slow the machine is, the second batch then ends during the pause.
+		r.transport.Age(-5 * time.Minute)
+		before := r.transport.PausedUntil()
+		second.answer(status, "")
+		expect.Receive(t, r.requests)
+		expect.Equal(t, r.transport.PausedUntil() != before, isLong)
 	}
-	unblock()
-	r.next("[release a, release b, release c]")
 }
 
 // expectPauseAfter ends a batch in that way, checks the pause that follows, and ends it.
@@ -319,7 +367,7 @@ func expectPauseAfter(r *rig, end func(*request), pause time.Duration) {
 	r.transport.Age(pause)
 }
 
-func TestEachFailedTrialDoublesThePause(t *testing.T) {
+func TestUntilABatchHasSucceededEachFailureDoublesThePause(t *testing.T) {
 	for name, fail := range map[string]func(*request){
 		"gateway 500": func(q *request) { q.answer(500, "") },
 		"overloaded":  func(q *request) { q.answer(503, problem("overloaded")) },
@@ -336,13 +384,21 @@ func TestEachFailedTrialDoublesThePause(t *testing.T) {
 	}
 }
 
-func TestATrialThatGetsResultsEndsTheDoubling(t *testing.T) {
+func TestABatchThatGetsResultsEndsThePausesForFailures(t *testing.T) {
 	r := newRig(t)
 	fail := func(q *request) { q.answer(502, "") }
 	expectPauseAfter(r, fail, 5*time.Second)
-	expectPauseAfter(r, func(q *request) { q.results(continueAlone, refused(503, "no_leader")) }, 0)
-	expectPauseAfter(r, func(q *request) { q.answer(404, "") }, 10*time.Minute)
-	expectPauseAfter(r, fail, 5*time.Second)
+	for _, end := range []func(*request){
+		func(q *request) { q.results(continueAlone, refused(503, "no_leader")) }, fail,
+	} {
+		before := r.transport.PausedUntil()
+		batch, acquire, release := r.pair(ctx)
+		end(batch)
+		r.succeed("acquire a", "release b")
+		r.ends(acquire, nil)
+		r.ends(release, nil)
+		expect.Equal(t, r.transport.PausedUntil(), before)
+	}
 }
 
 func TestABatchLeadsTheClientToAnotherServer(t *testing.T) {

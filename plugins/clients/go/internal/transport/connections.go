@@ -43,7 +43,7 @@ func (c *connections) newTransport() *http.Transport {
 		Proxy:                  http.ProxyURL(c.config.Proxy),
 		OnProxyConnectResponse: checkTunnel,
 		TLSClientConfig:        tlsConfig,
-		TLSHandshakeTimeout:    MaxAttempt,
+		TLSHandshakeTimeout:    AttemptMax,
 		MaxIdleConnsPerHost:    maxIdle,
 		IdleConnTimeout:        idleTimeout,
 		MaxResponseHeaderBytes: maxAnswerBytes,

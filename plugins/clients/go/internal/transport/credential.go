@@ -39,6 +39,9 @@ func FileCredential(file string) (*Credential, error) {
 	return &Credential{file: file, secret: secret, readAt: time.Now()}, nil
 }
 
+// IsSet reports whether there is a secret to send.
+func (c *Credential) IsSet() bool { return c.current() != "" }
+
 // current never waits for the disk.
 func (c *Credential) current() string {
 	c.mu.Lock()

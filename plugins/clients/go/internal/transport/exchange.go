@@ -46,10 +46,8 @@ type trip struct {
 }
 
 // exchange sends the call once. It accepts only Leasehold's answer to this very request.
-func (s *server) exchange(
-	ctx context.Context, c *call, credential string, timeout time.Duration,
-) (trip, error) {
-	body, wait := c.body()
+func (s *server) exchange(ctx context.Context, c *call, timeout time.Duration) (trip, error) {
+	body, wait := c.body(c.omitsWait())
 	ctx, hangUp := context.WithCancelCause(ctx)
 	defer hangUp(nil)
 	timer := hangUpAfter(wait+timeout, hangUp)
@@ -65,7 +63,7 @@ func (s *server) exchange(
 		ctx, stop = c.overdue.start(ctx, &connection)
 		defer stop()
 	}
-	request, err := newRequest(connection.attach(ctx), s.url+c.path, body, credential)
+	request, err := newRequest(connection.attach(ctx), s.url+c.path, body, c.credential)
 	if err != nil {
 		return trip{}, &api.NoAnswerError{Server: s.url, Cause: err}
 	}
@@ -104,9 +102,9 @@ func encodeRequest(ctx context.Context, url string, body any) (*http.Request, er
 	if body == nil {
 		return http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	}
-	data, err := json.Marshal(body)
-	if err != nil {
-		return nil, fmt.Errorf("encoding the request: %w", err)
+	data, isEncoded := body.([]byte)
+	if !isEncoded {
+		data, _ = json.Marshal(body) // Strings and integers cannot fail.
 	}
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(data))
 	if err != nil {
@@ -174,9 +172,9 @@ func (c *call) readAnswer(request *http.Request, response *http.Response, data [
 		return c.decode(data)
 	}
 	failure := decodeFailure(data, response.StatusCode)
-	isRefusedBatch := c.isShared && refusesBatches(failure, response.StatusCode)
+	isRefusedBatch := c.isBatch && isRefused(failure, response.StatusCode)
 	if isRefusedBatch || (c.mayBeUnknown && saysRouteIsUnknown(failure, response.StatusCode)) {
-		return api.ErrUnknownRoute
+		return api.ErrRouteRefused
 	}
 	return failure
 }

@@ -13,27 +13,54 @@ func (t *Transport) SetLinger(linger time.Duration) {
 	t.inspect(func(m *combiner) { m.linger = linger })
 }
 
-func (t *Transport) SkipTrial() { t.inspect(func(m *combiner) { m.isProven = true }) }
+func (t *Transport) AssumeBatchSucceeded() {
+	t.inspect(func(m *combiner) { m.hasBatchSucceeded = true })
+}
 
 func (t *Transport) Queued() (count int) {
 	t.inspect(func(m *combiner) { count = len(m.queue) })
 	return count
 }
 
-// CallsFor counts the first attempts under way for a lock.
+// CallsFor counts the calls under way for a lock.
 func (t *Transport) CallsFor(lock string) (count int) {
-	t.inspect(func(m *combiner) { count = len(m.byLock[lock]) })
+	t.inspect(func(m *combiner) { count = m.busy[lock].calls })
 	return count
 }
 
 // Age brings the end of the pause and of the marks for held locks nearer.
 func (t *Transport) Age(span time.Duration) {
-	t.inspect(func(m *combiner) {
-		m.pausedUntil = m.pausedUntil.Add(-span)
-		for lock, until := range m.heldUntil {
-			m.heldUntil[lock] = until.Add(-span)
-		}
-	})
+	t.inspect(func(m *combiner) { m.pausedUntil = m.pausedUntil.Add(-span) })
+	t.AgeMarks(span)
+}
+
+func (t *Transport) AgeMarks(span time.Duration) {
+	t.marks.mu.Lock()
+	defer t.marks.mu.Unlock()
+	for lock, until := range t.heldUntil {
+		t.heldUntil[lock] = until.Add(-span)
+	}
+}
+
+// TakeTurns stands in for that many acquires under way.
+func (t *Transport) TakeTurns(count int) {
+	for range count {
+		<-t.turns
+	}
+}
+
+func (t *Transport) FreeTurns() int { return len(t.turns) }
+
+// AssumeCompany stands in for a call under way, so that the next call gets a seat.
+func (t *Transport) AssumeCompany() {
+	t.inspect(func(m *combiner) { m.busy["company"] = busyLock{calls: 1} })
+}
+
+func (t *Transport) EndCompany() { t.inspect(func(m *combiner) { delete(m.busy, "company") }) }
+
+// AssumeOpenBatches stands in for batches that are no longer young.
+func (t *Transport) AssumeOpenBatches(count int) {
+	t.inspect(func(m *combiner) { m.openBatches += count })
 }
 
 func (t *Transport) PausedUntil() (until time.Time) {

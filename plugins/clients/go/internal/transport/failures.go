@@ -21,7 +21,7 @@ var (
 	// It stands for a 407, with which a proxy passes nothing on.
 	errProxyLogin = errors.New("the proxy refuses the login with HTTP 407")
 	errNoTLS      = errors.New("the port does not speak TLS, so use http:// in place of https://")
-	// Only a shared request fails with it, and its calls then go alone.
+	// Only a batch of the combiner fails with it, and its calls then go alone.
 	errStale = errors.New("the connection was closed")
 )
 
@@ -64,9 +64,10 @@ func saysRouteIsUnknown(failure error, status int) bool {
 		status == http.StatusMethodNotAllowed
 }
 
-// refusesBatches reports whether single requests may succeed where a batch was refused.
-// A gateway's own 401 or redirect counts, because a call would not be retried after it.
-func refusesBatches(failure error, status int) bool {
+// isRefused reports whether single requests may succeed where a batch has got this answer. It
+// serves the keeper and the combiner. A gateway's own 401 or redirect counts, because a call would
+// not be retried after it.
+func isRefused(failure error, status int) bool {
 	_, isOwn := api.AsProblem(failure)
 	isBadCredential := isOwn && status == http.StatusUnauthorized
 	return status == http.StatusNotImplemented || (!api.IsPassingStatus(status) && !isBadCredential)
@@ -101,6 +102,12 @@ func isServerFailure(err error) bool {
 		return true
 	}
 	return false
+}
+
+// saysHeld reports whether the service has found the lock held.
+func saysHeld(err error) bool {
+	problem, ok := api.AsProblem(err)
+	return ok && (problem.Code == api.CodeHeld || problem.Code == api.CodeWaitTimeout)
 }
 
 // retryAfter reads the header of that name, which has seconds or a date.

@@ -28,7 +28,7 @@ func (w *overdueWatch) start(
 		})
 	}
 	timer := afterTimeout(w.timeout, expire)
-	return dial.WithPatience(ctx, expire), func() {
+	return dial.WithOvertime(ctx, expire), func() {
 		timer.Stop()
 		once.Do(func() {})
 	}

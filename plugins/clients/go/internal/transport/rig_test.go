@@ -73,7 +73,10 @@ func newRig(t *testing.T, changes ...func(*rig, *transport.Config)) *rig {
 	var err error
 	r.transport, err = transport.New(config)
 	expect.NoError(t, err)
-	r.transport.SetLinger(time.Hour)
+	if config.Combines {
+		r.transport.SetLinger(time.Hour)
+		r.transport.AssumeCompany()
+	}
 	r.client = testhook.NewClient(r.transport, "me", func(int64, testhook.Lose) {}).(*leasehold.Client)
 	t.Cleanup(func() {
 		ended, cancel := context.WithCancel(ctx)
@@ -83,10 +86,10 @@ func newRig(t *testing.T, changes ...func(*rig, *transport.Config)) *rig {
 	return r
 }
 
-// start returns a rig whose client needs no trial batch.
+// start returns a rig whose client has already had a batch succeed.
 func start(t *testing.T, changes ...func(*rig, *transport.Config)) *rig {
 	r := newRig(t, changes...)
-	r.transport.SkipTrial()
+	r.transport.AssumeBatchSucceeded()
 	return r
 }
 

@@ -12,24 +12,31 @@ import (
 type call struct {
 	path string
 	// body returns the request of the next attempt, and how long the service may keep it waiting.
-	// A nil request makes the call a GET.
-	body func() (request any, wait time.Duration)
+	// A nil request makes the call a GET, and a []byte is sent as it is.
+	body func(omitWait bool) (request any, wait time.Duration)
 	// decode checks and keeps an answer with the status 200.
 	decode   func(data []byte) error
-	delivery api.Delivery
+	deadline time.Time
 	// mayBeUnknown is set if the client has a fallback for gateways that lack the route.
 	mayBeUnknown bool
-	// overdue is nil unless the attempt runs on after a first time-out.
+	// isBatch is set for a batch of the keeper or the combiner.
+	isBatch bool
+	// overdue is nil except for a request of the keeper, which stays open after its time-out.
 	overdue *overdueWatch
 	// lock is set for an acquire and for a guard's release, and verb if the call may join a batch.
 	lock string
 	verb api.Verb
-	// isShared is set for the batch that such calls have joined.
-	isShared bool
+	// These decide whether an attempt that goes alone needs a turn.
+	isAcquire, hasWait, isWaiter bool
+
+	// These describe the last attempt.
+	server     *server
+	credential string
+	delivery   api.Delivery
 }
 
-func fixedBody(request any) func() (any, time.Duration) {
-	return func() (any, time.Duration) { return request, 0 }
+func fixedBody(request any) func(bool) (any, time.Duration) {
+	return func(bool) (any, time.Duration) { return request, 0 }
 }
 
 // ask makes a call whose request is the same for each attempt.
@@ -42,7 +49,7 @@ func ask[T any](
 		answer, err = decode(data)
 		return err
 	}
-	err := t.retry(ctx, &call{path: path, body: fixedBody(request), decode: keep}, deadline)
+	err := t.retry(ctx, &call{path: path, body: fixedBody(request), decode: keep, deadline: deadline})
 	return answer, err
 }
 
@@ -52,22 +59,24 @@ func (t *Transport) Acquire(
 ) (api.Grant, api.Delivery, error) {
 	sent := request()
 	var grant api.Grant
-	c := call{
-		path: "/v1/acquire-lock",
-		lock: sent.Resource,
-		body: func() (any, time.Duration) {
-			sent = request()
-			return &sent, sent.Wait.Duration()
-		},
-		decode: func(data []byte) (err error) {
-			grant, err = decodeGrant(data, &sent)
-			return err
-		},
+	c := call{path: "/v1/acquire-lock", deadline: deadline, lock: sent.Resource, isAcquire: true}
+	c.hasWait, c.isWaiter = sent.Wait > 0, sent.IsWaiter
+	c.body = func(omitWait bool) (any, time.Duration) {
+		sent = request()
+		if omitWait {
+			sent.Wait, sent.KeepPlace, sent.ShedEarly = 0, false, false
+		}
+		return &sent, sent.Wait.Duration()
+	}
+	c.decode = func(data []byte) (err error) {
+		grant, err = decodeGrant(data, &sent)
+		return err
 	}
 	if sent.IsPlain {
 		c.verb = api.Take
 	}
-	err := t.retry(ctx, &c, deadline)
+	err := t.retry(ctx, &c)
+	c.delivery.IsWaiter = c.isWaiter
 	return grant, c.delivery, err
 }
 
@@ -77,9 +86,10 @@ func (t *Transport) Withdraw(ctx context.Context, request api.Withdraw, deadline
 		path:         "/v1/withdraw",
 		body:         fixedBody(request),
 		decode:       func(data []byte) error { return decodeWithdrawn(data, request.RequestID) },
+		deadline:     deadline,
 		mayBeUnknown: true,
 	}
-	return t.retry(ctx, &c, deadline)
+	return t.retry(ctx, &c)
 }
 
 // CancelWait implements [api.Service].
@@ -92,12 +102,12 @@ func (t *Transport) CancelWait(
 // Release implements [api.Service].
 func (t *Transport) Release(ctx context.Context, grant api.GrantID, deadline time.Time) error {
 	c := call{path: "/v1/release-lock", body: fixedBody(grant), verb: api.Release}
-	c.lock = grant.Resource
+	c.lock, c.deadline = grant.Resource, deadline
 	c.decode = func(data []byte) error {
 		_, err := decodeReleased(data)
 		return err
 	}
-	return t.retry(ctx, &c, deadline)
+	return t.retry(ctx, &c)
 }
 
 // ReleaseByToken implements [api.Service].
@@ -125,26 +135,29 @@ func (t *Transport) GapBefore(
 	return ask(ctx, t, path, nil, decode, deadline)
 }
 
-// Batch implements [api.Service].
-func (t *Transport) Batch(
-	ctx context.Context, batch api.Batch, patience api.Patience,
-) ([]api.Result, api.Delivery, error) {
-	server := t.preferred()
-	report := func(soFar trip) {
-		failure := &api.NoAnswerError{Server: server.url, Cause: errTimeout}
-		t.avoid(server, soFar, failure)
-		patience.OnOverdue(failure)
+// Keep implements [api.Service].
+func (t *Transport) Keep(
+	ctx context.Context, operations []api.Operation, limits api.Limits,
+) ([]api.Result, error) {
+	results := make([]api.Result, len(operations))
+	c := call{path: "/v1/batch", body: fixedBody(api.Batch{Operations: operations}), isBatch: true}
+	c.decode = func(data []byte) error { return decodeResults(data, operations, results) }
+	if only := operations[0]; len(operations) == 1 {
+		c = call{path: "/v1/" + string(only.Verb) + "-lock", body: fixedBody(only.GrantID)}
+		c.decode = func(data []byte) error { return decodeKept(data, only.Verb, &results[0]) }
 	}
-	var results []api.Result
-	c := call{
-		path: "/v1/batch",
-		body: fixedBody(batch),
-		decode: func(data []byte) (err error) {
-			results, err = decodeResults(data, batch.Operations)
-			return err
-		},
-		overdue: &overdueWatch{timeout: patience.Timeout, report: report},
+	c.overdue = &overdueWatch{timeout: limits.Timeout, report: func(soFar trip) {
+		failure := &api.NoAnswerError{Server: c.server.url, Cause: errTimeout}
+		t.avoid(c.server, soFar, failure)
+		limits.OnOverdue(failure)
+	}}
+	err := t.attempt(ctx, &c, limits.HangUpAfter)
+	if problem, ok := api.AsProblem(err); ok && !c.isBatch {
+		// On a single route, Leasehold's refusal is about this very grant.
+		results[0].Problem, err = problem, nil
 	}
-	err := t.attempt(ctx, server, &c, t.credential.current(), patience.Limit)
-	return results, c.delivery, err
+	for i := range results {
+		results[i].SentAt = c.delivery.SentAt
+	}
+	return results, err
 }

@@ -1,4 +1,12 @@
-// Package transport calls the service over HTTP, with retries and failover.
+// Package transport takes a call to a server that can answer it. docs/client-design.md has the
+// rules and their reasons.
+//
+// A call consists of attempts. The first attempt of an acquire or a release may travel in a batch
+// of the combiner. Every other attempt goes alone to the preferred server, and an acquire takes a
+// turn for that. A failure makes the transport prefer another server, and the call is repeated
+// until the service has answered it or its deadline has passed.
+//
+// A repeat is safe because an acquire has a request id, and a renewal or a release has a token.
 package transport
 
 import (
@@ -19,10 +27,10 @@ import (
 )
 
 const (
-	// MaxAttempt limits an attempt, beyond its wait for a lock. It outlasts an election.
-	MaxAttempt = 5 * time.Second
-	// With several servers attempts start short, so that a frozen one leaves time for the others.
-	firstAttempt = time.Second
+	// AttemptMax limits an attempt, beyond its wait for a lock. It outlasts an election.
+	AttemptMax = 5 * time.Second
+	// With several servers attempts start short, so that a frozen node leaves time for the others.
+	attemptFirst = time.Second
 	// A shorter attempt would have no chance.
 	minAttempt = 50 * time.Millisecond
 	// The backoff doubles with each round over the servers, up to about half a second. That is well
@@ -54,6 +62,8 @@ type Transport struct {
 	log        func() *slog.Logger
 	// combiner is nil if every call goes alone.
 	combiner *combiner
+	turns    turns
+	marks
 
 	isAddressPlausible atomic.Bool
 
@@ -68,6 +78,7 @@ func New(config Config) (*Transport, error) {
 	t := &Transport{
 		credential: config.Credential,
 		log:        config.Log,
+		turns:      newTurns(),
 		failedAt:   make([]time.Time, len(config.Servers)),
 	}
 	for _, base := range config.Servers {
@@ -93,36 +104,40 @@ func (t *Transport) CloseIdleConnections() {
 // IsAddressPlausible implements [api.Service].
 func (t *Transport) IsAddressPlausible() bool { return t.isAddressPlausible.Load() }
 
-// retry repeats a call until it is answered, cannot succeed, or the deadline is reached.
-func (t *Transport) retry(ctx context.Context, c *call, deadline time.Time) error {
+// retry repeats a call until it is answered, cannot succeed, or has reached its deadline.
+func (t *Transport) retry(ctx context.Context, c *call) error {
+	var seat *seat
+	if c.lock != "" && t.combiner != nil {
+		seat = t.combiner.enter(ctx, c)
+		defer t.combiner.leave(c)
+	}
+	// hopeless has the servers whose last answer points to a wrong setting.
 	hopeless := map[*server]bool{}
 	for attempts := 1; ; attempts++ {
-		doublings := min((attempts-1)/len(t.servers), maxDoublings)
-		server := t.preferred()
-		credential := t.credential.current()
+		round := min((attempts-1)/len(t.servers), maxDoublings)
 		var err error
-		if attempts == 1 && c.lock != "" && t.combiner != nil {
-			err = t.combiner.attemptFirst(ctx, c, deadline)
+		if attempts == 1 && seat != nil {
+			err = t.combiner.attemptSeated(ctx, seat)
 		} else {
-			err = t.attempt(ctx, server, c, credential, t.attemptTimeout(doublings, deadline))
+			err = t.attemptAlone(ctx, c, round)
 		}
-		if err == nil || ctx.Err() != nil || errors.Is(err, api.ErrUnknownRoute) {
+		if err == nil || ctx.Err() != nil || errors.Is(err, api.ErrRouteRefused) {
 			return err
 		}
-		if problem, ok := api.AsProblem(err); ok && !t.isWorthRetrying(problem, credential) {
+		if problem, ok := api.AsProblem(err); ok && !t.isWorthRetrying(problem, c.credential) {
 			return err
 		}
 		if isLasting(err) {
-			hopeless[server] = true
+			hopeless[c.server] = true
 		} else {
-			delete(hopeless, server)
+			delete(hopeless, c.server)
 		}
 
 		var pause time.Duration
-		if attempts%len(t.servers) == 0 || t.preferred() == server {
-			pause = api.RetryAfter(err) + rand.N(firstBackoff<<doublings)
+		if attempts%len(t.servers) == 0 || t.preferred() == c.server {
+			pause = api.RetryAfter(err) + rand.N(firstBackoff<<round)
 		}
-		if len(hopeless) == len(t.servers) || pause >= time.Until(deadline) {
+		if len(hopeless) == len(t.servers) || pause >= time.Until(c.deadline) {
 			return err
 		}
 		t.log().DebugContext(ctx, "leasehold: retrying", "path", c.path, "in", pause, "error", err)
@@ -132,10 +147,10 @@ func (t *Transport) retry(ctx context.Context, c *call, deadline time.Time) erro
 	}
 }
 
-func (t *Transport) attemptTimeout(doublings int, deadline time.Time) time.Duration {
-	timeout := min(max(time.Until(deadline), minAttempt), MaxAttempt)
+func (t *Transport) attemptTimeout(round int, deadline time.Time) time.Duration {
+	timeout := min(max(time.Until(deadline), minAttempt), AttemptMax)
 	if len(t.servers) > 1 {
-		return min(timeout, firstAttempt<<doublings)
+		return min(timeout, attemptFirst<<round)
 	}
 	return timeout
 }
@@ -151,19 +166,19 @@ func (t *Transport) isWorthRetrying(problem *api.Problem, sentCredential string)
 	return false
 }
 
-// attempt asks one server, and learns from the outcome which one to ask next.
-func (t *Transport) attempt(
-	ctx context.Context, s *server, c *call, credential string, timeout time.Duration,
-) error {
-	trip, err := s.exchange(ctx, c, credential, timeout)
+// attempt asks the preferred server, and learns from the outcome which server to ask next.
+func (t *Transport) attempt(ctx context.Context, c *call, timeout time.Duration) error {
+	s := t.preferred()
+	c.server, c.credential = s, t.credential.current()
+	trip, err := s.exchange(ctx, c, timeout)
 	if trip.wasStale && !c.wasOverdue() {
 		t.log().DebugContext(ctx, "leasehold: retrying on a new connection", "error", err)
 		s.closeIdleConnections()
-		if c.isShared {
-			// Some of its callers may have withdrawn by now, so each decides for itself.
+		if c.isBatch && c.overdue == nil {
+			// Some callers in the combiner's batch may have withdrawn by now, so each decides for itself.
 			return errStale
 		}
-		trip, err = s.exchange(ctx, c, credential, timeout)
+		trip, err = s.exchange(ctx, c, timeout)
 	}
 	if err != nil && ctx.Err() != nil {
 		// The caller has given up, which says nothing about the server.
@@ -172,8 +187,11 @@ func (t *Transport) attempt(
 	if problem, ok := api.AsProblem(err); ok && problem.Status == http.StatusUnauthorized {
 		t.credential.reload()
 	}
-	// A late server was judged at the time-out, and one that lacks a route may serve all others.
-	if c.wasOverdue() || errors.Is(err, api.ErrUnknownRoute) {
+	if saysHeld(err) {
+		t.markHeld(c.lock)
+	}
+	// A late server was judged at the time-out, and a server that refuses a route may serve the rest.
+	if c.wasOverdue() || errors.Is(err, api.ErrRouteRefused) {
 		return err
 	}
 	if !isLasting(err) {
@@ -201,8 +219,8 @@ func (t *Transport) preferred() *server {
 	return t.servers[t.current]
 }
 
-// moveOn leaves a server that has failed or does not lead. It prefers the next one that has not
-// failed lately, or else the one whose failure is the oldest.
+// moveOn leaves a server that has failed or does not lead. It prefers the next server that has not
+// failed lately, or else the server whose failure is the oldest.
 func (t *Transport) moveOn(from *server, hasFailed bool) {
 	index := slices.Index(t.servers, from)
 	t.mu.Lock()

@@ -1,0 +1,248 @@
+package leasehold
+
+import (
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/api"
+	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/clock"
+	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/renewal"
+	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/transport"
+)
+
+const (
+	// The service accepts no larger batch.
+	batchMax = 256
+	// So many locks are renewed in one round trip.
+	renewalsOpenMax = 1024
+	// Each overdue request keeps a connection. With so many, a full batch stays open for three more
+	// time-outs at least.
+	overdueMax = 12
+	// Locks whose moments are this close share one wake-up.
+	sleepMin = 5 * time.Millisecond
+)
+
+// keeper renews the locks of a client, and reports their loss. It also sends the releases that are
+// due at the end of atLeast or MaxHold. docs/client-design.md has its rules and their reasons.
+//
+// Every change to a lock is followed by plan, which puts the lock into the heap timers at the next
+// moment at which it needs attention, and into the heap due if it needs a request now. wake plans
+// the locks whose moment has come, and sends requests for the due locks while there is room. settle
+// applies an answer, and plans the locks of that request. No step looks at any other lock, so a
+// lock costs the same however many others there are.
+//
+// The keeper never waits for the network or the log under its mutex, so it reports a loss on time.
+// That mutex is taken before a guard's.
+type keeper struct {
+	service  api.Service
+	activity *activity
+	log      func() *slog.Logger
+
+	mu sync.Mutex
+	// timers has every lock of the keeper, including the locks in due and in open requests.
+	timers timeHeap
+	// due is ordered by the end of the validity.
+	due     timeHeap
+	byGrant map[api.GrantID]*Guard
+	// now is the time of both heaps, as of the reading readAt. See advance.
+	now    time.Duration
+	readAt clock.Instant
+	alarm  clock.Alarm
+
+	batchSize int
+	// fullSizeAt is when batchSize returns to batchMax after a refusal.
+	fullSizeAt time.Duration
+	// These count the open requests that are not overdue. A fallback is a renewal that goes alone
+	// because its batch has got no answer. Fallbacks have room of their own, beside the batches.
+	open, openFallbacks int
+	// overdue has the requests that stay open after their time-out, the oldest first.
+	overdue []*renewalRequest
+	// lost has the losses that update logs once it has given up the mutex.
+	lost tally
+	// closing has the guards that were there at the shutdown.
+	closing    []*Guard
+	isShutDown bool
+}
+
+func newKeeper(service api.Service, activity *activity, log func() *slog.Logger) *keeper {
+	k := &keeper{service: service, activity: activity, log: log, readAt: clock.Now()}
+	k.byGrant = map[api.GrantID]*Guard{}
+	k.alarm.Ring = func() { k.update(func() { k.advance(clock.Now()) }) }
+	return k
+}
+
+// update makes a change under the mutex, and then does whatever has become due.
+func (k *keeper) update(change func()) {
+	k.mu.Lock()
+	change()
+	k.wake()
+	lost := k.lost
+	k.lost = tally{}
+	k.mu.Unlock()
+	lost.log(k.log(), slog.LevelWarn, messageLost)
+}
+
+// add looks after a guard, unless the client has shut down.
+func (k *keeper) add(g *Guard) (isAdded bool) {
+	k.update(func() {
+		isAdded = !k.isShutDown
+		if len(k.timers) == 0 {
+			// Most locks are released before this, and are spared the system's timer of a longer sleep.
+			k.alarm.RingWithin(clock.ShortSleep)
+		}
+		if isAdded && !k.timers.has(&g.timer) {
+			g.timer.guard, g.due.guard = g, g
+			k.timers.put(&g.timer, k.now)
+			k.byGrant[g.grant.GrantID] = g
+			k.activity.begin()
+		}
+		k.plan(g)
+	})
+	return isAdded
+}
+
+// find returns the guard of the grant, or nil.
+func (k *keeper) find(grant api.GrantID) *Guard {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.byGrant[grant]
+}
+
+// replan takes note that the holder has changed the guard's renewal.
+func (k *keeper) replan(g *Guard) { k.update(func() { k.plan(g) }) }
+
+// advance moves the heaps' time on by the most that any clock has counted. So that time includes a
+// suspend and a jump of the wall clock, and no lock comes up later than its guard would say. A lock
+// that comes up early is merely planned again.
+func (k *keeper) advance(reading clock.Instant) {
+	k.now += max(reading.Since(k.readAt), 0)
+	k.readAt = reading
+}
+
+// plan puts a lock where its renewal says, or forgets the lock if it needs nothing more.
+func (k *keeper) plan(g *Guard) {
+	if !k.timers.has(&g.timer) {
+		return
+	}
+	s := g.snapshot()
+	k.advance(s.now)
+	k.lost.addLoss(g, s.loss())
+	k.due.remove(&g.due)
+	if s.renewal.Phase().IsOver() {
+		k.timers.remove(&g.timer)
+		delete(k.byGrant, g.grant.GrantID)
+		k.activity.end()
+		return
+	}
+	sleep := s.renewal.UntilChange(s.now)
+	if step, ok := s.renewal.Next(s.now); ok && step.In > 0 {
+		sleep = min(sleep, step.In)
+	} else if ok {
+		k.due.put(&g.due, k.now+s.renewal.Validity(s.now))
+	}
+	// A lock that stayed at the present moment would keep wake in its loop.
+	k.timers.put(&g.timer, k.now+max(sleep, time.Millisecond))
+}
+
+// wake plans the locks whose moment has come, starts requests, and sets the alarm.
+func (k *keeper) wake() {
+	for now := k.now; len(k.timers) > 0 && k.timers[0].at <= now; {
+		k.plan(k.timers[0].guard)
+	}
+	if k.now >= k.fullSizeAt {
+		k.batchSize = batchMax
+	}
+	for r := k.nextRequest(); r != nil; r = k.nextRequest() {
+		*r.counter++
+		go k.send(r)
+	}
+	k.pruneOverdue()
+	// A lock that only waits for an answer is planned for never, which needs no alarm.
+	if len(k.timers) == 0 || k.timers[0].at >= api.Forever {
+		k.alarm.Stop()
+	} else {
+		k.alarm.RingWithin(max(k.timers[0].at-k.now, sleepMin))
+	}
+}
+
+// nextRequest returns nil if no lock is due, or if there is no room for another request.
+func (k *keeper) nextRequest() *renewalRequest {
+	var jobs []job
+	hasRoom := k.open*k.batchSize < renewalsOpenMax && k.open < transport.ConnectionsMax
+	for len(k.due) > 0 && len(jobs) < k.batchSize {
+		g := k.due[0].guard
+		s := g.snapshot()
+		isFallback := s.renewal.GoesAlone(s.now) && k.openFallbacks < transport.ConnectionsMax
+		if (isFallback && len(jobs) > 0) || (!isFallback && !hasRoom) {
+			break
+		}
+		if k.take(g, &jobs) && isFallback {
+			return &renewalRequest{jobs: jobs, counter: &k.openFallbacks}
+		}
+	}
+	if len(jobs) == 0 {
+		return nil
+	}
+	// Locks that are due soon join in, so that they come to share their renewals.
+	for len(jobs) < k.batchSize && len(k.timers) > 0 {
+		if !k.take(k.timers[0].guard, &jobs) {
+			break
+		}
+	}
+	return &renewalRequest{jobs: jobs, counter: &k.open}
+}
+
+// take adds a lock to the jobs of a request, and reports whether it did. It asks the renewal again,
+// because the holder may have ended its work since the lock was planned.
+func (k *keeper) take(g *Guard, jobs *[]job) (isTaken bool) {
+	g.update(func(r *renewal.Renewal, now clock.Instant) {
+		if step, ok := r.Next(now); ok && step.In <= step.Slack {
+			r.Send(step.Verb)
+			*jobs = append(*jobs, job{guard: g, verb: step.Verb})
+			isTaken = true
+		}
+	})
+	k.plan(g)
+	return isTaken
+}
+
+// pruneOverdue hangs up on the requests that can help no lock, and on the oldest of too many.
+func (k *keeper) pruneOverdue() {
+	for i := len(k.overdue) - 1; i >= 0; i-- {
+		if r := k.overdue[i]; len(k.overdue)-i > overdueMax || !r.canHelp() {
+			r.hangUp()
+			k.overdue = slices.Delete(k.overdue, i, i+1)
+		}
+	}
+}
+
+// shutDown tells every guard that it is lost, and refuses new guards.
+func (k *keeper) shutDown() {
+	k.update(func() {
+		if k.isShutDown {
+			return
+		}
+		k.isShutDown = true
+		for _, entry := range slices.Clone(k.timers) {
+			k.closing = append(k.closing, entry.guard)
+			entry.guard.update((*renewal.Renewal).ShutDown)
+			k.plan(entry.guard)
+		}
+	})
+}
+
+// abandon ends all renewals after a shutdown, and returns the resources that were not freed.
+func (k *keeper) abandon() (unfreed []string) {
+	k.update(func() {
+		for _, g := range k.closing {
+			s := g.update(func(r *renewal.Renewal, _ clock.Instant) { r.Abandon() })
+			if s.renewal.IsAbandoned() {
+				unfreed = append(unfreed, g.Resource())
+			}
+			k.plan(g)
+		}
+	})
+	return unfreed
+}
