@@ -13,7 +13,7 @@ const LOCKS = 6;
 /** The lengths of the stalls, in percent of the TTL. */
 const PATTERNS = { once: [50, 60, 70, 80], "back to back": [10, 20, 25, 30, 40, 50] };
 
-/** Unlike a loop, this blocks without taking the CPU from the other trials. */
+/** Unlike a loop, this blocks without taking the CPU from the other runs. */
 function stall(ms) {
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
 }
@@ -28,9 +28,9 @@ async function work({ pattern, percent, startMs }) {
   await setTimeout(TTL_MS);
 }
 
-async function survives(trial) {
+async function survives(run) {
   try {
-    await new Client().request(`stalls/${randomUUID()}`, { ttlMs: TTL_MS }, () => work(trial));
+    await new Client().request(`stalls/${randomUUID()}`, { ttlMs: TTL_MS }, () => work(run));
     return true;
   } catch (error) {
     if (error instanceof LockLost) return false;
@@ -38,12 +38,12 @@ async function survives(trial) {
   }
 }
 
-/** Each trial has a thread, and so an event loop, of its own. */
+/** Each run has a thread, and so an event loop, of its own. */
 async function startCase(pattern, percent) {
   const workers = [];
   for (let lock = 1; lock <= LOCKS; lock++) {
-    const trial = { pattern, percent, startMs: ((lock - 0.5) / LOCKS) * (TTL_MS / 3) };
-    const worker = new Worker(new URL(import.meta.url), { workerData: trial });
+    const run = { pattern, percent, startMs: ((lock - 0.5) / LOCKS) * (TTL_MS / 3) };
+    const worker = new Worker(new URL(import.meta.url), { workerData: run });
     await once(worker, "message");
     workers.push(worker);
   }

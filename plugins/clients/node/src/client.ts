@@ -12,6 +12,7 @@ import {
 import { type Guard, LockGuard, type Permit, type Task } from "./guard.js";
 import type { Hold } from "./hold.js";
 import { HttpService } from "./http/service.js";
+import { Keeper } from "./keeper.js";
 import { JobTry } from "./late-try.js";
 import { createLog, quote } from "./log.js";
 import {
@@ -30,7 +31,6 @@ import {
   refuseUnknown,
   sortedResources,
 } from "./options.js";
-import { Scheduler } from "./scheduler.js";
 import {
   type Grant,
   type LockRequest,
@@ -50,7 +50,7 @@ const RELEASED_BY_TOKEN = {
 
 /** Make one for a process. */
 export class Client implements AsyncDisposable {
-  readonly #scheduler: Scheduler;
+  readonly #keeper: Keeper;
   readonly #service: Service;
   readonly #acquires = new Map<AbortController, Promise<Grant>>();
   /** The other calls that a shutdown aborts. */
@@ -59,10 +59,10 @@ export class Client implements AsyncDisposable {
 
   constructor(options?: ClientOptions);
   /** @internal The fake brings its own service. */
-  constructor(scheduler: Scheduler);
-  constructor(source: ClientOptions | Scheduler = {}) {
-    this.#scheduler = source instanceof Scheduler ? source : httpScheduler(source);
-    this.#service = this.#scheduler.service;
+  constructor(keeper: Keeper);
+  constructor(source: ClientOptions | Keeper = {}) {
+    this.#keeper = source instanceof Keeper ? source : httpKeeper(source);
+    this.#service = this.#keeper.service;
   }
 
   /** Runs the task under a permit of the semaphore. */
@@ -131,7 +131,7 @@ export class Client implements AsyncDisposable {
   acquire(resource: string, options?: LockOptions): Promise<Guard>;
   async acquire(resource: string, options: LockOptions = {}): Promise<Guard> {
     const hold = await this.#take(lockRequest(resource, options), options.signal);
-    return new LockGuard(hold, this.#scheduler);
+    return new LockGuard(hold, this.#keeper);
   }
 
   /** Like `request`, for the locks that `acquireAll` takes. */
@@ -176,7 +176,7 @@ export class Client implements AsyncDisposable {
     const request = electionRequest(resource, options);
     if (this.#closing) return undefined;
     return await this.#untilClosed(options.signal, async (signal) => {
-      const candidate = new Candidate(this.#scheduler, () => this.#take(request, signal), signal);
+      const candidate = new Candidate(this.#keeper, () => this.#take(request, signal), signal);
       const outcome = await candidate.run(task);
       if (outcome?.status === "rejected") throw outcome.reason;
       if (!outcome) options.signal?.throwIfAborted();
@@ -214,8 +214,8 @@ export class Client implements AsyncDisposable {
     options.signal?.throwIfAborted();
     if (this.#closing) throw closedError();
     // The guard is lost first, so that it is never valid beside a successor.
-    const own = this.#scheduler.holdsOf(resource).find(({ grant }) => grant.token === token);
-    if (own) this.#scheduler.revoke(own, RELEASED_BY_TOKEN);
+    const own = this.#keeper.find({ resource, token });
+    if (own) this.#keeper.revoke(own, RELEASED_BY_TOKEN);
     // A signal that this loss has aborted is the guard's own, and must not stop the release.
     const callerSignal = options.signal?.aborted ? undefined : options.signal;
     const send = (signal: AbortSignal) => this.#service.releaseByToken({ resource, token }, signal);
@@ -239,7 +239,7 @@ export class Client implements AsyncDisposable {
       this.#closing = this.#awaitShutdown(timeoutMs);
       for (const cancel of this.#acquires.keys()) cancel.abort(closedError());
       for (const cancel of this.#calls) cancel.abort(closedError());
-      this.#scheduler.beginShutdown();
+      this.#keeper.beginShutdown();
     }
     return await this.#closing;
   }
@@ -277,9 +277,9 @@ export class Client implements AsyncDisposable {
     try {
       const granting = this.#service.acquire(request, cancel.signal);
       this.#acquires.set(cancel, granting);
-      const hold = this.#scheduler.keep(await granting, request);
+      const hold = this.#keeper.keep(await granting, request);
       if (cancel.signal.aborted) {
-        this.#scheduler.release(hold, "now").catch(ignoreLoss);
+        this.#keeper.release(hold, "now").catch(ignoreLoss);
         throw cancel.signal.reason;
       }
       return hold;
@@ -311,7 +311,7 @@ export class Client implements AsyncDisposable {
       error instanceof NotAcquired &&
       saysNotFree(error.problem) &&
       error.holders.includes(this.#service.clientId) &&
-      this.#scheduler.holdsOf(resource).some((hold) => hold.isWorking);
+      this.#keeper.holdsOf(resource).some((hold) => hold.isWorking);
     if (!isOwn) return error;
     const hint = `this client already holds ${quote(resource)}, and locks are not reentrant`;
     return new NotAcquired(`${error.message}; ${hint}`, error.problem);
@@ -319,11 +319,10 @@ export class Client implements AsyncDisposable {
 
   async #run<T>(guard: Guard, task: Task<T>, atLeastMs: number): Promise<T> {
     // An override of `acquire` may have wrapped the guard, or made one up.
-    const holds = this.#scheduler.holdsOf(guard.resource);
-    const hold = holds.find(({ grant }) => grant.token === guard.token);
+    const hold = this.#keeper.find(guard);
     hold?.keepAtLeast(atLeastMs);
     const release = async () =>
-      hold && atLeastMs > 0 ? this.#scheduler.release(hold, "afterAtLeast") : guard.release();
+      hold && atLeastMs > 0 ? this.#keeper.release(hold, "afterAtLeast") : guard.release();
     let result: T;
     try {
       result = await task(guard);
@@ -344,22 +343,22 @@ export class Client implements AsyncDisposable {
     });
     const areAllFreed = await Promise.race([drained, timedOut]);
     stopTimer();
-    this.#scheduler.stop();
+    this.#keeper.stop();
     this.#service.close?.();
     return areAllFreed;
   }
 
   async #drain(): Promise<boolean> {
-    const releasing = this.#scheduler.drain();
+    const releasing = this.#keeper.drain();
     const results = await Promise.all([releasing, this.#service.finishCleanUps?.(releasing)]);
     return !results.includes(false);
   }
 }
 
-function httpScheduler(options: ClientOptions): Scheduler {
+function httpKeeper(options: ClientOptions): Keeper {
   checkClientOptions(options);
   const log = createLog(options.logger);
-  return new Scheduler(new HttpService(options, log), log);
+  return new Keeper(new HttpService(options, log), log);
 }
 
 function releaseError(resource: string, error: unknown): unknown {

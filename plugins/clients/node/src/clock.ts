@@ -21,6 +21,9 @@ const wallNow: () => number = runInNewContext("Date.now");
 /** Elsewhere the uptime may have steps of a second. */
 const bootNow = process.platform === "linux" ? () => uptime() * 1000 : () => 0;
 
+/** The clocks' steps make them differ by less. A larger difference is a jump or a suspend. */
+export const JUMP_MIN_MS = 20;
+
 /** Reading the uptime opens a file. A reading serves for this long, a tenth of its own step. */
 const BOOT_REUSE_MS = 1;
 let lastReading: Instant | undefined;

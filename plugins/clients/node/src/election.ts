@@ -5,9 +5,9 @@ import { steadyNow } from "./clock.js";
 import { Denied, isAbortBy, messageOf, NotAcquired, Unavailable } from "./errors.js";
 import { LockGuard, type Task } from "./guard.js";
 import type { Hold } from "./hold.js";
+import type { Keeper } from "./keeper.js";
 import { quote } from "./log.js";
 import { type LeadOptions, lockRequest, refuseUnknown } from "./options.js";
-import type { Scheduler } from "./scheduler.js";
 import { type Holder, lastingErrors, type LockRequest } from "./service.js";
 import { sleep } from "./timers.js";
 
@@ -46,17 +46,17 @@ export function leaderAmong(holders: readonly Holder[]): Leader | undefined {
 
 /** @internal One call of `lead`. */
 export class Candidate {
-  readonly #scheduler: Scheduler;
+  readonly #keeper: Keeper;
   readonly #take: () => Promise<Hold>;
   readonly #signal: AbortSignal;
   /** A policy that denies after this is a freeze or a quota, and no mistake of the caller. */
   #startEnds: number;
 
-  constructor(scheduler: Scheduler, take: () => Promise<Hold>, signal: AbortSignal) {
-    this.#scheduler = scheduler;
+  constructor(keeper: Keeper, take: () => Promise<Hold>, signal: AbortSignal) {
+    this.#keeper = keeper;
     this.#take = take;
     this.#signal = signal;
-    this.#startEnds = steadyNow() + scheduler.service.timeoutMs;
+    this.#startEnds = steadyNow() + keeper.service.timeoutMs;
   }
 
   /** Returns how the task has ended while it led, or undefined once the signal has aborted. */
@@ -85,8 +85,8 @@ export class Candidate {
         const message = `standing for election again in ${pauseMs} ms: ${messageOf(error)}`;
         // The warning about the server names only the first failure of an outage.
         const needsWarning = error instanceof Unavailable || error instanceof Denied;
-        if (needsWarning) this.#scheduler.log.warn(message);
-        else this.#scheduler.log.debug(message);
+        if (needsWarning) this.#keeper.log.warn(message);
+        else this.#keeper.log.debug(message);
         await sleep(pauseMs, this.#signal);
       }
     }
@@ -102,7 +102,7 @@ export class Candidate {
 
   /** Returns undefined if the term has ended before the task. */
   async #runTerm<T>(hold: Hold, task: Task<T>): Promise<PromiseSettledResult<T> | undefined> {
-    const guard = new LockGuard(hold, this.#scheduler);
+    const guard = new LockGuard(hold, this.#keeper);
     const stop = () => hold.lose(messageOf(this.#signal.reason));
     const work = async () => {
       // A task that starts with an aborted signal would never get its event.
@@ -123,7 +123,7 @@ export class Candidate {
   #logLateFailure({ grant, loss }: Hold, error: unknown): void {
     if (error === loss || isAbortBy(loss, error)) return;
     const name = quote(grant.resource);
-    this.#scheduler.log.warn(
+    this.#keeper.log.warn(
       `the leader's task for ${name} failed after its leadership ended: ${messageOf(error)}`,
     );
   }

@@ -1,9 +1,9 @@
-// The application's view of a held lock.
+// The application's view of a held lock. renewal.ts explains how its validity is counted.
 
 import { LockLost } from "./errors.js";
 import type { Hold } from "./hold.js";
+import type { Keeper } from "./keeper.js";
 import { quote } from "./log.js";
-import type { Scheduler } from "./scheduler.js";
 
 /** A lock that is renewed until it is released or lost. */
 export interface Guard extends AsyncDisposable {
@@ -44,9 +44,9 @@ export class LockGuard implements Guard {
   readonly slot: number | undefined;
   readonly headers: Readonly<Record<string, string>>;
   readonly #hold: Hold;
-  readonly #scheduler: Scheduler;
+  readonly #keeper: Keeper;
 
-  constructor(hold: Hold, scheduler: Scheduler) {
+  constructor(hold: Hold, keeper: Keeper) {
     const { resource, token, slot, mode } = hold.grant;
     this.resource = resource;
     this.token = token;
@@ -57,11 +57,11 @@ export class LockGuard implements Guard {
       "Fencing-Mode": mode,
     };
     this.#hold = hold;
-    this.#scheduler = scheduler;
+    this.#keeper = keeper;
   }
 
   get remainingMs(): number {
-    const at = this.#scheduler.service.now();
+    const at = this.#keeper.service.now();
     this.#hold.advance(at);
     return this.#hold.remainingMs(at);
   }
@@ -72,7 +72,7 @@ export class LockGuard implements Guard {
   }
 
   get signal(): AbortSignal {
-    this.#hold.advance(this.#scheduler.service.now());
+    this.#hold.advance(this.#keeper.service.now());
     return this.#hold.signal;
   }
 
@@ -82,7 +82,7 @@ export class LockGuard implements Guard {
   }
 
   release(): Promise<void> {
-    return this.#scheduler.release(this.#hold, "now");
+    return this.#keeper.release(this.#hold, "now");
   }
 
   [Symbol.asyncDispose](): Promise<void> {

@@ -9,6 +9,8 @@ import { detailOf, type Grant, type LockRequest, type Operation } from "./servic
 
 /** After the longest hold, the work has this long to stop before its lock is freed. */
 const MAX_HOLD_GRACE_MS = 1000;
+const STALLED = "the event loop was blocked, or the process paused";
+const JUMPED = "the wall clock has jumped forward: it was set, or the machine was suspended";
 
 export type Limits = Pick<LockRequest, "maxHoldMs" | "atLeastMs">;
 
@@ -56,7 +58,8 @@ export class Hold {
 
   /** The time until `advance` has something to do. */
   changesInMs(at: Instant): number {
-    return this.remainingMs(at) || this.renewal.remainingMs(at);
+    const maxHoldLeftMs = this.isInUse(at) ? this.#maxHoldLeftMs(at) : Infinity;
+    return Math.min(this.renewal.remainingMs(at), maxHoldLeftMs);
   }
 
   atLeastLeftMs(at: Instant): number {
@@ -93,9 +96,8 @@ export class Hold {
     } else if (state === "ended" && failure) {
       this.lose(detailOf(failure.problem), failure);
     } else if (state === "expired") {
-      const why = failure
-        ? detailOf(failure.problem)
-        : "the event loop was blocked, or the process paused";
+      let why = failure ? detailOf(failure.problem) : STALLED;
+      if (this.renewal.isValidOnOtherClocks(at)) why = JUMPED;
       this.lose(`no renewal was confirmed in time (${why})`, { cause: failure?.cause });
     }
   }

@@ -87,7 +87,7 @@ export class MemoryService implements Service {
     return Infinity;
   }
 
-  async batch(operations: readonly Operation[]): Promise<Outcome[]> {
+  async attempt(operations: readonly Operation[]): Promise<Outcome[]> {
     return operations.map((operation) => {
       if (operation.op === "renew") return { kind: "renewed", validity: this.#endlessValidity() };
       this.#release(operation);

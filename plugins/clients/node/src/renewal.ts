@@ -1,6 +1,17 @@
-// The state machine of one grant: how long it is valid, and when it is renewed. It reads no clock.
+// The state machine behind a guard: how long a grant is valid, and when it is renewed.
+//
+// The service's answer says for how long the lock is valid. We count that time from when the attempt
+// was sent, on the clock that has run furthest. The keeper reports each attempt and its outcome, and
+// the guard asks how much of the validity is left. Both pass the time in, so this file reads no
+// clock and sends nothing.
+//
+// The service cannot have answered before we sent, so our validity ends before the service's lease,
+// however late the answer arrives. Neither a suspend nor a step of the wall clock can lengthen a
+// validity. "expired" and "ended" are final, because the work may already have been told to stop.
+//
+// See docs/client-design.md#the-guard.
 
-import { type Instant, since } from "./clock.js";
+import { type Instant, JUMP_MIN_MS, since } from "./clock.js";
 import type { Problem } from "./errors.js";
 import { type Grant, type Outcome, saysGrantHasEnded, type Validity } from "./service.js";
 
@@ -15,6 +26,8 @@ const GAP_SHARE = 1 / 10;
 /** The backoff is short, so that a new leader is found soon after its election. */
 const BACKOFF_SHARE = 1 / 20;
 const BACKOFF_MAX_MS = 300;
+/** With less than this share of the TTL left, a renewal no longer relies on batches. */
+const ALONE_BELOW_SHARE = 1 / 2;
 
 export type RenewalState =
   /** The last answer was good, and the next renewal is scheduled. */
@@ -88,6 +101,17 @@ export class Renewal {
     return isScheduled ? this.remainingMs(at) - this.#dueAtLeftMs : Infinity;
   }
 
+  /** A gateway may fail every batch in a way that looks like an outage, and pass single renewals. */
+  shouldGoAlone(at: Instant): boolean {
+    const wasUnanswered = this.#failure !== undefined && !this.#failure.problem.code;
+    return wasUnanswered && this.remainingMs(at) < this.#ttlMs * ALONE_BELOW_SHARE;
+  }
+
+  /** Whether the validity would last on if the wall clock did not count. */
+  isValidOnOtherClocks(at: Instant): boolean {
+    return validityLeftMs(this.#validity, { ...at, wall: -Infinity }) > JUMP_MIN_MS;
+  }
+
   /** A release need not wait until a renewal is due, but keeps to the backoff. */
   releaseAllowedInMs(at: Instant): number {
     return this.#state === "confirmed" ? 0 : this.renewalDueInMs(at);
@@ -117,6 +141,10 @@ export class Renewal {
         break;
       case "released":
         this.#state = "ended";
+        break;
+      case "refused":
+        this.#state = this.#failure ? "backoff" : "confirmed";
+        this.#dueAtLeftMs = Infinity;
         break;
       case "failed":
         this.#fail(outcome, at, jitter);

@@ -4,6 +4,11 @@ import type { Instant } from "./clock.js";
 import { LeaseholdError, NotAcquired, type Problem, Unavailable } from "./errors.js";
 import type { Guard } from "./guard.js";
 
+/** The keeper and the combiner each keep at most so many requests open. */
+export const CONNECTIONS_MAX = 64;
+/** So long after a refused batch, the keeper and the combiner try again. */
+export const PAUSE_MAX_MS = 600_000;
+
 export type Mode = "exclusive" | "shared";
 
 export interface LockRequest {
@@ -52,10 +57,13 @@ export interface Operation extends GrantId {
 export type Outcome =
   | { readonly kind: "renewed"; readonly validity: Validity }
   | { readonly kind: "released" }
+  /** Its batch was refused as a whole, which says nothing about the grant. */
+  | { readonly kind: "refused" }
+  /** The problem has a code only if it is Leasehold's answer. */
   | { readonly kind: "failed"; readonly problem: Problem; readonly cause?: unknown };
 
-/** The terms of an attempt that runs on after its time-out. */
-export interface Patience<Failure> {
+/** The limits of an attempt that runs on after its time-out. */
+export interface AttemptLimits<Failure> {
   readonly timeoutMs: number;
   /** How long its answer can be of use at most. The service is told so. */
   readonly usefulMs: number;
@@ -82,7 +90,7 @@ export interface Service {
    */
   gapMs(grant: GrantId, signal: AbortSignal): Promise<number>;
   /** Makes one attempt, and returns an outcome for each operation. */
-  batch(operations: readonly Operation[], patience: Patience<Outcome[]>): Promise<Outcome[]>;
+  attempt(operations: readonly Operation[], limits: AttemptLimits<Outcome[]>): Promise<Outcome[]>;
   /** Goes on with a failed release in the background. Returns false if it cannot take one more. */
   repeatRelease?(grant: GrantId): boolean;
   /**

@@ -3,9 +3,9 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 
 import { Client } from "./client.js";
+import { Keeper } from "./keeper.js";
 import { createLog, quote } from "./log.js";
 import { MemoryService } from "./memory.js";
-import { Scheduler } from "./scheduler.js";
 
 export interface FakeOptions {
   /**
@@ -21,14 +21,14 @@ export interface FakeOptions {
  */
 export class FakeClient extends Client {
   readonly #service: MemoryService;
-  readonly #scheduler: Scheduler;
+  readonly #keeper: Keeper;
 
   constructor(options?: FakeOptions) {
     const service = new MemoryService(options?.clockTokens);
-    const scheduler = new Scheduler(service, createLog());
-    super(scheduler);
+    const keeper = new Keeper(service, createLog());
+    super(keeper);
     this.#service = service;
-    this.#scheduler = scheduler;
+    this.#keeper = keeper;
   }
 
   /** The names of the locks that are held, sorted. */
@@ -48,11 +48,11 @@ export class FakeClient extends Client {
 
   /** Takes the lock from its holders, as a forced release does. Throws if it has none. */
   lose(resource: string): void {
-    const holds = this.#scheduler.holdsOf(resource).filter((hold) => !hold.renewal.isOver);
+    const holds = this.#keeper.holdsOf(resource).filter((hold) => !hold.renewal.isOver);
     if (holds.length === 0) throw new RangeError(`the lock ${quote(resource)} is not held`);
     const problem = { code: "grant_ended", how: "forced", detail: "the test has ended the grant" };
     for (const hold of holds) {
-      this.#scheduler.revoke(hold, problem);
+      this.#keeper.revoke(hold, problem);
       this.#service.free(hold.grant);
     }
   }

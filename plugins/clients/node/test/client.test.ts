@@ -8,7 +8,7 @@ import { Client, type Logger, NotAcquired, type Unavailable } from "../src/index
 import { answer, HOUR, MockNode, problem, silence } from "./mock-node.js";
 
 const LONG = { ttlMs: HOUR, waitMs: HOUR };
-const PATIENT = { timeoutMs: 60_000 };
+const LONG_CLOSE = { timeoutMs: 60_000 };
 
 function recorder(lines: string[]): Logger {
   return {
@@ -29,7 +29,7 @@ test("an abort returns before the clean-up, and close waits for that", async (t)
   await assert.rejects(waiting, { name: "AbortError" });
   assert.equal(node.calls.length, 1);
   assert.equal(getEventListeners(cancel.signal, "abort").length, 0);
-  assert.ok(await client.close(PATIENT));
+  assert.ok(await client.close(LONG_CLOSE));
   assert.equal(node.seen("withdraw").length, 1);
 });
 
@@ -37,7 +37,7 @@ test("a request that was never sent needs no clean-up", async (t) => {
   const node = await MockNode.start(t);
   const client = new Client({ servers: node.url });
   const refused = assert.rejects(client.acquire("r"), { name: "Unavailable" });
-  assert.ok(await client.close(PATIENT));
+  assert.ok(await client.close(LONG_CLOSE));
   await refused;
   assert.equal(node.calls.length, 0);
 });
@@ -57,7 +57,7 @@ test("close reports a failed release, and the log has one line for it", async (t
   const lines: string[] = [];
   const client = new Client({ servers: node.url, logger: recorder(lines) });
   const release = (await client.acquire("r", LONG)).release();
-  assert.equal(await client.close(PATIENT), false);
+  assert.equal(await client.close(LONG_CLOSE), false);
   await release;
   assert.match(lines.join("\n"), /^warn .*releasing the lock "r" failed.*two lines$/);
 });
@@ -98,7 +98,7 @@ test("an error keeps its cause, and shows no secret", async (t) => {
     assert.doesNotMatch(inspect([error, client], { depth: null }), /hunter2/);
     return error.cause instanceof Error;
   });
-  await client.close(PATIENT);
+  await client.close(LONG_CLOSE);
 });
 
 test("a proxy gets absolute URLs and its login", async (t) => {

@@ -17,14 +17,14 @@ test("every request has them, as they were at the construction", async (t) => {
   const headers = { ...KEY };
   const client = new Client({ servers: [node.url, `${node.url}/second`], headers });
   headers["X-Api-Key"] = "changed";
-  await client.request("r", { ttlMs: HOUR }, () => node.until("batch"));
+  await client.request("r", { ttlMs: HOUR }, () => node.until("renew-lock"));
   await client.leader("r");
   const ended = assert.rejects(client.acquire("r", { waitMs: HOUR }));
   await node.until("livez");
   await client.close({ timeoutMs: 60_000 });
   await ended;
   const routes = new Set(node.calls.map(({ route }) => route));
-  const expected = ["acquire-lock", "batch", "release-lock", "lock", "livez", "withdraw"];
+  const expected = ["acquire-lock", "renew-lock", "release-lock", "lock", "livez", "withdraw"];
   assert.deepEqual(routes, new Set(expected));
   for (const { request } of node.calls) assert.equal(request.headers["x-api-key"], "secret");
 });

@@ -59,6 +59,30 @@ test("each clock can shorten a validity, and none can lengthen it", () => {
   }
 });
 
+test("a loss names the wall clock only if that clock alone has ended the validity", () => {
+  const cases = [
+    [{ ...at(1000), wall: TTL }, /clock has jumped/],
+    [{ ...at(1000), boot: TTL, wall: TTL }, /the process paused/],
+    // The wall clock counts whole milliseconds, so it can be a little ahead.
+    [{ ...at(TTL - 1), wall: TTL }, /the process paused/],
+  ] as const;
+  for (const [instant, message] of cases) {
+    const hold = newHold({});
+    hold.advance(instant);
+    assert.match(hold.loss!.message, message);
+  }
+});
+
+test("only a renewal that Leasehold has not answered goes alone, below half of the TTL", () => {
+  const renewal = newRenewal();
+  assert.ok(!renewal.shouldGoAlone(at(5000)));
+  renewal.apply(failed({ detail: "a gateway's 503" }), at(3000), 0);
+  assert.ok(!renewal.shouldGoAlone(at(4500)));
+  assert.ok(renewal.shouldGoAlone(at(4501)));
+  renewal.apply(failed({ code: "no_leader" }), at(5000), 0);
+  assert.ok(!renewal.shouldGoAlone(at(5000)));
+});
+
 test("neither a late answer nor a clock that steps back revives a lock", () => {
   const renewal = newRenewal();
   renewal.apply(renewed(8000), at(9000), 0);
@@ -143,9 +167,10 @@ test("a finished job is renewed only until its validity covers at-least", () => 
   assert.deepEqual(job.nextStep(at(3000)), { op: "release", dueInMs: 7000 });
 });
 
-test("work that was told to stop is still renewed", () => {
-  const hold = newHold({});
+test("work that was told to stop is still renewed, until its longest hold", () => {
+  const hold = newHold({ maxHoldMs: 5000 });
   hold.lose("the client is closing");
+  assert.equal(hold.changesInMs(at(0)), 5000);
   assert.equal(hold.remainingMs(at(0)), 0);
   assert.deepEqual(hold.nextStep(at(0)), { op: "renew", dueInMs: 3000 });
 });

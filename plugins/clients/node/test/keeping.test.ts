@@ -6,11 +6,11 @@ import { once } from "node:events";
 import { describe, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import { Client, type Guard } from "../src/index.js";
+import { Keeper } from "../src/keeper.js";
 import { createLog } from "../src/log.js";
 import { MemoryService } from "../src/memory.js";
-import { Scheduler } from "../src/scheduler.js";
 import type { Outcome, Service } from "../src/service.js";
-import { answer, HOUR, MockNode, silence } from "./mock-node.js";
+import { answer, type Call, HOUR, MockNode, problem, silence } from "./mock-node.js";
 
 /** With two thirds of the TTL, a renewal is due at once, and a slow machine has 30 s for it. */
 function acquireDue(client: Client, node: MockNode): Promise<Guard> {
@@ -30,16 +30,16 @@ describe("a lock", { concurrency: true }, () => {
     await Promise.all(Array.from({ length: 8 }, (_, n) => client.request(`${n}`, {}, () => {})));
     const guard = await acquireDue(client, node);
     node.silenceConnections();
-    await assertOutlives(guard, node.until("batch"));
+    await assertOutlives(guard, node.until("renew-lock"));
   });
 
   test("is renewed by an answer that comes after the next attempt has begun", async (t) => {
     const node = await MockNode.start(t);
-    node.next("batch", ...Array.from({ length: 100 }, () => silence));
+    node.next("renew-lock", ...Array.from({ length: 100 }, () => silence));
     await using guard = await acquireDue(new Client({ servers: node.url }), node);
-    const first = await node.until("batch");
-    await node.until("batch", 2);
-    first.reply(200, { results: [{ renewed: { valid_for_ms: HOUR } }] });
+    const first = await node.until("renew-lock");
+    await node.until("renew-lock", 2);
+    first.reply(200, { valid_for_ms: HOUR });
     while (guard.state === "uncertain") await setTimeout(1);
     assert.ok(guard.remainingMs > HOUR / 2);
     // With less, a slow node would give up on the request.
@@ -48,11 +48,11 @@ describe("a lock", { concurrency: true }, () => {
 
   test("hangs up on a renewal that a later one has overtaken", async (t) => {
     const node = await MockNode.start(t);
-    node.next("batch", silence);
+    node.next("renew-lock", silence);
     const guard = await acquireDue(new Client({ servers: node.url }), node);
-    const { request } = await node.until("batch");
+    const { request } = await node.until("renew-lock");
     await assertOutlives(guard, once(request.socket, "close"));
-    assert.ok(node.seen("batch").length > 1);
+    assert.ok(node.seen("renew-lock").length > 1);
   });
 
   test("is released past a dead connection", async (t) => {
@@ -67,13 +67,43 @@ describe("a lock", { concurrency: true }, () => {
     const node = await MockNode.start(t);
     const ended = { code: "grant_ended" };
     node.next(
-      "batch",
+      "renew-lock",
       answer(410, ended),
-      answer(200, { results: [{ problem: ended }] }),
-      answer(200, { results: [] }),
+      answer(404, "<h1>Not Found</h1>"),
+      answer(200, { problem: ended }),
     );
     const guard = await acquireDue(new Client({ servers: node.url }), node);
-    await assertOutlives(guard, node.until("batch", 4));
+    await assertOutlives(guard, node.until("renew-lock", 4));
+  });
+
+  for (const [name, rule] of Object.entries({
+    "refuses batches": answer(403, ""),
+    "answers batches with a page": answer(200, "<html>"),
+    "fails batches": answer(503, ""),
+  })) {
+    test(`outlives a gateway that ${name}`, async (t) => {
+      const node = await MockNode.start(t);
+      node.next("batch", ...Array.from({ length: 100 }, () => rule));
+      const client = new Client({ servers: node.url, combine: false });
+      // The first lock is not due yet, but joins the renewal of the second.
+      const validFor = (ms: number) => (call: Call) =>
+        call.reply(200, { ...call.usual, valid_for_ms: ms });
+      node.next("acquire-lock", validFor(0.7 * HOUR), validFor(HOUR / 2));
+      await using early = await client.acquire("early", { ttlMs: HOUR });
+      await using due = await client.acquire("due", { ttlMs: HOUR });
+      const { body } = await node.until("renew-lock");
+      assert.deepEqual(body, { resource: "due", token: due.token });
+      assert.ok(node.seen("batch").length > 0);
+      assert.equal(early.state, name === "fails batches" ? "uncertain" : "held");
+    });
+  }
+
+  test("is lost by Leasehold's answer to a single renewal", async (t) => {
+    const node = await MockNode.start(t);
+    node.next("renew-lock", answer(410, problem("grant_ended")));
+    const { signal } = await acquireDue(new Client({ servers: node.url }), node);
+    await once(signal, "abort");
+    assert.equal(signal.reason.code, "grant_ended");
   });
 
   test("outlives DNS that has stopped answering", async (t) => {
@@ -89,14 +119,14 @@ describe("a lock", { concurrency: true }, () => {
     const guard = await acquireDue(client, node);
     isAnswering = false;
     node.server.closeAllConnections();
-    await assertOutlives(guard, node.until("batch"));
+    await assertOutlives(guard, node.until("renew-lock"));
   });
 
   test("stays certain when a reused connection turns out closed", async (t) => {
     const node = await MockNode.start(t);
-    node.next("batch", (call) => call.request.socket.destroy(), silence);
+    node.next("renew-lock", (call) => call.request.socket.destroy(), silence);
     await using guard = await acquireDue(new Client({ servers: node.url }), node);
-    await node.until("batch", 2);
+    await node.until("renew-lock", 2);
     assert.equal(guard.state, "held");
   });
 });
@@ -106,7 +136,7 @@ test("unanswered renewals of a thousand locks are bounded, and end with the lock
   const signals: AbortSignal[] = [];
   const countOpen = () => signals.filter((signal) => !signal.aborted).length;
   const manySent = new Promise<void>((resolve) => {
-    service.batch = (operations, { signal, onOverdue }) => {
+    service.attempt = (operations, { signal, onOverdue }) => {
       const failures = operations.map((): Outcome => ({ kind: "failed", problem: {} }));
       signals.push(signal);
       setImmediate(onOverdue, failures);
@@ -114,15 +144,15 @@ test("unanswered renewals of a thousand locks are bounded, and end with the lock
       return once(signal, "abort").then(() => failures);
     };
   });
-  const scheduler = new Scheduler(service, createLog());
-  const validity = { from: service.now(), ms: HOUR / 2 };
+  const keeper = new Keeper(service, createLog());
+  const validity = { from: service.now(), ms: 0.6 * HOUR };
   for (let token = 1; token <= 1000; token += 1) {
     const grant = { resource: "r", token, mode: "shared", ttlMs: HOUR, validity } as const;
-    scheduler.keep(grant, { maxHoldMs: Infinity, atLeastMs: 0 });
+    keeper.keep(grant, { maxHoldMs: Infinity, atLeastMs: 0 });
   }
   await manySent;
   const open = countOpen();
-  scheduler.stop();
+  keeper.stop();
   assert.ok(open > 4 && open <= 16, `${open} are open`);
   await new Promise(setImmediate);
   assert.equal(countOpen(), 0);

@@ -8,7 +8,7 @@ import { Leftovers, LEFTOVERS_MAX } from "../src/http/leftovers.js";
 import { Client, LockLost, type Logger, Unavailable } from "../src/index.js";
 import { answer, type Call, HOUR, MockNode, problem, silence } from "./mock-node.js";
 
-const PATIENT = { timeoutMs: 60_000 };
+const LONG_CLOSE = { timeoutMs: 60_000 };
 const NOT_FOUND = answer(404, "<h1>Not Found</h1>");
 const NO_SUCH_ROUTE = Array.from({ length: 100 }, () => answer(404, problem("not_found")));
 
@@ -33,7 +33,7 @@ describe("the repeats", { concurrency: true, timeout: 120_000 }, () => {
       const lines: string[] = [];
       const client = new Client({ servers: node.url, logger: warningsIn(lines) });
       await takeAndRelease(client);
-      assert.ok(await client.close(PATIENT));
+      assert.ok(await client.close(LONG_CLOSE));
       assert.ok(node.seen("release-lock").length > 3);
       assert.equal(lines.filter((line) => line.includes('"r"')).length, 1);
     });
@@ -49,40 +49,40 @@ describe("the repeats", { concurrency: true, timeout: 120_000 }, () => {
       node.next("release-lock", NOT_FOUND, ...Array.from({ length: 100 }, () => definite));
       const client = new Client({ servers: node.url });
       await takeAndRelease(client);
-      assert.equal(await client.close(PATIENT), isFreed);
+      assert.equal(await client.close(LONG_CLOSE), isFreed);
       assert.ok(node.seen("release-lock").length > 1);
     });
   }
 
   test("take over the release after the longest hold", async (t) => {
     const node = await MockNode.start(t);
-    node.next("batch", NOT_FOUND);
+    node.next("release-lock", NOT_FOUND);
     const client = new Client({ servers: node.url });
     const { token } = await client.acquire("r", { ttlMs: HOUR, maxHoldMs: 1 });
-    assert.deepEqual((await node.until("release-lock")).body, { resource: "r", token });
-    assert.ok(await client.close(PATIENT));
+    assert.deepEqual((await node.until("release-lock", 2)).body, { resource: "r", token });
+    assert.ok(await client.close(LONG_CLOSE));
   });
 
   test("release a lock whose validity has ended before its at-least", async (t) => {
     const node = await MockNode.start(t);
     node.next("acquire-lock", (call) => call.reply(200, { ...call.usual, valid_for_ms: 1000 }));
-    node.next("batch", ...Array.from({ length: 100 }, () => NOT_FOUND));
+    node.next("renew-lock", ...Array.from({ length: 100 }, () => NOT_FOUND));
     const client = new Client({ servers: node.url });
     await Promise.allSettled([client.runIfFree("r", { atLeastMs: 1500 }, () => {})]);
     await node.until("release-lock");
-    assert.ok(await client.close(PATIENT));
+    assert.ok(await client.close(LONG_CLOSE));
   });
 
   test("release a lock that its job has lost, after its at-least", async (t) => {
     const node = await MockNode.start(t);
     const shortLived = (call: Call) => call.reply(200, { ...call.usual, valid_for_ms: 1000 });
     node.next("acquire-lock", ...Array.from({ length: 100 }, () => shortLived));
-    node.next("batch", ...Array.from({ length: 100 }, () => NOT_FOUND));
+    node.next("renew-lock", ...Array.from({ length: 100 }, () => NOT_FOUND));
     const client = new Client({ servers: node.url });
     const job = client.runIfFree("r", { atLeastMs: 1500 }, ({ signal }) => once(signal, "abort"));
     await assert.rejects(job, LockLost);
     await node.until("release-lock");
-    assert.ok(await client.close(PATIENT));
+    assert.ok(await client.close(LONG_CLOSE));
   });
 
   test("go on with a clean-up from the step that has failed", async (t) => {
@@ -94,7 +94,7 @@ describe("the repeats", { concurrency: true, timeout: 120_000 }, () => {
     node.next("release-lock", NOT_FOUND);
     const client = new Client({ servers: node.url });
     await assert.rejects(client.acquire("r", { ttlMs: HOUR }), Unavailable);
-    assert.ok(await client.close(PATIENT));
+    assert.ok(await client.close(LONG_CLOSE));
     const [failed, repeated] = node.seen("release-lock");
     assert.deepEqual(repeated!.body, failed!.body);
   });
@@ -106,7 +106,7 @@ describe("the repeats", { concurrency: true, timeout: 120_000 }, () => {
     node.next("cancel-wait", NOT_FOUND);
     const client = new Client({ servers: node.url });
     await assert.rejects(client.acquire("r"), Unavailable);
-    await client.close(PATIENT);
+    await client.close(LONG_CLOSE);
     assert.equal(node.seen("withdraw").length, 1);
   });
 
@@ -118,7 +118,7 @@ describe("the repeats", { concurrency: true, timeout: 120_000 }, () => {
     node.next("cancel-wait", ...Array.from({ length: 3 }, () => answer(200, { cancelled: false })));
     const client = new Client({ servers: node.url });
     await assert.rejects(client.acquire("r"), Unavailable);
-    await client.close(PATIENT);
+    await client.close(LONG_CLOSE);
     assert.equal(node.seen("release-lock").length, 0);
   });
 

@@ -10,6 +10,7 @@ export const HOUR = 3_600_000;
 
 type Route =
   | "acquire-lock"
+  | "renew-lock"
   | "release-lock"
   | "withdraw"
   | "cancel-wait"
@@ -110,6 +111,8 @@ export class MockNode {
       case "acquire-lock":
         this.#ttlMs = body.ttl_ms as number;
         return { ...body, token: this.calls.length + 1, valid_for_ms: this.#ttlMs };
+      case "renew-lock":
+        return { valid_for_ms: this.#ttlMs };
       case "release-lock":
         return { released: true };
       case "withdraw":

@@ -28,9 +28,12 @@ test("retries and releases have their caller's context, and a renewal has none",
   const dueAtOnce = (call: Call) => call.reply(200, { ...call.usual, valid_for_ms: HOUR / 2 });
   node.next("acquire-lock", answer(502, ""), dueAtOnce);
   const client = new Client({ servers: node.url });
-  const work = (name: string) => client.request(name, { ttlMs: HOUR }, () => node.until("batch"));
+  const renewed = () => node.until("renew-lock");
+  const work = (name: string) => client.request(name, { ttlMs: HOUR }, renewed);
   await Promise.all(["first", "second"].map((name) => trace.run(name, work, name)));
-  for (const call of node.calls) assert.equal(traceOf(call), call.body.resource ?? "nobody");
+  for (const call of node.calls) {
+    assert.equal(traceOf(call), call.route === "renew-lock" ? "nobody" : call.body.resource);
+  }
 });
 
 test("the probe that all waits share has none", async (t) => {

@@ -8,7 +8,7 @@ import { isShortAfterWait, validityLeftMs } from "../renewal.js";
 import { type Grant, type LockRequest, TtlRefused } from "../service.js";
 import { sleep } from "../timers.js";
 import type { Combiner } from "./combiner.js";
-import { UnknownRoute } from "./failure.js";
+import { RouteRefused } from "./failure.js";
 import {
   type AcquireBody,
   acquireRequest,
@@ -119,7 +119,7 @@ export class Acquisition {
     try {
       await this.#call(withdrawRequest(this.#bodyWithoutWait()), limits);
     } catch (error) {
-      if (!(error instanceof UnknownRoute)) throw error;
+      if (!(error instanceof RouteRefused)) throw error;
       // On a slow network, what is left of the time might never suffice.
       await this.#cleanUpInSteps({ ...limits, deadline: steadyNow() + budgetMs });
     }

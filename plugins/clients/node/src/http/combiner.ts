@@ -9,7 +9,7 @@ import { NotAcquired } from "../errors.js";
 import type { Logger } from "../log.js";
 import { saysNotFree } from "../service.js";
 import { afterIo, startIoTimeout, startTimer } from "../timers.js";
-import { AttemptFailure, UnknownRoute } from "./failure.js";
+import { AttemptFailure, RouteRefused } from "./failure.js";
 import { independentRequest, type Result, type SharedCall } from "./protocol.js";
 import { mayBeTraced } from "./tracing.js";
 import { AFTER_WAIT_MS, type Call, type Transport, type Tried } from "./transport.js";
@@ -210,7 +210,7 @@ export class Combiner {
       this.#deliver(seats, tried);
     } catch (error) {
       // A refused batch has had no effect, so its acquires need no clean-up.
-      if (error instanceof UnknownRoute) onNotForwarded();
+      if (error instanceof RouteRefused && error.status !== 200) onNotForwarded();
       this.#pause();
     }
     // A call that has got no outcome goes alone.

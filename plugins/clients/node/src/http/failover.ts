@@ -5,7 +5,7 @@ import type { Logger } from "../log.js";
 import type { Server } from "./server.js";
 
 /** The search for the leader passes over a failed server so long, since a try can take seconds. */
-const AVOID_MS = 30_000;
+const AVOID_FOR_MS = 30_000;
 
 export class Failover {
   readonly servers: readonly Server[];
@@ -42,7 +42,7 @@ export class Failover {
     if (this.#current !== server) return;
     const next = this.servers.indexOf(server) + 1;
     const ring = [...this.servers.slice(next), ...this.servers.slice(0, next)];
-    const longAgo = steadyNow() - AVOID_MS;
+    const longAgo = steadyNow() - AVOID_FOR_MS;
     const failedAt = (it: Server) => Math.max(this.#failedAt.get(it) ?? longAgo, longAgo);
     this.#current = ring.reduce((best, it) => (failedAt(it) < failedAt(best) ? it : best));
   }

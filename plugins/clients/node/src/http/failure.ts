@@ -31,9 +31,13 @@ export class ProxyLoginRefused extends AttemptFailure {
   }
 }
 
-/** The node or its gateway is too old for the request. That is no failure of the server. */
-export class UnknownRoute extends Error {
-  override readonly name = "UnknownRoute";
+/** The node or its gateway does not take this kind of request. The server has not failed. */
+export class RouteRefused extends Error {
+  override readonly name = "RouteRefused";
+
+  constructor(readonly status: number) {
+    super(`the route is refused with HTTP ${status}`);
+  }
 }
 
 /** Judges the status of an answer that is not from Leasehold. */

@@ -13,7 +13,7 @@ import {
   TtlRefused,
 } from "../service.js";
 import type { HttpResponse } from "./exchange.js";
-import { AttemptFailure, kindOfStatus, ProxyLoginRefused, UnknownRoute } from "./failure.js";
+import { AttemptFailure, kindOfStatus, ProxyLoginRefused, RouteRefused } from "./failure.js";
 
 const PROBLEM_TYPE = "urn:leasehold:problem:";
 /** What a gateway answers for a route that is not on its list. */
@@ -51,8 +51,8 @@ export interface ApiRequest<T> {
   /** The body as JSON, in place of `body`. */
   readonly text?: string;
   readonly waitMs?: number;
-  /** Recognizes the refusal of the route itself, for which the call throws an UnknownRoute. */
-  isUnknown?(status: number, json: Json): boolean;
+  /** Recognizes the refusal of the route itself, for which the call throws a RouteRefused. */
+  isRefused?(status: number, json: Json): boolean;
   /** Reads a 200. Returns undefined if that lacks the fields of the route. */
   read(json: Json, sent: Instant): T | undefined;
   /** The refusals inside a 200. */
@@ -87,7 +87,7 @@ export function withdrawRequest({
   return {
     path: "/v1/withdraw",
     body: { client_id, request_id, resource },
-    isUnknown: saysRouteIsUnknown,
+    isRefused: saysRouteIsUnknown,
     read(json) {
       // A gateway that mirrors the request has the id, but no `was`.
       if (!isText(json.request_id) || !isText(json.was)) return undefined;
@@ -135,10 +135,20 @@ export function gapRequest({ resource, token }: GrantId): ApiRequest<number> {
   };
 }
 
+/** A renewal or a release of the keeper, on its own route. */
+export function singleRequest({ op, resource, token }: Operation): ApiRequest<Outcome[]> {
+  const read = (json: Json, sent: Instant) => {
+    const outcome = readOutcome({ renewed: json, released: json }, op, sent);
+    return outcome && [outcome];
+  };
+  return { path: `/v1/${op}-lock`, body: { resource, token }, read };
+}
+
 export function batchRequest(operations: readonly Operation[]): ApiRequest<Outcome[]> {
   return {
     path: "/v1/batch",
     body: { operations },
+    isRefused,
     read({ results }, sent) {
       if (!Array.isArray(results) || results.length !== operations.length) return undefined;
       const outcomes = operations.map(({ op }, index) => readOutcome(results[index], op, sent));
@@ -152,7 +162,7 @@ export function independentRequest(operations: readonly SharedCall[]): ApiReques
   return {
     path: "/v1/batch",
     text: `{"independent":true,"operations":[${operations.map(({ text }) => text).join(",")}]}`,
-    isUnknown: saysBatchIsUnknown,
+    isRefused,
     read({ results }, sent) {
       const isComplete = Array.isArray(results) && results.length === operations.length;
       return operations.map((it, at) => readResult(isComplete && results[at], it.request, sent));
@@ -180,7 +190,7 @@ export function readAnswer<T>(
   }
   if (status === 407) throw new ProxyLoginRefused();
   const json = parse(text);
-  if (request.isUnknown?.(status, json)) throw new UnknownRoute();
+  if (request.isRefused?.(status, json)) throw new RouteRefused(status);
   if (status === 200) {
     const value = request.read(json, sent);
     if (value !== undefined) return { isOk: true, value };
@@ -207,11 +217,12 @@ function saysRouteIsUnknown(status: number, json: Json): boolean {
   return isProblem(json) ? json.code === "not_found" : UNLISTED_STATUSES.includes(status);
 }
 
-/** Whether single requests may succeed where the batch was refused. */
-function saysBatchIsUnknown(status: number, json: Json): boolean {
+/** Whether a batch has got no results, by an answer that would not have met a single call. */
+function isRefused(status: number, json: Json): boolean {
+  if (status === 200) return !Array.isArray(json.results);
   // A gateway may ask for a login, or redirect to one, on each route that is not on its list.
   if (status === 401) return !isProblem(json);
-  return status === 501 || (status !== 200 && kindOfStatus(status) === "lasting");
+  return status === 501 || kindOfStatus(status) === "lasting";
 }
 
 function readResult(result: unknown, request: ApiRequest<unknown>, sent: Instant): Result {

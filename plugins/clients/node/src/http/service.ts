@@ -6,6 +6,7 @@ import { LeaseholdError, messageOf, Unavailable } from "../errors.js";
 import { type Logger, quote } from "../log.js";
 import { callTimeoutMs, type ClientOptions } from "../options.js";
 import {
+  type AttemptLimits,
   type Grant,
   type GrantId,
   type Holder,
@@ -14,14 +15,14 @@ import {
   type LockRequest,
   type Operation,
   type Outcome,
-  type Patience,
   type Service,
   showsNoGrant,
 } from "../service.js";
 import { Acquisition } from "./acquisition.js";
 import { Combiner } from "./combiner.js";
+import { RouteRefused } from "./failure.js";
 import { type Leftover, Leftovers } from "./leftovers.js";
-import { batchRequest, gapRequest, holdersRequest, releaseRequest } from "./protocol.js";
+import { batchRequest, gapRequest, holdersRequest, releaseRequest, singleRequest } from "./protocol.js";
 import { Server } from "./server.js";
 import { given, readCredential, readHeaders, readProxy, readServers, readTls } from "./settings.js";
 import { ATTEMPT_MAX_MS, type CallLimits, Transport, withRoomForRetry } from "./transport.js";
@@ -90,12 +91,13 @@ export class HttpService implements Service {
     return await this.#transport.call({ request, deadline, signal });
   }
 
-  async batch(operations: readonly Operation[], patience: Patience<Outcome[]>): Promise<Outcome[]> {
-    const onOverdue = (cause: Error) => patience.onOverdue(this.#failAll(operations, cause));
+  async attempt(all: readonly Operation[], limits: AttemptLimits<Outcome[]>): Promise<Outcome[]> {
+    const request = all.length > 1 ? batchRequest(all) : singleRequest(all[0]!);
+    const onOverdue = (cause: Error) => limits.onOverdue(this.#failAll(all, cause));
     try {
-      return await this.#transport.callOnce(batchRequest(operations), { ...patience, onOverdue });
+      return await this.#transport.callOnce(request, { ...limits, onOverdue });
     } catch (cause) {
-      return this.#failAll(operations, cause);
+      return this.#failAll(all, cause);
     }
   }
 
@@ -119,11 +121,15 @@ export class HttpService implements Service {
     this.#transport.closeIdleConnections();
   }
 
-  /** A refusal of the whole request says nothing about a grant, so its code is left out. */
+  /**
+   * Leasehold's refusal of a single request is about that grant. A whole batch cannot end its grants
+   * in this way, because the statuses that say so count as a refused batch.
+   */
   #failAll(operations: readonly Operation[], cause: unknown): Outcome[] {
-    const advisedMs = cause instanceof LeaseholdError ? cause.retryAfterMs : 0;
-    const problem = { detail: messageOf(cause), retry_after_ms: advisedMs };
-    this.#log.debug(`a batch of ${operations.length} has failed: ${problem.detail}`);
+    const answered = cause instanceof LeaseholdError ? cause.problem : {};
+    const problem = { ...answered, detail: messageOf(cause) };
+    this.#log.debug(`a request for ${operations.length} locks has failed: ${problem.detail}`);
+    if (cause instanceof RouteRefused) return operations.map(() => ({ kind: "refused" }));
     return operations.map(() => ({ kind: "failed", problem, cause }));
   }
 

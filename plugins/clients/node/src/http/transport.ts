@@ -1,10 +1,22 @@
-// Calls to the service: attempts, and their retries across the servers.
+// Takes a call to a server that can answer it.
+//
+// A call consists of attempts. Each attempt goes to the server that `Failover` prefers, and has a
+// time-out of its own. A grant or a refusal by Leasehold ends the call, because every node would say
+// the same. After a failure, the transport drops its connections to that server and tries the next.
+// It pauses only between rounds over the servers, and gives up at the call's deadline, or once every
+// server has failed in a way that waiting would not mend.
+//
+// Repeating an attempt is safe, because an acquire has a request id, and a renewal or a release has a
+// token. An answer counts only if it is Leasehold's own and belongs to this very request, so a faulty
+// proxy cannot hand one caller another's grant.
+//
+// See docs/client-design.md#the-transport.
 
 import { randomUUID } from "node:crypto";
 import { now, steadyNow } from "../clock.js";
 import { type Problem, Unavailable } from "../errors.js";
 import type { Logger } from "../log.js";
-import { detailOf, lastingErrors, type Patience, saysPolicyHasFailed } from "../service.js";
+import { type AttemptLimits, detailOf, lastingErrors, saysPolicyHasFailed } from "../service.js";
 import { sleep } from "../timers.js";
 import type { Credential } from "./credential.js";
 import type { Exchange, HttpRequest } from "./exchange.js";
@@ -46,7 +58,8 @@ export interface Call<T> extends CallLimits, Partial<Pick<HttpRequest, "onSend" 
   readonly request: () => ApiRequest<T>;
   /** Takes back the last `onSend`: that request has not got past the proxy, or had no effect. */
   readonly onNotForwarded?: () => void;
-  readonly patience?: Patience<Error>;
+  /** With these, the attempt runs on after its time-out. */
+  readonly limits?: AttemptLimits<Error>;
 }
 
 /** The limits of a short call, in which a dead idle connection must not use up all the time. */
@@ -115,11 +128,11 @@ export class Transport {
     }
   }
 
-  /** For renewals, whose retries the scheduler times. */
-  async callOnce<T>(request: ApiRequest<T>, patience: Patience<Error>): Promise<T> {
-    const { timeoutMs, signal } = patience;
+  /** Makes one attempt for the keeper, which times its retries itself. */
+  async callOnce<T>(request: ApiRequest<T>, limits: AttemptLimits<Error>): Promise<T> {
+    const { timeoutMs, signal } = limits;
     const server = this.#failover.current;
-    const call = { request: () => request, deadline: Infinity, isUrgent: true, signal, patience };
+    const call = { request: () => request, deadline: Infinity, isUrgent: true, signal, limits };
     try {
       return await this.#attempt(server, call, timeoutMs);
     } catch (failure) {
@@ -170,7 +183,7 @@ export class Transport {
     const sent = now();
     const exchange = server.send(toHttp(request, call, attempt, correlationId));
     if (request.waitMs && this.#failover.servers.length > 1) server.failIfFrozen(exchange);
-    if (call.patience) this.#outlastTimeout(server, exchange, call.patience);
+    if (call.limits) this.#outlastTimeout(server, exchange, call.limits);
     try {
       const response = await exchange.response;
       if (response.status === 407) call.onNotForwarded?.();
@@ -196,13 +209,13 @@ export class Transport {
   }
 
   /** The server is judged at the time-out. How the exchange ends after that is old news. */
-  #outlastTimeout(server: Server, exchange: Exchange, patience: Patience<Error>): void {
+  #outlastTimeout(server: Server, exchange: Exchange, limits: AttemptLimits<Error>): void {
     exchange.outlastTimeout((timeout) => {
       exchange.avoidAddress();
       // Where handshakes are slow, those that have succeeded spare later attempts theirs.
       if (!exchange.isConnecting) server.dropConnections();
       this.#failover.noteFailure(server, timeout.message);
-      patience.onOverdue(unavailable(server.url, timeout));
+      limits.onOverdue(unavailable(server.url, timeout));
     });
   }
 
@@ -226,7 +239,7 @@ function toHttp<T>(
   const { signal, onSend, isBackground, isUrgent = false, attemptMaxMs = ATTEMPT_MAX_MS } = call;
   const leftAfterWaitMs = Math.max(call.deadline - steadyNow() - waitMs, ATTEMPT_MIN_MS);
   const timeoutMs = Math.min(attempt.timeoutMs, leftAfterWaitMs, attemptMaxMs);
-  const usefulMs = Math.min(call.patience?.usefulMs ?? timeoutMs, ANNOUNCED_MAX_MS);
+  const usefulMs = Math.min(call.limits?.usefulMs ?? timeoutMs, ANNOUNCED_MAX_MS);
   const headers: HttpRequest["headers"] = {
     "Content-Type": "application/json",
     "User-Agent": "leasehold-node",

@@ -1,0 +1,451 @@
+// Renews all locks of a client, and releases those whose time is over.
+//
+// Every lock is in the heap `timers`, under the next moment at which it needs attention. One alarm
+// wakes the keeper for the first of those moments. A lock whose renewal or release is due then waits
+// in `due` until a request is free, and the lock whose validity ends first goes first. A request
+// takes up to `batchSize` locks. Its outcome is applied to just those locks, which are then planned
+// anew. So a lock costs the same, however many others there are.
+//
+// A lock stays in `timers` also while it is due or being renewed, so its loss is reported on time
+// whatever the network does. A renewal gets through any gateway that passes the single routes: a
+// refused batch shrinks `batchSize`, down to single requests, and a renewal that is running out of
+// time without an answer from Leasehold goes alone, beside the other requests.
+//
+// See docs/client-design.md#the-keeper.
+
+import { type Instant, JUMP_MIN_MS, since, steadyNow } from "./clock.js";
+import { withoutCaller } from "./context.js";
+import { LeaseholdError, LockLost, messageOf, type Problem } from "./errors.js";
+import { Heap } from "./heap.js";
+import { Hold, type Limits } from "./hold.js";
+import { type Logger, quote } from "./log.js";
+import {
+  CONNECTIONS_MAX,
+  detailOf,
+  type Grant,
+  type GrantId,
+  isDefinite,
+  type Operation,
+  type Outcome,
+  PAUSE_MAX_MS,
+  saysGrantHasEnded,
+  type Service,
+} from "./service.js";
+import { startTimer } from "./timers.js";
+
+/** Timers stand still in a suspend, so only a look at the clocks shows one. */
+const SLEEP_MAX_MS = 1000;
+/** The service's limit. */
+const BATCH_MAX = 256;
+/** So many requests may be open that they can carry this many locks. */
+const RENEWALS_OPEN_MAX = 1024;
+/** A renewal that is due within this share of its TTL joins a batch that is sent anyway. */
+const EARLY_SHARE = 1 / 10;
+/** With this share of the TTL for each, three attempts fit into what is left of a validity. */
+const TIMEOUT_SHARE = 1 / 5;
+/** Each overdue request takes a connection. So many let full batches run for three more time-outs. */
+const OVERDUE_MAX = 12;
+
+/** What becomes of a release that has failed. */
+type Fate = "repeated" | "left";
+
+/** Renewals that go alone as a last resort have their own bound, so stuck batches stop none. */
+type Lane = "usual" | "lastResort";
+
+/** A request that has had its time-out, and whose answer still counts. */
+interface OverdueRequest {
+  readonly holds: readonly Hold[];
+  readonly sent: Instant;
+  readonly hangUp: AbortController;
+}
+
+interface Shutdown {
+  areAllFreed: boolean;
+  onIdle?: () => void;
+}
+
+export class Keeper {
+  readonly service: Service;
+  readonly log: Logger;
+  readonly #holds = new Set<Hold>();
+  /** The same locks, by resource and token. */
+  readonly #byResource = new Map<string, Map<number, Hold>>();
+  /** Only a lock whose work depends on the alarm keeps the process alive. */
+  readonly #keepingAlive = new Set<Hold>();
+  /** The keys of both heaps are times on the steady clock, plus `#skippedMs`. */
+  readonly #timers = new Heap<Hold>();
+  readonly #due = new Heap<Hold>();
+  /** The suspends and the jumps of the wall clock, which the steady clock has missed. */
+  #skippedMs = 0;
+  #lastWake: Instant;
+  #alarm: { at: number; isBackground: boolean; stop(): void } | undefined;
+  #batchSize = BATCH_MAX;
+  #refusedAt = 0;
+  readonly #openRequests: Record<Lane, number> = { usual: 0, lastResort: 0 };
+  /** The oldest comes first. They do not count as open. */
+  readonly #overdue = new Set<OverdueRequest>();
+  #releasesUnderWay = 0;
+  readonly #unloggedLosses: string[] = [];
+  #shutdown: Shutdown | undefined;
+
+  constructor(service: Service, log: Logger) {
+    this.service = service;
+    this.log = log;
+    this.#lastWake = service.now();
+  }
+
+  keep(grant: Grant, limits: Limits): Hold {
+    const at = this.service.now();
+    const hold = new Hold(grant, limits, at, (loss) => this.#logLoss(loss));
+    if (Number.isFinite(hold.changesInMs(at))) this.#keepingAlive.add(hold);
+    this.#add(hold, at);
+    return hold;
+  }
+
+  find({ resource, token }: GrantId): Hold | undefined {
+    return this.#byResource.get(resource)?.get(token);
+  }
+
+  holdsOf(resource: string): Hold[] {
+    return [...(this.#byResource.get(resource)?.values() ?? [])];
+  }
+
+  /** Takes the news that the grant has ended. */
+  revoke(hold: Hold, problem: Problem): void {
+    const at = this.service.now();
+    hold.renewal.apply({ kind: "failed", problem }, at, 0);
+    hold.advance(at);
+    this.#remove(hold);
+  }
+
+  /** Ends the work, and throws a LockLost if the lock has not lasted through it. */
+  async release(hold: Hold, when: "now" | "afterAtLeast"): Promise<void> {
+    const at = this.service.now();
+    hold.advance(at);
+    if (!hold.isWorking) return;
+    hold.endWork();
+    if (when === "afterAtLeast" && hold.atLeastLeftMs(at) > 0) {
+      this.#keepingAlive.delete(hold);
+      // A lock that has expired under its work was forgotten, and needs its release all the same.
+      this.#add(hold, at);
+    } else if (hold.renewal.state === "ended") {
+      this.#remove(hold);
+    } else {
+      await this.#sendRelease(hold);
+    }
+    if (hold.loss) throw hold.loss;
+  }
+
+  /** Tells all work to stop. Its locks are renewed until it has, or until `stop`. */
+  beginShutdown(): void {
+    this.#shutdown = { areAllFreed: true };
+    for (const hold of this.#holds) hold.lose("the client is closing");
+    for (const hold of this.#holds) this.#plan(hold, this.service.now());
+    this.#setAlarm();
+  }
+
+  /** Waits after `beginShutdown` until no lock is left, and returns whether all were freed. */
+  drain(): Promise<boolean> {
+    const shutdown = this.#shutdown!;
+    return new Promise((resolve) => {
+      shutdown.onIdle = () => resolve(shutdown.areAllFreed);
+      this.#restIfIdle();
+    });
+  }
+
+  /** Leaves the remaining locks to their TTLs. */
+  stop(): void {
+    const holds = [...this.#holds];
+    this.#warnOnce(
+      holds.map(
+        ({ grant }) => `the lock ${quote(grant.resource)} may stay held until its TTL expires`,
+      ),
+    );
+    for (const hold of holds) this.#remove(hold);
+  }
+
+  async #sendRelease(hold: Hold): Promise<void> {
+    this.#releasesUnderWay += 1;
+    this.#remove(hold);
+    try {
+      await this.service.release(hold.grant);
+    } catch (error) {
+      this.#judgeFailedRelease(hold, error);
+    } finally {
+      this.#releasesUnderWay -= 1;
+      this.#restIfIdle();
+    }
+  }
+
+  /** Throws if the failure shows a loss that the work has not been told of. */
+  #judgeFailedRelease(hold: Hold, error: unknown): void {
+    const name = quote(hold.grant.resource);
+    if (!(error instanceof LeaseholdError && saysGrantHasEnded(error.problem))) {
+      const fate = isDefinite(error) ? this.#leaveToTtl(hold) : this.#repeatRelease(hold);
+      this.log.warn(releaseWarning(hold, fate, messageOf(error)));
+      return;
+    }
+    // An expiry after the validity has come after the work too.
+    const isValid = hold.renewal.remainingMs(this.service.now()) > 0;
+    if (hold.loss || (error.problem.how === "expired" && !isValid)) return;
+    const loss = new LockLost(`the lock ${name} is lost: ${error.message}`, error.problem, {
+      cause: error,
+    });
+    this.#logLoss(loss);
+    throw loss;
+  }
+
+  #repeatRelease(hold: Hold): Fate {
+    if (!this.service.repeatRelease?.(hold.grant)) return this.#leaveToTtl(hold);
+    hold.renewal.handOver();
+    this.#remove(hold);
+    return "repeated";
+  }
+
+  #leaveToTtl(hold: Hold): Fate {
+    this.#noteNotFreed();
+    this.#remove(hold);
+    return "left";
+  }
+
+  /** Puts the lock into `timers` under the next moment at which it needs attention. */
+  #plan(hold: Hold, at: Instant): void {
+    let inMs = Math.min(hold.changesInMs(at), hold.nextStep(at).dueInMs);
+    if (hold.renewal.state === "expired" && !hold.isInUse(at)) inMs = hold.releaseDueInMs(at);
+    if (this.#isLeftForAtLeast(hold, at)) inMs = 0;
+    this.#due.delete(hold);
+    this.#timers.set(hold, this.#timeOf(at) + inMs);
+  }
+
+  #wake(): void {
+    this.#stopAlarm();
+    const at = this.service.now();
+    const skippedMs = since(this.#lastWake, at) - (at.steady - this.#lastWake.steady);
+    if (skippedMs > JUMP_MIN_MS) this.#skippedMs += skippedMs;
+    this.#lastWake = at;
+    if (at.steady >= this.#refusedAt + PAUSE_MAX_MS) this.#batchSize = BATCH_MAX;
+    // All are taken out first, because a lock may be planned again for this very moment.
+    const woken = this.#timers.takeUpTo(this.#timeOf(at));
+    this.#warnOnce(woken.flatMap((hold) => this.#attend(hold, at) ?? []));
+    this.#pruneOverdue();
+    for (let lane = this.#freeLane(at); lane; lane = this.#freeLane(at)) {
+      const holds = this.#nextRequest(lane === "usual" ? this.#batchSize : 1, at);
+      if (holds.length > 0) void this.#send(holds, lane, at);
+    }
+    this.#setAlarm();
+  }
+
+  /** Deals with a lock whose moment has come. It may return a warning. */
+  #attend(hold: Hold, at: Instant): string | undefined {
+    hold.advance(at);
+    // The application's abort listeners have run, and may have released any lock.
+    if (!this.#holds.has(hold)) return;
+    const { state, failure } = hold.renewal;
+    if (state === "ended" || this.#isLeftForAtLeast(hold, at)) {
+      this.#remove(hold);
+    } else if (state === "expired" && hold.isInUse(at)) {
+      this.#leaveToTtl(hold);
+    } else if (state === "expired" && hold.releaseDueInMs(at) <= 0) {
+      // The end of the validity does not spare the release, since a restart renews the grant.
+      const fate = this.#repeatRelease(hold);
+      return failure && releaseWarning(hold, fate, detailOf(failure.problem));
+    } else if (hold.nextStep(at).dueInMs <= 0) {
+      this.#due.set(hold, this.#timeOf(at) + hold.renewal.remainingMs(at));
+      this.#timers.set(hold, this.#timeOf(at) + hold.changesInMs(at));
+    } else {
+      this.#plan(hold, at);
+    }
+  }
+
+  /** The lane in which the first due lock can leave now, if any. */
+  #freeLane(at: Instant): Lane | undefined {
+    const hold = this.#due.first?.item;
+    if (!hold) return undefined;
+    if (this.#takesLastResort(hold, at)) return "lastResort";
+    const openMax = Math.min(RENEWALS_OPEN_MAX / this.#batchSize, CONNECTIONS_MAX);
+    return this.#openRequests.usual < openMax ? "usual" : undefined;
+  }
+
+  #takesLastResort({ renewal }: Hold, at: Instant): boolean {
+    return this.#openRequests.lastResort < CONNECTIONS_MAX && renewal.shouldGoAlone(at);
+  }
+
+  /** Takes the due locks, and after them the locks that will soon be due. */
+  #nextRequest(size: number, at: Instant): Hold[] {
+    const holds: Hold[] = [];
+    while (holds.length < size) {
+      const hold = (this.#due.first ?? this.#timers.first)!.item;
+      if (holds.length > 0 && this.#takesLastResort(hold, at)) break;
+      // A due lock is checked again, because its maximum hold time may have ended meanwhile. Its
+      // release must then wait until the work has had time to stop.
+      const mayJoin = mayJoinRequest(hold, at);
+      if (mayJoin) hold.renewal.markSending();
+      this.#plan(hold, at);
+      if (!mayJoin) break;
+      holds.push(hold);
+    }
+    return holds;
+  }
+
+  async #send(holds: Hold[], lane: Lane, at: Instant): Promise<void> {
+    const operations = holds.map((hold): Operation => {
+      const { resource, token } = hold.grant;
+      return { op: hold.nextStep(at).op, resource, token };
+    });
+    const ttlsMs = holds.map((hold) => hold.grant.ttlMs);
+    const hangUp = new AbortController();
+    const request = { holds, sent: at, hangUp };
+    const settle = (outcomes: Outcome[]) => {
+      this.#openRequests[lane] -= 1;
+      this.#settle(holds, operations, outcomes);
+    };
+    this.#openRequests[lane] += 1;
+    const outcomes = await this.service.attempt(operations, {
+      timeoutMs: Math.min(...ttlsMs) * TIMEOUT_SHARE,
+      usefulMs: Math.max(...ttlsMs),
+      signal: hangUp.signal,
+      onOverdue: (failures) => {
+        this.#overdue.add(request);
+        settle(failures);
+      },
+    });
+    if (hangUp.signal.aborted) return;
+    if (outcomes[0]!.kind === "refused") {
+      // The late refusal of a large batch must not undo that of a smaller batch.
+      this.#batchSize = Math.min(this.#batchSize, Math.max(Math.floor(holds.length / 4), 1));
+      this.#refusedAt = steadyNow();
+    }
+    const wasOverdue = this.#overdue.delete(request);
+    if (wasOverdue) this.#settleLate(holds, outcomes);
+    else settle(outcomes);
+  }
+
+  #settle(holds: Hold[], operations: Operation[], outcomes: Outcome[]): void {
+    const at = this.service.now();
+    // With the same jitter, the locks of a batch are retried in one batch too.
+    const jitter = Math.random();
+    const warnings: string[] = [];
+    for (const [index, hold] of holds.entries()) {
+      // A release has overtaken this renewal.
+      if (!this.#holds.has(hold)) continue;
+      const { renewal, grant } = hold;
+      const outcome = outcomes[index]!;
+      const hadFailed = Boolean(renewal.failure);
+      renewal.apply(outcome, at, jitter);
+      this.#plan(hold, at);
+      if (outcome.kind !== "failed" || renewal.isOver) continue;
+      const why = detailOf(outcome.problem);
+      if (operations[index]!.op === "release") {
+        warnings.push(releaseWarning(hold, this.#repeatRelease(hold), why));
+      } else if (!hadFailed) {
+        warnings.push(
+          `the lock ${quote(grant.resource)} is uncertain: a renewal failed, ` +
+            `and the lock is lost unless a retry succeeds in time: ${why}`,
+        );
+      }
+    }
+    this.#warnOnce(warnings);
+    this.#wake();
+  }
+
+  #settleLate(holds: Hold[], outcomes: Outcome[]): void {
+    const at = this.service.now();
+    for (const [index, hold] of holds.entries()) {
+      if (!this.#holds.has(hold)) continue;
+      hold.renewal.applyLate(outcomes[index]!, at);
+      this.#plan(hold, at);
+    }
+    this.#wake();
+  }
+
+  /** Hangs up on the requests that can help no lock, and on the oldest of too many. */
+  #pruneOverdue(): void {
+    const canHelp = ({ holds, sent }: OverdueRequest) =>
+      holds.some((hold) => this.#holds.has(hold) && hold.renewal.canGainFrom(sent));
+    const kept = [...this.#overdue].filter(canHelp).slice(-OVERDUE_MAX);
+    for (const request of this.#overdue) {
+      if (kept.includes(request)) continue;
+      this.#overdue.delete(request);
+      request.hangUp.abort();
+    }
+  }
+
+  #timeOf(at: Instant): number {
+    return at.steady + this.#skippedMs;
+  }
+
+  /** A shutdown does not wait for `atLeastMs`, and leaves such a lock to expire. */
+  #isLeftForAtLeast(hold: Hold, at: Instant): boolean {
+    return this.#shutdown !== undefined && !hold.isWorking && hold.atLeastLeftMs(at) > 0;
+  }
+
+  /** It never postpones the alarm, or a stream of new locks could hide a suspend for ever. */
+  #setAlarm(): void {
+    if (!this.#timers.first) return;
+    const firstAt = this.#timers.first.key - this.#skippedMs;
+    const at = Math.min(firstAt, this.#alarm?.at ?? steadyNow() + SLEEP_MAX_MS);
+    const isBackground = this.#keepingAlive.size === 0;
+    if (at === this.#alarm?.at && isBackground === this.#alarm.isBackground) return;
+    this.#stopAlarm();
+    const start = () => startTimer(at - steadyNow(), () => this.#wake(), { isBackground });
+    this.#alarm = { at, isBackground, stop: withoutCaller(start) };
+  }
+
+  #stopAlarm(): void {
+    this.#alarm?.stop();
+    this.#alarm = undefined;
+  }
+
+  #add(hold: Hold, at: Instant): void {
+    const { resource, token } = hold.grant;
+    this.#holds.add(hold);
+    this.#byResource.set(resource, (this.#byResource.get(resource) ?? new Map()).set(token, hold));
+    this.#plan(hold, at);
+    this.#setAlarm();
+  }
+
+  #remove(hold: Hold): void {
+    const byToken = this.#byResource.get(hold.grant.resource);
+    byToken?.delete(hold.grant.token);
+    if (byToken?.size === 0) this.#byResource.delete(hold.grant.resource);
+    for (const all of [this.#holds, this.#keepingAlive, this.#timers, this.#due]) all.delete(hold);
+    this.#restIfIdle();
+    this.#setAlarm();
+  }
+
+  #restIfIdle(): void {
+    if (this.#holds.size > 0) return;
+    this.#stopAlarm();
+    this.#pruneOverdue();
+    if (this.#releasesUnderWay === 0) this.#shutdown?.onIdle?.();
+  }
+
+  #noteNotFreed(): void {
+    if (this.#shutdown) this.#shutdown.areAllFreed = false;
+  }
+
+  /** Locks that are lost together share a line. */
+  #logLoss(loss: LockLost): void {
+    this.#unloggedLosses.push(loss.message);
+    void Promise.resolve().then(() => this.#warnOnce(this.#unloggedLosses.splice(0)));
+  }
+
+  #warnOnce([first, ...others]: string[]): void {
+    if (first === undefined) return;
+    this.log.warn(others.length > 0 ? `${first} (and ${others.length} more locks)` : first);
+  }
+}
+
+function releaseWarning({ grant }: Hold, fate: Fate, why: string): string {
+  const consequence =
+    fate === "repeated"
+      ? "and is repeated in the background"
+      : "so the lock may stay held until its TTL expires";
+  return `releasing the lock ${quote(grant.resource)} failed, ${consequence}: ${why}`;
+}
+
+function mayJoinRequest(hold: Hold, at: Instant): boolean {
+  const { op, dueInMs } = hold.nextStep(at);
+  const mayBeEarly = op === "renew" && hold.renewal.state === "confirmed";
+  return dueInMs <= (mayBeEarly ? hold.grant.ttlMs * EARLY_SHARE : 0);
+}
