@@ -3,26 +3,31 @@
 import asyncio
 
 from proxy import Call, Proxy, Rule, for_every_batch, hang_up, page, problem, swallow
-from scene import ROOMY_TTL_MS, Scene, heavy, scenario
+from scene import Scene, heavy, scenario
 from stage import Driver, header
 
 # Locks that are taken together are due together, so a client may renew them in one batch.
 SEVERAL = 8
 MANY = 200
+# So many calls fit into a batch under the body limit. Single calls would keep the node busy.
+AT_ONCE = 20
 # The core rules of AWS WAF have this limit.
 BODY_BYTES_MAX = 8192
 DEFAULT_TTL_MS = 10_000
 REFUSAL = "<h1>Not allowed</h1>"
 
 
-async def hold_beyond_the_ttl(
-    client: Driver, names: list[str], ttl_ms: int, **more: object
-) -> None:
-    for name in names:
-        client.tell("acquire", name, resource=name, ttl_ms=ttl_ms, **more)
-    for name in names:
-        await client.hear(name, event="acquired")
-    await asyncio.sleep(ttl_ms / 1000)
+def in_groups(names: list[str]) -> list[list[str]]:
+    return [names[start : start + AT_ONCE] for start in range(0, len(names), AT_ONCE)]
+
+
+async def hold_beyond_the_ttl(client: Driver, names: list[str], **more: object) -> None:
+    for group in in_groups(names):
+        for name in group:
+            client.tell("acquire", name, resource=name, ttl_ms=DEFAULT_TTL_MS, **more)
+        for name in group:
+            await client.hear(name, event="acquired")
+    await asyncio.sleep(DEFAULT_TTL_MS / 1000)
     states = await asyncio.gather(*(client.state(name) for name in names))
     assert "lost" not in states, f"it has lost {states.count('lost')} of {len(names)} locks"
 
@@ -37,8 +42,8 @@ async def keep_without_batches(s: Scene, fault: Rule, count: int) -> None:
     proxy, client = await s.begin()
     proxy.gateway = for_every_batch(fault)
     names = [f"{s.resource}/{number}" for number in range(count)]
-    await hold_beyond_the_ttl(client, names, ROOMY_TTL_MS)
-    # Concurrent releases could spend the rest of this short TTL in a batch that gets no answer.
+    await hold_beyond_the_ttl(client, names)
+    # Concurrent releases could spend the rest of the TTL in a batch that gets no answer.
     for name in names:
         await client.ask("release", name)
     check_that_all_are_released(proxy, client, names)
@@ -83,8 +88,9 @@ async def many_locks_are_kept_under_a_body_limit(s: Scene) -> None:
     proxy.gateway = limit_the_body
     # With these long names, a third of the locks is too much for one request.
     names = [f"{s.resource}/{number:0100}" for number in range(MANY)]
-    await hold_beyond_the_ttl(client, names, DEFAULT_TTL_MS, many=True)
-    await asyncio.gather(*(client.ask("release", name) for name in names))
+    await hold_beyond_the_ttl(client, names, many=True)
+    for group in in_groups(names):
+        await asyncio.gather(*(client.ask("release", name) for name in group))
     check_that_all_are_released(proxy, client, names)
 
 
