@@ -8,14 +8,22 @@ import java.util.concurrent.TimeUnit;
 /**
  * What all attempts of a call take from the thread that made it: headers, and a trace context.
  *
- * <p>A tracing agent ties the current context to each task that is given to a thread pool, and
- * restores it while the task runs. So a task that a pool has handed back carries that context to
- * any later time, with no dependency on the agent.
+ * <p>The attempts run on the event loop, but a tracing agent must see them in the caller's context.
+ * The client cannot ask the agent for that context without depending on the agent. So it uses what
+ * every agent does for thread pools: the agent ties the current context to each task that is given
+ * to a pool, and restores the context whenever that task runs, on any thread.
+ *
+ * <p>The caller's thread gives a task, the {@code carrier}, to a pool that only hands the task
+ * back. Later the event loop runs the carrier, and sends the attempt from inside it.
  */
 final class Caller {
+  /** Where {@link #REJECTING} leaves the task that this thread has just given to it. */
   private static final ThreadLocal<Runnable> HANDED_BACK = new ThreadLocal<>();
 
-  /** It is shut down, so it starts no thread and rejects every task. */
+  /**
+   * The pool that hands tasks back. Because it is shut down, it starts no thread, and passes every
+   * task to its handler for rejected tasks. By then the agent has tied the context to the task.
+   */
   private static final ThreadPoolExecutor REJECTING =
       new ThreadPoolExecutor(
           0,
@@ -25,7 +33,7 @@ final class Caller {
           new SynchronousQueue<>(),
           (task, pool) -> HANDED_BACK.set(task));
 
-  /** For what the client does by itself. */
+  /** The caller of requests that belong to no call of the application, such as renewals. */
   static final Caller NOBODY = new Caller(Map.of());
 
   static {
@@ -50,7 +58,7 @@ final class Caller {
     return headers;
   }
 
-  /** Only the event loop calls it. */
+  /** Runs the action in the caller's trace context. Only the event loop may call this method. */
   void runInContext(Runnable action) {
     if (this == NOBODY) {
       action.run();
@@ -60,7 +68,7 @@ final class Caller {
     }
   }
 
-  /** An agent may restore a context only once, so each run captures it for the next. */
+  /** An agent may restore a task's context only once, so each carrier makes the next carrier. */
   private void captureContext() {
     REJECTING.execute(
         () -> {

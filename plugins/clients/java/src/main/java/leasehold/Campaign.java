@@ -6,13 +6,17 @@ import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.stream.Stream;
 
-/** One call of {@link Election#lead}: it stands, serves a term, and stands again after a loss. */
+/**
+ * One call of {@link Election#lead}. The instance waits for the lock ({@link #stand}), and runs the
+ * task while it holds the lock ({@link #serve}). If it loses the lock, it waits for the lock again.
+ */
 final class Campaign<T, E extends Exception> {
-  /** The backoff doubles from here. */
+  /** The backoff after the first failed acquire. It doubles with each further failure. */
   private static final long FIRST_BACKOFF_MS = 100;
 
   /**
-   * Half the default TTL, so a refusal leaves the service without a leader for less than a crash.
+   * While all instances back off, nobody leads. This limit is half the default TTL, so such a gap
+   * is shorter than the gap after a leader's crash, when the others wait for its lock to expire.
    */
   private static final long BACKOFF_MAX_MS = 5_000;
 
@@ -20,19 +24,22 @@ final class Campaign<T, E extends Exception> {
   private final Acquisition.Options options;
   private final Election.Task<T, E> task;
 
-  /** A policy that denies after this is a freeze or a quota, and no mistake of the caller. */
-  private long startEndsMs;
+  /**
+   * Until this time, a policy's denial fails the call, because the request is probably wrong. Later
+   * the cause is more likely a freeze or a quota, which will end, so the instance keeps trying.
+   */
+  private long denialFailsUntilMs;
 
   Campaign(Session session, Acquisition.Options options, Election.Task<T, E> task) {
     this.session = session;
     this.options = options;
     this.task = Objects.requireNonNull(task, "task");
-    startEndsMs = Moment.steadyMs() + session.timeoutMs();
+    denialFailsUntilMs = Moment.steadyMs() + session.timeoutMs();
   }
 
   Optional<T> run() throws E, InterruptedException {
     for (Optional<Guard> won = stand(); won.isPresent(); won = stand()) {
-      startEndsMs = Moment.steadyMs();
+      denialFailsUntilMs = Moment.steadyMs();
       CompletableFuture<T> outcome = new CompletableFuture<>();
       boolean ledToTheEnd = serve(won.get(), outcome);
       Throwable error = outcome.handle((value, thrown) -> thrown).join();
@@ -63,7 +70,8 @@ final class Campaign<T, E extends Exception> {
         pauseMs = error.problem().shedPauseMs() + backoffMs / 2 + Millis.random(backoffMs / 2);
         backoffMs = Math.min(2 * backoffMs, BACKOFF_MAX_MS);
         String message = "standing for election again for " + name() + ": " + error.getMessage();
-        // The warning about the server names only the first failure of an outage.
+        // The transport warns only once for each outage. Without this warning, the log would not
+        // show that the instance still cannot stand.
         boolean isRoutine = error instanceof NotAcquiredException;
         if (!isRoutine && !session.awaitShutdown(0)) {
           session.loop().log().warn(message);
@@ -75,9 +83,10 @@ final class Campaign<T, E extends Exception> {
     return Optional.empty();
   }
 
+  /** Whether another acquire would only fail in the same way. */
   private boolean isLasting(LeaseholdException error) {
     if (error instanceof DeniedException) {
-      return !error.code().equals(Problem.POLICY_DENIED) || Moment.steadyMs() < startEndsMs;
+      return !error.code().equals(Problem.POLICY_DENIED) || Moment.steadyMs() < denialFailsUntilMs;
     }
     return error instanceof UnavailableException outage
         ? outage.isLasting()
@@ -88,7 +97,8 @@ final class Campaign<T, E extends Exception> {
   private boolean serve(Guard guard, CompletableFuture<T> outcome) throws InterruptedException {
     Blocks.Ending term = () -> guard.close(options.caller());
     try (term) {
-      // On the caller's thread, the interrupt for a loss could hide one that cancels the call.
+      // The task gets its own thread. On the caller's thread, we could not tell the interrupt that
+      // reports a loss from an interrupt that cancels the call.
       Thread worker = Futures.onNewThread("leasehold-leader", () -> runTask(guard), outcome);
       guard.onLost(loss -> worker.interrupt());
       try {
@@ -106,7 +116,7 @@ final class Campaign<T, E extends Exception> {
 
   private T runTask(Guard guard) throws E, InterruptedException {
     guard.check();
-    // The caller waits for the task, so its locks enclose the task too.
+    // The caller waits for the task, so the task would deadlock on the caller's locks too.
     List<Guard> held = Stream.concat(Stream.of(guard), options.holding().stream()).toList();
     Blocks.Ending block = session.blocks().enter(held);
     try (block) {
@@ -114,14 +124,15 @@ final class Campaign<T, E extends Exception> {
     }
   }
 
-  @SuppressWarnings(
-      "unchecked") // The cast is erased, and the call declares all that the task does.
+  /** Throws any error unchanged, because the cast is erased. The task can throw no other types. */
+  @SuppressWarnings("unchecked")
   private void rethrow(Throwable error) throws E {
     if (error != null) {
       throw (E) error;
     }
   }
 
+  /** Logs the error of a task that has lost its lock, unless the error only reports that loss. */
   private void logUnlessStop(Throwable error) {
     boolean isStop = error instanceof InterruptedException || error instanceof LockLostException;
     if (error != null && !isStop) {
