@@ -51,6 +51,10 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
   private final Options options;
   private final long waitEndsMs;
   private final long deadlineMs;
+
+  /** Set by the transport. It is kept here because it must last through all parts of the wait. */
+  boolean isWaiter;
+
   private String requestId = UUID.randomUUID().toString();
   private Request.Wait part = Request.Wait.NONE;
   private Runnable cancelStep = () -> {};
@@ -144,7 +148,7 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
     synchronized (this) {
       sendsOfPart = 0;
     }
-    var call = session.service().call(this, deadlineMs, Service.PATIENCE_MAX_MS);
+    var call = session.service().call(this, deadlineMs, Service.ATTEMPT_MAX_MS);
     cancelStep = () -> call.cancel(false);
     Futures.step(outcome, call, this::onGrant, this::onError);
   }
@@ -252,7 +256,7 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
     return isInDoubt ? sends > 0 : sendsOfPart > 1;
   }
 
-  /** One turn of the clean-up. Each asks anew, because a gateway's routes may change. */
+  /** Each repeat of the clean-up tries this route first, because a gateway's routes may change. */
   private CompletableFuture<Boolean> withdraw(Caller caller) {
     var withdraw = new Request.Withdraw(options.terms(), requestId);
     return call(withdraw, caller, Moment.steadyMs() + CLEAN_UP_MS)

@@ -17,10 +17,10 @@ final class Addresses {
   private static final long FRESH_MS = 1_000;
 
   /** A name server that hangs delays a request by no more than this, once an address is known. */
-  private static final long LOOKUP_PATIENCE_MS = 250;
+  private static final long LOOKUP_WAIT_MS = 250;
 
   /** Only the first address has pooled connections, so it soon gets another chance. */
-  private static final long AVOID_MS = 30_000;
+  private static final long AVOID_FOR_MS = 30_000;
 
   /** {@code isFoundByName} says that a lookup would lead to this address now. */
   record Choice(InetSocketAddress address, boolean isFoundByName, boolean hasOthers) {}
@@ -47,7 +47,7 @@ final class Addresses {
     if (errand == null || errand.isOver()) {
       errand = network.workers().offload(this::lookUp);
       lookup = errand.result().thenAccept(this::onFound);
-      lookupOrLate = network.loop().doneOrLate(lookup, LOOKUP_PATIENCE_MS);
+      lookupOrLate = network.loop().doneOrLate(lookup, LOOKUP_WAIT_MS);
     }
     return (known.isEmpty() ? lookup : lookupOrLate).thenApply(done -> choose());
   }
@@ -63,7 +63,7 @@ final class Addresses {
   }
 
   private Choice choose() {
-    if (failed.containsAll(known) || Moment.steadyMs() - failedAtMs > AVOID_MS) {
+    if (failed.containsAll(known) || Moment.steadyMs() - failedAtMs > AVOID_FOR_MS) {
       failed.clear();
     }
     InetAddress address = known.stream().filter(it -> !failed.contains(it)).findFirst().get();

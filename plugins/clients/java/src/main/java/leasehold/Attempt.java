@@ -21,45 +21,52 @@ final class Attempt<T> {
   /** What gateways answer to a route that is not on their list. */
   private static final Set<Integer> UNLISTED_ROUTE = Set.of(403, 404, 405);
 
+  /** A single call would get these answers too. */
   private static final Set<Integer> FAILS_ANY_ROUTE = Set.of(HttpProxy.LOGIN_REFUSED, 408, 429);
 
   private final Network network;
   private final Servers.Server server;
   private final Credential credential;
   private final Service.Source<T> source;
-  private final long patienceMs;
+  private final long timeoutMs;
   private final CompletableFuture<Void> sending = new CompletableFuture<>();
   private final CompletableFuture<Service.Answer<T>> result = new CompletableFuture<>();
   private long limitMs;
-  private Consumer<AttemptFailure> onLate;
+  private Consumer<AttemptFailure> onOverdue;
   private String bearer;
   private Request<T> request;
   private String correlationId;
   private Moment sent;
   private Exchange exchange;
+  private boolean keepsWait = true;
   private boolean isResent;
-  private boolean isLate;
+  private boolean isOverdue;
   private volatile boolean hasLeft;
 
-  /** The patience is the time for the answer beyond the request's wait. */
+  /** The time-out counts from the end of the request's wait. */
   Attempt(
       Network network,
       Servers.Server server,
       Credential credential,
       Service.Source<T> source,
-      long patienceMs) {
+      long timeoutMs) {
     this.network = network;
     this.server = server;
     this.credential = credential;
     this.source = source;
-    this.patienceMs = patienceMs;
-    limitMs = patienceMs;
+    this.timeoutMs = timeoutMs;
+    limitMs = timeoutMs;
   }
 
-  /** The end of the patience is then only reported, and an answer counts until this limit. */
-  void allowOvertime(long limitMs, Consumer<AttemptFailure> onLate) {
+  /** Makes the attempt only report its time-out, and accept an answer until this limit. */
+  void allowOvertime(long limitMs, Consumer<AttemptFailure> onOverdue) {
     this.limitMs = limitMs;
-    this.onLate = onLate;
+    this.onOverdue = onOverdue;
+  }
+
+  /** Makes the attempt ask for an answer at once, even if its acquire has a wait. */
+  void leaveOutWait() {
+    keepsWait = false;
   }
 
   /** Completes on any thread when the attempt has its connection. */
@@ -83,7 +90,7 @@ final class Attempt<T> {
 
   private void send(String bearer) {
     this.bearer = bearer;
-    request = source.next();
+    request = keepsWait ? source.next() : source.next().withoutWait();
     correlationId = UUID.randomUUID().toString();
     // An earlier start of the validity is safe, and a later one is not.
     sent = Moment.now();
@@ -93,10 +100,10 @@ final class Attempt<T> {
     boolean isWait = request.waitMs() > 0;
     var message = new Message(request.path(), headers(), body, isWait, this::beginSending);
     exchange = new Exchange(network, server.route(), source.caller(), message);
-    if (onLate != null) {
+    if (onOverdue != null) {
       exchange.allowOvertime(limitMs, this::onSilence);
     }
-    var response = exchange.start(request.waitMs() + patienceMs);
+    var response = exchange.start(request.waitMs() + timeoutMs);
     if (isWait) {
       server.probeDuring(exchange, response);
     }
@@ -105,7 +112,7 @@ final class Attempt<T> {
   }
 
   /** How long the service may work on the request. */
-  static long timeoutMs(Request<?> request, long limitMs) {
+  static long serviceTimeoutMs(Request<?> request, long limitMs) {
     long timeoutMs = request.waitMs() > 0 ? request.waitMs() + WAIT_MARGIN_MS : limitMs;
     return Math.min(timeoutMs, TIMEOUT_MAX_MS);
   }
@@ -119,7 +126,7 @@ final class Attempt<T> {
 
   private Map<String, String> headers() {
     Map<String, String> headers = new HashMap<>();
-    headers.put("Leasehold-Timeout-Ms", Long.toString(timeoutMs(request, limitMs)));
+    headers.put("Leasehold-Timeout-Ms", Long.toString(serviceTimeoutMs(request, limitMs)));
     headers.put("Leasehold-Correlation-Id", correlationId);
     if (!bearer.isEmpty()) {
       headers.put("Authorization", "Bearer " + bearer);
@@ -134,17 +141,17 @@ final class Attempt<T> {
   }
 
   private void onSilence(Throwable silence) {
-    if (!isLate) {
+    if (!isOverdue) {
       AttemptFailure failure = blameServer(silence);
-      isLate = true;
-      onLate.accept(failure);
+      isOverdue = true;
+      onOverdue.accept(failure);
     }
   }
 
   private void onNoResponse(Throwable error) {
     if (error instanceof CancellationException) {
       result.cancel(false);
-    } else if (isLate) {
+    } else if (isOverdue) {
       // The server has had its blame, and may have answered a newer attempt since.
       result.completeExceptionally(describe(error));
     } else if (exchange.wasStale(error) && !isResent) {
@@ -221,11 +228,16 @@ final class Attempt<T> {
   }
 
   private boolean lacksRoute(int status, boolean isUnknown) {
-    if (request instanceof Request.Independent) {
-      // A gateway that refuses batches may answer anything, even an unreadable 200.
-      return status == 501 || (status < 500 && !FAILS_ANY_ROUTE.contains(status));
-    }
-    return isUnknown && request.withoutRoute().isPresent();
+    boolean isBatch = request.path().equals(Request.BATCH_PATH);
+    return isBatch ? isRefused(status) : isUnknown && request.withoutRoute().isPresent();
+  }
+
+  /**
+   * Whether an answer without results refuses a batch of the keeper or of the combiner. A gateway
+   * that refuses batches may answer anything, even an unreadable 200.
+   */
+  private static boolean isRefused(int status) {
+    return status == 501 || (status < 500 && !FAILS_ANY_ROUTE.contains(status));
   }
 
   private void answerWithoutRoute() {

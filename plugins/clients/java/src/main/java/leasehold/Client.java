@@ -37,7 +37,7 @@ public final class Client implements AutoCloseable {
 
   /** What is left out comes from the LEASEHOLD_* variables. */
   public static Builder builder() {
-    return new Builder();
+    return new Builder(System.getenv());
   }
 
   /** Begins the request for a lock. */
@@ -145,12 +145,12 @@ public final class Client implements AutoCloseable {
     return session.close(Millis.of("limit", limit, 0));
   }
 
-  /** The settings of a client. */
+  /** The settings of a client. A blank credential, file name or client id counts as left out. */
   public static final class Builder {
-    private String servers = variable("LEASEHOLD_SERVER").orElse("http://127.0.0.1:7070");
-    private String credential = variable("LEASEHOLD_CREDENTIAL").orElse(null);
-    private Path credentialFile = variable("LEASEHOLD_CREDENTIAL_FILE").map(Path::of).orElse(null);
-    private Path caFile = variable("LEASEHOLD_SERVER_CA").map(Path::of).orElse(null);
+    private String servers;
+    private String credential;
+    private Path credentialFile;
+    private Path caFile;
     private SSLContext tls;
     private HttpProxy proxy;
     private Map<String, String> headers = Map.of();
@@ -158,12 +158,18 @@ public final class Client implements AutoCloseable {
     private String id;
     private long timeoutMs = DEFAULT_TIMEOUT_MS;
 
-    /** It is null if calls are not combined. Tests set other times. */
-    Combiner.Times combining;
+    /** Null if calls are not combined. Tests set other limits. */
+    Combiner.Limits combining;
 
-    private Builder() {}
+    Builder(Map<String, String> variables) {
+      String listed = variables.getOrDefault("LEASEHOLD_SERVER", "");
+      servers = listed.replace(",", "").isBlank() ? "http://127.0.0.1:7070" : listed;
+      credentialFile(Path.of(variables.getOrDefault("LEASEHOLD_CREDENTIAL_FILE", "").strip()));
+      credential(variables.getOrDefault("LEASEHOLD_CREDENTIAL", ""));
+      caFile(Path.of(variables.getOrDefault("LEASEHOLD_SERVER_CA", "").strip()));
+    }
 
-    /** The URLs of all nodes. */
+    /** The URLs of all nodes. An address on this machine may be given as {@code host:port}. */
     public Builder servers(String... urls) {
       servers = String.join(",", urls);
       return this;
@@ -171,26 +177,28 @@ public final class Client implements AutoCloseable {
 
     /** Others see it as the holder. HOST/PID by default. */
     public Builder clientId(String id) {
-      this.id = id;
+      this.id = isLeftOut(id) ? this.id : id;
       return this;
     }
 
     /** A secret or a token. */
     public Builder credential(String credential) {
-      this.credential = credential;
+      this.credential = isLeftOut(credential) ? this.credential : credential;
       return this;
     }
 
     /** A file with the credential, which is read again every few seconds. */
     public Builder credentialFile(Path file) {
-      credential = null;
-      credentialFile = file;
+      if (!isLeftOut(file)) {
+        credential = null;
+        credentialFile = file;
+      }
       return this;
     }
 
     /** The CA certificates to trust, in PEM. */
     public Builder caFile(Path file) {
-      caFile = file;
+      caFile = isLeftOut(file) ? caFile : file;
       return this;
     }
 
@@ -205,7 +213,7 @@ public final class Client implements AutoCloseable {
      * are ignored.
      */
     public Builder proxy(String url) {
-      proxy = Objects.requireNonNull(url, "url").isEmpty() ? null : HttpProxy.parse(url);
+      proxy = Objects.requireNonNull(url, "url").isBlank() ? null : HttpProxy.parse(url);
       return this;
     }
 
@@ -216,12 +224,13 @@ public final class Client implements AutoCloseable {
     }
 
     /**
-     * Headers for every request, such as the key of a gateway.
+     * Headers for every request, such as the key of a gateway. A header with a blank value is left
+     * out. {@link #build} refuses {@code Authorization} if the client also has a credential.
      *
      * @throws IllegalArgumentException if one is malformed, or is set by the client or HTTP itself
      */
     public Builder headers(Map<String, String> headers) {
-      this.headers = ExtraHeaders.checked(headers);
+      this.headers = ExtraHeaders.checked(headers, false);
       return this;
     }
 
@@ -242,7 +251,7 @@ public final class Client implements AutoCloseable {
      * client cannot tell whether an agent traces it. A call with {@link #callHeaders} goes alone.
      */
     public Builder combine(boolean isOn) {
-      combining = isOn ? Combiner.DEFAULT_TIMES : null;
+      combining = isOn ? Combiner.DEFAULT_LIMITS : null;
       return this;
     }
 
@@ -262,6 +271,10 @@ public final class Client implements AutoCloseable {
         throw new IllegalArgumentException("the list of server addresses is empty");
       }
       String clientId = id != null ? id : HostName.find() + "/" + ProcessHandle.current().pid();
+      boolean hasCredential = credential != null || credentialFile != null;
+      ExtraHeaders.checked(headers, hasCredential);
+      var own = callHeaders;
+      Supplier<Map<String, String>> checked = () -> ExtraHeaders.checked(own.get(), hasCredential);
       EventLoop loop = new EventLoop();
       Workers workers = new Workers(loop);
       try {
@@ -270,7 +283,7 @@ public final class Client implements AutoCloseable {
                 loop, workers, new SilentSockets(workers), tlsFor(endpoints), proxy, headers);
         Credential bearer = new Credential(network, credential, credentialFile);
         Service service = new Transport(network, endpoints, bearer, combining);
-        return new Client(new Session(loop, workers, service, clientId, timeoutMs, callHeaders));
+        return new Client(new Session(loop, workers, service, clientId, timeoutMs, checked));
       } catch (IOException error) {
         throw new IllegalArgumentException("cannot read a TLS or credential file: " + error, error);
       } catch (GeneralSecurityException error) {
@@ -292,8 +305,8 @@ public final class Client implements AutoCloseable {
           : Tls.trustingNobody();
     }
 
-    private static Optional<String> variable(String name) {
-      return Optional.ofNullable(System.getenv(name)).filter(value -> !value.isEmpty());
+    private static boolean isLeftOut(Object value) {
+      return value != null && value.toString().isBlank();
     }
   }
 }

@@ -4,62 +4,71 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 
 import java.util.Comparator;
 import java.util.HashMap;
-import java.util.LinkedHashSet;
+import java.util.HashSet;
+import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.TreeSet;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 
 /**
- * Sends the first attempts of concurrent acquires and releases as one independent batch. It never
- * retries or withdraws: both remain with each call. Only the event loop uses it.
+ * Sends the first attempts of concurrent acquires and releases as one independent batch.
+ * docs/client-design.md has the rules. Only the event loop uses this class.
+ *
+ * <p>A call that has company takes a {@link Seat} in the {@code queue}. The queue is flushed while
+ * fewer than {@link #YOUNG_MAX} requests are young, which means unanswered and not yet {@link
+ * #LINGER_MS} old. So calls gather while the node works, and a stuck request holds later calls back
+ * for the linger at most.
+ *
+ * <p>Combining changes only how the first attempt travels. The transport reads each result like the
+ * answer to a request of its own, and retries, waits and withdrawals go alone with the same request
+ * id. So a batch that is lost or refused can neither grant a lock twice nor leave a grant behind.
  */
 final class Combiner {
-  /** Calls queue up while this many requests are young. With more, the batches would be smaller. */
+  /** With fewer locks that have calls under way, the queue would only add latency. */
+  private static final int COMPANY_MIN = 2;
+
+  /** The node works on one request while the client prepares the other. */
   private static final int YOUNG_MAX = 2;
 
-  private static final int RIDERS_MAX = 128;
+  private static final long LINGER_MS = 3;
+  private static final int OPERATIONS_MIN = 4;
+  private static final int OPERATIONS_MAX = 128;
 
   /** A larger call goes alone. That keeps a full batch under 200 KiB, which gateways accept. */
   private static final int OPERATION_BYTES_MAX = 1_536;
 
-  /** A service that refuses a batch counts each lock in it, so a trial batch is small. */
-  private static final int TRIAL_RIDERS = 2;
-
-  /** A gateway may refuse batches with what looks like an outage, so failed trials back off too. */
-  private static final long FIRST_TRIAL_PAUSE_MS = 5_000;
-
-  private static final int HELD_LOCKS_MAX = 1_024;
+  private static final long PAUSE_FIRST_MS = 5_000;
 
   /** The status of an operation that the service has not begun, because it would have to wait. */
   private static final int CONTINUE_ALONE = 307;
 
-  /**
-   * The times that govern combining.
-   *
-   * @param lingerMs how long an unanswered request is young, and so holds back later calls
-   * @param heldMs how long calls for a lock go alone after it was found held
-   * @param pauseMs how long all calls go alone after a node or a gateway has refused a batch
-   */
-  record Times(long lingerMs, long heldMs, long pauseMs) {}
+  /** The constants that tests replace. */
+  record Limits(int companyMin, long lingerMs, int connectionsMax) {}
 
-  static final Times DEFAULT_TIMES = new Times(3, 1_000, 600_000);
+  static final Limits DEFAULT_LIMITS = new Limits(COMPANY_MIN, LINGER_MS, Service.CONNECTIONS_MAX);
 
   /**
    * The first attempt of an acquire or a release.
    *
+   * @param number rises in the order of arrival
    * @param call the outcome of the whole call, which a successful operation completes
    * @param resumed completes if the call must make this attempt alone, and fails if it has failed
    */
-  record Rider<T>(
+  private record Seat<T>(
+      long number,
       Service.Source<T> source,
       Request<T> request,
-      String lock,
-      long patienceMs,
+      long timeoutMs,
       CompletableFuture<Service.Answer<T>> call,
       CompletableFuture<Void> resumed) {
-    void goAlone() {
+    private String lock() {
+      return request.resource();
+    }
+
+    private void goAlone() {
       resumed.complete(null);
     }
 
@@ -70,7 +79,7 @@ final class Combiner {
     private Map<String, Object> operation() {
       Map<String, Object> fields = new HashMap<>(request.body());
       fields.put("op", isRelease() ? "release" : "acquire");
-      fields.put("timeout_ms", Attempt.timeoutMs(request, patienceMs));
+      fields.put("timeout_ms", Attempt.serviceTimeoutMs(request, timeoutMs));
       return fields;
     }
 
@@ -95,7 +104,7 @@ final class Combiner {
 
     private void onBatchFailure(Throwable error) {
       boolean wasStale = error instanceof CancellationException;
-      // A node that refuses batches, as when it drains, may still serve a release.
+      // A node that is full or stopping refuses batches, and still serves releases.
       if (isRelease() || wasStale) {
         goAlone();
       } else if (error instanceof LeaseholdException refusal) {
@@ -111,164 +120,176 @@ final class Combiner {
 
   private final EventLoop loop;
   private final Transport transport;
-  private final Times times;
-  private final Set<Rider<?>> queue = new LinkedHashSet<>();
+  private final Limits limits;
 
-  /** Each completes when its request has been answered, or is older than the linger. */
-  private final Set<CompletableFuture<Void>> young = new LinkedHashSet<>();
+  /** Releases come first, because others may be waiting for their locks. */
+  private final Set<Seat<?>> queue =
+      new TreeSet<>(
+          Comparator.comparing((Seat<?> seat) -> !seat.isRelease())
+              .thenComparingLong(Seat::number));
 
-  private final Map<String, Long> heldUntilMs = new HashMap<>();
+  /** Each future completes when its request is no longer young. */
+  private final Set<CompletableFuture<Void>> young = new HashSet<>();
 
-  /** All calls under way, the oldest first. Those that go alone are here too. */
-  private final Map<String, Set<Rider<?>>> byLock = new HashMap<>();
+  /** The answer to each open batch, and the number of its calls. */
+  private final Map<CompletableFuture<?>, Integer> openBatches = new HashMap<>();
 
-  /** It also keeps further batches back while a trial batch is open. */
+  /** The calls under way by lock, the oldest first, and for each whether it has been queued. */
+  private final Map<String, Map<Seat<?>, Boolean>> busy = new HashMap<>();
+
+  private long seatsMade;
   private long pausedUntilMs = Long.MIN_VALUE;
+  private long nextPauseMs = PAUSE_FIRST_MS;
+  private boolean hasBatchSucceeded;
 
-  /** Whether a batch has succeeded since the start, or since the last refused one. */
-  private boolean isProven;
-
-  private long trialPauseMs;
-
-  Combiner(EventLoop loop, Transport transport, Times times) {
+  Combiner(EventLoop loop, Transport transport, Limits limits) {
     this.loop = loop;
     this.transport = transport;
-    this.times = times;
+    this.limits = limits;
   }
 
-  /** Queues a call, or lets it go alone. */
-  void enter(Rider<?> rider) {
-    Set<Rider<?>> calls = byLock.computeIfAbsent(rider.lock, absent -> new LinkedHashSet<>());
-    calls.add(rider);
-    rider.call.whenComplete((answer, error) -> leave(rider, error));
-    Rider<?> first = calls.iterator().next();
-    if (first != rider) {
-      follow(first, rider);
-    } else if (mayJoinBatch(rider)) {
-      queue.add(rider);
+  /** Queues a call, or lets it go alone. {@link Seat} explains the two futures. */
+  <T> void enter(
+      Service.Source<T> source,
+      Request<T> request,
+      long timeoutMs,
+      CompletableFuture<Service.Answer<T>> call,
+      CompletableFuture<Void> resumed) {
+    Seat<T> seat = new Seat<>(seatsMade++, source, request, timeoutMs, call, resumed);
+    var calls = busy.computeIfAbsent(seat.lock(), absent -> new LinkedHashMap<>());
+    boolean isQueued = calls.isEmpty() && mayJoinBatch(seat);
+    calls.put(seat, isQueued);
+    Futures.always(call, () -> leave(seat));
+    var first = calls.entrySet().iterator().next();
+    if (isQueued) {
+      queue.add(seat);
       // The calls that have already reached the loop join the queue before this task runs.
       loop.execute(this::flush);
+    } else if (first.getKey() != seat && first.getValue()) {
+      follow(first.getKey(), seat);
     } else {
-      rider.goAlone();
+      seat.goAlone();
     }
   }
 
-  private boolean mayJoinBatch(Rider<?> rider) {
-    // A batch would send a waiter back, and the release of a wanted lock is a hand-over.
-    boolean wasHeld = Moment.steadyMs() < heldUntilMs.getOrDefault(rider.lock, Long.MIN_VALUE);
-    boolean isPlain = rider.source.mayShare() && rider.source.caller().headers().isEmpty();
-    int bytes = Json.write(rider.operation()).getBytes(UTF_8).length;
-    return isPlain && !wasHeld && bytes <= OPERATION_BYTES_MAX;
+  private boolean mayJoinBatch(Seat<?> seat) {
+    return busy.size() >= limits.companyMin()
+        && !isPaused()
+        && seat.source.mayShare()
+        && seat.source.caller().headers().isEmpty()
+        // A batch would send a waiter back, and the release of a wanted lock is a hand-over.
+        && !transport.wasFoundHeld(seat.lock())
+        && Json.write(seat.operation()).getBytes(UTF_8).length <= OPERATION_BYTES_MAX;
   }
 
-  /** Lets a further call for a lock go alone, without overtaking the first. */
-  private void follow(Rider<?> first, Rider<?> rider) {
+  /** Lets a later call for a lock go alone, without overtaking the first call, which was queued. */
+  private void follow(Seat<?> first, Seat<?> later) {
     if (queue.remove(first)) {
       first.goAlone();
     }
-    // The queue has cost the release its head start, so a try could find the lock still held.
-    if (first.isRelease() && !rider.isRelease() && mayJoinBatch(first)) {
-      loop.doneOrLate(first.call, times.lingerMs()).thenRun(rider::goAlone);
+    // The queue has cost the release its head start, so the acquire could find the lock still held.
+    if (first.isRelease() && !later.isRelease()) {
+      loop.doneOrLate(first.call, limits.lingerMs()).thenRun(later::goAlone);
     } else {
-      rider.goAlone();
+      later.goAlone();
     }
   }
 
-  private void leave(Rider<?> rider, Throwable error) {
-    queue.remove(rider);
-    byLock.get(rider.lock).remove(rider);
-    byLock.remove(rider.lock, Set.of());
-    if (error instanceof NotAcquiredException refusal && refusal.problem().meansNotFree()) {
-      markHeld(rider.lock);
-    }
+  private void leave(Seat<?> seat) {
+    queue.remove(seat);
+    busy.get(seat.lock()).remove(seat);
+    busy.remove(seat.lock(), Map.of());
   }
 
-  private void markHeld(String lock) {
-    // A forgotten mark costs only a round trip.
-    if (heldUntilMs.size() >= HELD_LOCKS_MAX) {
-      heldUntilMs.clear();
-    }
-    heldUntilMs.put(lock, Moment.steadyMs() + times.heldMs());
-  }
-
-  /** Sends what there is room for. During a pause all calls go, because waiting gains nothing. */
   private void flush() {
     young.removeIf(CompletableFuture::isDone);
-    while (!queue.isEmpty() && (young.size() < YOUNG_MAX || isPaused())) {
-      int batchSize = isProven ? RIDERS_MAX : TRIAL_RIDERS;
-      List<Rider<?>> riders = queue.stream().limit(isPaused() ? 1 : batchSize).toList();
-      riders.forEach(queue::remove);
-      var answeredOrOld = loop.doneOrLate(dispatch(riders), times.lingerMs());
+    openBatches.keySet().removeIf(CompletableFuture::isDone);
+    while (!queue.isEmpty() && (young.size() < YOUNG_MAX || queue.size() >= OPERATIONS_MAX)) {
+      List<Seat<?>> seats = nextSeats();
+      if (seats.isEmpty()) {
+        return;
+      }
+      seats.forEach(queue::remove);
+      var answeredOrOld = loop.doneOrLate(send(seats), limits.lingerMs());
       young.add(answeredOrOld);
       Futures.always(answeredOrOld, () -> loop.execute(this::flush));
     }
   }
 
-  private boolean isPaused() {
-    return Moment.steadyMs() < pausedUntilMs;
+  /** Takes half of the calls. With unequal halves, client and node would wait for each other. */
+  private List<Seat<?>> nextSeats() {
+    int calls = queue.size() + openBatches.values().stream().mapToInt(size -> size).sum();
+    int size = Math.max(OPERATIONS_MIN, Math.min((calls + 1) / 2, OPERATIONS_MAX));
+    boolean hasConnection = openBatches.size() < limits.connectionsMax();
+    return queue.stream().takeWhile(seat -> hasConnection || seat.isRelease()).limit(size).toList();
   }
 
   /** Makes one request of the calls, and returns its end. */
-  private CompletableFuture<?> dispatch(List<Rider<?>> riders) {
-    if (riders.size() == 1) {
-      riders.get(0).goAlone();
-      return riders.get(0).call;
+  private CompletableFuture<?> send(List<Seat<?>> seats) {
+    if (seats.size() == 1) {
+      seats.get(0).goAlone();
+      return seats.get(0).call;
     }
-    // From here on each call counts as sent. One whose caller has just given up is left out.
-    var wanted = riders.stream().filter(rider -> rider.source.beginSending());
-    // Releases come first, because others may be waiting for their locks.
-    var sorted = wanted.sorted(Comparator.comparing(rider -> !rider.isRelease())).toList();
-    return sorted.isEmpty() ? CompletableFuture.completedFuture(null) : sendBatch(sorted);
+    // From here on each call counts as sent, unless it has gone alone or its caller has given up.
+    List<Seat<?>> wanted =
+        seats.stream().filter(it -> !it.resumed.isDone() && it.source.beginSending()).toList();
+    return wanted.isEmpty() ? CompletableFuture.completedFuture(null) : sendBatch(wanted);
   }
 
-  /** The batch belongs to no caller, so none can end it for the others. */
-  private CompletableFuture<?> sendBatch(List<Rider<?>> riders) {
-    boolean isTrial = !isProven;
-    if (isTrial) {
-      pausedUntilMs = Moment.steadyMs() + times.pauseMs();
-    }
-    long patienceMs = riders.stream().mapToLong(Rider::patienceMs).max().orElseThrow();
-    var request = new Request.Independent(riders.stream().map(Rider::operation).toList());
-    var attempt = transport.newAttempt(request, patienceMs);
+  /** The batch belongs to no caller, so no cancellation ends it for the others. */
+  private CompletableFuture<?> sendBatch(List<Seat<?>> seats) {
+    long timeoutMs = seats.stream().mapToLong(Seat::timeoutMs).max().orElseThrow();
+    var request = new Request.Independent(seats.stream().map(Seat::operation).toList());
+    var attempt = transport.newAttempt(request, timeoutMs);
     var batch = attempt.start();
-    for (Rider<?> rider : riders) {
-      rider.source.onJoinedBatch(batch);
+    openBatches.put(batch, seats.size());
+    for (Seat<?> seat : seats) {
+      seat.source.onJoinedBatch(batch);
       // A stuck batch must leave a release the time for a second attempt. A repeat does no harm.
-      if (rider.isRelease() && rider.patienceMs < patienceMs) {
-        loop.unlessDone(batch, rider.patienceMs, rider::goAlone);
+      if (seat.isRelease() && seat.timeoutMs < timeoutMs) {
+        loop.unlessDone(batch, seat.timeoutMs, seat::goAlone);
       }
     }
     return batch.whenComplete(
         (answer, error) -> {
           if (attempt.hasReachedNoNode(error)) {
-            riders.forEach(rider -> rider.source.onNotForwarded());
+            seats.forEach(seat -> seat.source.onNotForwarded());
           }
-          onBatchEnded(riders, isTrial, answer, error);
+          deliver(seats, answer, error);
+          loop.execute(this::flush);
         });
   }
 
-  private void onBatchEnded(
-      List<Rider<?>> riders, boolean isTrial, Service.Answer<List<Json>> answer, Throwable error) {
-    if (isTrial) {
-      isProven = error == null;
-      long doubledMs = Math.max(2 * trialPauseMs, FIRST_TRIAL_PAUSE_MS);
-      trialPauseMs = isProven ? 0 : Math.min(doubledMs, times.pauseMs());
-      pausedUntilMs = Moment.steadyMs() + trialPauseMs;
-    }
+  private void deliver(List<Seat<?>> seats, Service.Answer<List<Json>> answer, Throwable error) {
     if (error != null) {
-      riders.forEach(rider -> rider.onBatchFailure(error));
+      // A gateway may fail every batch in a way that looks like an outage.
+      if (!hasBatchSucceeded && !isPaused()) {
+        pause(nextPauseMs);
+        nextPauseMs = Math.min(2 * nextPauseMs, Service.PAUSE_MAX_MS);
+      }
+      seats.forEach(seat -> seat.onBatchFailure(error));
     } else if (answer.value().isEmpty()) {
       loop.log().debug("calls go alone for now: a node or a gateway does not combine them");
-      isProven = false;
-      pausedUntilMs = Moment.steadyMs() + times.pauseMs();
-      riders.forEach(Rider::goAlone);
+      seats.forEach(Seat::goAlone);
+      pause(Service.PAUSE_MAX_MS);
     } else {
-      for (int index = 0; index < riders.size(); index++) {
+      hasBatchSucceeded = true;
+      for (int index = 0; index < seats.size(); index++) {
         if (answer.value().get(index).is("held")) {
-          markHeld(riders.get(index).lock);
+          transport.markHeld(seats.get(index).lock());
         }
-        riders.get(index).onResult(answer.value().get(index), answer.sent());
+        seats.get(index).onResult(answer.value().get(index), answer.sent());
       }
     }
+  }
+
+  private void pause(long pauseMs) {
+    pausedUntilMs = Moment.steadyMs() + pauseMs;
+    List.copyOf(queue).forEach(Seat::goAlone);
+    queue.clear();
+  }
+
+  private boolean isPaused() {
+    return Moment.steadyMs() < pausedUntilMs;
   }
 }

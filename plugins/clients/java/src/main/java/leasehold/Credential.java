@@ -12,7 +12,7 @@ final class Credential {
   private static final long REREAD_MS = 5_000;
 
   /** A file system that hangs delays a request by no more than this. */
-  private static final long READ_PATIENCE_MS = 500;
+  private static final long READ_WAIT_MS = 500;
 
   private static final Pattern ONE_WORD = Pattern.compile("[!-~]+");
 
@@ -30,7 +30,7 @@ final class Credential {
     if (this.file != null) {
       this.text = oneWord(Files.readString(file), file);
     } else {
-      this.text = text == null || text.isBlank() ? "" : oneWord(text, "the credential");
+      this.text = text == null ? "" : oneWord(text, "the credential");
     }
   }
 
@@ -44,7 +44,7 @@ final class Credential {
     if (file != null && (errand == null || errand.isOver())) {
       errand = network.workers().offload(this::readFile);
       var read = errand.result().thenAccept(latest -> text = latest);
-      readOrLate = network.loop().doneOrLate(read, READ_PATIENCE_MS);
+      readOrLate = network.loop().doneOrLate(read, READ_WAIT_MS);
     }
     return readOrLate.thenApply(done -> text);
   }

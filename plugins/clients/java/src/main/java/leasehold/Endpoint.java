@@ -23,13 +23,22 @@ record Endpoint(boolean isTls, String host, int port, String authority, String b
   private static final String HOST = "(?<host>" + NAME + "|" + IPV6 + ")";
   private static final String AUTHORITY = "(?<authority>" + HOST + "(:(?<port>\\d{1,5}))?)";
   private static final Pattern URL =
-      Pattern.compile("(?<scheme>https?)://" + AUTHORITY + "(?<path>(/[^@?#]*)?)");
-  private static final Pattern IPV4 =
-      Pattern.compile("((25[0-5]|(2[0-4]|1?\\d)?\\d)(\\.(?!$)|$)){4}");
+      Pattern.compile("(?<scheme>(?i)https?)://" + AUTHORITY + "(?<path>(/[^@?#]*)?)");
+  private static final String OCTET = "(25[0-5]|(2[0-4]|1?\\d)?\\d)";
+  private static final Pattern IPV4 = Pattern.compile(OCTET + "(\\." + OCTET + "){3}");
+
+  /** Only these may lack the scheme. To another machine, plain HTTP could give a secret away. */
+  private static final String LOOPBACK = "(localhost|127(\\." + OCTET + "){3}|\\[::1]):\\d+";
+
+  /** Behind a gateway, {@code /ui/prod} may be the prefix of a node, but no prefix has a query. */
+  private static final String DASHBOARD = "^(\\w+://[^?#]+)/ui(/|(/[^/?#]*)?[?#].*)?$";
+
   private static final int PORT_MAX = 65_535;
 
-  static Endpoint ofServer(String url) {
-    return parse(url).orElseThrow(() -> malformed(url, SERVER_EXAMPLE));
+  /** Also reads the address that a node prints, and the address of a page of the dashboard. */
+  static Endpoint ofServer(String typed) {
+    String url = typed.matches(LOOPBACK) ? "http://" + typed : typed.replaceFirst(DASHBOARD, "$1");
+    return parse(url).orElseThrow(() -> malformed(typed, SERVER_EXAMPLE));
   }
 
   static Optional<Endpoint> parse(String url) {
@@ -37,7 +46,7 @@ record Endpoint(boolean isTls, String host, int port, String authority, String b
     if (!parts.matches()) {
       return Optional.empty();
     }
-    boolean isTls = parts.group("scheme").equals("https");
+    boolean isTls = parts.group("scheme").equalsIgnoreCase("https");
     int port =
         Integer.parseInt(Objects.requireNonNullElse(parts.group("port"), isTls ? "443" : "80"));
     if (port == 0 || port > PORT_MAX) {

@@ -83,11 +83,11 @@ final class EventLoop implements Executor {
     Futures.always(future, schedule(delayMs, action)::cancel);
   }
 
-  /** Completes when the step has ended in any way, or after the patience. */
-  CompletableFuture<Void> doneOrLate(CompletableFuture<?> step, long patienceMs) {
+  /** Completes when the step has ended in any way, or after the time-out. */
+  CompletableFuture<Void> doneOrLate(CompletableFuture<?> step, long timeoutMs) {
     CompletableFuture<Void> over = new CompletableFuture<>();
     Futures.always(step, () -> over.complete(null));
-    unlessDone(over, patienceMs, () -> over.complete(null));
+    unlessDone(over, timeoutMs, () -> over.complete(null));
     return over;
   }
 

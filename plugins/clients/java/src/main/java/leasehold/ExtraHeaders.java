@@ -1,5 +1,6 @@
 package leasehold;
 
+import java.util.HashMap;
 import java.util.Map;
 import java.util.Objects;
 import java.util.regex.Pattern;
@@ -10,26 +11,31 @@ final class ExtraHeaders {
   private static final Pattern VALUE = Pattern.compile("[ -~\\t]*");
   private static final Pattern RESERVED =
       Pattern.compile(
-          "(?i)accept-encoding|authorization|connection|content-(encoding|length|type)|expect|host"
-              + "|keep-alive|leasehold-.*|proxy-.*|te|trailer|transfer-encoding|upgrade|user-agent");
+          "(?i)accept-encoding|connection|content-(encoding|length|type)|expect|host|keep-alive|te"
+              + "|if-(none-)?match|leasehold-.*|proxy-.*|trailer|transfer-encoding|upgrade"
+              + "|user-agent");
 
   /** Gateways commonly refuse more. */
   private static final int BYTES_MAX = 16 * 1024;
 
   private ExtraHeaders() {}
 
-  /** Returns a copy. */
-  static Map<String, String> checked(Map<String, String> headers) {
+  /** Returns a copy with trimmed values, and without the headers whose value is blank. */
+  static Map<String, String> checked(Map<String, String> headers, boolean hasCredential) {
     Objects.requireNonNull(headers, "headers").forEach(ExtraHeaders::check);
+    Map<String, String> kept = new HashMap<>(headers);
+    kept.replaceAll((name, value) -> value.strip());
+    kept.values().removeIf(String::isEmpty);
+    if (hasCredential && kept.keySet().stream().anyMatch("Authorization"::equalsIgnoreCase)) {
+      throw refusal("Authorization", "is set by the client, because it has a credential");
+    }
     int bytes =
-        headers.entrySet().stream()
-            .mapToInt(it -> it.getKey().length() + it.getValue().length())
-            .sum();
+        kept.keySet().stream().mapToInt(name -> name.length() + kept.get(name).length()).sum();
     if (bytes > BYTES_MAX) {
       throw new IllegalArgumentException(
           "headers: " + bytes + " bytes exceed the limit of " + BYTES_MAX);
     }
-    return Map.copyOf(headers);
+    return Map.copyOf(kept);
   }
 
   private static void check(String name, String value) {
@@ -39,7 +45,7 @@ final class ExtraHeaders {
     if (RESERVED.matcher(name).matches()) {
       throw refusal(name, "is set by the client or by HTTP itself");
     }
-    if (value == null || !VALUE.matcher(value).matches()) {
+    if (value == null || !VALUE.matcher(value.strip()).matches()) {
       throw refusal(name, "needs a value of one line in printable ASCII");
     }
   }

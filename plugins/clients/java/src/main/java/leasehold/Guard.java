@@ -17,8 +17,8 @@ public final class Guard implements AutoCloseable {
     LOST
   }
 
-  /** A release has a shorter limit of its own. This one holds even if the heap has run out. */
-  static final long CLOSE_MAX_MS = 2 * Service.PATIENCE_MAX_MS;
+  /** Ends {@link #close} even if an OutOfMemoryError has swallowed the release's own time-out. */
+  static final long CLOSE_MAX_MS = 2 * Service.ATTEMPT_MAX_MS;
 
   private final Session session;
   private final Keeper keeper;

@@ -14,6 +14,9 @@ final class Hold {
    */
   volatile CompletableFuture<Boolean> freed = new CompletableFuture<>();
 
+  /** The lock's entry in the keeper's heaps, or null if the lock is in none. */
+  Keeper.Plan plan;
+
   Hold(Grant grant, Renewal renewal) {
     this.grant = grant;
     this.renewal = renewal;

@@ -62,7 +62,7 @@ final class HttpPool {
 
   private final Semaphore senders;
   private Runnable cancelExpiry = () -> {};
-  private int inFlight;
+  private int openRequests;
   private boolean hasAnswered;
   private boolean isRetired;
 
@@ -108,14 +108,14 @@ final class HttpPool {
   }
 
   boolean isStopped() {
-    return isRetired && inFlight == 0;
+    return isRetired && openRequests == 0;
   }
 
   /**
    * Completes the response on any thread, and hangs up if it fails. {@link #onEnded} must follow.
    */
   void send(Message message, CompletableFuture<Response> response) {
-    inFlight++;
+    openRequests++;
     cancelExpiry.run();
     HttpRequest.Builder builder = HttpRequest.newBuilder(URI.create(server + message.path()));
     message.headers().forEach(builder::header);
@@ -143,10 +143,10 @@ final class HttpPool {
 
   void onEnded(boolean wasAnswered) {
     hasAnswered |= wasAnswered;
-    inFlight--;
+    openRequests--;
     if (isStopped()) {
       stop();
-    } else if (inFlight == 0) {
+    } else if (openRequests == 0) {
       cancelExpiry = network.loop().schedule(IDLE_MS, this::retire)::cancel;
     }
   }
@@ -154,7 +154,7 @@ final class HttpPool {
   /** Closes all connections as soon as no request is under way. */
   void retire() {
     cancelExpiry.run();
-    if (inFlight == 0 && !isRetired) {
+    if (openRequests == 0 && !isRetired) {
       stop();
     }
     isRetired = true;

@@ -1,46 +1,71 @@
 package leasehold;
 
+import java.util.ArrayDeque;
 import java.util.ArrayList;
 import java.util.Collections;
 import java.util.Comparator;
+import java.util.Deque;
+import java.util.HashMap;
 import java.util.HashSet;
 import java.util.List;
+import java.util.Map;
+import java.util.NavigableSet;
 import java.util.Optional;
 import java.util.Set;
+import java.util.TreeSet;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.function.Consumer;
+import java.util.function.ToLongFunction;
+import java.util.stream.Stream;
 
 /**
- * Schedules the renewals and releases of a client's locks, and reports their losses. Its timer and
- * its calls run on the event loop. Nothing that may block runs under its monitor.
+ * Renews and releases the locks of a client, and reports their losses. docs/client-design.md has
+ * the rules.
+ *
+ * <p>Whenever a lock changes, {@link #plan} puts it into the heap {@code timers}, at the next
+ * moment at which it needs attention. {@link #wake} plans anew only the locks whose moment has
+ * come, and sends those that are {@code due}. {@link #settle} touches only the locks of the request
+ * that was answered. So a lock costs the same, however many others there are.
+ *
+ * <p>A renewal gets through any gateway that passes the single routes. Each refused batch makes the
+ * next batch smaller, down to one lock, which goes alone. A lock whose batches get no answer from
+ * Leasehold goes alone too, once half of its TTL is gone.
+ *
+ * <p>The timer and the requests run on the event loop, and nothing that may block runs under the
+ * keeper's monitor. So a loss is reported on time.
  */
 final class Keeper {
   /** The timer does not run through a suspend, so the other clocks are read this often. */
   private static final long SLEEP_MAX_MS = 1_000;
 
-  /** Bounds the connections that renewals open to a slow service at once. */
-  private static final int BATCHES_MAX = 8;
+  /** A smaller difference between the clocks is no jump: the boot clock has steps of 10 ms. */
+  private static final long JUMP_MIN_MS = 20;
 
-  /** So many attempts of each batch become late within one validity. Beyond, the oldest ends. */
-  static final int LATE_BATCHES_MAX = 3 * BATCHES_MAX;
+  /** The service's limit. */
+  static final int BATCH_MAX = 256;
 
-  /** One attempt at the operations that were due together. */
-  private static final class Batch {
-    final List<Hold> holds;
-    final List<Operation> operations;
-    final Moment began;
-    CompletableFuture<Service.Answer<List<Operation.Outcome>>> answer;
+  static final int RENEWALS_OPEN_MAX = 1_024;
 
-    /** It has counted as failed, so that the next attempt leaves. Its answer still counts. */
-    boolean isLate;
+  /** The share of the TTL that an attempt may take. Three fit into what is left of a validity. */
+  private static final double TIMEOUT_SHARE = 1.0 / 5;
 
-    Batch(List<Hold> holds, List<Operation> operations, Moment began) {
-      this.holds = holds;
-      this.operations = operations;
-      this.began = began;
-    }
+  static final int OVERDUE_MAX = 12;
 
+  /**
+   * A lock's entry in the heaps, with its moments in {@link #heapTimeMs}.
+   *
+   * @param number tells plans with equal moments apart
+   * @param joinAtMs from when the lock joins a request that leaves anyway
+   */
+  record Plan(Hold hold, long number, long wakeAtMs, long joinAtMs, long validUntilMs) {}
+
+  /** One attempt at the operations of some locks. */
+  private record Sent(
+      List<Hold> holds,
+      Request.Upkeep request,
+      Moment began,
+      CompletableFuture<Service.Answer<List<Operation.Outcome>>> answer) {
     boolean canHelp() {
       return holds.stream().anyMatch(hold -> hold.renewal.canGainFrom(began));
     }
@@ -49,17 +74,31 @@ final class Keeper {
   private final EventLoop loop;
   private final Service service;
   private final Leftovers leftovers;
-  private final Set<Hold> holds = new HashSet<>();
+  private final Map<String, Set<Hold>> holdsByLock = new HashMap<>();
+
+  // A plan is in `timers`, and in either `due` or `notDue`. A due plan may also be in `dueAlone`.
+  private final NavigableSet<Plan> timers = heapBy(Plan::wakeAtMs);
+  private final NavigableSet<Plan> notDue = heapBy(Plan::joinAtMs);
+  private final NavigableSet<Plan> due = heapBy(Plan::validUntilMs);
+  private final NavigableSet<Plan> dueAlone = heapBy(Plan::validUntilMs);
+  private long plansMade;
+  private Moment lastReading;
+  private long jumpedMs;
   private boolean isClosing;
 
-  // Only the event loop uses these.
-  private final List<Batch> batches = new ArrayList<>();
+  // Only the event loop uses these. A request is in one of the three until it has ended.
+  private final List<Sent> open = new ArrayList<>();
+  private final List<Sent> openAlone = new ArrayList<>();
+  private final Deque<Sent> overdue = new ArrayDeque<>();
+  private int batchSize = BATCH_MAX;
+  private long smallBatchesUntilMs;
   private EventLoop.Timer timer;
 
   Keeper(EventLoop loop, Service service, Leftovers leftovers) {
     this.loop = loop;
     this.leftovers = leftovers;
     this.service = service;
+    lastReading = service.now();
   }
 
   /** Begins to renew a grant, unless its validity has ended on the way. Only the loop calls it. */
@@ -73,18 +112,18 @@ final class Keeper {
       return Optional.empty();
     }
     Hold hold = new Hold(granted.value(), renewal);
-    holds.add(hold);
-    long sleepMs = sleepMs(renewal, now);
+    remember(hold);
+    plan(hold, now);
+    long sleepMs = Math.min(renewal.untilChangeMs(now), renewal.untilOperationMs(now));
     if (timer == null || Moment.steadyMs() + sleepMs < timer.dueMs()) {
-      replaceTimer(loop.schedule(sleepMs, this::tick));
+      replaceTimer(wakeIn(sleepMs));
     }
     return Optional.of(hold);
   }
 
   /** A grant that is lost, or only kept for its at-least time, does not count. */
   synchronized boolean holds(String resource) {
-    return List.copyOf(holds).stream()
-        .anyMatch(hold -> hold.grant.resource().equals(resource) && remainingMs(hold) > 0);
+    return holdsOf(resource).stream().anyMatch(hold -> remainingMs(hold) > 0);
   }
 
   synchronized long remainingMs(Hold hold) {
@@ -113,12 +152,12 @@ final class Keeper {
   /** Releases the grant now or after its at-least time. The future fails if that attempt does. */
   synchronized CompletableFuture<Void> endWork(Hold hold, Caller caller) {
     hold.renewal.endWork(service.now());
-    if (holds.add(hold)) {
+    if (remember(hold)) {
       hold.freed = new CompletableFuture<>();
     }
     publish(List.of(hold));
-    if (hold.renewal.state() != Renewal.State.RELEASING) {
-      loop.execute(this::tick);
+    if (hold.renewal.phase() != Renewal.Phase.RELEASING) {
+      loop.execute(this::wake);
       return CompletableFuture.completedFuture(null);
     }
     CompletableFuture<Void> released = new CompletableFuture<>();
@@ -129,15 +168,15 @@ final class Keeper {
   /** Tells all work to stop. The future says whether every grant was then freed. */
   synchronized CompletableFuture<Boolean> stopAll() {
     isClosing = true;
-    var freed = holds.stream().map(hold -> hold.freed).toList();
-    changeAll(Renewal::stopWork);
+    var freed = allHolds().stream().map(hold -> hold.freed).toList();
+    change(allHolds(), Renewal::stopWork);
     return Futures.allTrue(freed);
   }
 
   /** Leaves the remaining grants to their TTL. */
   synchronized void abandonAll() {
-    changeAll(Renewal::abandon);
-    loop.execute(this::tick);
+    change(allHolds(), Renewal::abandon);
+    loop.execute(this::wake);
   }
 
   /** Loses the grant's guard first, so that the guard is never valid beside a successor. */
@@ -152,52 +191,74 @@ final class Keeper {
   synchronized void onEnded(Request.Release grant, String why) {
     Moment now = service.now();
     var how = new Operation.Failed(why, Problem.of(Problem.GRANT_ENDED), null);
-    List<Hold> ended = holds.stream().filter(hold -> grant.names(hold.grant)).toList();
-    ended.forEach(hold -> hold.renewal.onOutcome(how, now, now, 0));
-    publish(ended);
+    var ended = holdsOf(grant.resource()).stream().filter(hold -> grant.names(hold.grant));
+    change(ended.toList(), renewal -> renewal.onOutcome(how, now, now, 0));
   }
 
-  private synchronized void tick() {
+  /** Puts the lock into the heaps, in place of its old plan. */
+  private void plan(Hold hold, Moment now) {
+    Renewal renewal = hold.renewal;
+    long nowMs = heapTimeMs(now);
+    long untilDueMs = renewal.untilOperationMs(now);
+    long untilAloneMs = renewal.untilAloneMs(now);
+    // A due lock that finds no free request is looked at again when it must go alone.
+    long recheckMs = untilAloneMs > 0 ? Math.min(untilAloneMs, SLEEP_MAX_MS) : SLEEP_MAX_MS;
+    long sleepMs = Math.min(untilDueMs > 0 ? untilDueMs : recheckMs, renewal.untilChangeMs(now));
+    long joinAtMs = nowMs + untilDueMs - renewal.earlyMs();
+    long validUntilMs = nowMs + renewal.validityLeftMs(now);
+    Plan next = new Plan(hold, plansMade++, nowMs + sleepMs, joinAtMs, validUntilMs);
+    // In this order, no OutOfMemoryError can leave the lock without a timer.
+    timers.add(next);
+    unplan(hold);
+    hold.plan = next;
+    (untilDueMs > 0 ? notDue : due).add(next);
+    if (untilDueMs <= 0 && untilAloneMs <= 0) {
+      dueAlone.add(next);
+    }
+  }
+
+  private void unplan(Hold hold) {
+    if (hold.plan != null) {
+      timers.remove(hold.plan);
+      notDue.remove(hold.plan);
+      due.remove(hold.plan);
+      dueAlone.remove(hold.plan);
+      hold.plan = null;
+    }
+  }
+
+  /**
+   * The steady clock, plus all suspends and forward jumps of the wall clock. Those shorten every
+   * validity, so they must bring every moment in the heaps nearer too.
+   */
+  private long heapTimeMs(Moment now) {
+    long jumpMs = now.since(lastReading) - (now.steady() - lastReading.steady());
+    jumpedMs += jumpMs >= JUMP_MIN_MS ? jumpMs : 0;
+    lastReading = now;
+    return now.steady() + jumpedMs;
+  }
+
+  private synchronized void wake() {
     Moment now = service.now();
-    changeAll(renewal -> renewal.advance(now));
-    pruneBatches();
-    while (hasRoomForBatch()
-        && holds.stream().anyMatch(hold -> hold.renewal.untilOperationMs(now) <= 0)) {
-      sendBatch(now);
+    long nowMs = heapTimeMs(now);
+    var awake = timers.stream().takeWhile(plan -> plan.wakeAtMs() <= nowMs).map(Plan::hold);
+    change(awake.toList(), renewal -> renewal.advance(now));
+    pruneRequests();
+    if (now.steady() >= smallBatchesUntilMs) {
+      batchSize = BATCH_MAX;
     }
-    var sleepMs =
-        holds.stream()
-            .filter(hold -> hold.renewal.isScheduled())
-            .mapToLong(hold -> sleepMs(hold.renewal, now))
-            .min();
-    replaceTimer(sleepMs.isPresent() ? loop.schedule(sleepMs.getAsLong(), this::tick) : null);
-  }
-
-  private long sleepMs(Renewal renewal, Moment now) {
-    long sleepMs = Math.min(SLEEP_MAX_MS, renewal.untilChangeMs(now));
-    // While no batch can leave, the end of one brings the next tick.
-    return hasRoomForBatch() ? Math.min(sleepMs, renewal.untilOperationMs(now)) : sleepMs;
-  }
-
-  private boolean hasRoomForBatch() {
-    return batches.stream().filter(batch -> !batch.isLate).count() < BATCHES_MAX;
-  }
-
-  /** Hangs up on the late batches that are useless or too many, and forgets all that have ended. */
-  private void pruneBatches() {
-    int kept = 0;
-    for (int index = batches.size() - 1; index >= 0; index--) {
-      Batch batch = batches.get(index);
-      if (!batch.isLate || batch.answer.isDone()) {
-        continue;
-      }
-      if (kept < LATE_BATCHES_MAX && batch.canHelp()) {
-        kept++;
-      } else {
-        batch.answer.cancel(false);
-      }
+    while (!dueAlone.isEmpty() && openAlone.size() < Service.CONNECTIONS_MAX) {
+      send(List.of(dueAlone.first().hold()), openAlone);
     }
-    batches.removeIf(batch -> batch.answer.isDone());
+    // While no request is free, the end of a request wakes the keeper.
+    while (!due.isEmpty() && hasFreeRequest()) {
+      send(nextRequest(nowMs), open);
+    }
+    replaceTimer(timers.isEmpty() ? null : wakeIn(timers.first().wakeAtMs() - nowMs));
+  }
+
+  private EventLoop.Timer wakeIn(long sleepMs) {
+    return loop.schedule(Math.min(sleepMs, SLEEP_MAX_MS), this::wake);
   }
 
   private void replaceTimer(EventLoop.Timer next) {
@@ -207,76 +268,95 @@ final class Keeper {
     timer = next;
   }
 
-  private void sendBatch(Moment now) {
-    List<Hold> due =
-        holds.stream()
-            .filter(hold -> hold.renewal.canJoinBatch(now))
-            .sorted(Comparator.comparingLong(hold -> hold.renewal.validityLeftMs(now)))
-            .limit(Request.Batch.SIZE_MAX)
-            .toList();
+  private boolean hasFreeRequest() {
+    return open.size() < Service.CONNECTIONS_MAX && open.size() * batchSize < RENEWALS_OPEN_MAX;
+  }
+
+  /** The due locks whose validity ends first, and then those that may go early. */
+  private List<Hold> nextRequest(long nowMs) {
+    Stream<Plan> early = notDue.stream().takeWhile(plan -> plan.joinAtMs() <= nowMs);
+    return Stream.concat(due.stream(), early).limit(batchSize).map(Plan::hold).toList();
+  }
+
+  /** Forgets the requests that have ended, and hangs up on overdue ones that are useless. */
+  private void pruneRequests() {
+    overdue.stream().filter(sent -> !sent.canHelp()).forEach(sent -> sent.answer.cancel(false));
+    Stream.of(open, openAlone, overdue).forEach(all -> all.removeIf(sent -> sent.answer.isDone()));
+    while (overdue.size() > OVERDUE_MAX) {
+      overdue.removeFirst().answer.cancel(false);
+    }
+  }
+
+  private void send(List<Hold> holds, List<Sent> openOfItsKind) {
+    Moment now = service.now();
     List<Operation> operations = new ArrayList<>();
-    long patienceMs = Service.PATIENCE_MAX_MS;
+    long timeoutMs = Service.ATTEMPT_MAX_MS;
     long limitMs = 0;
-    for (Hold hold : due) {
+    for (Hold hold : holds) {
       operations.add(new Operation(hold.renewal.beginOperation(now), hold.grant));
-      // Three attempts fit into the two thirds of the TTL that are left.
-      patienceMs = Math.min(patienceMs, hold.grant.ttlMs() / 5);
+      timeoutMs = Math.min(timeoutMs, Math.round(hold.grant.ttlMs() * TIMEOUT_SHARE));
       // A later answer would confirm a validity that is over.
       limitMs = Math.max(limitMs, hold.grant.ttlMs());
     }
-    send(new Batch(due, operations, now), patienceMs, limitMs);
-  }
-
-  private void send(Batch batch, long patienceMs, long limitMs) {
-    var request = new Request.Batch(batch.operations);
-    batch.answer = service.attempt(request, patienceMs, limitMs, silence -> onLate(batch, silence));
-    // The attempt reports this sooner by itself, unless the heap has run out.
+    publish(holds);
+    var request = new Request.Upkeep(operations);
+    CompletableFuture<Throwable> silence = new CompletableFuture<>();
+    var answer = service.attempt(request, timeoutMs, limitMs, silence::complete);
+    Sent sent = new Sent(holds, request, now, answer);
+    // The attempt reports its time-out sooner, unless an OutOfMemoryError swallows that report.
     loop.unlessDone(
-        batch.answer,
-        2 * Service.PATIENCE_MAX_MS,
-        () -> onLate(batch, new UnavailableException("no answer from the server in time")));
-    batches.add(batch);
-    batch.answer.whenComplete(
-        (answer, error) -> {
+        answer,
+        2 * Service.ATTEMPT_MAX_MS,
+        () -> silence.complete(new UnavailableException("no answer from the server in time")));
+    openOfItsKind.add(sent);
+    silence.thenAccept(
+        error -> {
+          openOfItsKind.remove(sent);
+          overdue.add(sent);
+          fail(sent, error);
+        });
+    answer.whenComplete(
+        (answered, error) -> {
+          Problem problem = Problem.in(error);
           if (error == null) {
-            onOutcomes(batch, answer.value(), answer.sent());
-          } else {
-            onFailure(batch, error);
+            settle(sent, answered.value(), answered.sent());
+          } else if (request.goesAlone() && problem.isAboutGrant()) {
+            settle(sent, List.of(new Operation.Failed(problem.detail(), problem, null)), now);
+          } else if (!silence.isDone()) {
+            fail(sent, error);
           }
         });
   }
 
-  private void onLate(Batch batch, Throwable silence) {
-    onFailure(batch, silence);
-    batch.isLate = true;
+  private void fail(Sent sent, Throwable error) {
+    loop.log().debug("retrying a renewal: " + error.getMessage());
+    Operation.Outcome failed = Operation.Failed.ofRequest(error);
+    settle(sent, Collections.nCopies(sent.holds.size(), failed), sent.began);
   }
 
-  private void onFailure(Batch batch, Throwable error) {
-    if (!batch.isLate) {
-      loop.log().debug("retrying a renewal: " + error.getMessage());
-      Operation.Outcome failed = Operation.Failed.ofBatch(error);
-      onOutcomes(batch, Collections.nCopies(batch.holds.size(), failed), batch.began);
-    }
-  }
-
-  private synchronized void onOutcomes(
-      Batch batch, List<Operation.Outcome> outcomes, Moment asked) {
+  private synchronized void settle(Sent sent, List<Operation.Outcome> outcomes, Moment asked) {
     Moment now = service.now();
-    // One jitter for all keeps them together in the retry.
+    if (outcomes.get(0) instanceof Operation.Refused) {
+      // The refusal of an older and larger batch must not raise the size again.
+      batchSize = Math.min(batchSize, Math.max(1, outcomes.size() / 4));
+      smallBatchesUntilMs = now.steady() + Service.PAUSE_MAX_MS;
+      loop.log().debug("a batch of renewals was refused, so a request now has " + batchSize);
+    }
+    // All locks get the same jitter, so that they share their retry too.
     double jitter = ThreadLocalRandom.current().nextDouble();
     List<String> warnings = new ArrayList<>();
     for (int index = 0; index < outcomes.size(); index++) {
-      Hold hold = batch.holds.get(index);
+      Hold hold = sent.holds.get(index);
       Operation.Outcome outcome = outcomes.get(index);
       Optional<String> warning =
-          batch.operations.get(index).kind() == Operation.Kind.RELEASE
+          sent.request.operations().get(index).kind() == Operation.Kind.RELEASE
               ? onReleaseOutcome(hold, outcome)
               : onRenewalOutcome(hold, outcome, asked, now, jitter);
       warning.ifPresent(what -> warnings.add(Json.write(hold.grant.resource()) + what));
     }
     warnOnce(warnings);
-    publish(batch.holds);
-    loop.execute(this::tick);
+    publish(sent.holds);
+    loop.execute(this::wake);
   }
 
   /** Returns the end of a warning, if it calls for one. */
@@ -286,7 +366,7 @@ final class Keeper {
     hold.renewal.onOutcome(outcome, asked, now, jitter);
     if (wasFailing
         || !hold.renewal.isFailing()
-        || !hold.renewal.isScheduled()
+        || !hold.renewal.needsTimer()
         || !(outcome instanceof Operation.Failed failed)) {
       return Optional.empty();
     }
@@ -298,8 +378,12 @@ final class Keeper {
   }
 
   private Optional<String> onReleaseOutcome(Hold hold, Operation.Outcome outcome) {
-    if (hold.renewal.state() == Renewal.State.ENDED) {
-      // The batch was late, and the release has gone to the leftovers.
+    if (hold.renewal.phase() == Renewal.Phase.DROPPED) {
+      // The request was overdue, or the work has ended meanwhile and has made its own release.
+      return Optional.empty();
+    }
+    if (outcome instanceof Operation.Refused) {
+      hold.renewal.onReleaseRefused();
       return Optional.empty();
     }
     hold.renewal.onReleased();
@@ -312,11 +396,11 @@ final class Keeper {
 
   private boolean repeatRelease(Grant grant) {
     var release = new Request.Release(grant);
-    return leftovers.add(grant.resource(), () -> service.attempt(release, Leftovers.PATIENCE_MS));
+    return leftovers.add(grant.resource(), () -> service.attempt(release, Leftovers.TIMEOUT_MS));
   }
 
   private void release(Hold hold, Caller caller, CompletableFuture<Void> released) {
-    long limitMs = Math.min(hold.grant.ttlMs(), Service.PATIENCE_MAX_MS);
+    long limitMs = Math.min(hold.grant.ttlMs(), Service.ATTEMPT_MAX_MS);
     var release = new Service.Fixed<>(new Request.Release(hold.grant), caller, true);
     // A dead idle connection must leave time for a second attempt.
     var call = service.call(release, Moment.steadyMs() + limitMs, limitMs / 2);
@@ -335,24 +419,23 @@ final class Keeper {
     if (error == null) {
       hold.renewal.onReleased();
     } else {
-      Problem problem = error instanceof LeaseholdException known ? known.problem() : Problem.NONE;
-      hold.renewal.onReleaseFailed(problem, service.now());
+      hold.renewal.onReleaseFailed(Problem.in(error), service.now());
     }
     boolean isGone = hold.renewal.state() == Renewal.State.ENDED;
     forget(hold, isGone || (Leftovers.needsRepeat(error) && repeatRelease(hold.grant)));
-    if (holds.isEmpty()) {
-      pruneBatches();
+    if (holdsByLock.isEmpty()) {
+      pruneRequests();
       replaceTimer(null);
     }
     return isGone;
   }
 
-  private void changeAll(Consumer<Renewal> change) {
+  private void change(List<Hold> holds, Consumer<Renewal> change) {
     holds.forEach(hold -> change.accept(hold.renewal));
-    publish(List.copyOf(holds));
+    publish(holds);
   }
 
-  /** Acts on the new states: reports losses, and forgets the grants that need no more care. */
+  /** Acts on the new states: reports losses, and plans or forgets each grant. */
   private void publish(List<Hold> changed) {
     List<String> warnings = new ArrayList<>();
     for (Hold hold : changed) {
@@ -360,19 +443,42 @@ final class Keeper {
       if (loss.isPresent() && !hold.freed.isDone() && hold.lost.complete(loss.get())) {
         warnings.add(Json.write(hold.grant.resource()) + " is lost: " + loss.get().reason());
       }
-      Renewal.State state = hold.renewal.state();
-      if (state == Renewal.State.ABANDONED) {
-        forget(hold, false);
-      } else if (state == Renewal.State.ENDED || (state == Renewal.State.LINGERING && isClosing)) {
+      Renewal.Phase phase = hold.renewal.phase();
+      if (phase == Renewal.Phase.DROPPED) {
+        forget(hold, hold.renewal.state() == Renewal.State.ENDED);
+      } else if (phase == Renewal.Phase.LINGERING && isClosing) {
         forget(hold, true);
+      } else if (phase == Renewal.Phase.RELEASING) {
+        unplan(hold);
+      } else {
+        plan(hold, service.now());
       }
     }
     warnOnce(warnings);
   }
 
+  /** Returns whether the grant is new to the keeper. */
+  private boolean remember(Hold hold) {
+    return holdsByLock.computeIfAbsent(hold.grant.resource(), lock -> new HashSet<>()).add(hold);
+  }
+
   private void forget(Hold hold, boolean isFreed) {
-    holds.remove(hold);
+    unplan(hold);
+    holdsByLock.getOrDefault(hold.grant.resource(), Collections.emptySet()).remove(hold);
+    holdsByLock.remove(hold.grant.resource(), Set.of());
     hold.freed.complete(isFreed);
+  }
+
+  private List<Hold> holdsOf(String resource) {
+    return List.copyOf(holdsByLock.getOrDefault(resource, Set.of()));
+  }
+
+  private List<Hold> allHolds() {
+    return holdsByLock.values().stream().flatMap(Set::stream).toList();
+  }
+
+  private static NavigableSet<Plan> heapBy(ToLongFunction<Plan> moment) {
+    return new TreeSet<>(Comparator.comparingLong(moment).thenComparingLong(Plan::number));
   }
 
   /** Writes one line for any number of locks, and not under the monitor. */

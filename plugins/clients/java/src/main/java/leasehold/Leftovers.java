@@ -15,7 +15,7 @@ final class Leftovers {
   static final int ENTRIES_MAX = 10_000;
 
   /** An attempt waits this long for its answer. */
-  static final long PATIENCE_MS = 2_500;
+  static final long TIMEOUT_MS = 2_500;
 
   /**
    * After a failure it pauses for one to two times this, so that clients do not return together.
@@ -23,7 +23,7 @@ final class Leftovers {
   private static final long PAUSE_MS = 500;
 
   /** Longer than any attempt with all its steps. Then a full heap has swallowed the outcome. */
-  private static final long SWALLOWED_MS = 4 * PATIENCE_MS;
+  private static final long SWALLOWED_MS = 4 * TIMEOUT_MS;
 
   private record Entry(
       String resource, Supplier<CompletableFuture<?>> attempt, CompletableFuture<Boolean> freed) {}
@@ -40,15 +40,14 @@ final class Leftovers {
 
   /** Whether a request that ended so has left the state of its grant open. */
   static boolean needsRepeat(Throwable error) {
-    return error instanceof UnavailableException
-        || (error instanceof LeaseholdException known && known.code().equals(Problem.SHED));
+    return error instanceof UnavailableException || Problem.in(error).code().equals(Problem.SHED);
   }
 
   /** Whether a request that ended so shows that the service has no such grant. */
   static boolean showsNoGrant(Throwable error) {
     return error == null
         || (error instanceof NotAcquiredException && !needsRepeat(error))
-        || (error instanceof LeaseholdException known && known.problem().endsGrant());
+        || Problem.in(error).endsGrant();
   }
 
   /** Returns false if the grant is left to its TTL instead. */

@@ -41,7 +41,7 @@ final class MemoryService implements Service {
 
   @Override
   @SuppressWarnings("unchecked") // Each branch of `serve` answers with the type of its request.
-  public <T> CompletableFuture<Answer<T>> call(Source<T> source, long deadlineMs, long patienceMs) {
+  public <T> CompletableFuture<Answer<T>> call(Source<T> source, long deadlineMs, long timeoutMs) {
     CompletableFuture<Answer<T>> result = new CompletableFuture<>();
     CompletableFuture<Object> answer = new CompletableFuture<>();
     Futures.step(result, answer, value -> result.complete(new Answer<>((T) value, now())));
@@ -53,13 +53,13 @@ final class MemoryService implements Service {
   }
 
   @Override
-  public <T> CompletableFuture<Answer<T>> attempt(Request<T> request, long patienceMs) {
-    return call(new Fixed<>(request, Caller.NOBODY), Moment.steadyMs() + patienceMs, patienceMs);
+  public <T> CompletableFuture<Answer<T>> attempt(Request<T> request, long timeoutMs) {
+    return call(new Fixed<>(request, Caller.NOBODY), Moment.steadyMs() + timeoutMs, timeoutMs);
   }
 
   @Override
   public <T> CompletableFuture<Answer<T>> attempt(
-      Request<T> request, long patienceMs, long limitMs, Consumer<Throwable> onLate) {
+      Request<T> request, long timeoutMs, long limitMs, Consumer<Throwable> onOverdue) {
     return attempt(request, limitMs);
   }
 
@@ -132,7 +132,7 @@ final class MemoryService implements Service {
       // It keeps no history, so each grant looks like the first.
       answer.complete(Long.MAX_VALUE);
     } else {
-      answer.complete(((Request.Batch) request).operations().stream().map(this::apply).toList());
+      answer.complete(((Request.Upkeep) request).operations().stream().map(this::apply).toList());
     }
   }
 
@@ -164,7 +164,7 @@ final class MemoryService implements Service {
     if (operation.kind() == Operation.Kind.RENEW) {
       return new Operation.Renewed(Millis.FOR_EVER);
     }
-    // The keeper that has sent the batch is in the middle of a tick, and takes no new grant now.
+    // A release may grant the lock to a waiter, and the keeper cannot take a grant while it sends.
     loop.execute(() -> release(operation.grant()));
     return new Operation.Released();
   }

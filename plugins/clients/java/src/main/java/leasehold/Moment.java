@@ -35,8 +35,12 @@ record Moment(long steady, long boot, long wall) {
 
   /** A step of the wall clock may be the only trace of a paused machine, so it counts. */
   long since(Moment earlier) {
+    return Math.max(sinceWithoutWall(earlier), wall - earlier.wall);
+  }
+
+  long sinceWithoutWall(Moment earlier) {
     long booted = boot == 0 || earlier.boot == 0 ? 0 : boot - earlier.boot;
-    return Math.max(booted, Math.max(steady - earlier.steady, wall - earlier.wall));
+    return Math.max(booted, steady - earlier.steady);
   }
 
   private static long bootMs() {

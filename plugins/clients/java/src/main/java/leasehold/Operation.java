@@ -4,7 +4,7 @@ import java.util.List;
 import java.util.Locale;
 import java.util.Map;
 
-/** A renewal or a release within a batch. */
+/** A renewal or a release that the keeper sends. */
 record Operation(Kind kind, Grant grant) {
   enum Kind {
     RENEW,
@@ -17,34 +17,43 @@ record Operation(Kind kind, Grant grant) {
 
   record Released() implements Outcome {}
 
+  /** The operation was in a refused batch, which says nothing about its grant. */
+  record Refused() implements Outcome {}
+
   record Failed(String message, Problem problem, Throwable cause) implements Outcome {
-    /** A failure of the whole batch says nothing about a grant, so its code is dropped. */
-    static Failed ofBatch(Throwable error) {
-      long retryAfterMs =
-          error instanceof LeaseholdException known ? known.problem().retryAfterMs() : 0;
+    /** The failure of a whole request says nothing about a grant, so its code is dropped. */
+    static Failed ofRequest(Throwable error) {
+      long retryAfterMs = Problem.in(error).retryAfterMs();
       return new Failed(error.getMessage(), Problem.of("", List.of(), retryAfterMs), error);
+    }
+
+    boolean isFromLeasehold() {
+      return cause == null || !Problem.in(cause).code().isEmpty();
     }
   }
 
-  Map<String, Object> body() {
-    return Map.of(
-        "op",
-        kind.name().toLowerCase(Locale.ROOT),
-        "resource",
-        grant.resource(),
-        "token",
-        grant.token());
+  String verb() {
+    return kind.name().toLowerCase(Locale.ROOT);
   }
 
+  Map<String, Object> body() {
+    return Map.of("op", verb(), "resource", grant.resource(), "token", grant.token());
+  }
+
+  /** Reads this operation's result in a batch. */
   Outcome read(Json result) {
     if (result.get("problem").isObject()) {
       Problem problem = Problem.read(result.get("problem"));
       return new Failed(problem.detail(), problem, null);
     }
+    return readSuccess(result.get(kind == Kind.RENEW ? "renewed" : "released"));
+  }
+
+  Outcome readSuccess(Json body) {
     if (kind == Kind.RENEW) {
-      return new Renewed(result.get("renewed").count("valid_for_ms"));
+      return new Renewed(body.count("valid_for_ms"));
     }
-    result.get("released").required("released", Boolean.class);
+    body.required("released", Boolean.class);
     return new Released();
   }
 }

@@ -40,14 +40,13 @@ record Problem(
   }
 
   static Problem of(String code, List<String> holders, long retryAfterMs) {
-    return new Problem(
-        Objects.requireNonNull(code, "code"),
-        "",
-        "",
-        "",
-        "",
-        List.copyOf(holders),
-        retryAfterMs);
+    Objects.requireNonNull(code, "code");
+    return new Problem(code, "", "", "", "", List.copyOf(holders), retryAfterMs);
+  }
+
+  /** The problem that an error carries, or {@link #NONE}. The error may be null. */
+  static Problem in(Throwable error) {
+    return error instanceof LeaseholdException known ? known.problem() : NONE;
   }
 
   static Problem read(Json json) {
@@ -83,6 +82,11 @@ record Problem(
 
   boolean endsGrant() {
     return ENDED.contains(code);
+  }
+
+  /** Whether a request that went alone shows its grant's end. A wrong path is not found too. */
+  boolean isAboutGrant() {
+    return isDraining() || (endsGrant() && !code.equals(NOT_FOUND));
   }
 
   boolean isExpiry() {

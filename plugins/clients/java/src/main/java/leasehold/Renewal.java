@@ -2,7 +2,18 @@ package leasehold;
 
 import java.util.Optional;
 
-/** The state machine of one grant. It has no clock, thread or socket: time is an argument. */
+/**
+ * The state machine of one grant. It reads no clock and sends nothing: the {@link Keeper} passes
+ * the time in, and asks what is due. docs/client-design.md has the rules.
+ *
+ * <p>{@link State} says how the renewals are going, and {@link Phase} says why the client still
+ * keeps the grant. The work may rely on the lock only in the phase {@code HELD}.
+ *
+ * <p>A validity counts from when its request was sent, on the clock that has run furthest. So it
+ * ends before the service can give the lock to somebody else, however late the answer came. Each
+ * question of the guard first calls {@link #advance}, so no loss depends on a timer. No step leads
+ * back to {@code HELD}, because the work may already have been told to stop.
+ */
 final class Renewal {
   /** The validity ends this much early, so that the report of a loss is not late. */
   static final long LEAD_MS = 50;
@@ -10,46 +21,59 @@ final class Renewal {
   /** The time that work gets to stop after the longest hold, before its grant is released. */
   static final long GRACE_MS = 1_000;
 
+  // Each share is a part of the TTL.
+  private static final double RENEW_AT_SHARE = 2.0 / 3;
+  private static final double BEGIN_WITH_SHARE = 3.0 / 5;
+  private static final double EARLY_SHARE = 1.0 / 10;
+  private static final double ALONE_BELOW_SHARE = 1.0 / 2;
+  private static final double BACKOFF_SHARE = 1.0 / 20;
+
   /** Several retries fit into an election, whatever the TTL. */
   private static final long BACKOFF_MAX_MS = 300;
 
   enum State {
+    /** The last answer was good. */
+    CONFIRMED,
+    /** An attempt is under way. */
+    SENDING,
+    /** The last attempt has failed. */
+    BACKOFF,
+    /** An operator is freeing the lock, so it cannot be renewed. */
+    DRAINING,
+    /** The validity has ended, although the service may still have the grant. */
+    EXPIRED,
+    /** The service no longer has the grant, or {@link Leftovers} repeats its release. */
+    ENDED
+  }
+
+  enum Phase {
     /** The work runs, and the grant is renewed. */
     HELD,
     /** The client is closing. The work was told to stop, and the grant is renewed until it has. */
     STOPPING,
     /** The longest hold is over. The grant is released soon, even if the work hangs. */
-    OVERDUE,
+    HELD_TOO_LONG,
     /** The work has ended, and the grant is kept until its at-least time. */
     LINGERING,
     /** The release is under way. */
     RELEASING,
-    /** The grant is not renewed any more. The service may still have it. */
-    ABANDONED,
-    /** The grant is gone, or {@link Leftovers} repeats its release. */
-    ENDED
+    /** The keeper lets go of the grant. Unless it has ended, the end of the work releases it. */
+    DROPPED
   }
 
   /** Why the work can no longer rely on the lock. */
   record Loss(String reason, Problem problem, Throwable cause) {}
 
-  private enum Traffic {
-    IDLE,
-    IN_FLIGHT,
-    /** The service renews this grant no more. */
-    REFUSED
-  }
-
   private final long ttlMs;
   private final long maxHoldMs;
   private final Moment began;
   private long atLeastMs;
-  private State state = State.HELD;
-  private Traffic traffic = Traffic.IDLE;
+  private State state = State.CONFIRMED;
+  private Phase phase = Phase.HELD;
   private boolean hasWorkEnded;
   private Operation.Failed lastFailure;
   private Loss loss;
-  private Moment overdueSince;
+  private Moment heldTooLongSince;
   private Moment lastAttempt;
 
   // Both spans count from the sending of the last request that was confirmed.
@@ -76,11 +100,15 @@ final class Renewal {
    */
   static boolean isShortAfterWait(Grant grant, long tookMs) {
     long leftMs = grant.validForMs() - LEAD_MS - tookMs;
-    return tookMs > grant.ttlMs() && leftMs < grant.ttlMs() * 3 / 5;
+    return tookMs > grant.ttlMs() && leftMs < grant.ttlMs() * BEGIN_WITH_SHARE;
   }
 
   State state() {
     return state;
+  }
+
+  Phase phase() {
+    return phase;
   }
 
   Optional<Loss> loss() {
@@ -92,15 +120,12 @@ final class Renewal {
   }
 
   boolean isUncertain() {
-    return state == State.HELD && isFailing();
+    return phase == Phase.HELD && isFailing();
   }
 
-  /** Whether time or a batch can still change the state. */
-  boolean isScheduled() {
-    return switch (state) {
-      case HELD, STOPPING, OVERDUE, LINGERING -> true;
-      case RELEASING, ABANDONED, ENDED -> false;
-    };
+  /** Whether the keeper must still renew or release the grant when its time comes. */
+  boolean needsTimer() {
+    return phase != Phase.RELEASING && phase != Phase.DROPPED;
   }
 
   void keepAtLeast(long atLeastMs) {
@@ -110,27 +135,33 @@ final class Renewal {
   /** Lets time pass. A loss is final, whatever the clocks and the answers say later. */
   void advance(Moment now) {
     if (isRenewedForWork() && holdLeftMs(now) <= 0) {
-      overdueSince = now;
+      heldTooLongSince = now;
       lose(
-          State.OVERDUE,
+          Phase.HELD_TOO_LONG,
           new Loss("the lock reached its maximum hold time (maxHold)", Problem.NONE, null));
     }
     if (isRenewedForWork() && validityLeftMs(now) <= 0) {
-      String why =
-          lastFailure == null
-              ? "no renewal was answered, or the process was paused"
-              : lastFailure.message();
+      state = State.EXPIRED;
       Throwable cause = lastFailure == null ? null : lastFailure.cause();
-      lose(
-          State.ABANDONED,
-          new Loss("no renewal was confirmed in time (" + why + ")", Problem.NONE, cause));
+      lose(Phase.DROPPED, new Loss(whyExpired(now), Problem.NONE, cause));
     }
+  }
+
+  private String whyExpired(Moment now) {
+    // The clocks differ by a few milliseconds even without a jump.
+    if (validForMs - now.sinceWithoutWall(sent) > LEAD_MS) {
+      return "the wall clock has jumped past the end of its validity, as it does when a test moves"
+          + " the clock or the machine was suspended";
+    }
+    String why =
+        isFailing() ? lastFailure.message() : "no renewal was answered, or the process was paused";
+    return "no renewal was confirmed in time (" + why + ")";
   }
 
   /** How long the work may rely on the lock. */
   long remainingMs(Moment now) {
     advance(now);
-    return state == State.HELD ? Math.min(validityLeftMs(now), holdLeftMs(now)) : 0;
+    return phase == Phase.HELD ? Math.min(validityLeftMs(now), holdLeftMs(now)) : 0;
   }
 
   long validityLeftMs(Moment now) {
@@ -144,43 +175,46 @@ final class Renewal {
 
   /** The time until an operation is due. */
   long untilOperationMs(Moment now) {
-    if (!isScheduled()) {
+    if (!needsTimer()) {
       return Millis.FOR_EVER;
     }
     long validityLeftMs = validityLeftMs(now);
-    boolean isRenewable = traffic != Traffic.REFUSED && validityLeftMs > 0;
-    long untilRenewalMs = isRenewable ? nextAttemptAfterMs - now.since(sent) : Millis.FOR_EVER;
+    boolean mayRenew = isRenewable() && validityLeftMs > 0;
+    long untilRenewalMs = mayRenew ? nextAttemptAfterMs - now.since(sent) : Millis.FOR_EVER;
     if (isRenewedForWork()) {
       return untilRenewalMs;
     }
     long untilReleaseMs = untilReleaseMs(now);
-    long lastsMs = state == State.LINGERING ? leftWithoutMarginMs(now) : validityLeftMs;
+    long lastsMs = phase == Phase.LINGERING ? leftWithoutMarginMs(now) : validityLeftMs;
     boolean lastsUntilRelease = lastsMs > untilReleaseMs;
     return lastsUntilRelease ? untilReleaseMs : Math.min(untilRenewalMs, untilReleaseMs);
   }
 
-  /** A renewal may go a little early, so that many locks come to share few batches. */
-  boolean canJoinBatch(Moment now) {
-    long earlyMs = isRenewedForWork() && hasNothingPending() ? ttlMs / 10 : 0;
-    return untilOperationMs(now) <= earlyMs;
+  /** How much too early a renewal may join a request, so that many locks come to share few. */
+  long earlyMs() {
+    return isRenewedForWork() && state == State.CONFIRMED ? ofTtl(EARLY_SHARE) : 0;
+  }
+
+  /** The time until a retry goes alone, because a gateway may be failing every batch. */
+  long untilAloneMs(Moment now) {
+    boolean isUnanswered = isFailing() && !lastFailure.isFromLeasehold();
+    return isUnanswered ? validityLeftMs(now) - ofTtl(ALONE_BELOW_SHARE) : Millis.FOR_EVER;
   }
 
   /** Whether the answer to a renewal that was asked for then could still extend the validity. */
   boolean canGainFrom(Moment asked) {
-    return isScheduled() && asked.steady() > sent.steady();
+    return needsTimer() && asked.steady() > sent.steady();
   }
 
-  /**
-   * An attempt ends or is late within a quarter of the TTL. If a full heap has swallowed that news,
-   * the next one is due then.
-   */
+  /** Notes that the operation that is due is being sent, and says which operation that is. */
   Operation.Kind beginOperation(Moment now) {
     if (!isRenewedForWork() && untilReleaseMs(now) <= 0) {
-      state = State.RELEASING;
+      phase = Phase.RELEASING;
       return Operation.Kind.RELEASE;
     }
-    traffic = Traffic.IN_FLIGHT;
+    state = State.SENDING;
     lastAttempt = now;
+    // The attempt ends or is overdue sooner, unless an OutOfMemoryError swallows that news.
     nextAttemptAfterMs = now.since(sent) + Math.max(1, ttlMs / 4);
     return Operation.Kind.RENEW;
   }
@@ -193,36 +227,46 @@ final class Renewal {
     advance(now);
     boolean isNewest = asked.steady() >= lastAttempt.steady();
     boolean counts = isNewest || isStillNews(outcome, asked);
-    if (!isScheduled() || !counts) {
+    if (!needsTimer() || !counts) {
       return;
-    }
-    if (isNewest && traffic == Traffic.IN_FLIGHT) {
-      traffic = Traffic.IDLE;
     }
     if (outcome instanceof Operation.Renewed renewed) {
       onRenewed(renewed.validForMs() - LEAD_MS, asked, now);
     } else if (outcome instanceof Operation.Failed failed) {
       onFailed(failed, now, jitter);
+    } else {
+      // The batch was refused, and a smaller request may pass at once.
+      nextAttemptAfterMs = now.since(sent);
+    }
+    if (isRenewable() && (isNewest || state == State.BACKOFF)) {
+      state = isFailing() ? State.BACKOFF : State.CONFIRMED;
     }
   }
 
-  /** If this leads to {@link State#RELEASING}, the caller must release the grant. */
+  /** If this leads to {@link Phase#RELEASING}, the caller must release the grant. */
   void endWork(Moment now) {
     advance(now);
     hasWorkEnded = true;
     boolean mustStay = atLeastMs > Math.max(0, now.since(began));
     if (state != State.ENDED) {
-      state = mustStay ? State.LINGERING : State.RELEASING;
+      phase = mustStay ? Phase.LINGERING : Phase.RELEASING;
     }
   }
 
   void onReleased() {
     state = State.ENDED;
+    phase = Phase.DROPPED;
+  }
+
+  /** Makes the release due again, because its batch was refused. */
+  void onReleaseRefused() {
+    phase = hasWorkEnded ? Phase.LINGERING : Phase.HELD_TOO_LONG;
   }
 
   /** The refusal of a release may be the first news that the work ran without the lock. */
   void onReleaseFailed(Problem problem, Moment now) {
-    state = problem.endsGrant() ? State.ENDED : State.ABANDONED;
+    state = problem.endsGrant() ? State.ENDED : State.EXPIRED;
+    phase = Phase.DROPPED;
     // An expiry after the validity has come after the work too.
     boolean cameAfterWork = problem.isExpiry() && validityLeftMs(now) <= 0;
     if (problem.endsGrant() && !cameAfterWork && loss == null) {
@@ -231,30 +275,30 @@ final class Renewal {
   }
 
   void stopWork() {
-    if (state == State.HELD) {
-      lose(State.STOPPING, new Loss("the client is closed", Problem.NONE, null));
+    if (phase == Phase.HELD) {
+      lose(Phase.STOPPING, new Loss("the client is closed", Problem.NONE, null));
     }
   }
 
   void abandon() {
     stopWork();
-    if (isScheduled()) {
-      state = State.ABANDONED;
+    if (needsTimer()) {
+      phase = Phase.DROPPED;
     }
   }
 
-  /** The passing failure of an older attempt is none, because its retry has left. */
+  /** Whether an older attempt's outcome matters. A passing failure does not: its retry has left. */
   private boolean isStillNews(Operation.Outcome outcome, Moment asked) {
     return outcome instanceof Operation.Failed failed
         ? failed.problem().endsGrant() || failed.problem().isDraining()
-        : canGainFrom(asked);
+        : outcome instanceof Operation.Renewed && canGainFrom(asked);
   }
 
   private void onRenewed(long newValidForMs, Moment asked, Moment now) {
     if (newValidForMs - now.since(asked) > validityLeftMs(now)) {
       sent = asked;
       validForMs = newValidForMs;
-      if (traffic != Traffic.REFUSED) {
+      if (state != State.DRAINING) {
         lastFailure = null;
       }
     }
@@ -266,35 +310,40 @@ final class Renewal {
     lastFailure = failed;
     Problem problem = failed.problem();
     if (problem.endsGrant()) {
-      lose(State.ENDED, new Loss(failed.message(), problem, failed.cause()));
-    } else if (problem.isDraining()) {
-      traffic = Traffic.REFUSED;
+      state = State.ENDED;
+      lose(Phase.DROPPED, new Loss(failed.message(), problem, failed.cause()));
+    } else if (problem.isDraining() && isRenewable()) {
+      state = State.DRAINING;
     } else {
-      long backoffMs = Math.round(Math.min(ttlMs / 20, BACKOFF_MAX_MS) * (1 + jitter) / 2);
+      long longestMs = Math.min(ofTtl(BACKOFF_SHARE), BACKOFF_MAX_MS);
+      long backoffMs = Math.round(longestMs * (1 + jitter) / 2);
       // Longer advice would use up the validity.
       long advisedMs = Math.min(problem.retryAfterMs(), validityLeftMs(now) / 2);
       nextAttemptAfterMs = now.since(sent) + backoffMs + advisedMs;
     }
   }
 
-  private void lose(State next, Loss why) {
-    state = next;
+  private void lose(Phase next, Loss why) {
+    phase = next;
     if (loss == null && !hasWorkEnded) {
       loss = why;
     }
   }
 
-  private boolean hasNothingPending() {
-    return traffic == Traffic.IDLE && lastFailure == null;
+  private boolean isRenewable() {
+    return state == State.CONFIRMED || state == State.SENDING || state == State.BACKOFF;
   }
 
   private boolean isRenewedForWork() {
-    return state == State.HELD || state == State.STOPPING;
+    return phase == Phase.HELD || phase == Phase.STOPPING;
   }
 
-  /** Two thirds of the TTL are left for retries. */
   private long regularRenewalMs() {
-    return validForMs - ttlMs * 2 / 3;
+    return validForMs - ofTtl(RENEW_AT_SHARE);
+  }
+
+  private long ofTtl(double share) {
+    return Math.round(ttlMs * share);
   }
 
   /**
@@ -313,10 +362,10 @@ final class Renewal {
 
   private long untilReleaseMs(Moment now) {
     long atLeastLeftMs = atLeastMs - now.since(began);
-    if (state != State.OVERDUE) {
+    if (phase != Phase.HELD_TOO_LONG) {
       return atLeastLeftMs;
     }
     // The work can stop only once it is told, and a step of the wall clock gives it no time.
-    return Math.max(atLeastLeftMs, overdueSince.steady() + GRACE_MS - now.steady());
+    return Math.max(atLeastLeftMs, heldTooLongSince.steady() + GRACE_MS - now.steady());
   }
 }

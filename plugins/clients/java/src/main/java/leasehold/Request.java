@@ -1,5 +1,6 @@
 package leasehold;
 
+import java.util.Collections;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
@@ -11,9 +12,11 @@ import java.util.stream.Stream;
 
 /** A call of the HTTP API, and the check of its answer. */
 sealed interface Request<T> {
+  String BATCH_PATH = "/v1/batch";
+
   String path();
 
-  /** A request without one is a GET. */
+  /** A request without a body is a GET. */
   default Map<String, Object> body() {
     return Map.of();
   }
@@ -26,12 +29,21 @@ sealed interface Request<T> {
    */
   T read(Json answer);
 
+  /** The lock that an acquire or a release is for. */
+  default String resource() {
+    return "";
+  }
+
   /** How long the service may keep silent on purpose. */
   default long waitMs() {
     return 0;
   }
 
-  /** The answer if a node or a gateway does not know the route. Without one, that is a failure. */
+  default Request<T> withoutWait() {
+    return this;
+  }
+
+  /** The answer to give if the route is refused. If it is empty, such a refusal is a failure. */
   default Optional<T> withoutRoute() {
     return Optional.empty();
   }
@@ -57,6 +69,16 @@ sealed interface Request<T> {
 
   record Acquire(Terms terms, String requestId, Wait part, List<Grant> holding)
       implements Request<Grant> {
+    @Override
+    public String resource() {
+      return terms.resource();
+    }
+
+    @Override
+    public Acquire withoutWait() {
+      return new Acquire(terms, requestId, Wait.NONE, holding);
+    }
+
     @Override
     public String path() {
       return "/v1/acquire-lock";
@@ -272,11 +294,11 @@ sealed interface Request<T> {
     }
   }
 
-  /** The calls that {@link Combiner} sends together. Its answer is empty if they must go alone. */
+  /** The calls that {@link Combiner} sends together. Its answer is empty if it is refused. */
   record Independent(List<Map<String, Object>> operations) implements Request<List<Json>> {
     @Override
     public String path() {
-      return "/v1/batch";
+      return BATCH_PATH;
     }
 
     @Override
@@ -302,22 +324,36 @@ sealed interface Request<T> {
     }
   }
 
-  record Batch(List<Operation> operations) implements Request<List<Operation.Outcome>> {
-    /** The service's limit. */
-    static final int SIZE_MAX = 256;
+  /** The renewals and releases that {@link Keeper} sends together. A single one goes alone. */
+  record Upkeep(List<Operation> operations) implements Request<List<Operation.Outcome>> {
+    boolean goesAlone() {
+      return operations.size() == 1;
+    }
 
     @Override
     public String path() {
-      return "/v1/batch";
+      return goesAlone() ? "/v1/" + operations.get(0).verb() + "-lock" : BATCH_PATH;
     }
 
     @Override
     public Map<String, Object> body() {
-      return Map.of("operations", operations.stream().map(Operation::body).toList());
+      return goesAlone()
+          ? operations.get(0).grant().reference()
+          : Map.of("operations", operations.stream().map(Operation::body).toList());
+    }
+
+    @Override
+    public Optional<List<Operation.Outcome>> withoutRoute() {
+      return goesAlone()
+          ? Optional.empty()
+          : Optional.of(Collections.nCopies(operations.size(), new Operation.Refused()));
     }
 
     @Override
     public List<Operation.Outcome> read(Json answer) {
+      if (goesAlone()) {
+        return List.of(operations.get(0).readSuccess(answer));
+      }
       List<Json> results = answer.list("results");
       Json.require(results.size() == operations.size());
       return IntStream.range(0, results.size())

@@ -14,7 +14,7 @@ import java.util.concurrent.CompletableFuture;
 /** Chooses the server to ask: the leader if it is known, and none that has just failed. */
 final class Servers {
   /** How long the search for the leader passes over a server that has failed. */
-  private static final long AVOID_MS = 30_000;
+  private static final long AVOID_FOR_MS = 30_000;
 
   /**
    * A probe's pause and its time-out. Both fit into the 3 s that a place in line outlives its node.
@@ -29,7 +29,7 @@ final class Servers {
     private final Route route;
     private final Set<Exchange> waits = new LinkedHashSet<>();
     private final Alarm nextProbe = new Alarm(network.loop());
-    private long failedAtMs = Moment.steadyMs() - AVOID_MS;
+    private long failedAtMs = Moment.steadyMs() - AVOID_FOR_MS;
     private boolean isFailing;
 
     private Server(Endpoint endpoint) {
@@ -133,7 +133,7 @@ final class Servers {
     if (current != server) {
       return;
     }
-    long longAgoMs = Moment.steadyMs() - AVOID_MS;
+    long longAgoMs = Moment.steadyMs() - AVOID_FOR_MS;
     List<Server> inTurn = new ArrayList<>(all);
     Collections.rotate(inTurn, -1 - all.indexOf(server));
     current =

@@ -6,7 +6,13 @@ import java.util.function.Consumer;
 /** The lock service, real or fake. It is called on the event loop, and answers there. */
 interface Service {
   /** A healthy service answers much sooner, also during an election. */
-  long PATIENCE_MAX_MS = 5_000;
+  long ATTEMPT_MAX_MS = 5_000;
+
+  /** Bounds the open batches of the combiner, and the open requests of the keeper. */
+  int CONNECTIONS_MAX = 64;
+
+  /** How long the combiner and the keeper remember that a batch was refused. */
+  long PAUSE_MAX_MS = 600_000;
 
   /** A checked answer, and a moment before its request left. */
   record Answer<T>(T value, Moment sent) {}
@@ -55,19 +61,19 @@ interface Service {
 
   /**
    * Repeats a request until it is answered, the steady clock is at the deadline, or it is
-   * cancelled. No attempt takes longer than the patience, beyond its wait.
+   * cancelled. An attempt fails if it has no answer {@code timeoutMs} after the end of its wait.
    */
-  <T> CompletableFuture<Answer<T>> call(Source<T> source, long deadlineMs, long patienceMs);
+  <T> CompletableFuture<Answer<T>> call(Source<T> source, long deadlineMs, long timeoutMs);
 
   /** Makes one attempt, which has no caller and waits for no other call. */
-  <T> CompletableFuture<Answer<T>> attempt(Request<T> request, long patienceMs);
+  <T> CompletableFuture<Answer<T>> attempt(Request<T> request, long timeoutMs);
 
   /**
-   * The same, but when the patience is over it calls {@code onLate} once, and runs on until the
-   * limit or its cancellation. Further requests avoid its server, as after a failure.
+   * Makes one attempt that stays open after its time-out. At the time-out it calls {@code
+   * onOverdue} once, and further requests avoid its server. It ends at the limit, or if cancelled.
    */
   <T> CompletableFuture<Answer<T>> attempt(
-      Request<T> request, long patienceMs, long limitMs, Consumer<Throwable> onLate);
+      Request<T> request, long timeoutMs, long limitMs, Consumer<Throwable> onOverdue);
 
   /** Reads the clocks that this service's validities are counted on. Any thread may call it. */
   Moment now();

@@ -82,7 +82,7 @@ final class Session {
 
   /** It runs code of the application, so the event loop never calls it. */
   Caller caller() {
-    return Caller.ofThisThread(ExtraHeaders.checked(callHeaders.get()));
+    return Caller.ofThisThread(callHeaders.get());
   }
 
   /** Headers that fail must not keep a lock held. */
@@ -106,7 +106,7 @@ final class Session {
 
   /** A call has a shorter limit of its own. This one holds even if the heap has run out. */
   long callMaxMs() {
-    return timeoutMs + Service.PATIENCE_MAX_MS;
+    return timeoutMs + Service.ATTEMPT_MAX_MS;
   }
 
   /** Returns whether the shutdown has begun, at the latest after the limit. */

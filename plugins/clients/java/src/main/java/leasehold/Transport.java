@@ -1,54 +1,86 @@
 package leasehold;
 
+import java.util.HashMap;
 import java.util.HashSet;
 import java.util.LinkedHashSet;
 import java.util.List;
+import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Consumer;
 
-/** The real service: calls over HTTP, with failover and backoff. */
+/**
+ * Takes each call to a server that can answer it. docs/client-design.md has the rules.
+ *
+ * <p>A call is a series of {@link Attempt}s. The first attempt of an acquire or a release may
+ * travel in a batch of the {@link Combiner}, and all others go alone. After a failure the call
+ * moves on to an untried server at once, and backs off only between rounds over the servers. The
+ * repeats are safe, because an acquire has a request id, and a release has a token.
+ *
+ * <p>An acquire that goes alone needs one of {@link #TURNS_MAX} turns, so a burst cannot use up the
+ * application's file descriptors. A waiter needs no turn, because it could keep the turn for as
+ * long as its lock is held. An acquire that may yet have to wait keeps its wait only while half of
+ * the turns stay free. So waits never block the acquires of free locks.
+ */
 final class Transport implements Service {
-  /**
-   * With several servers patience starts short, so that a frozen one leaves time for the others.
-   */
-  private static final long FIRST_PATIENCE_MS = 1_000;
+  /** The first time-out with several servers. A frozen server must leave time for the others. */
+  private static final long ATTEMPT_FIRST_MS = 1_000;
 
-  /** During its first attempt the JVM also loads most of its HTTP and TLS. */
-  private static final long COLD_PATIENCE_MS = 3_000;
+  /** The time-out until one attempt has ended. Before that, the JVM is loading its HTTP and TLS. */
+  private static final long ATTEMPT_COLD_MS = 3_000;
 
   /** An attempt just before the deadline still gets a chance. */
-  private static final long PATIENCE_MIN_MS = 50;
+  private static final long ATTEMPT_MIN_MS = 50;
 
   /** The backoff doubles with each round through the servers, up to about half a second. */
   private static final long FIRST_BACKOFF_MS = 30;
 
   private static final int DOUBLINGS_MAX = 4;
 
-  /** Beyond its wait no attempt takes this long, even if it is sent twice. */
-  private static final long SWALLOWED_MS = 3 * PATIENCE_MAX_MS;
+  /**
+   * An OutOfMemoryError can swallow the callback that reports an attempt's outcome. So an attempt
+   * counts as failed if no outcome has come this long after the end of its wait. A normal attempt
+   * needs two time-outs at most, because it is sent again if its pooled connection was closed.
+   */
+  private static final long SWALLOWED_MS = 3 * ATTEMPT_MAX_MS;
 
-  /** More handshakes at once, as from a burst of waiters, would delay that of a renewal. */
+  static final int TURNS_MAX = 64;
+  static final int WAITING_TURNS_MAX = 32;
+
+  /** More TLS handshakes at once, as from a burst of waiters, would delay a renewal's handshake. */
   static final int DIALS_MAX = 32;
+
+  /** For this long after a lock was found held, an acquire of that lock is expected to wait. */
+  static final long HELD_FOR_MS = 1_000;
+
+  private static final int HELD_LOCKS_MAX = 1_024;
 
   private final Network network;
   private final EventLoop loop;
   private final Servers servers;
   private final Credential credential;
 
-  /** It is null if every call goes alone. */
+  /** Null if combining is off. */
   private final Combiner combiner;
 
-  // A burst of waiters or of their clean-ups must not hold up a release.
-  private final DialQueue waits = new DialQueue();
-  private final DialQueue releases = new DialQueue();
-  private final DialQueue others = new DialQueue();
+  private final Turns turns = new Turns(TURNS_MAX);
+
+  // All other calls queue only while too many of their kind are opening a connection. Each kind has
+  // its own queue, so that a burst of waiters or of withdrawals does not hold up a release.
+  private final Turns waiterDials = new Turns(DIALS_MAX);
+  private final Turns releaseDials = new Turns(DIALS_MAX);
+  private final Turns otherDials = new Turns(DIALS_MAX);
+
+  private final Map<String, Long> heldUntilMs = new HashMap<>();
   private boolean isCold = true;
 
-  /** If the times for combining are null, every call goes alone. */
+  /** Tests change it. */
+  long heldForMs = HELD_FOR_MS;
+
+  /** If the limits for combining are null, every call goes alone. */
   Transport(
-      Network network, List<Endpoint> endpoints, Credential credential, Combiner.Times combining) {
+      Network network, List<Endpoint> endpoints, Credential credential, Combiner.Limits combining) {
     this.network = network;
     this.credential = credential;
     loop = network.loop();
@@ -57,20 +89,20 @@ final class Transport implements Service {
   }
 
   @Override
-  public <T> CompletableFuture<Answer<T>> call(Source<T> source, long deadlineMs, long patienceMs) {
-    return new Retries<>(source, deadlineMs, patienceMs).start();
+  public <T> CompletableFuture<Answer<T>> call(Source<T> source, long deadlineMs, long timeoutMs) {
+    return new Retries<>(source, deadlineMs, timeoutMs).start();
   }
 
   @Override
-  public <T> CompletableFuture<Answer<T>> attempt(Request<T> request, long patienceMs) {
-    return withPublicErrors(newAttempt(request, patienceMs).start());
+  public <T> CompletableFuture<Answer<T>> attempt(Request<T> request, long timeoutMs) {
+    return withPublicErrors(newAttempt(request, timeoutMs).start());
   }
 
   @Override
   public <T> CompletableFuture<Answer<T>> attempt(
-      Request<T> request, long patienceMs, long limitMs, Consumer<Throwable> onLate) {
-    Attempt<T> attempt = newAttempt(request, patienceMs);
-    attempt.allowOvertime(limitMs, silence -> onLate.accept(silence.toUnavailable(false)));
+      Request<T> request, long timeoutMs, long limitMs, Consumer<Throwable> onOverdue) {
+    Attempt<T> attempt = newAttempt(request, timeoutMs);
+    attempt.allowOvertime(limitMs, silence -> onOverdue.accept(silence.toUnavailable(false)));
     return withPublicErrors(attempt.start());
   }
 
@@ -84,9 +116,9 @@ final class Transport implements Service {
     servers.close();
   }
 
-  <T> Attempt<T> newAttempt(Request<T> request, long patienceMs) {
+  <T> Attempt<T> newAttempt(Request<T> request, long timeoutMs) {
     Source<T> source = new Fixed<>(request, Caller.NOBODY);
-    return new Attempt<>(network, servers.current(), credential, source, patienceMs);
+    return new Attempt<>(network, servers.current(), credential, source, timeoutMs);
   }
 
   private static <T> CompletableFuture<T> withPublicErrors(CompletableFuture<T> attempt) {
@@ -102,113 +134,164 @@ final class Transport implements Service {
     return result;
   }
 
-  private DialQueue queueFor(Request<?> request) {
-    if (request instanceof Request.Release) {
-      return releases;
+  void markHeld(String lock) {
+    // A forgotten mark costs only a round trip.
+    if (heldUntilMs.size() >= HELD_LOCKS_MAX) {
+      heldUntilMs.clear();
     }
-    return request.waitMs() > 0 ? waits : others;
+    heldUntilMs.put(lock, Moment.steadyMs() + heldForMs);
   }
 
-  /** Limits the calls that are getting a connection at the same time. */
-  private final class DialQueue {
-    private final Set<Retries<?>> queued = new LinkedHashSet<>();
-    private final Set<Retries<?>> dialing = new HashSet<>();
+  boolean wasFoundHeld(String lock) {
+    return Moment.steadyMs() < heldUntilMs.getOrDefault(lock, Long.MIN_VALUE);
+  }
 
-    void enter(Retries<?> call) {
+  /** Lets a limited number of calls make an attempt, in the order of their arrival. */
+  private final class Turns {
+    private final int takenMax;
+    private final Set<Retries<?>> queued = new LinkedHashSet<>();
+    private final Set<Retries<?>> taken = new HashSet<>();
+
+    Turns(int takenMax) {
+      this.takenMax = takenMax;
+    }
+
+    /** Starts the call's attempt as soon as the call has a turn. */
+    void take(Retries<?> call) {
       synchronized (this) {
         queued.add(call);
       }
       admitNext();
     }
 
-    synchronized void leave(Retries<?> call) {
-      queued.remove(call);
-      onConnected(call);
-    }
-
-    /** Any thread may call it. */
-    synchronized void onConnected(Retries<?> call) {
-      if (dialing.remove(call) && !queued.isEmpty()) {
+    /** Any thread may call this method, also for a call that has no turn. */
+    synchronized void giveBack(Retries<?> call) {
+      if (taken.remove(call) && !queued.isEmpty()) {
         loop.execute(this::admitNext);
       }
     }
 
-    private void admitNext() {
-      takeNext().ifPresent(next -> Futures.within(next.result, next::attempt));
+    synchronized void leave(Retries<?> call) {
+      queued.remove(call);
+      giveBack(call);
     }
 
-    private synchronized Optional<Retries<?>> takeNext() {
-      // A call that has ended on a full heap may not have left.
-      dialing.removeIf(call -> call.result.isDone());
-      if (queued.isEmpty() || dialing.size() == DIALS_MAX) {
+    synchronized int countTaken() {
+      return taken.size();
+    }
+
+    private void admitNext() {
+      pickNext().ifPresent(next -> Futures.within(next.result, next::attempt));
+    }
+
+    private synchronized Optional<Retries<?>> pickNext() {
+      // An OutOfMemoryError may have kept a call that has ended from giving its turn back.
+      taken.removeIf(call -> call.result.isDone());
+      if (queued.isEmpty() || taken.size() == takenMax) {
         return Optional.empty();
       }
       Retries<?> next = queued.iterator().next();
       queued.remove(next);
-      dialing.add(next);
+      taken.add(next);
       return Optional.of(next);
     }
   }
 
-  /** The attempts for one request. */
+  /** The attempts of one call. */
   private final class Retries<T> {
     private final Source<T> source;
     private final long deadlineMs;
-    private final long patienceMaxMs;
-    private final long waitMaxMs;
-    private final DialQueue dials;
+    private final long timeoutMaxMs;
+    private final Request<T> first;
     private final CompletableFuture<Answer<T>> result = new CompletableFuture<>();
     private final Set<Servers.Server> failedForGood = new HashSet<>();
     private final Alarm nextStep = new Alarm(loop);
+
+    /** The turns that the call has asked for last. */
+    private Turns line = otherDials;
+
     private Runnable cancelAttempt = () -> {};
     private AttemptFailure lastFailure;
     private int failures;
 
-    Retries(Source<T> source, long deadlineMs, long patienceMaxMs) {
+    /** Whether the last attempt has left out the acquire's wait. */
+    private boolean owesWait;
+
+    Retries(Source<T> source, long deadlineMs, long timeoutMaxMs) {
       this.source = source;
       this.deadlineMs = deadlineMs;
-      this.patienceMaxMs = patienceMaxMs;
-      Request<T> first = source.next();
-      waitMaxMs = first.waitMs();
-      dials = queueFor(first);
+      this.timeoutMaxMs = timeoutMaxMs;
+      first = source.next();
     }
 
     CompletableFuture<Answer<T>> start() {
-      // An attempt times out before this, so that its server gets the blame.
-      loop.unlessDone(result, Math.max(leftMs(), 0) + 2 * PATIENCE_MIN_MS, this::giveUp);
+      // The margin lets the last attempt time out first, so that its server counts as failed.
+      loop.unlessDone(result, Math.max(leftMs(), 0) + 2 * ATTEMPT_MIN_MS, this::giveUp);
       Futures.always(result, this::end);
-      Request<T> first = source.next();
       boolean isForLock = first instanceof Request.Acquire || first instanceof Request.Release;
       if (combiner != null && isForLock) {
-        offerToCombiner(first);
+        offerToCombiner();
       } else {
-        dials.enter(this);
+        goAlone();
       }
       return result;
     }
 
-    private void offerToCombiner(Request<T> first) {
+    private void offerToCombiner() {
       Servers.Server server = servers.current();
-      String lock = (String) first.body().get("resource");
       CompletableFuture<Void> resumed = new CompletableFuture<>();
-      // This guards against a full heap, which could swallow the end of the batch.
+      // An OutOfMemoryError could swallow the end of the batch.
       nextStep.set(SWALLOWED_MS, () -> resumed.complete(null));
-      Futures.step(result, resumed, alone -> dials.enter(this), error -> onFailure(server, error));
-      combiner.enter(new Combiner.Rider<>(source, first, lock, patienceMs(), result, resumed));
+      Futures.step(result, resumed, alone -> goAlone(), error -> onFailure(server, error));
+      combiner.enter(source, first, timeoutMs(), result, resumed);
     }
 
+    private void goAlone() {
+      if (source instanceof Acquisition acquire) {
+        line = isWaiter(acquire) ? waiterDials : turns;
+      } else {
+        line = first instanceof Request.Release ? releaseDials : otherDials;
+      }
+      line.take(this);
+    }
+
+    private boolean isWaiter(Acquisition acquire) {
+      return first.waitMs() > 0 && (acquire.isWaiter || wasFoundHeld(first.resource()));
+    }
+
+    /** Runs when the call has got its turn. */
     private void attempt() {
+      if (first.waitMs() > 0 && source instanceof Acquisition acquire) {
+        if (line == turns && isWaiter(acquire)) {
+          // The lock was found held meanwhile, so an attempt without the wait would be refused.
+          turns.giveBack(this);
+          goAlone();
+          return;
+        }
+        owesWait = line == turns && turns.countTaken() > WAITING_TURNS_MAX;
+        // A request with a wait may get a place in the queue, which no retry must give up.
+        acquire.isWaiter = !owesWait;
+      }
+      send();
+    }
+
+    private void send() {
       Servers.Server server = servers.current();
-      Attempt<T> attempt = new Attempt<>(network, server, credential, source, patienceMs());
-      attempt.sending().thenRun(() -> dials.onConnected(this));
+      Attempt<T> attempt = new Attempt<>(network, server, credential, source, timeoutMs());
+      if (owesWait) {
+        attempt.leaveOutWait();
+      }
+      if (line != turns) {
+        attempt.sending().thenRun(() -> line.giveBack(this));
+      }
       CompletableFuture<Answer<T>> answer = attempt.start();
       cancelAttempt = () -> answer.cancel(false);
-      nextStep.set(waitMaxMs + SWALLOWED_MS, () -> onSwallowed(server, answer));
+      nextStep.set(first.waitMs() + SWALLOWED_MS, () -> onSwallowed(server, answer));
       Futures.always(answer, () -> isCold = false);
       Futures.step(result, answer, result::complete, error -> onFailure(server, error));
     }
 
-    /** Without this, a full heap could leave a standby idle for the rest of its wait. */
+    /** Without this, an OutOfMemoryError could leave a waiter idle for the rest of its wait. */
     private void onSwallowed(Servers.Server server, CompletableFuture<?> answer) {
       var failure =
           new AttemptFailure(
@@ -218,10 +301,27 @@ final class Transport implements Service {
       }
     }
 
-    private void onFailure(Servers.Server server, Throwable error) {
-      dials.leave(this);
-      if (!(error instanceof AttemptFailure failure)) {
+    private void onRefusal(Throwable error) {
+      if (Problem.in(error).meansNotFree()) {
+        markHeld(first.resource());
+      }
+      if (owesWait && error instanceof RuntimeException && source instanceof Acquisition acquire) {
+        // The caller gets the answer to its own request, which has the wait.
+        acquire.isWaiter = true;
+        if (!(error instanceof UnavailableException)) {
+          // If the refused attempt counted as sent, a failed wait would be withdrawn needlessly.
+          acquire.onNotForwarded();
+        }
+        nextStep.set(0, this::goAlone);
+      } else {
         result.completeExceptionally(error);
+      }
+    }
+
+    private void onFailure(Servers.Server server, Throwable error) {
+      line.leave(this);
+      if (!(error instanceof AttemptFailure failure)) {
+        onRefusal(error);
         return;
       }
       if (failure.isLasting()) {
@@ -240,7 +340,7 @@ final class Transport implements Service {
         return;
       }
       loop.log().debug("retrying in " + pauseMs + " ms: " + failure.getMessage());
-      nextStep.set(pauseMs, () -> dials.enter(this));
+      nextStep.set(pauseMs, this::goAlone);
     }
 
     private boolean haveAllFailedForGood() {
@@ -257,13 +357,13 @@ final class Transport implements Service {
     private void end() {
       nextStep.clear();
       cancelAttempt.run();
-      dials.leave(this);
+      line.leave(this);
     }
 
-    private long patienceMs() {
-      long growingMs = isCold ? COLD_PATIENCE_MS : FIRST_PATIENCE_MS << doublings();
-      long wantedMs = servers.count() == 1 ? PATIENCE_MAX_MS : growingMs;
-      return Math.max(PATIENCE_MIN_MS, Math.min(Math.min(wantedMs, patienceMaxMs), leftMs()));
+    private long timeoutMs() {
+      long growingMs = isCold ? ATTEMPT_COLD_MS : ATTEMPT_FIRST_MS << doublings();
+      long wantedMs = servers.count() == 1 ? ATTEMPT_MAX_MS : growingMs;
+      return Math.max(ATTEMPT_MIN_MS, Math.min(Math.min(wantedMs, timeoutMaxMs), leftMs()));
     }
 
     private int doublings() {

@@ -76,10 +76,7 @@ class AgentTest extends WithServer {
 
     String second = visit("/acquire/b");
     expect(second).grantAndExpectRenewal();
-    var renewal = expectNoCaller();
-    assertEquals("/v1/batch", renewal.path());
-    renewal.answer(
-        200, Map.of("results", List.of(Map.of("renewed", Map.of("valid_for_ms", 3_000_000)))));
+    expectNoCaller().confirmRenewal();
     wait.refuse(503, "no_leader");
     expect(first).refuse(403, "forbidden");
     expect(first).confirmWithdrawal();

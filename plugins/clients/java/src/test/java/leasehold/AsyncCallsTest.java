@@ -53,10 +53,7 @@ class AsyncCallsTest extends WithServer {
     Semaphore gate = new Semaphore(0);
     client.lock("a").acquireAsync().thenRun(gate::acquireUninterruptibly);
     server.next().grantAndExpectRenewal();
-    var renewal = server.next();
-    assertEquals("/v1/batch", renewal.path());
-    renewal.answer(
-        200, Map.of("results", List.of(Map.of("renewed", Map.of("valid_for_ms", 3_000_000)))));
+    server.next().confirmRenewal();
 
     var other = client.lock("b").acquireAsync();
     server.next().grant();

@@ -32,7 +32,10 @@ import org.junit.jupiter.params.provider.ValueSource;
 
 class CombiningTest extends WithServer {
   private static final long NEVER_MS = 3_600_000;
-  private static final Combiner.Times ENDLESS = new Combiner.Times(NEVER_MS, NEVER_MS, NEVER_MS);
+
+  /** Even the first call is queued, and a request stays young until it is answered. */
+  private static final Combiner.Limits ENDLESS = new Combiner.Limits(1, NEVER_MS, 64);
+
   private static final String ACQUIRE = "/v1/acquire-lock";
   private static final String RELEASE = "/v1/release-lock";
   private static final Map<String, ?> RELEASED =
@@ -58,23 +61,22 @@ class CombiningTest extends WithServer {
   }
 
   @Test
-  void callsGoAloneByDefaultAndTogetherWithTheOption() throws Exception {
+  void callsGoAloneByDefaultAndWithTheOptionOnlyIfTheyHaveNoCompany() throws Exception {
     use(Client.builder().servers(server.url()));
-    askTogether("a", "b");
-    expectAlone("a", "b");
+    askTogether("a", "b", "c");
+    expectAlone("a", "b", "c");
 
     use(Client.builder().servers(server.url()).combine(true).combine(false));
-    askTogether("a", "b");
-    expectAlone("a", "b");
+    askTogether("a", "b", "c");
+    expectAlone("a", "b", "c");
 
     use(Client.builder().servers(server.url()).combine(true));
-    askTogether("a", "b");
-    expectBatch("a", "b");
+    askTogether("a", "b", "c");
+    assertEquals(Set.of("a", "[b, c]"), nextCalls(2).keySet());
   }
 
   @Test
   void aBatchHasReleasesFirstAndGivesEachCallItsOwnAnswer() throws Exception {
-    prove();
     Guard guard = hold("r");
     var closed =
         together(
@@ -109,25 +111,35 @@ class CombiningTest extends WithServer {
 
   @Test
   void aStuckRequestHoldsCallsBackOnlyForTheLinger() throws Exception {
-    start(Combiner.DEFAULT_TIMES, server.url());
+    start(new Combiner.Limits(1, Combiner.DEFAULT_LIMITS.lingerMs(), 64), server.url());
     fillRoom();
     ask("a");
     expectAlone("a");
   }
 
-  @Test
-  void theFirstBatchIsATrialOfTwoAndLaterOnesHaveALimit() throws Exception {
-    askTogether("a", "b", "c", "d");
-    Map<String, Call> calls = nextCalls(3);
-    assertEquals(Set.of("[a, b]", "c", "d"), calls.keySet());
-    calls.get("c").grant();
-    calls.get("d").grant();
-    answer(calls.get("[a, b]"), grant("a"), grant("b"));
-    asked.get("a").get();
+  @ParameterizedTest
+  @CsvSource({"4,4", "6,2 4", "21,10 11", "300,128 128", "400,128 128 128"})
+  void theFirstBurstIsSplitEvenlyAndAFullQueueLeavesAtOnce(int count, String sizes)
+      throws Exception {
+    askTogether(IntStream.range(0, count).mapToObj(n -> "n" + n).toArray(String[]::new));
+    List<Integer> expected = Stream.of(sizes.split(" ")).map(Integer::valueOf).toList();
+    var batches = nextCalls(expected.size()).values().stream();
+    assertEquals(expected, batches.map(batch -> namesIn(batch).size()).sorted().toList());
+    assertNoRequest();
+  }
 
-    askTogether(IntStream.range(0, 130).mapToObj(n -> "n" + n).toArray(String[]::new));
-    var sizes = List.of(namesIn(server.next()).size(), namesIn(server.next()).size());
-    assertEquals(Set.of(128, 2), Set.copyOf(sizes));
+  @Test
+  void whileAllConnectionsAreTakenOnlyReleasesLeave() throws Exception {
+    start(new Combiner.Limits(1, 0, 1), server.url());
+    Guard guard = hold("r");
+    askTogether("a", "b");
+    Call batch = expectBatch("a", "b");
+    askTogether("c", "d");
+    guard.closeAsync();
+    server.next().confirmRelease();
+    assertNoRequest();
+    answer(batch, grant("a"), grant("b"));
+    expectBatch("c", "d");
   }
 
   @Test
@@ -207,7 +219,7 @@ class CombiningTest extends WithServer {
 
   @Test
   void theMarkOfAHeldLockExpires() throws Exception {
-    start(new Combiner.Times(NEVER_MS, 0, NEVER_MS), server.url());
+    ((Transport) session.service()).heldForMs = 0;
     askTogether("a", "b");
     answer(expectBatch("a", "b"), problem(409, "held"), problem(409, "held"));
     failure(NotAcquiredException.class, asked.get("b"));
@@ -231,14 +243,15 @@ class CombiningTest extends WithServer {
   }
 
   @Test
-  void afterThePauseComesAnotherTrial() throws Exception {
-    start(new Combiner.Times(NEVER_MS, NEVER_MS, 0), server.url());
-    prove();
+  void aRefusalSendsTheQueuedCallsOff() throws Exception {
     askTogether("a", "b");
-    expectBatch("a", "b").refuse(400, "invalid");
-    expectAlone("a", "b");
-    askTogether("c", "d", "e");
-    assertEquals(Set.of("[c, d]", "e"), nextCalls(2).keySet());
+    Call refused = expectBatch("a", "b");
+    askTogether("x", "y");
+    expectBatch("x", "y");
+    askTogether("c", "d");
+    assertNoRequest();
+    refused.refuse(400, "invalid");
+    expectAlone("a", "b", "c", "d");
   }
 
   @ParameterizedTest
@@ -258,25 +271,41 @@ class CombiningTest extends WithServer {
 
   @ParameterizedTest
   @ValueSource(strings = {"gateway", "node", "reset"})
-  void eachFailedTrialDoublesThePause(String cause) throws Throwable {
-    start(new Combiner.Times(NEVER_MS, NEVER_MS, 60_000), server.url());
+  void untilABatchHasSucceededEachFailureDoublesThePause(String cause) throws Throwable {
     ThrowingConsumer<Call> failure =
         switch (cause) {
           case "gateway" -> batch -> fail(batch, 500, null);
           case "node" -> batch -> fail(batch, 503, "overloaded");
           default -> batch -> batch.socket().close();
         };
-    for (long seconds : List.of(5, 10, 20, 40, 60, 60)) {
+    for (long seconds : List.of(5, 10, 20, 40, 80, 160, 320, 600)) {
       expectPauseAfter(failure, seconds * 1_000);
     }
   }
 
   @Test
-  void aTrialThatGetsResultsEndsTheDoubling() throws Throwable {
+  void afterABatchHasSucceededOnlyARefusalPauses() throws Throwable {
     expectPauseAfter(batch -> fail(batch, 502, null), 5_000);
-    expectPauseAfter(batch -> answer(batch, problem(503, "no_leader"), ALONE), 0);
-    expectPauseAfter(batch -> fail(batch, 400, "invalid"), NEVER_MS);
-    expectPauseAfter(batch -> fail(batch, 502, null), 5_000);
+    prove();
+    expectPauseAfter(batch -> fail(batch, 400, "invalid"), Service.PAUSE_MAX_MS);
+    askTogether("a", "b");
+    fail(expectBatch("a", "b"), 502, null);
+    expectAlone("a", "b");
+    askTogether("c", "d");
+    expectBatch("c", "d");
+  }
+
+  @Test
+  void aBatchThatFailsDuringAPauseDoesNotLengthenIt() throws Throwable {
+    askTogether("x", "y");
+    Call other = expectBatch("x", "y");
+    expectPauseAfter(
+        batch -> {
+          fail(other, 502, null);
+          expectAlone("x", "y");
+          fail(batch, 502, null);
+        },
+        5_000);
   }
 
   @Test
@@ -328,9 +357,8 @@ class CombiningTest extends WithServer {
     // The server never answers the handshake, so nothing is sent.
     Client.Builder builder = Client.builder().servers("https://127.0.0.1:" + server.port());
     use(builder.combine(true).timeout(ofSeconds(1)));
-    askTogether("a", "b");
-    failure(UnavailableException.class, asked.get("a"));
-    failure(UnavailableException.class, asked.get("b"));
+    askTogether("a", "b", "c");
+    asked.values().forEach(call -> failure(UnavailableException.class, call));
     assertTrue(locks.close(ofSeconds(30)));
   }
 
@@ -400,9 +428,9 @@ class CombiningTest extends WithServer {
     assertEquals("b", asked.get("b").get().resource());
   }
 
-  private void start(Combiner.Times times, String... urls) throws Exception {
+  private void start(Combiner.Limits limits, String... urls) throws Exception {
     Client.Builder builder = Client.builder().servers(urls);
-    builder.combining = times;
+    builder.combining = limits;
     use(builder);
   }
 
@@ -411,6 +439,7 @@ class CombiningTest extends WithServer {
     clients.add(locks);
     session = (Session) field(Client.class, "session").get(locks);
     loop = session.loop();
+    ((Transport) session.service()).heldForMs = NEVER_MS;
   }
 
   /**
@@ -448,7 +477,7 @@ class CombiningTest extends WithServer {
     return asked.get(name).get();
   }
 
-  /** Lets the trial batch succeed. */
+  /** Lets a batch succeed, so that a later failure starts no pause. */
   private void prove() throws Exception {
     askTogether("p", "q");
     answer(expectBatch("p", "q"), grant("p"), grant("q"));

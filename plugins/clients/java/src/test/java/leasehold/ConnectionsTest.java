@@ -141,7 +141,7 @@ class ConnectionsTest extends WithServer {
     Guard guard = first.get();
     LockRequest wait = secure.lock("a").waitUpTo(ofHours(1));
     server.ignoreConnections(
-        Transport.DIALS_MAX,
+        Transport.TURNS_MAX,
         () -> {
           for (int n = 0; n < 100; n++) {
             wait.acquireAsync();

@@ -35,7 +35,7 @@ class HeadersTest extends WithServer {
     expect("call 1").refuse(503, "no_leader");
     expect("call 1").grant();
     expect("call 1").grantAndExpectRenewal();
-    assertEquals("/v1/batch", expect("nobody").path());
+    assertEquals("/v1/renew-lock", expect("nobody").path());
     guards.get().closeAsync();
     expect("call 2").confirmRelease();
     expect("call 2").confirmRelease();
@@ -78,7 +78,6 @@ class HeadersTest extends WithServer {
     "'',secret,\"\" is not the name",
     "Key: secret,x,\"Key:...\" is not the name",
     "HOST,secret,\"HOST\" is set by",
-    "Authorization,secret,\"Authorization\" is set by",
     "Leasehold-Timeout-Ms,secret,\"Leasehold-Timeout-Ms\" is set by",
     "Key,'secret\nOther: x',\"Key\" needs a value",
     "Key,secreté,\"Key\" needs a value"
@@ -87,6 +86,14 @@ class HeadersTest extends WithServer {
     String message = refusal(Map.of(name, value));
     assertTrue(message.contains(expected), message);
     assertFalse(message.contains("secret"), message);
+  }
+
+  @Test
+  void aCallHeaderCannotReplaceTheCredential() {
+    Client.Builder builder = Client.builder().servers(server.url()).credential("mine");
+    try (Client locks = builder.callHeaders(() -> Map.of("authorization", "other")).build()) {
+      assertThrows(IllegalArgumentException.class, locks.lock("a")::acquire);
+    }
   }
 
   @Test

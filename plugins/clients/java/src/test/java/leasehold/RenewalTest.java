@@ -17,17 +17,17 @@ class RenewalTest {
   private static final long TTL_MS = 9_000;
   private static final Operation.Outcome RENEWED = new Operation.Renewed(TTL_MS + Renewal.LEAD_MS);
   private static final Operation.Outcome TIMED_OUT =
-      Operation.Failed.ofBatch(new IOException("silence"));
+      Operation.Failed.ofRequest(new IOException("silence"));
 
   private Renewal renewal = withMaxHold(Millis.FOR_EVER);
 
   @Test
   void itRenewsAfterAThirdAndCountsFromTheSending() {
     assertEquals(3_000, renewal.untilOperationMs(at(0)));
-    assertFalse(renewal.canJoinBatch(at(2_099)));
-    assertTrue(renewal.canJoinBatch(at(2_100)));
+    assertEquals(900, renewal.earlyMs());
     assertEquals(Operation.Kind.RENEW, renewal.beginOperation(at(3_000)));
-    assertFalse(renewal.canJoinBatch(at(4_000)));
+    assertEquals(Renewal.State.SENDING, renewal.state());
+    assertEquals(0, renewal.earlyMs());
     renewal.onOutcome(RENEWED, at(3_000), at(5_000), 0);
     assertEquals(7_000, renewal.remainingMs(at(5_000)));
     assertEquals(1_000, renewal.untilOperationMs(at(5_000)));
@@ -43,8 +43,10 @@ class RenewalTest {
   void aFailureMakesItUncertainUntilARetrySucceeds() {
     answer(TIMED_OUT, 3_000);
     assertTrue(renewal.isUncertain());
+    assertEquals(Renewal.State.BACKOFF, renewal.state());
     assertEquals(150, renewal.untilOperationMs(at(3_000)));
     answer(RENEWED, 3_150);
+    assertEquals(Renewal.State.CONFIRMED, renewal.state());
     assertFalse(renewal.isUncertain());
   }
 
@@ -71,6 +73,7 @@ class RenewalTest {
     renewal.onOutcome(RENEWED, at(3_000), at(6_000), 0);
     assertEquals(6_000, renewal.remainingMs(at(6_000)));
     assertTrue(renewal.isUncertain());
+    assertEquals(Renewal.State.DRAINING, renewal.state());
     assertEquals(Millis.FOR_EVER, renewal.untilOperationMs(at(6_000)));
   }
 
@@ -79,6 +82,7 @@ class RenewalTest {
     answer(TIMED_OUT, 3_000);
     renewal.onOutcome(RENEWED, at(8_000), at(9_000), 0);
     assertEquals(0, renewal.remainingMs(at(1)));
+    assertEquals(Renewal.State.EXPIRED, renewal.state());
     assertInstanceOf(IOException.class, renewal.loss().orElseThrow().cause());
   }
 
@@ -89,11 +93,18 @@ class RenewalTest {
     assertEquals(0, renewal.remainingMs(new Moment(1_000, 1, 60_000)));
   }
 
+  @ParameterizedTest
+  @CsvSource({"1000,1000,60000,true", "1000,60000,60000,false", "8999,8999,9000,false"})
+  void onlyALossByTheWallClockAloneBlamesIt(long steady, long boot, long wall, boolean isBlamed) {
+    renewal.advance(new Moment(steady, boot + 1, wall));
+    assertEquals(isBlamed, renewal.loss().orElseThrow().reason().contains("clock has jumped"));
+  }
+
   @Test
   void onlyAProblemOfItsOwnOperationEndsIt() {
     answer(
-        Operation.Failed.ofBatch(new UnavailableException("no route", "not_found", null)), 3_000);
-    assertEquals(Renewal.State.HELD, renewal.state());
+        Operation.Failed.ofRequest(new UnavailableException("no route", "not_found", null)), 3_000);
+    assertEquals(Renewal.Phase.HELD, renewal.phase());
     answer(new Operation.Failed("gone", Problem.of("not_found"), null), 4_000);
     renewal.endWork(at(4_000));
     assertEquals(Renewal.State.ENDED, renewal.state());
@@ -121,7 +132,7 @@ class RenewalTest {
     renewal = withMaxHold(2_000);
     renewal.keepAtLeast(atLeastMs);
     assertEquals(0, renewal.remainingMs(at(2_000)));
-    assertFalse(renewal.canJoinBatch(at(releaseAtMs - 1)));
+    assertEquals(0, renewal.earlyMs());
     assertEquals(0, renewal.untilOperationMs(at(releaseAtMs)));
     assertEquals(Operation.Kind.RELEASE, renewal.beginOperation(at(releaseAtMs)));
   }
@@ -177,7 +188,7 @@ class RenewalTest {
     assertEquals(0, renewal.remainingMs(at(3_000)));
     assertEquals(3_000, renewal.untilOperationMs(at(3_000)));
     renewal.endWork(at(4_000));
-    assertEquals(Renewal.State.RELEASING, renewal.state());
+    assertEquals(Renewal.Phase.RELEASING, renewal.phase());
   }
 
   @ParameterizedTest

@@ -76,6 +76,11 @@ final class ScriptedServer implements AutoCloseable {
       answer(200, Map.of("request_id", body.text("request_id"), "was", "something new"));
     }
 
+    void confirmRenewal() throws IOException {
+      assertEquals("/v1/renew-lock", path());
+      answer(200, Map.of("valid_for_ms", 3_600_000));
+    }
+
     void confirmRelease() throws IOException {
       assertEquals("/v1/release-lock", path());
       answer(200, Map.of("released", true));
