@@ -7,7 +7,7 @@ import org.springframework.boot.autoconfigure.AutoConfiguration;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
 import org.springframework.boot.context.properties.EnableConfigurationProperties;
 import org.springframework.context.annotation.Bean;
-import org.springframework.util.StringUtils;
+import org.springframework.core.env.Environment;
 
 /** Makes a {@link Client} from the properties, unless the application has its own. */
 @AutoConfiguration
@@ -24,26 +24,22 @@ public class LeaseholdAutoConfiguration {
   /** {@link Shutdown} closes it after the beans that depend on it, which can so release locks. */
   @Bean(name = CLIENT_BEAN, destroyMethod = "")
   @ConditionalOnMissingBean
-  Client leaseholdClient(LeaseholdProperties properties) {
+  Client leaseholdClient(LeaseholdProperties properties, Environment environment) {
+    UnknownProperties.report(environment, properties);
     Client.Builder builder = Client.builder();
     if (properties.servers() != null) {
       builder.servers(properties.servers().toArray(String[]::new));
     }
-    text(properties.clientId()).ifPresent(builder::clientId);
-    text(properties.proxy()).ifPresent(builder::proxy);
+    Optional.ofNullable(properties.clientId()).ifPresent(builder::clientId);
+    Optional.ofNullable(properties.proxy()).ifPresent(builder::proxy);
     Optional.ofNullable(properties.timeout()).ifPresent(builder::timeout);
     Optional.ofNullable(properties.caFile()).map(File::toPath).ifPresent(builder::caFile);
     Optional.ofNullable(properties.credentialFile())
         .map(File::toPath)
         .ifPresent(builder::credentialFile);
-    text(properties.credential()).ifPresent(builder::credential);
+    Optional.ofNullable(properties.credential()).ifPresent(builder::credential);
     Optional.ofNullable(properties.requestHeaders()).ifPresent(builder::headers);
     Optional.ofNullable(properties.combine()).ifPresent(builder::combine);
     return builder.build();
-  }
-
-  /** An empty value counts as none, as it does in the client's variables. */
-  private static Optional<String> text(String value) {
-    return Optional.ofNullable(value).filter(StringUtils::hasLength);
   }
 }

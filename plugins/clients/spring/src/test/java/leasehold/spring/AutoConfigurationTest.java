@@ -7,8 +7,11 @@ import com.sun.net.httpserver.HttpServer;
 import java.io.IOException;
 import java.net.InetSocketAddress;
 import java.nio.file.Path;
+import java.util.ArrayList;
+import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
+import java.util.logging.Logger;
 import leasehold.Client;
 import leasehold.FakeService;
 import org.junit.jupiter.api.Test;
@@ -29,13 +32,6 @@ class AutoConfigurationTest {
   }
 
   @Test
-  void anEmptyPropertyCountsAsNone() {
-    runner
-        .withPropertyValues("leasehold.proxy=", "leasehold.credential=", "leasehold.client-id=")
-        .run(context -> assertThat(context).hasSingleBean(Client.class));
-  }
-
-  @Test
   void itBacksOffForTheApplicationsClient() {
     runner
         .withBean("own", Client.class, () -> new FakeService().client())
@@ -45,6 +41,7 @@ class AutoConfigurationTest {
   @ParameterizedTest
   @CsvSource({
     "servers=ftp://127.0.0.1, ftp://127.0.0.1",
+    "server=http://127.0.0.1:1, rename leasehold.server to leasehold.servers",
     "proxy=ftp://127.0.0.1, ftp://127.0.0.1",
     "timeout=0s, PT0S",
     "combine=perhaps, leasehold.combine",
@@ -82,16 +79,38 @@ class AutoConfigurationTest {
     }
   }
 
-  /** An application that {@code leasehold exec} starts inherits this variable. */
   @Test
-  void theHeadersOfTheCommandsDoNotStopTheStart() {
+  void anUnknownPropertyIsNamedInAWarningWithoutItsValue() {
+    List<String> warnings =
+        warningsOf(
+            runner.withPropertyValues(
+                "leasehold.credentail=sesame",
+                "leasehold.server=http://127.0.0.1:1",
+                "leasehold.servers[0]=${leasehold.server}",
+                "leasehold.clientId=me",
+                "leasehold.request_headers.X-Api-Key=sesame",
+                "leaseholder.name=other"));
+    assertThat(warnings)
+        .containsExactlyInAnyOrder(
+            "ignoring the unknown property leasehold.credentail",
+            "ignoring the unknown property leasehold.server");
+  }
+
+  /** The client, {@code leasehold exec} and Kubernetes use these names. */
+  @Test
+  void variablesThatAreNoPropertiesCauseNoErrorAndNoWarning() {
     var variables =
         new SystemEnvironmentPropertySource(
-            "systemEnvironment", Map.of("LEASEHOLD_HEADERS", "X-Api-Key: key"));
-    runner
-        .withInitializer(
-            context -> context.getEnvironment().getPropertySources().addFirst(variables))
-        .run(context -> assertThat(context).hasSingleBean(Client.class));
+            "systemEnvironment",
+            Map.of(
+                "LEASEHOLD_SERVER", "http://127.0.0.1:1",
+                "LEASEHOLD_SERVER_CA", "ca.pem",
+                "LEASEHOLD_HEADERS", "X-Api-Key: key",
+                "LEASEHOLD_PORT", "tcp://127.0.0.1:1"));
+    var withVariables =
+        runner.withInitializer(
+            context -> context.getEnvironment().getPropertySources().addFirst(variables));
+    assertThat(warningsOf(withVariables)).isEmpty();
   }
 
   @Test
@@ -99,5 +118,20 @@ class AutoConfigurationTest {
     assertThat(Path.of("target/classes/META-INF/spring-configuration-metadata.json"))
         .content()
         .contains("leasehold.credential-file", "URLs of all nodes", "leasehold.request-headers");
+  }
+
+  /** Also checks that the application starts. */
+  private static List<String> warningsOf(ApplicationContextRunner application) {
+    List<String> warnings = new ArrayList<>();
+    Logger logger = Logger.getLogger("leasehold");
+    Thread starter = Thread.currentThread();
+    // The clients of earlier tests may still log, on their own threads.
+    logger.setFilter(line -> Thread.currentThread() != starter || warnings.add(line.getMessage()));
+    try {
+      application.run(context -> assertThat(context).hasSingleBean(Client.class));
+    } finally {
+      logger.setFilter(null);
+    }
+    return warnings;
   }
 }
