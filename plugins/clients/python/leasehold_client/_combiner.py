@@ -219,7 +219,7 @@ class Combiner(Transport):
         """Without room it does nothing, because the end of a request's youth brings a flush."""
         if self._has_room(len(self._queue)) and boot() >= self._flush_expected_by:
             self._flush_expected_by = boot() + BLOCKED_MAX
-            self._process.calls.spawn(self._flush_soon())
+            self._process.calls.spawn_urgent(self._flush_soon())
 
     def _flush_soon(self) -> Steps[None]:
         yield from ()
@@ -233,7 +233,7 @@ class Combiner(Transport):
             self._flush()
 
         self._young += 1
-        self._process.calls.spawn(age())
+        self._process.calls.spawn_urgent(age())
 
     def _flush(self) -> None:
         # Releases come first, because others may be waiting for their locks.
@@ -252,7 +252,7 @@ class Combiner(Transport):
             del queued[:size]
             if len(seats) > 1:
                 self._open_batches.append(seats)
-                self._process.calls.spawn(self._send_batch(seats))
+                self._process.calls.spawn_urgent(self._send_batch(seats))
                 self._count_as_young(until=seats[0].ready)
             elif seats:
                 seats[0].ready.set()

@@ -82,7 +82,7 @@ class ExtraHeaders:
             headers.update(self.for_caller_or_none())
             made.set()
 
-        process.calls.spawn(make())
+        process.calls.spawn_urgent(make())
         yield Wait(deadline, (made,))
         if made.is_set:
             return headers

@@ -18,7 +18,7 @@ import itertools
 import math
 import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, NamedTuple
@@ -68,7 +68,7 @@ class Hold:
     finished: Flag = field(default_factory=Flag)
     is_loss_reported: bool = False
     callbacks: list[Callable[[LockLost], object]] = field(default_factory=list)
-    #: The number of its latest timer.
+    #: The number of its timer in the heaps. Its other timers there are stale.
     timer: int | None = None
 
 
@@ -276,8 +276,9 @@ class Keeper:
             self._report(holds)
         return all(hold.renewal.state is State.ENDED or hold.renewal.is_left for hold in holds)
 
-    def _report(self, holds: Sequence[Hold]) -> None:
+    def _report(self, holds: Iterable[Hold]) -> None:
         """Follows each change of state. Listeners and log handlers run outside the mutex."""
+        holds = [hold for hold in holds if hold.renewal.phase is not Phase.WORKING]
         lost = []
         finished = []
         callbacks = []
@@ -294,7 +295,7 @@ class Keeper:
                         hold.is_loss_reported = True
                         lost.append(hold)
         for hold in holds:
-            if hold.renewal.phase is not Phase.WORKING and not hold.over.is_set:
+            if not hold.over.is_set:
                 hold.over.set()
         for hold in finished:
             hold.finished.set()
@@ -345,7 +346,7 @@ class Keeper:
                 self._sleep = sleep
             self._report(touched)
 
-    def _wake(self, at: Instant) -> list[Hold]:
+    def _wake(self, at: Instant) -> set[Hold]:
         """Starts the requests that are due, and returns the locks whose state may have changed."""
         self._heap_time += at.since(self._woke_at)
         self._woke_at = at
@@ -367,7 +368,7 @@ class Keeper:
         # released locks would pile up. This pass is rare, since it drops most of the heap.
         if len(self._timers) > 8 * len(self._holds):
             self._timers = sorted(timer for timer in self._timers if timer.is_live)
-        return list(touched)
+        return touched
 
     def _plan(self, hold: Hold, at: Instant) -> None:
         """Gives the lock a new timer, which makes its earlier timers stale."""
@@ -394,6 +395,7 @@ class Keeper:
             if not hold.renewal.is_nearly_due(at):
                 break
             holds.append(heapq.heappop(self._timers).hold)
+            hold.timer = None
         return holds
 
     def _may_avoid_batches(self, hold: Hold, at: Instant) -> bool:
@@ -401,9 +403,10 @@ class Keeper:
 
     def _start(self, holds: Sequence[Hold], among: set[Call], at: Instant) -> None:
         operations = {hold: hold.renewal.begin_operation(at) for hold in holds}
-        # A validity can end while the request is open.
+        # A validity can end while the request is open, so a lock that has joined needs a new timer.
         for hold in holds:
-            self._plan(hold, at)
+            if hold.timer is None:
+                self._plan(hold, at)
         call = Call(is_renewal=True)
         among.add(call)
         self.process.renewals.spawn(self._send(operations, call, among))
@@ -472,7 +475,7 @@ class Keeper:
                     hold.renewal.end()
             self._unplanned.update(operations)
             self._end_sleep()
-        self._report(list(operations))
+        self._report(operations)
         if unreleased:
             self._repeat_releases(list(unreleased), unreleased.popitem()[1])
         failing = [hold for hold in were_well if hold.renewal.failure and hold.renewal.is_kept]

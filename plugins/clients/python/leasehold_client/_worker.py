@@ -22,6 +22,10 @@ from ._steps import Bell, Steps, Wait, poll
 
 T = TypeVar("T")
 
+# A round starts at most so many calls, and then reads the answers that have come. If a busy process
+# started all calls of a burst first, their grants would expire before it had read them.
+STARTS_MAX = 256
+
 
 class Worker:
     def __init__(self, name: str) -> None:
@@ -33,6 +37,7 @@ class Worker:
         self._is_started = False
         self._running = threading.Lock()
         self._new: deque[Steps[None]] = deque()
+        self._urgent: deque[Steps[None]] = deque()
         self._waiting: dict[Steps[None], Wait] = {}
         self._bell = Bell()
         # The bell cannot end a poll. A byte through this pair of sockets can.
@@ -64,6 +69,11 @@ class Worker:
         self._new.append(steps)
         self._wake()
 
+    def spawn_urgent(self, steps: Steps[None]) -> None:
+        """For steps that calls under way depend on. They do not wait behind a burst."""
+        self._urgent.append(steps)
+        self._wake()
+
     def _wake(self) -> None:
         self._bell.ring()
         if self._is_polling and self._pair and os.getpid() == self._pid:
@@ -90,8 +100,12 @@ class Worker:
                 for flag in wait.flags:
                     flag.forget(self._wake)
                 self._advance(steps)
-        for _ in range(len(self._new)):
+        for _ in range(min(len(self._new), STARTS_MAX)):
             self._advance(self._new.popleft())
+        for _ in range(len(self._urgent)):
+            self._advance(self._urgent.popleft())
+        if self._new:
+            self._bell.ring()
 
     def _advance(self, steps: Steps[None]) -> None:
         try:
