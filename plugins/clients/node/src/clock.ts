@@ -12,9 +12,9 @@ export interface Instant {
   readonly wall: number;
 }
 
-// A test may have faked the clocks before this module loads. A clock that stands still would keep an
-// expired lock valid, and one that jumps would lose a valid lock. The tools replace the global `Date`
-// and the object `performance`, but not that object's class or the `Date` of a new context.
+// A test may have faked the clocks before this module loads. A clock that stands still would keep
+// an expired lock valid, and one that jumps would lose a valid lock. The tools replace the global
+// `Date` and the object `performance`, but not that object's class or the `Date` of a new context.
 export const steadyNow: () => number = Object.getPrototypeOf(performance).now.bind(performance);
 const wallNow: () => number = runInNewContext("Date.now");
 

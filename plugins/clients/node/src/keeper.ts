@@ -1,10 +1,10 @@
 // Renews all locks of a client, and releases those whose time is over.
 //
 // Every lock is in the heap `timers`, under the next moment at which it needs attention. One alarm
-// wakes the keeper for the first of those moments. A lock whose renewal or release is due then waits
-// in `due` until a request is free, and the lock whose validity ends first goes first. A request
-// takes up to `batchSize` locks. Its outcome is applied to just those locks, which are then planned
-// anew. So a lock costs the same, however many others there are.
+// wakes the keeper for the first of those moments. A lock whose renewal or release is due then
+// waits in `due` until a request is free, and the lock whose validity ends first goes first. A
+// request takes up to `batchSize` locks. Its outcome is applied to just those locks, which are then
+// planned anew. So a lock costs the same, however many others there are.
 //
 // A lock stays in `timers` also while it is due or being renewed, so its loss is reported on time
 // whatever the network does. A renewal gets through any gateway that passes the single routes: a
@@ -43,7 +43,7 @@ const RENEWALS_OPEN_MAX = 1024;
 const EARLY_SHARE = 1 / 10;
 /** With this share of the TTL for each, three attempts fit into what is left of a validity. */
 const TIMEOUT_SHARE = 1 / 5;
-/** Each overdue request takes a connection. So many let full batches run for three more time-outs. */
+/** Each overdue request takes a connection. This lets full batches run three more time-outs. */
 const OVERDUE_MAX = 12;
 
 /** What becomes of a release that has failed. */

@@ -1,9 +1,9 @@
 // The state machine behind a guard: how long a grant is valid, and when it is renewed.
 //
-// The service's answer says for how long the lock is valid. We count that time from when the attempt
-// was sent, on the clock that has run furthest. The keeper reports each attempt and its outcome, and
-// the guard asks how much of the validity is left. Both pass the time in, so this file reads no
-// clock and sends nothing.
+// The service's answer says for how long the lock is valid. We count that time from when the
+// attempt was sent, on the clock that has run furthest. The keeper reports each attempt and its
+// outcome, and the guard asks how much of the validity is left. Both pass the time in, so this file
+// reads no clock and sends nothing.
 //
 // The service cannot have answered before we sent, so our validity ends before the service's lease,
 // however late the answer arrives. Neither a suspend nor a step of the wall clock can lengthen a
@@ -101,7 +101,7 @@ export class Renewal {
     return isScheduled ? this.remainingMs(at) - this.#dueAtLeftMs : Infinity;
   }
 
-  /** A gateway may fail every batch in a way that looks like an outage, and pass single renewals. */
+  /** A gateway may fail every batch in a way that looks like an outage, yet pass single calls. */
   shouldGoAlone(at: Instant): boolean {
     const wasUnanswered = this.#failure !== undefined && !this.#failure.problem.code;
     return wasUnanswered && this.remainingMs(at) < this.#ttlMs * ALONE_BELOW_SHARE;

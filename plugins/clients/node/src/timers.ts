@@ -1,9 +1,10 @@
 // Timers that run in real time, also under a test's fake timers.
 //
-// A call that waited for a fake timer would never end, and a renewal would never come. Jest replaces
-// only the globals. Sinon, Vitest and node:test patch `node:timers` too, so we take its functions at
-// load. If those are fake even then, we use the methods of the scheduler's class in
-// `node:timers/promises`, which no tool replaces. They are slower, because each stop makes an error.
+// A call that waited for a fake timer would never end, and a renewal would never come. Jest
+// replaces only the globals. Sinon, Vitest and node:test patch `node:timers` too, so we take its
+// functions at load. If those are fake even then, we use the methods of the scheduler's class in
+// `node:timers/promises`, which no tool replaces. They are slower, because each stop makes an
+// error.
 
 import timers from "node:timers";
 import { scheduler } from "node:timers/promises";

@@ -12,6 +12,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, test, type TestContext } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
+import { Turns } from "../src/http/turns.js";
 import {
   Client,
   type ClientOptions,
@@ -26,8 +27,9 @@ import { answer, type Call, HOUR, MockNode, problem, silence } from "./mock-node
 type Operation = Call["body"];
 
 const LINGER_MS = 3;
-const HELD_MS = 1000;
-const PAUSE_MS = 600_000;
+const HELD_FOR_MS = 1000;
+const PAUSE_MAX_MS = 600_000;
+const COMPANY = "company";
 const HELD = { status: 409, problem: problem("held") };
 
 const openRigs: Rig[] = [];
@@ -44,6 +46,7 @@ class Rig {
   readonly notes: string[] = [];
   readonly node: MockNode;
   readonly client: Client;
+  ttlMs = HOUR;
   readonly #guards: Guard[] = [];
 
   constructor(node: MockNode, options: ClientOptions = {}) {
@@ -54,16 +57,26 @@ class Rig {
     openRigs.push(this);
   }
 
-  /** One whose first batch has succeeded, and whose node has forgotten those calls. */
-  static async proven(t: TestContext, options?: ClientOptions, node?: MockNode): Promise<Rig> {
+  /** A new client with a wait under way, so that every further call has company. */
+  static async inCompany(t: TestContext, options?: ClientOptions, node?: MockNode): Promise<Rig> {
     const rig = new Rig(node ?? (await startNode(t)), options);
+    rig.node.next("acquire-lock", silence);
+    rig.take(COMPANY, { waitMs: HOUR }).catch(() => {});
+    await rig.node.until("acquire-lock");
+    rig.forget();
+    return rig;
+  }
+
+  /** A client in company whose first batch has succeeded. Its node has forgotten those calls. */
+  static async used(t: TestContext, options?: ClientOptions, node?: MockNode): Promise<Rig> {
+    const rig = await Rig.inCompany(t, options, node);
     await Promise.all((await rig.takeAll("x", "y")).map((guard) => guard.release()));
     rig.forget();
     return rig;
   }
 
   async take(resource: string, options: LockOptions = {}): Promise<Guard> {
-    const guard = await this.client.acquire(resource, { ttlMs: HOUR, ...options });
+    const guard = await this.client.acquire(resource, { ttlMs: this.ttlMs, ...options });
     this.#guards.push(guard);
     return guard;
   }
@@ -72,7 +85,7 @@ class Rig {
     return Promise.all(resources.map((resource) => this.take(resource)));
   }
 
-  /** Puts two requests in flight, so that later calls are queued. */
+  /** Leaves two young requests unanswered, so that later calls are queued. */
   async occupy(): Promise<Call[]> {
     this.node.next("acquire-lock", silence, silence);
     for (const count of [1, 2]) {
@@ -102,7 +115,15 @@ class Rig {
   /** Each request as a line, sorted, because their connections have no order. */
   get requests(): string[] {
     const calls = this.node.calls.filter(({ route }) => route !== "lock");
-    return calls.map(describeCall).toSorted();
+    return calls.filter(({ body }) => body.resource !== COMPANY).map(describeCall).toSorted();
+  }
+
+  get withdrawals(): number {
+    return this.requests.filter((line) => line.startsWith("withdraw")).length;
+  }
+
+  get batchSizes(): number[] {
+    return this.node.seen("batch").map((call) => operationsOf(call).length);
   }
 }
 
@@ -129,7 +150,7 @@ function names(count: number): string[] {
 
 describe("a batch", () => {
   test("has the bodies of the single routes, releases first, with their time-outs", async (t) => {
-    const rig = await Rig.proven(t, { clientId: "me", headers: { "X-Key": "key" } });
+    const rig = await Rig.used(t, { clientId: "me", headers: { "X-Key": "key" } });
     const held = await rig.take("c");
     rig.forget();
     await Promise.all([rig.take("a"), rig.take("b", { waitMs: 20_000 }), held.release()]);
@@ -148,14 +169,21 @@ describe("a batch", () => {
   });
 
   test("has at most 128 operations", async (t) => {
-    const rig = await Rig.proven(t);
-    await rig.takeAll(...names(130));
-    const sizes = rig.node.calls.map((call) => operationsOf(call).length);
-    assert.deepEqual(new Set(sizes), new Set([128, 2]));
+    const rig = await Rig.used(t);
+    await rig.takeAll(...names(300));
+    assert.equal(Math.max(...rig.batchSizes), 128);
+  });
+
+  test("takes half of the calls, also in the first burst of a new client", async (t) => {
+    const rig = new Rig(await startNode(t));
+    await rig.takeAll(...names(41));
+    assert.deepEqual(rig.batchSizes, [20, 20]);
+    // The first call had no company yet.
+    assert.equal(rig.node.calls.length, 3);
   });
 
   test("gives each caller its own answer", async (t) => {
-    const rig = await Rig.proven(t);
+    const rig = await Rig.used(t);
     const held = await rig.take("c");
     const ended = { status: 410, problem: problem("grant_ended", { how: "revoked" }) };
     rig.node.next("batch", results(ended, HELD, { status: 403, problem: problem("forbidden") }));
@@ -170,7 +198,7 @@ describe("a batch", () => {
   });
 
   test("starts the validity when it is sent", async (t) => {
-    const rig = await Rig.proven(t);
+    const rig = await Rig.used(t);
     rig.node.next("batch", (call) => {
       advanceClock(HOUR / 10);
       call.reply(200, call.usual);
@@ -181,7 +209,7 @@ describe("a batch", () => {
 
   test("that a follower has forwarded moves the client on", async (t) => {
     const [first, second] = await Promise.all(names(2).map(() => startNode(t)));
-    const rig = await Rig.proven(t, { servers: [first!.url, second!.url] }, first);
+    const rig = await Rig.used(t, { servers: [first!.url, second!.url] }, first);
     first!.next("batch", (call) => call.reply(200, call.usual, { "Leasehold-Leader": "2" }));
     await rig.takeAll("a", "b");
     await rig.takeAll("c", "d");
@@ -191,22 +219,19 @@ describe("a batch", () => {
 
 describe("a call goes alone", () => {
   test("without company", async (t) => {
-    const rig = await Rig.proven(t);
+    const rig = new Rig(await startNode(t));
     await (await rig.take("a")).release();
     assert.deepEqual(rig.requests, ["acquire-lock a", "release-lock a"]);
   });
 
-  test("within its turn after several without company, until one has company", async (t) => {
-    const rig = await Rig.proven(t);
-    for (const name of names(4)) await rig.take(name);
-    rig.forget();
-    await rig.takeAll("a", "b", "c");
-    await rig.takeAll("d", "e");
-    assert.deepEqual(rig.requests, ["acquire-lock a", "batch b c", "batch d e"]);
+  test("if it is the only one in the queue", async (t) => {
+    const rig = await Rig.used(t);
+    await rig.take("a");
+    assert.deepEqual(rig.requests, ["acquire-lock a"]);
   });
 
   test("with permits, with holding, with large metadata, or by token", async (t) => {
-    const rig = await Rig.proven(t);
+    const rig = await Rig.used(t);
     const holding = [await rig.take("outer")];
     rig.forget();
     rig.node.next("acquire-lock", ...names(3).map(() => grantSlot));
@@ -222,7 +247,7 @@ describe("a call goes alone", () => {
   });
 
   test("when it is a repeat", async (t) => {
-    const rig = await Rig.proven(t);
+    const rig = await Rig.used(t);
     const ended = { status: 410, problem: problem("grant_ended") };
     rig.node.next("batch", results(ended, ended));
     await rig.takeAll("a", "b");
@@ -230,14 +255,14 @@ describe("a call goes alone", () => {
   });
 
   test("with combine: false", async (t) => {
-    const rig = await Rig.proven(t, { combine: false });
+    const rig = await Rig.used(t, { combine: false });
     await rig.takeAll("a", "b");
     assert.deepEqual(rig.requests, ["acquire-lock a", "acquire-lock b"]);
     assert.throws(() => new Client({ combine: "false" as never }), TypeError);
   });
 
   test("after a 307, as its first attempt, with the wait that is left", async (t) => {
-    const rig = await Rig.proven(t);
+    const rig = await Rig.used(t);
     rig.node.next("batch", (call) => {
       advanceClock(400);
       results({ status: 307 })(call);
@@ -251,7 +276,7 @@ describe("a call goes alone", () => {
     assert.equal(alone!.body.request_id, operationsOf(batch!)[0]!.request_id);
     assert.equal(alone!.body.wait_ms, 600);
     await rig.close();
-    assert.deepEqual(rig.node.seen("withdraw"), []);
+    assert.equal(rig.withdrawals, 0);
   });
 });
 
@@ -261,7 +286,7 @@ function grantSlot(call: Call): void {
 
 describe("the queue", () => {
   test("gathers calls while two requests are young, and leaves at an answer", async (t) => {
-    const rig = await Rig.proven(t);
+    const rig = await Rig.used(t);
     const [slow] = await rig.occupy();
     const first = rig.take("a");
     await rig.settle();
@@ -273,7 +298,7 @@ describe("the queue", () => {
   });
 
   test("leaves after the linger, although nothing is answered", async (t) => {
-    const rig = await Rig.proven(t);
+    const rig = await Rig.used(t);
     await rig.occupy();
     const taking = rig.takeAll("a", "b");
     await rig.settle();
@@ -283,7 +308,7 @@ describe("the queue", () => {
   });
 
   test("keeps the metadata as it was at the call", async (t) => {
-    const rig = await Rig.proven(t);
+    const rig = await Rig.used(t);
     const metadata = { job: "first" };
     const taking = rig.take("a", { metadata });
     metadata.job = "second";
@@ -291,8 +316,8 @@ describe("the queue", () => {
     assert.deepEqual(rig.node.calls[0]!.body.metadata, { job: "first" });
   });
 
-  test("leaves at a shutdown", async (t) => {
-    const rig = await Rig.proven(t);
+  test("is awaited by a shutdown", async (t) => {
+    const rig = await Rig.used(t);
     const [a, b, ...others] = await rig.takeAll("a", "b", "c", "d");
     rig.forget();
     rig.node.next("release-lock", silence, silence);
@@ -303,16 +328,35 @@ describe("the queue", () => {
     const slow = rig.forget();
     const releasing = Promise.all([a!.release(), b!.release()]);
     const closing = rig.client.close({ timeoutMs: 60_000 });
-    await releasing;
-    assert.deepEqual(rig.requests, ["batch a b"]);
     for (const call of slow) call.reply(200, call.usual);
     assert.ok(await closing);
+    assert.deepEqual(rig.requests, ["batch a b"]);
+    await releasing;
+  });
+
+  test("lets only releases out while 64 batches are open", async (t) => {
+    const rig = await Rig.used(t);
+    const held = await rig.takeAll("a", "b");
+    rig.forget();
+    rig.node.next("batch", ...names(64).map(() => silence));
+    const taking: Promise<unknown>[] = [];
+    for (const name of names(66)) {
+      taking.push(rig.takeAll(`${name}/1`, `${name}/2`));
+      await nextTurn();
+      advanceClock(LINGER_MS);
+    }
+    await rig.node.until("batch", 64);
+    await Promise.all(held.map((guard) => guard.release()));
+    assert.deepEqual(rig.node.calls.slice(64).map(describeCall), ["batch a b"]);
+    for (const call of rig.forget().slice(0, 64)) call.reply(200, call.usual);
+    await Promise.all(taking);
+    assert.deepEqual(rig.batchSizes, [4]);
   });
 });
 
 describe("one lock", () => {
   test("has its second call go alone, after the queued first", async (t) => {
-    const rig = await Rig.proven(t);
+    const rig = await Rig.used(t);
     await rig.occupy();
     const sent = spyOnBodies(t);
     const ttlsMs = [HOUR, 2 * HOUR, 3 * HOUR];
@@ -324,7 +368,7 @@ describe("one lock", () => {
   });
 
   test("has a try wait for its release, but not for ever", async (t) => {
-    const rig = await Rig.proven(t);
+    const rig = await Rig.used(t);
     const guard = await rig.take("a");
     rig.node.next("release-lock", silence);
     const sent = spyOnBodies(t);
@@ -340,7 +384,7 @@ describe("one lock", () => {
   });
 
   test("has its release go alone while this client waits for it", async (t) => {
-    const rig = await Rig.proven(t);
+    const rig = await Rig.used(t);
     const [a, ...others] = await rig.takeAll("a", "b", "c");
     rig.node.next("acquire-lock", silence);
     rig.take("a", { waitMs: HOUR }).catch(() => {});
@@ -356,7 +400,7 @@ describe("one lock", () => {
     ["another 307", { status: 307 }, false],
   ] as const) {
     test(`${isMarked ? "goes alone for a while" : "is combined"} after ${name}`, async (t) => {
-      const rig = await Rig.proven(t);
+      const rig = await Rig.used(t);
       const cycle = async () => {
         rig.forget();
         await Promise.all((await rig.takeAll("a", "b", "c")).map((guard) => guard.release()));
@@ -365,7 +409,7 @@ describe("one lock", () => {
       rig.node.next("batch", results(result));
       await Promise.allSettled([rig.take("a"), rig.take("z")]);
       assert.deepEqual(await cycle(), isMarked ? ["acquire-lock a", "release-lock a"] : []);
-      advanceClock(HELD_MS);
+      advanceClock(HELD_FOR_MS);
       assert.deepEqual(await cycle(), []);
     });
   }
@@ -379,7 +423,7 @@ function spyOnBodies(t: TestContext): () => Operation[] {
 
 describe("a batch that fails", () => {
   test("has its release go alone, and its acquires retry with their ids", async (t) => {
-    const rig = await Rig.proven(t);
+    const rig = await Rig.used(t);
     const held = await rig.take("c");
     rig.forget();
     rig.node.next("batch", answer(503, problem("shutting_down")));
@@ -394,7 +438,7 @@ describe("a batch that fails", () => {
   });
 
   test("as shed refuses its acquires, but not its release", async (t) => {
-    const rig = await Rig.proven(t);
+    const rig = await Rig.used(t);
     const held = await rig.take("c");
     rig.forget();
     rig.node.next("batch", answer(429, problem("shed")));
@@ -410,7 +454,7 @@ describe("a batch that fails", () => {
     test(`${name} moves the client on by one server`, async (t) => {
       const [first, second, third] = await Promise.all(names(3).map(() => startNode(t)));
       const servers = [first!.url, second!.url, third!.url];
-      const rig = await Rig.proven(t, { servers }, first);
+      const rig = await Rig.used(t, { servers }, first);
       first!.next("batch", rule);
       await rig.takeAll("a", "b");
       assert.equal(second!.seen("acquire-lock").length, 2);
@@ -423,7 +467,7 @@ describe("a batch that fails", () => {
     t.after(() => rm(directory, { recursive: true }));
     const credentialFile = join(directory, "credential");
     writeFileSync(credentialFile, "old");
-    const rig = await Rig.proven(t, { credentialFile });
+    const rig = await Rig.used(t, { credentialFile });
     rig.node.next("batch", silence);
     const taking = rig.takeAll("a", "b");
     const batch = await rig.node.until("batch");
@@ -439,7 +483,7 @@ describe("a batch that fails", () => {
   });
 
   test("on a stale connection is not sent again, and its calls stay in doubt", async (t) => {
-    const rig = await Rig.proven(t);
+    const rig = await Rig.used(t);
     rig.node.next("batch", (call) => call.request.socket.destroy());
     rig.node.next("acquire-lock", answer(409, problem("held")), answer(409, problem("held")));
     await Promise.all(["a", "b"].map((name) => assert.rejects(rig.take(name), NotAcquired)));
@@ -454,12 +498,12 @@ describe("a batch that fails", () => {
     // The clock stands still, so only a pause that is longer than the time-out ends a call.
     const rig = new Rig(await startNode(t), { timeoutMs: 1 });
     rig.node.server.close();
-    await Promise.all(["a", "b"].map((name) => assert.rejects(rig.take(name))));
+    await Promise.all(["a", "b", "c"].map((name) => assert.rejects(rig.take(name))));
     assert.ok(await rig.client.close({ timeoutMs: 1000 }));
   });
 
   test("by silence ends within the client's timeoutMs, and frees a release earlier", async (t) => {
-    const rig = await Rig.proven(t, { timeoutMs: 4000 });
+    const rig = await Rig.used(t, { timeoutMs: 4000 });
     const held = await rig.take("c", { ttlMs: 1000 });
     rig.forget();
     rig.node.next("batch", silence);
@@ -475,17 +519,15 @@ describe("a batch that fails", () => {
 });
 
 describe("the fallback", () => {
-  test("tries a batch of two operations, and the rest goes alone meanwhile", async (t) => {
-    const rig = new Rig(await startNode(t));
-    rig.node.next("batch", silence);
-    const trial = rig.takeAll("a", "b");
-    await rig.takeAll("c", "d");
-    await rig.takeAll("e", "f");
-    const batch = await rig.node.until("batch");
-    const alone = ["c", "d", "e", "f"].map((name) => `acquire-lock ${name}`);
-    assert.deepEqual(rig.requests, [...alone, "batch a b"]);
-    batch.reply(200, batch.usual);
-    await trial;
+  test("sends the queued calls alone too", async (t) => {
+    const rig = await Rig.inCompany(t);
+    rig.node.next("batch", silence, silence);
+    const first = rig.takeAll(...names(8));
+    await rig.node.until("batch", 2);
+    const queued = rig.takeAll("a", "b");
+    for (const call of rig.forget()) call.reply(404, "");
+    await Promise.all([first, queued]);
+    assert.equal(rig.node.seen("acquire-lock").length, 10);
   });
 
   for (const [name, rule, isInDoubt] of [
@@ -497,7 +539,7 @@ describe("the fallback", () => {
     ["a 200 with too few results", answer(200, { results: [HELD] }), true],
   ] as const) {
     test(`follows ${name}, for ten minutes`, async (t) => {
-      const rig = await Rig.proven(t);
+      const rig = await Rig.used(t);
       rig.node.next("batch", rule);
       rig.node.next("acquire-lock", answer(409, problem("held")));
       const outcomes = await Promise.allSettled([rig.take("a"), rig.take("b")]);
@@ -505,21 +547,21 @@ describe("the fallback", () => {
       assert.deepEqual(statuses, ["fulfilled", "rejected"]);
       if (isInDoubt) await rig.node.until("withdraw");
       else await rig.settle();
-      assert.equal(rig.node.seen("withdraw").length, Number(isInDoubt));
+      assert.equal(rig.withdrawals, Number(isInDoubt));
       assert.deepEqual(rig.warnings, []);
       rig.forget();
-      advanceClock(PAUSE_MS - 1);
+      advanceClock(PAUSE_MAX_MS - 1);
       await rig.takeAll("c", "d");
       assert.deepEqual(rig.requests, ["acquire-lock c", "acquire-lock d"]);
       rig.forget();
       advanceClock(1);
       await rig.takeAll("e", "f", "g");
-      assert.deepEqual(rig.requests, ["acquire-lock g", "batch e f"]);
+      assert.deepEqual(rig.requests, ["batch e f g"]);
     });
   }
 });
 
-describe("a trial that fails", () => {
+describe("a failure before the first success", () => {
   /** Expects that calls go alone for exactly so long. */
   async function expectPause(rig: Rig, pauseMs: number): Promise<void> {
     rig.forget();
@@ -543,7 +585,9 @@ describe("a trial that fails", () => {
     "a reset": (call: Call) => call.request.socket.destroy(),
   })) {
     test(`by ${name} pauses combining, each time for twice as long`, async (t) => {
-      const rig = new Rig(await startNode(t));
+      const rig = await Rig.inCompany(t);
+      // No renewal may become due while the clock passes all these pauses.
+      rig.ttlMs = 24 * HOUR;
       for (const seconds of [5, 10, 20, 40, 80, 160, 320, 600, 600]) {
         await failBatch(rig, rule);
         await expectPause(rig, seconds * 1000);
@@ -551,22 +595,77 @@ describe("a trial that fails", () => {
     });
   }
 
-  test("is forgotten once a trial has got results, even if those are failures", async (t) => {
-    const rig = new Rig(await startNode(t));
-    await failBatch(rig);
+  test("pauses only once for batches that fail together", async (t) => {
+    const rig = await Rig.inCompany(t);
+    rig.node.next("batch", answer(502, ""), answer(502, ""));
+    await rig.takeAll(...names(8));
     await expectPause(rig, 5000);
+    await failBatch(rig);
+  });
+
+  test("no longer pauses once a batch has got results, even if those are failures", async (t) => {
+    const rig = await Rig.inCompany(t);
     await failBatch(rig, results({ status: 503, problem: problem("no_leader") }));
-    await failBatch(rig, answer(404, ""));
-    await expectPause(rig, PAUSE_MS);
     await failBatch(rig);
-    await expectPause(rig, 5000);
     await failBatch(rig);
+  });
+});
+
+describe("turns", () => {
+  /** Starts so many acquires, and returns once the node has got the 64 that have a turn. */
+  async function fill(t: TestContext, resources: string[], options: LockOptions = {}) {
+    const rig = new Rig(await startNode(t), { combine: false });
+    const held = await rig.take("held");
+    rig.forget();
+    rig.node.next("acquire-lock", ...resources.map(() => silence), ...resources.map(() => silence));
+    for (const resource of resources) rig.take(resource, options).catch(() => {});
+    await rig.node.until("acquire-lock", 64);
+    return { rig, held };
+  }
+
+  test("go to 64 acquires at a time, in order, and hold up no release", async (t) => {
+    const { rig, held } = await fill(t, names(70));
+    await held.release();
+    const [first, ...others] = rig.node.seen("acquire-lock");
+    assert.equal(others.length, 63);
+    first!.reply(502, "");
+    // The retry stands in line again.
+    assert.equal((await rig.node.until("acquire-lock", 65)).body.resource, "lock64");
+  });
+
+  test("are not needed by waiters, and the wait is left out in the last 32", async (t) => {
+    const { rig } = await fill(t, Array(70).fill("hot"), { waitMs: HOUR });
+    const tries = rig.forget().filter(({ body }) => body.wait_ms === undefined);
+    assert.equal(tries.length, 32);
+    tries[0]!.reply(409, problem("held"));
+    // One refusal makes waiters of that call and of the six without a turn.
+    await rig.node.until("acquire-lock", 7);
+    assert.ok(rig.node.calls.every(({ body }) => body.wait_ms));
+    assert.ok(rig.node.calls.some(({ body }) => body.request_id === tries[0]!.body.request_id));
+  });
+
+  test("end their wait at the deadline or an abort, and are then given to the next", async () => {
+    const turns = new Turns();
+    const cancel = new AbortController();
+    const { signal } = new AbortController();
+    for (const _ of names(64)) await turns.take(Infinity, signal);
+    const aborted = turns.take(Infinity, cancel.signal);
+    const late = turns.take(0, signal);
+    const next = turns.take(Infinity, signal);
+    cancel.abort();
+    await assert.rejects(aborted, { name: "AbortError" });
+    await assert.rejects(late, /still unanswered/);
+    turns.giveBack();
+    assert.equal(await next, 64);
+    turns.giveBack();
+    turns.giveBack();
+    assert.equal(await turns.take(0, signal), 63);
   });
 });
 
 describe("a cancelled acquire", () => {
   test("that is queued sends nothing", async (t) => {
-    const rig = await Rig.proven(t);
+    const rig = await Rig.used(t);
     const cancel = new AbortController();
     const cancelled = assert.rejects(rig.take("a", { signal: cancel.signal }));
     const taking = rig.takeAll("b", "c");
@@ -582,7 +681,7 @@ describe("a cancelled acquire", () => {
     "a fallback": answer(400, problem("invalid")),
   })) {
     test(`is withdrawn at once, and again after ${name}, which close awaits`, async (t) => {
-      const rig = await Rig.proven(t);
+      const rig = await Rig.used(t);
       const cancel = new AbortController();
       rig.node.next("batch", silence);
       const cancelled = assert.rejects(rig.take("a", { signal: cancel.signal }));
@@ -592,7 +691,7 @@ describe("a cancelled acquire", () => {
       await cancelled;
       await rig.node.until("withdraw");
       await rig.settle();
-      assert.equal(rig.node.seen("withdraw").length, 1);
+      assert.equal(rig.withdrawals, 1);
       // The second withdrawal has its own time.
       advanceClock(10_000);
       rig.node.next("withdraw", answer(502, ""));
@@ -605,7 +704,7 @@ describe("a cancelled acquire", () => {
   }
 
   test("is withdrawn although its batch is still connecting", async (t) => {
-    const rig = new Rig(await startNode(t));
+    const rig = await Rig.inCompany(t);
     const cancel = new AbortController();
     const cancelled = assert.rejects(rig.take("a", { signal: cancel.signal }));
     const neighbour = rig.take("b");
@@ -613,7 +712,7 @@ describe("a cancelled acquire", () => {
     cancel.abort();
     await Promise.all([cancelled, neighbour]);
     await rig.close();
-    assert.equal(rig.node.seen("withdraw").length, 2);
+    assert.equal(rig.withdrawals, 2);
   });
 });
 
@@ -634,7 +733,7 @@ describe("tracing", () => {
   };
   for (const [name, startTracer] of Object.entries(tracers)) {
     test(`turns combining off at ${name}`, async (t) => {
-      const rig = await Rig.proven(t);
+      const rig = await Rig.used(t);
       startTracer(t);
       await rig.takeAll("a", "b");
       assert.deepEqual(rig.requests, ["acquire-lock a", "acquire-lock b"]);
@@ -648,7 +747,7 @@ describe("tracing", () => {
       const headers = { ...options.headers, trace: trace.getStore() ?? "nobody" };
       return request({ ...options, headers });
     });
-    const rig = await Rig.proven(t, { combine: true });
+    const rig = await Rig.used(t, { combine: true });
     rig.node.next("batch", results({ status: 307 }));
     await Promise.all(["a", "b"].map((name) => trace.run(name, () => rig.take(name))));
     assert.deepEqual(

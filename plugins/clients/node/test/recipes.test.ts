@@ -13,13 +13,11 @@ const WAIT = { ttlMs: HOUR, waitMs: 60_000 };
 test("several locks are sorted by UTF-8, declared, and all released", async (t) => {
   const node = await MockNode.start(t);
   const held = await new Client({ servers: node.url }).acquireAll(["😀", "～", "😀"], WAIT);
-  const ended = { status: 410, problem: problem("grant_ended") };
-  const released = { status: 200, released: { released: true } };
-  node.next("batch", answer(200, { results: [ended, released] }));
+  node.next("release-lock", answer(410, problem("grant_ended")));
   await assert.rejects(held.release(), LockLost);
   assert.deepEqual(
     node.calls.slice(2).map(({ route }) => route),
-    ["batch"],
+    ["release-lock", "release-lock"],
   );
   assert.deepEqual(node.calls[1]!.body.holding, [{ resource: "～", token: 1 }]);
   assert.equal(held.get("😀").token, 2);

@@ -5,10 +5,10 @@ import { now, steadyNow } from "../clock.js";
 import { Denied, NotAcquired, Unavailable } from "../errors.js";
 import { type Logger, quote } from "../log.js";
 import { isShortAfterWait, validityLeftMs } from "../renewal.js";
-import { type Grant, type LockRequest, TtlRefused } from "../service.js";
+import { type Grant, type LockRequest, saysNotFree, TtlRefused } from "../service.js";
 import { sleep } from "../timers.js";
 import type { Combiner } from "./combiner.js";
-import { RouteRefused } from "./failure.js";
+import { AttemptFailure, RouteRefused } from "./failure.js";
 import {
   type AcquireBody,
   acquireRequest,
@@ -18,6 +18,7 @@ import {
   withdrawRequest,
 } from "./protocol.js";
 import { type CallLimits, type Transport, withRoomForRetry } from "./transport.js";
+import { WAITING_TURNS_MAX } from "./turns.js";
 
 /** A wait is sent in parts, because proxies cut a request that is silent for 30 s or more. */
 const PART_MAX_MS = 25_000;
@@ -42,6 +43,9 @@ export class Acquisition {
   readonly #waitEnds: number;
   #requestId = randomUUID();
   #isLastPart = true;
+  /** A waiter takes no turn, because it could keep the turn for as long as its lock is held. */
+  #isWaiter = false;
+  #omitsWait = false;
   #sends = 0;
   #sendsOfPart = 0;
   #unwantedGrant: Grant | undefined;
@@ -61,11 +65,9 @@ export class Acquisition {
   async run(combiner: Combiner, timeoutMs: number, signal: AbortSignal): Promise<Grant> {
     const deadline = this.#waitEnds + timeoutMs;
     const request = () => acquireRequest(this.#nextPart());
-    const countSends = (change: number) => {
-      this.#sends += change;
-      this.#sendsOfPart += change;
-    };
-    const hooks = { onSend: () => countSends(1), onNotForwarded: () => countSends(-1) };
+    const hooks = { onSend: () => this.#countSends(1), onNotForwarded: () => this.#countSends(-1) };
+    const inTurn = (attempt: () => Promise<Grant>) =>
+      this.#inTurn(attempt, combiner, deadline, signal);
     const onAbandoned = (batchEnded: Promise<void>) => (this.#batchEnded = batchEnded);
     const { resource, permits, holding } = this.#request;
     const call = { op: "acquire", resource, request, deadline, signal, onAbandoned } as const;
@@ -73,7 +75,7 @@ export class Acquisition {
     do {
       this.#sendsOfPart = 0;
       try {
-        const grant = await combiner.call({ ...call, ...hooks, mayShare });
+        const grant = await combiner.call({ ...call, ...hooks, inTurn, mayShare });
         // If the wait or the network has used up the validity, a repeat renews the grant.
         const at = now();
         if (validityLeftMs(grant.validity, at) > 0 && !isShortAfterWait(grant, at)) return grant;
@@ -125,6 +127,43 @@ export class Acquisition {
     }
   }
 
+  /** Makes an attempt alone, in a turn unless the acquire is a waiter. */
+  async #inTurn(
+    attempt: () => Promise<Grant>,
+    combiner: Combiner,
+    deadline: number,
+    signal: AbortSignal,
+  ): Promise<Grant> {
+    const { resource, waitMs } = this.#request;
+    const isWaiter = () => (this.#isWaiter ||= waitMs > 0 && combiner.wasFoundHeld(resource));
+    if (isWaiter()) return await attempt();
+    const taken = await this.#transport.turns.take(deadline, signal);
+    try {
+      // Without this second look, each of a thousand waiters for one lock would be refused once.
+      if (!isWaiter()) {
+        this.#omitsWait = waitMs > 0 && taken > WAITING_TURNS_MAX;
+        // It may get a place in the queue, which a later attempt without the wait would give up.
+        this.#isWaiter = waitMs > 0 && !this.#omitsWait;
+        return await attempt();
+      }
+    } catch (error) {
+      if (!this.#omitsWait || error instanceof AttemptFailure || signal.aborted) throw error;
+      // Leasehold has refused a request that is not quite the caller's, so the real one follows.
+      if (error instanceof NotAcquired && saysNotFree(error.problem)) combiner.markHeld(resource);
+      this.#countSends(-1);
+      this.#isWaiter = true;
+    } finally {
+      this.#omitsWait = false;
+      this.#transport.turns.giveBack();
+    }
+    return await attempt();
+  }
+
+  #countSends(change: number): void {
+    this.#sends += change;
+    this.#sendsOfPart += change;
+  }
+
   /** Leaves the queue. If the request is not there, a repeat finds its grant, or makes one. */
   async #cleanUpInSteps(limits: CallLimits): Promise<void> {
     const body = this.#bodyWithoutWait();
@@ -169,7 +208,7 @@ export class Acquisition {
   #nextPart(): AcquireBody {
     const { waitMs, shedEarly } = this.#request;
     const body = this.#bodyWithoutWait();
-    if (waitMs === 0) return body;
+    if (waitMs === 0 || this.#omitsWait) return body;
     const waitLeftMs = this.#waitEnds - steadyNow();
     this.#isLastPart = waitLeftMs <= PART_MAX_MS;
     return {

@@ -1,36 +1,43 @@
 // Lets concurrent acquires and releases share a request.
 //
-// It changes only how the first attempt of a call travels. The transport then treats the result as
-// the answer to that attempt, and sends any retry alone.
+// A call that has company gets a seat in the queue. The combiner flushes the queue once the event
+// loop has served its sockets, and while fewer than `YOUNG_MAX` requests are young. Each request
+// takes about half of the calls, so the node works on one half while this process works on the
+// other. A stuck or distant request stops being young after `LINGER_MS`, and holds nobody back for
+// longer.
+//
+// The combiner changes only how the first attempt of a call travels. The transport reads the result
+// like the answer to a request of its own, and sends all that follows alone, with the same request
+// id. So a call can always fall back to going alone, and a batch that is refused causes no error.
+// Only the first call for a lock can have a seat, so no batch reorders the calls for one lock.
+//
+// See docs/client-design.md#the-combiner.
 
 import { steadyNow } from "../clock.js";
 import { withoutCaller } from "../context.js";
 import { NotAcquired } from "../errors.js";
 import type { Logger } from "../log.js";
-import { saysNotFree } from "../service.js";
+import { CONNECTIONS_MAX, PAUSE_MAX_MS, saysNotFree } from "../service.js";
 import { afterIo, startIoTimeout, startTimer } from "../timers.js";
 import { AttemptFailure, RouteRefused } from "./failure.js";
 import { independentRequest, type Result, type SharedCall } from "./protocol.js";
 import { mayBeTraced } from "./tracing.js";
 import { AFTER_WAIT_MS, type Call, type Transport, type Tried } from "./transport.js";
 
-/** While so many young requests are in flight, further calls gather in the queue. */
+/** Unless so many locks have calls under way, the queue would only add latency and CPU time. */
+const COMPANY_MIN = 2;
+/** While so many requests are young, further calls gather in the queue. */
 const YOUNG_MAX = 2;
-/** A request is young for so long. A stuck or distant one holds back later calls no longer. */
 const LINGER_MS = 3;
-/** After so many calls in a row without company, the next one does not look for any. */
-const LONE_CALLS_MAX = 4;
+/** Splitting so few calls would cost more than it gains. */
+const OPERATIONS_MIN = 4;
 const OPERATIONS_MAX = 128;
 /** A larger call goes alone. That keeps a full batch under 200 KiB, which gateways accept. */
 const OPERATION_BYTES_MAX = 1536;
-/** A service that refuses a batch counts each lock in it, so a trial batch is small. */
-const TRIAL_OPERATIONS = 2;
-/** After a refused batch, calls go alone for so long. Then batches may be accepted again. */
-const PAUSE_MS = 600_000;
-/** A gateway may refuse batches with what looks like an outage, so failed trials back off too. */
-const TRIAL_PAUSE_FIRST_MS = 5000;
+/** The first pause after a failure that may be an outage. */
+const PAUSE_FIRST_MS = 5000;
 /** Calls for a lock go alone for so long after it was found held. */
-const HELD_MS = 1000;
+const HELD_FOR_MS = 1000;
 const HELD_LOCKS_MAX = 1024;
 
 export interface LockCall<T> extends Call<T> {
@@ -56,17 +63,15 @@ interface Seat extends SharedCall {
 type BusyLock = { calls: number; seat?: Seat };
 
 export class Combiner {
-  readonly #queue = new Set<Seat>();
-  /** When each request in flight was sent, the oldest first. Its key is its seat or its seats. */
+  readonly #queue = { release: new Set<Seat>(), acquire: new Set<Seat>() };
+  /** When each young request was sent, the oldest first. The key is its seat or its seats. */
   readonly #young = new Map<Seat | Seat[], number>();
+  readonly #openBatches = new Set<Seat[]>();
   readonly #busy = new Map<string, BusyLock>();
   readonly #heldUntil = new Map<string, number>();
-  /** Whether a batch has succeeded since the start, or since the last refused one. */
-  #isProven = false;
-  /** It also keeps further batches back while a trial is open. */
+  #hasBatchSucceeded = false;
   #pausedUntil = 0;
-  #trialPauseMs = 0;
-  #loneCalls = 0;
+  #nextPauseMs = PAUSE_FIRST_MS;
   #isFlushPlanned = false;
   #stopLinger: (() => void) | undefined;
 
@@ -80,16 +85,16 @@ export class Combiner {
   /** Like `Transport.call`. */
   async call<T>(call: LockCall<T>): Promise<T> {
     const lock = this.#busy.get(call.resource) ?? { calls: 0 };
+    this.#busy.set(call.resource, lock);
     const seat = lock.calls === 0 ? this.#seatFor(call) : undefined;
     lock.calls += 1;
     lock.seat ??= seat;
-    this.#busy.set(call.resource, lock);
     try {
       if (!seat && lock.seat) await this.#follow(call, lock.seat);
-      const tried = seat && (await this.#enqueue(seat));
+      const tried = seat && (await this.#enter(seat));
       return await this.transport.call(call, tried as Tried<T> | undefined);
     } catch (error) {
-      if (error instanceof NotAcquired && saysNotFree(error.problem)) this.#markHeld(call.resource);
+      if (error instanceof NotAcquired && saysNotFree(error.problem)) this.markHeld(call.resource);
       throw error;
     } finally {
       lock.calls -= 1;
@@ -102,33 +107,23 @@ export class Combiner {
     }
   }
 
-  /** Sends all queued calls now. */
-  flush(): void {
-    const seats = [...this.#queue];
-    this.#queue.clear();
-    // Releases come first, because others may be waiting for their locks.
-    seats.sort((a, b) => Number(isRelease(b)) - Number(isRelease(a)));
-    while (seats.length > 1 && steadyNow() >= this.#pausedUntil) {
-      const batch = seats.splice(0, this.#isProven ? OPERATIONS_MAX : TRIAL_OPERATIONS);
-      const ended = withoutCaller(() => this.#send(batch));
-      for (const seat of batch) seat.batchEnded = ended;
-    }
-    for (const seat of seats) {
-      this.#young.set(seat, steadyNow());
-      seat.resume();
-    }
+  markHeld(resource: string): void {
+    // A forgotten mark costs only a round trip.
+    if (this.#heldUntil.size >= HELD_LOCKS_MAX) this.#heldUntil.clear();
+    this.#heldUntil.set(resource, steadyNow() + HELD_FOR_MS);
+  }
+
+  wasFoundHeld(resource: string): boolean {
+    return steadyNow() < (this.#heldUntil.get(resource) ?? 0);
   }
 
   /** Returns undefined if the call must go alone. */
   #seatFor(call: LockCall<unknown>): Seat | undefined {
-    // The queue would cost a program that makes one call at a time about a fifth more CPU time.
-    this.#loneCalls = this.#busy.size === 0 ? this.#loneCalls + 1 : 0;
-    if (this.#loneCalls > LONE_CALLS_MAX) return undefined;
-    // A tracer may start after the client, so each call looks for one.
+    if (this.#busy.size < COMPANY_MIN || steadyNow() < this.#pausedUntil) return undefined;
+    // A tracer may start after the client, so each call looks for a tracer.
     const isWanted = this.combine ?? !mayBeTraced();
-    if (!isWanted || !call.mayShare || steadyNow() < this.#pausedUntil) return undefined;
-    // A batch would send a waiter back, and the release of such a lock is a hand-over.
-    if (steadyNow() < (this.#heldUntil.get(call.resource) ?? 0)) return undefined;
+    // A batch would send a waiter back, and would delay a release that others wait for.
+    if (!isWanted || !call.mayShare || this.wasFoundHeld(call.resource)) return undefined;
     const request = call.request();
     const timeout_ms = request.waitMs ? request.waitMs + AFTER_WAIT_MS : call.attemptMaxMs;
     const text = JSON.stringify({ op: call.op, ...request.body, timeout_ms });
@@ -138,51 +133,73 @@ export class Combiner {
 
   /** Keeps a call from overtaking the first call for its lock. */
   async #follow(call: LockCall<unknown>, first: Seat): Promise<void> {
-    if (this.#queue.delete(first)) first.resume();
-    if (call.op === "release" || !isRelease(first)) return;
-    // The queue has cost the release its head start, so a try could find the lock still held.
+    if (this.#queue[first.call.op].has(first)) this.#goAlone(first);
+    if (call.op === "release" || first.call.op === "acquire") return;
+    // The queue has cost the release its head start, so the acquire could find the lock still held.
     await new Promise<void>((wake) => {
       first.followers.push(wake);
       startTimer(LINGER_MS, wake);
     });
   }
 
-  #enqueue(seat: Seat): Promise<Tried<unknown> | undefined> {
-    const { signal, attemptMaxMs, onAbandoned } = seat.call;
+  /** Resolves with the outcome of the call's first attempt, or with nothing if it must go alone. */
+  #enter(seat: Seat): Promise<Tried<unknown> | undefined> {
+    const { op, signal, deadline, attemptMaxMs, onAbandoned } = seat.call;
     return new Promise((resolve) => {
       signal?.throwIfAborted();
       // The transport sends nothing for an aborted call, and repeating a release does no harm.
       const leave = () => {
-        this.#queue.delete(seat);
+        this.#queue[op].delete(seat);
         if (seat.batchEnded) onAbandoned?.(seat.batchEnded);
         seat.resume();
       };
-      // Only a release can have less time than its batch.
-      const stopTimeout = attemptMaxMs ? startIoTimeout(0, attemptMaxMs, leave) : undefined;
+      // A release can have less time than its batch. So can an acquire that waits for a free batch.
+      const limitMs = attemptMaxMs ?? (this.#areAllBatchesOpen ? deadline - steadyNow() : 0);
+      const stopTimeout = limitMs ? startIoTimeout(0, limitMs, leave) : undefined;
       signal?.addEventListener("abort", leave);
       seat.resume = (tried) => {
         stopTimeout?.();
         signal?.removeEventListener("abort", leave);
         resolve(tried);
       };
-      this.#queue.add(seat);
+      this.#queue[op].add(seat);
       this.#planFlush();
     });
   }
 
-  /** The callers that one answer wakes make their next calls in one turn, so that is awaited. */
-  #planFlush(): void {
-    if (this.#isFlushPlanned || this.#queue.size === 0) return;
-    this.#isFlushPlanned = true;
-    afterIo(() => this.#flushIfRoom());
+  get #queued(): number {
+    return this.#queue.release.size + this.#queue.acquire.size;
   }
 
-  #flushIfRoom(): void {
+  get #areAllBatchesOpen(): boolean {
+    return this.#openBatches.size >= CONNECTIONS_MAX;
+  }
+
+  /** The callers that one answer wakes all make their next calls before the flush. */
+  #planFlush(): void {
+    if (this.#isFlushPlanned || this.#queued === 0) return;
+    this.#isFlushPlanned = true;
+    afterIo(() => this.#flush());
+  }
+
+  #flush(): void {
     this.#isFlushPlanned = false;
     this.#stopLinger?.();
-    const roomInMs = this.#roomInMs();
-    if (roomInMs > 0) this.#stopLinger = startTimer(roomInMs, () => this.#planFlush());
-    else this.flush();
+    while (this.#queued > 0) {
+      const roomInMs = this.#queued < OPERATIONS_MAX ? this.#roomInMs() : 0;
+      if (roomInMs > 0) {
+        this.#stopLinger = startTimer(roomInMs, () => this.#planFlush());
+        return;
+      }
+      const seats = this.#nextSeats();
+      if (seats.length === 0) return;
+      if (seats.length === 1) {
+        this.#goAlone(seats[0]!);
+      } else {
+        const ended = withoutCaller(() => this.#sendBatch(seats));
+        for (const seat of seats) seat.batchEnded = ended;
+      }
+    }
   }
 
   /** How long it takes at most until fewer than `YOUNG_MAX` requests are young. */
@@ -196,66 +213,78 @@ export class Combiner {
     return 0;
   }
 
-  /** Never rejects. It has no caller's signal, so no caller can end it for the others. */
-  async #send(seats: Seat[]): Promise<void> {
+  /** Takes the seats of the next request out of the queue. */
+  #nextSeats(): Seat[] {
+    const calls = [...this.#openBatches].reduce((sum, { length }) => sum + length, this.#queued);
+    const size = Math.min(Math.max(Math.ceil(calls / 2), OPERATIONS_MIN), OPERATIONS_MAX);
+    const { release, acquire } = this.#queue;
+    const seats: Seat[] = [];
+    // Releases come first, and wait for no free batch, because others may wait for their locks.
+    for (const queue of this.#areAllBatchesOpen ? [release] : [release, acquire]) {
+      for (const seat of queue) {
+        if (seats.length === size) return seats;
+        queue.delete(seat);
+        seats.push(seat);
+      }
+    }
+    return seats;
+  }
+
+  #goAlone(seat: Seat): void {
+    this.#queue[seat.call.op].delete(seat);
+    this.#young.set(seat, steadyNow());
+    seat.resume();
+  }
+
+  /** Never rejects. A batch has no caller's signal, so no caller can end it for the others. */
+  async #sendBatch(seats: Seat[]): Promise<void> {
     const onSend = () => seats.forEach(({ call }) => call.onSend?.());
     const onNotForwarded = () => seats.forEach(({ call }) => call.onNotForwarded?.());
-    this.#young.set(seats, steadyNow());
     const batch = { request: () => independentRequest(seats), onSend, onNotForwarded };
-    const isTrial = !this.#isProven;
-    if (isTrial) this.#pausedUntil = Infinity;
+    this.#young.set(seats, steadyNow());
+    this.#openBatches.add(seats);
     try {
-      const tried = await this.transport.tryShared(batch, this.timeoutMs);
-      if (isTrial) this.#endTrial(tried);
-      this.#deliver(seats, tried);
+      this.#deliver(seats, await this.transport.tryShared(batch, this.timeoutMs));
     } catch (error) {
-      // A refused batch has had no effect, so its acquires need no clean-up.
+      // A refused batch has had no effect, so its acquires need no clean-up. Only a gateway's 200
+      // may have replaced the node's answer.
       if (error instanceof RouteRefused && error.status !== 200) onNotForwarded();
-      this.#pause();
+      this.#pause(PAUSE_MAX_MS);
     }
     // A call that has got no outcome goes alone.
     for (const seat of seats) seat.resume();
-    if (this.#young.delete(seats)) this.#planFlush();
-  }
-
-  #endTrial({ answer }: Tried<Result[]>): void {
-    this.#isProven = !(answer instanceof AttemptFailure) && answer.isOk;
-    const doubledMs = Math.max(2 * this.#trialPauseMs, TRIAL_PAUSE_FIRST_MS);
-    this.#trialPauseMs = this.#isProven ? 0 : Math.min(doubledMs, PAUSE_MS);
-    this.#pausedUntil = steadyNow() + this.#trialPauseMs;
+    this.#young.delete(seats);
+    this.#openBatches.delete(seats);
+    this.#planFlush();
   }
 
   #deliver(seats: Seat[], tried: Tried<Result[]>): void {
     const { answer } = tried;
-    // A stale connection says nothing about the server, so all calls go alone at once.
-    if (answer instanceof AttemptFailure && answer.kind === "stale") return;
     if (answer instanceof AttemptFailure || !answer.isOk) {
-      // A node that refuses batches, as when it drains, may still serve a release.
-      for (const seat of seats) if (!isRelease(seat)) seat.resume(tried);
+      // A gateway may fail every batch in a way that looks like an outage.
+      if (!this.#hasBatchSucceeded && steadyNow() >= this.#pausedUntil) {
+        this.#pause(this.#nextPauseMs);
+        this.#nextPauseMs = Math.min(2 * this.#nextPauseMs, PAUSE_MAX_MS);
+      }
+      // A stale connection says nothing about the server, so all calls go alone at once.
+      if (answer instanceof AttemptFailure && answer.kind === "stale") return;
+      // A node that is full or stopping refuses batches, and still serves releases.
+      for (const seat of seats) if (seat.call.op === "acquire") seat.resume(tried);
       return;
     }
-    if (answer.value.includes("unreadable")) this.#pause();
+    if (answer.value.includes("unreadable")) this.#pause(PAUSE_MAX_MS);
+    else this.#hasBatchSucceeded = true;
     for (const [index, { call, resume }] of seats.entries()) {
       const result = answer.value[index]!;
-      if (result === "held") this.#markHeld(call.resource);
+      if (result === "held") this.markHeld(call.resource);
       if (result === "held" || result === "alone") call.onNotForwarded?.();
       else if (result !== "unreadable") resume({ ...tried, answer: result });
     }
   }
 
-  #pause(): void {
-    this.log.debug(`calls go alone for ${PAUSE_MS} ms: a node or gateway does not combine them`);
-    this.#isProven = false;
-    this.#pausedUntil = steadyNow() + PAUSE_MS;
+  #pause(ms: number): void {
+    this.log.debug(`calls go alone for ${ms} ms, because a batch was refused or has failed`);
+    this.#pausedUntil = steadyNow() + ms;
+    for (const seat of [...this.#queue.release, ...this.#queue.acquire]) this.#goAlone(seat);
   }
-
-  #markHeld(resource: string): void {
-    // A forgotten mark costs only a round trip.
-    if (this.#heldUntil.size >= HELD_LOCKS_MAX) this.#heldUntil.clear();
-    this.#heldUntil.set(resource, steadyNow() + HELD_MS);
-  }
-}
-
-function isRelease({ call }: Seat): boolean {
-  return call.op === "release";
 }

@@ -22,12 +22,18 @@ import { Acquisition } from "./acquisition.js";
 import { Combiner } from "./combiner.js";
 import { RouteRefused } from "./failure.js";
 import { type Leftover, Leftovers } from "./leftovers.js";
-import { batchRequest, gapRequest, holdersRequest, releaseRequest, singleRequest } from "./protocol.js";
+import {
+  batchRequest,
+  gapRequest,
+  holdersRequest,
+  releaseRequest,
+  singleRequest,
+} from "./protocol.js";
 import { Server } from "./server.js";
 import { given, readCredential, readHeaders, readProxy, readServers, readTls } from "./settings.js";
 import { ATTEMPT_MAX_MS, type CallLimits, Transport, withRoomForRetry } from "./transport.js";
 
-/** Each takes a connection. This is enough for a thousand waits that are cancelled together. */
+/** Each clean-up takes a connection. This is enough for a thousand waits that are cancelled together. */
 const CLEAN_UPS_MAX = 1024;
 
 export class HttpService implements Service {
@@ -40,7 +46,7 @@ export class HttpService implements Service {
   readonly #cleanUps = new Set<Promise<void>>();
   readonly #leftovers: Leftovers;
   #cleanUpsGivenUp = 0;
-  /** Whether one has failed or was skipped since there last was none under way. */
+  /** Whether a clean-up has failed or was skipped since the last moment without any. */
   #hasCleanUpFailed = false;
 
   constructor(options: ClientOptions, log: Logger) {
@@ -110,7 +116,6 @@ export class HttpService implements Service {
   async finishCleanUps(releasing: Promise<unknown>): Promise<boolean> {
     const countGivenUp = () => this.#cleanUpsGivenUp + this.#leftovers.refusals;
     const givenUpEarlier = countGivenUp();
-    this.#combiner.flush();
     await Promise.all([releasing, ...this.#cleanUps]);
     await this.#leftovers.drain();
     return countGivenUp() === givenUpEarlier;
@@ -122,8 +127,8 @@ export class HttpService implements Service {
   }
 
   /**
-   * Leasehold's refusal of a single request is about that grant. A whole batch cannot end its grants
-   * in this way, because the statuses that say so count as a refused batch.
+   * Leasehold's refusal of a single request is about that grant. The refusal of a whole batch ends
+   * no grant, because every status that could say so makes it a refused batch.
    */
   #failAll(operations: readonly Operation[], cause: unknown): Outcome[] {
     const answered = cause instanceof LeaseholdError ? cause.problem : {};

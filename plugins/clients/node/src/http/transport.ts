@@ -1,14 +1,14 @@
 // Takes a call to a server that can answer it.
 //
 // A call consists of attempts. Each attempt goes to the server that `Failover` prefers, and has a
-// time-out of its own. A grant or a refusal by Leasehold ends the call, because every node would say
-// the same. After a failure, the transport drops its connections to that server and tries the next.
-// It pauses only between rounds over the servers, and gives up at the call's deadline, or once every
-// server has failed in a way that waiting would not mend.
+// time-out of its own. A grant or a refusal by Leasehold ends the call, because every node would
+// say the same. After a failure, the transport drops its connections to that server and tries the
+// next. It pauses only between rounds over the servers, and gives up at the call's deadline, or
+// once every server has failed in a way that waiting would not mend.
 //
-// Repeating an attempt is safe, because an acquire has a request id, and a renewal or a release has a
-// token. An answer counts only if it is Leasehold's own and belongs to this very request, so a faulty
-// proxy cannot hand one caller another's grant.
+// Repeating an attempt is safe, because an acquire has a request id, and a renewal or a release has
+// a token. An answer counts only if it is Leasehold's own and belongs to this very request, so a
+// faulty proxy cannot hand one caller another's grant.
 //
 // See docs/client-design.md#the-transport.
 
@@ -24,6 +24,7 @@ import { Failover } from "./failover.js";
 import { AttemptFailure } from "./failure.js";
 import { type Answer, type ApiRequest, readAnswer, refusalError } from "./protocol.js";
 import type { Server } from "./server.js";
+import { Turns } from "./turns.js";
 
 /** A node that works answers sooner, even through an election. */
 export const ATTEMPT_MAX_MS = 5000;
@@ -58,6 +59,8 @@ export interface Call<T> extends CallLimits, Partial<Pick<HttpRequest, "onSend" 
   readonly request: () => ApiRequest<T>;
   /** Takes back the last `onSend`: that request has not got past the proxy, or had no effect. */
   readonly onNotForwarded?: () => void;
+  /** Runs each attempt that goes alone. An acquire takes its turn here. */
+  inTurn?(attempt: () => Promise<T>): Promise<T>;
   /** With these, the attempt runs on after its time-out. */
   readonly limits?: AttemptLimits<Error>;
 }
@@ -72,7 +75,7 @@ interface Attempt {
   readonly credential: string;
   readonly timeoutMs: number;
   readonly mayRedial: boolean;
-  /** After a stale connection its calls repeat for themselves, and the server is not blamed. */
+  /** It is a batch. After a stale connection each of its calls is repeated alone instead. */
   readonly isShared?: boolean;
 }
 
@@ -80,6 +83,7 @@ interface Attempt {
 export type Tried<T> = { server: Server; credential: string; answer: Answer<T> | AttemptFailure };
 
 export class Transport {
+  readonly turns = new Turns();
   readonly #failover: Failover;
   readonly #credential: Credential;
   readonly #log: Logger;
@@ -106,10 +110,12 @@ export class Transport {
       const factor = 2 ** Math.min(Math.floor((attempts - 1) / count), DOUBLINGS_MAX);
       const timeoutMs = count === 1 ? ATTEMPT_MAX_MS : ATTEMPT_FIRST_MS * factor;
       const tried = attempts === 1 ? first : undefined;
-      const server = tried?.server ?? this.#failover.current;
+      let server = tried?.server ?? this.#failover.current;
+      // The preferred server may change while an acquire waits for its turn.
+      const attempt = () => this.#attempt((server = this.#failover.current), call, timeoutMs);
       try {
         if (tried) return await this.#conclude(tried);
-        return await this.#attempt(server, call, timeoutMs);
+        return await (call.inTurn?.(attempt) ?? attempt());
       } catch (failure) {
         if (!(failure instanceof AttemptFailure)) throw failure;
         if (failure.kind === "lasting") hopeless.add(server);
@@ -140,7 +146,7 @@ export class Transport {
     }
   }
 
-  /** Makes the first attempt of several calls. Each repeats for itself, so this never does. */
+  /** Makes the first attempt of several calls. It never retries, because each call does so. */
   async tryShared<T>(call: Omit<Call<T>, "deadline">, limitMs: number): Promise<Tried<T>> {
     const sender = { server: this.#failover.current, credential: this.#credential.current() };
     const timeoutMs = this.#failover.servers.length === 1 ? ATTEMPT_MAX_MS : ATTEMPT_FIRST_MS;
