@@ -222,6 +222,9 @@ func (r *rig) acquire(ctx context.Context, lock string, options leasehold.Option
 
 func (r *rig) release(lock string) call {
 	grant := api.GrantID{Resource: lock, Token: 7}
+	// A release that outlived its test would go on retrying, and take CPU time from later tests.
+	ctx, cancel := context.WithCancel(ctx)
+	r.Cleanup(cancel)
 	return inBackground(func() error {
 		return r.transport.Release(ctx, grant, time.Now().Add(time.Hour))
 	})
