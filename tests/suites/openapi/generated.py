@@ -56,6 +56,16 @@ def go(home: Path, url: str) -> str:
     return run(home, TOOLS / "bin/go", "run", "-mod=mod", "./carry", url)
 
 
+def ruby(home: Path, url: str) -> str:
+    generate(home, "ruby")
+    return run(home, "ruby", "-I", "lib", HERE / "carry.rb", url)
+
+
+def php(home: Path, url: str) -> str:
+    generate(home, "php")
+    return run(home, "php", HERE / "carry.php", url)
+
+
 def carries_the_token(binary: str, program: Callable[[Path, str], str]) -> bool:
     with tempfile.TemporaryDirectory(prefix="leasehold-generated-") as name:
         home = Path(name)
@@ -70,5 +80,5 @@ def carries_the_token(binary: str, program: Callable[[Path, str], str]) -> bool:
 
 
 def check(binary: str) -> bool:
-    outcomes = [carries_the_token(binary, program) for program in (java, go)]
+    outcomes = [carries_the_token(binary, program) for program in (java, go, ruby, php)]
     return all(outcomes)

@@ -7,7 +7,7 @@ and invalid requests to every operation and checks each response: --cases random
 LEASEHOLD_FULL is set also all boundary cases. Generating cases is CPU-bound Python, so the
 operations are split between one process per core, each with its own server.
 
-With LEASEHOLD_FULL, the part `java-and-go` also generates and runs clients in those languages.
+With LEASEHOLD_FULL, the part `languages` also generates and runs clients in Java, Go, Ruby and PHP.
 """
 
 import argparse
@@ -167,12 +167,12 @@ def schemathesis(options):
         return all(list(pool.map(lambda ids: fuzz(options, ids), hands)))
 
 
-def java_and_go(options: argparse.Namespace) -> bool:
+def languages(options: argparse.Namespace) -> bool:
     return generated.check(options.binary)
 
 
 def main():
-    parts = {"client": client, "schemathesis": schemathesis, "java-and-go": java_and_go}
+    parts = {"client": client, "schemathesis": schemathesis, "languages": languages}
     of_tier = list(parts) if IS_FULL else ["client", "schemathesis"]
     parser = argparse.ArgumentParser()
     parser.add_argument("--binary", required=True)

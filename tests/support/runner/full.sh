@@ -219,7 +219,9 @@ run_long_tests() {
 
 run_full_part() {
     case "$1" in
-        long-openapi) LEASEHOLD_FULL=1 suite "$1" "Python, Java, Go" tests/suites/openapi/run --seed "${LEASEHOLD_SEED:-$RANDOM}" ;;
+        long-openapi)
+            LEASEHOLD_FULL=1 suite "$1" "Python, Java, Go, Ruby, PHP" tests/suites/openapi/run --seed "${LEASEHOLD_SEED:-$RANDOM}"
+            ;;
         long-browser)
             LEASEHOLD_FULL=1 browser_suite "$1"
             LEASEHOLD_FULL=1 browser_suite healthy-traffic
@@ -251,7 +253,10 @@ run_full_part() {
             suite portable-tests nextest tests/suites/portable/run test
             ;;
         rustdoc) suite "$1" "" env RUSTDOCFLAGS="-D warnings" cargo doc --no-deps --locked -q ;;
-        advisories) suite "$1" "Python tools" "$python_tools/bin/cargo-deny" --all-features check advisories ;;
+        advisories)
+            suite rustsec "Python tools" "$python_tools/bin/cargo-deny" --all-features check advisories
+            suite osv "osv-scanner, Java" scan_lock_files
+            ;;
         packages)
             suite dist "" cargo build --profile dist --locked -q -p leasehold
             LEASEHOLD_FULL=1 suite "$1" "$PACKAGING_NEEDS, CAP_SYS_ADMIN" \

@@ -127,6 +127,7 @@ install_tool() {
         nextest) conda_tool "$1" nextest cargo-nextest ;;
         Helm) conda_tool "$1" helm helm ;;
         actionlint) conda_tool "$1" actionlint actionlint ;;
+        osv-scanner) conda_tool "$1" osv-scanner osv-scanner ;;
         Node.js) conda_tool "$1" node node npm npx ;;
         Go) conda_tool "$1" go go gofmt golangci-lint ;;
         etcd)

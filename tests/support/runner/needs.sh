@@ -27,6 +27,8 @@ declare -A PACKAGES=(
     [Prometheus]=prometheus
     [Chromium]=chromium-headless-shell
     [Java]="default-jdk-headless maven libpostgresql-jdbc-java"
+    [Ruby]="ruby ruby-typhoeus"
+    [PHP]="php-cli php-curl php-mbstring php-guzzlehttp-guzzle"
     [uWSGI]="uwsgi-core uwsgi-plugin-python3"
     [packaging tools]="dpkg-dev lintian systemd adduser umoci skopeo"
     [nspawn]="systemd-container debootstrap"
@@ -40,6 +42,7 @@ declare -A CONDA_PACKAGES=(
     [nextest]="cargo-nextest=0.9.132"
     [Helm]="--no-deps kubernetes-helm=4"
     [actionlint]="--no-deps actionlint=1.7"
+    [osv-scanner]="osv-scanner=2.2"
     [Node.js]="nodejs=20"
     [Go]="go-nocgo=1.26 golangci-lint=2.12"
     [MySQL]="mysql-server=9.6"
@@ -50,7 +53,8 @@ declare -A CONDA_PACKAGES=(
 )
 
 # All that is installed without root, each after what it is installed with.
-TOOLS=("Rust linters" "Python tools" nextest actionlint Helm Node.js "npm packages" Go etcd "Rust for Wasm" MySQL MongoDB MinIO)
+TOOLS=("Rust linters" "Python tools" nextest actionlint osv-scanner Helm Node.js "npm packages" Go etcd "Rust for Wasm"
+    MySQL MongoDB MinIO)
 
 # What nobody can install, and why it may be missing.
 declare -A PRIVILEGES=(
@@ -117,12 +121,16 @@ probe() {
         Prometheus) on_path prometheus promtool ;;
         Chromium) [ -n "$(find_chromium)" ] ;;
         Java) on_path javac mvn && [ -f /usr/share/java/postgresql.jar ] ;;
+        Ruby) ruby -e 'require "typhoeus"' ;;
+        PHP) php -r 'require "GuzzleHttp/autoload.php"; curl_version(); mb_strlen("");' ;;
         uWSGI) on_path uwsgi && [ -f /usr/lib/uwsgi/plugins/python3_plugin.so ] ;;
         "packaging tools") on_path dpkg-shlibdeps lintian systemd-analyze adduser umoci skopeo ;;
         nspawn) on_path systemd-nspawn debootstrap ;;
         ZooKeeper) [ -f /usr/share/java/zookeeper.jar ] ;;
         "Rust linters") cargo fmt --version && cargo clippy --version ;;
-        "Python tools" | nextest | actionlint | Helm | Node.js | Go | etcd | MySQL | MongoDB | MinIO) is_installed "$1" ;;
+        "Python tools" | nextest | actionlint | osv-scanner | Helm | Node.js | Go | etcd | MySQL | MongoDB | MinIO)
+            is_installed "$1"
+            ;;
         "npm packages") is_installed "$1" && [ -d tests/node_modules ] ;;
         "Rust for Wasm")
             [ -d "$(rustc --print target-libdir --target wasm32-unknown-unknown)" ] || is_installed "$1"

@@ -11,7 +11,7 @@ from pathlib import Path
 TOP = Path(__file__).resolve().parents[3]
 PRELUDE = """
 set -euo pipefail
-for part in scratch environment suites needs install rust full smoke; do
+for part in scratch environment suites needs install rust advisories full smoke; do
     source tests/support/runner/$part.sh
 done
 make_scratch
@@ -105,6 +105,23 @@ class Runner(unittest.TestCase):
         workflow = (TOP / ".github/workflows/full.yml").read_text()
         self.assertIn("bite", parts)
         self.assertEqual(re.findall(r"(?m)^ +- ([a-z-]+)$", workflow), parts)
+
+    def test_the_scanner_gets_what_maven_resolves_and_a_failure_of_either_counts(self):
+        script = r"""
+            tools=tools
+            git() { printf '%s\n' Cargo.lock java/pom.xml; }
+            mvn() {
+                printf '%s\n' own:project:jar:1 '+- a:b:jar:2:compile (optional)' \
+                    '|  \- c:d:jar:linux:3:test' >tree
+            }
+            osv-scanner() { echo "$*"; cat java/pom.xml; }
+        """
+        output = self.output(script + "scan_lock_files")
+        self.assertRegex(output, r"--lockfile Cargo.lock --lockfile gradle.lockfile:\S+/java/pom")
+        self.assertEqual(output.splitlines()[1:], ["a:b:2=", "c:d:3="])
+        for program in ["mvn", "osv-scanner"]:
+            failure = f'{program}() {{ false; }}; touch tree; suite scan "" scan_lock_files'
+            self.output(f"{script}{failure}; report true", code=1)
 
     def test_a_test_cannot_be_ignored_without_a_known_need(self):
         for reason in ["", "flaky", "needs Rediss", "needs nginx and Redis"]:
