@@ -22,6 +22,8 @@ WAIT_MS_MAX = 5
 TIMEOUT_MS_MIN = 20_000
 # The defaults of the settings.
 TTL_MS = (500, 86_400_000)
+# The schema starts at 0, which removes the target.
+HOLD_TARGET_MS_MIN = 50
 
 NAME_BYTES = {
     "resource": 512,
@@ -49,6 +51,11 @@ def cut(text, bytes_max):
     return text.encode()[:bytes_max].decode(errors="ignore")
 
 
+def fit_text(value: object) -> object:
+    """Names cannot have these control characters, but PHP would misread a pattern that said so."""
+    return re.sub(r"[\x80-\x9f]", "x", value) if isinstance(value, str) else value
+
+
 def fit_metadata(pairs):
     room = METADATA_BYTES
     kept = {}
@@ -61,6 +68,7 @@ def fit_metadata(pairs):
 
 
 def fit_field(name, value):
+    value = fit_text(value)
     if isinstance(value, float) and value.is_integer():
         # The schema's integers include 1e15, which the service does not take for exact.
         value = int(value)
@@ -69,14 +77,17 @@ def fit_field(name, value):
     if is_count(value) and name in ("ttl_ms", "claim_ms"):
         low = TTL_MS[0] if name == "ttl_ms" else 1
         return min(max(value, low), TTL_MS[1])
+    if is_count(value) and name == "hold_target_ms" and value != 0:
+        return max(value, HOLD_TARGET_MS_MIN)
     if name == "metadata" and isinstance(value, dict):
         return fit_metadata(value)
     if name == "pattern" and isinstance(value, str):
         # One star is valid wherever it stands.
         before, star, after = cut(value, NAME_BYTES["resource"]).partition("*")
         pattern = before + star + after.replace("*", "")
-        # The service refuses what looks like a slip: spaces around it, a mark, a last slash.
-        return re.sub(r"\A\s|\ufeff|[\s/]\Z", "x", pattern)
+        # The service refuses control characters, and what looks like a slip: spaces around the
+        # pattern, a byte order mark, a last slash.
+        return re.sub(r"[\x00-\x1f\x7f]|\A\s|\ufeff|[\s/]\Z", "x", pattern)
     if name == "settings" and isinstance(value, dict):
         fits = len(value) <= SETTINGS_KEYS and len(json.dumps(value)) <= SETTINGS_BYTES
         return fit(value) if fits else {}
@@ -88,7 +99,7 @@ def fit(value):
         return {name: fit_field(name, inner) for name, inner in value.items()}
     if isinstance(value, list):
         return [fit(inner) for inner in value]
-    return value
+    return fit_text(value)
 
 
 def spoil(value: object) -> object:
@@ -273,6 +284,8 @@ def before_call(context, case, kwargs):
     if case.meta is not None and case.meta.generation.mode == GenerationMode.POSITIVE:
         if isinstance(case.body, (dict, list)):
             case.body = fit(case.body)
+        for part in (case.headers, case.query):
+            part.update({name: fit_text(value) for name, value in part.items()})
         fit_headers(case.headers, case.body)
         fit_query(case.path, case.query)
         turn = next(turns)
