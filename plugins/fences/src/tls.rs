@@ -2,9 +2,9 @@
 
 use crate::error::Error;
 use leasehold_util::pem::ca_certificates;
-use leasehold_util::tls::{builder, client};
+use leasehold_util::tls::{builder, client, provider};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{WebPkiSupportedAlgorithms, ring, verify_tls13_signature_with_raw_key};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, SignatureScheme};
 use std::path::Path;
@@ -20,7 +20,7 @@ pub(crate) fn config(ca_file: Option<&Path>) -> Result<ClientConfig, Error> {
 
 /// Encrypts, and accepts any certificate. Only for a client that would accept no TLS at all.
 pub(crate) fn unverified() -> ClientConfig {
-    let any = AnyCertificate(ring::default_provider().signature_verification_algorithms);
+    let any = AnyCertificate(provider().signature_verification_algorithms);
     builder().dangerous().with_custom_certificate_verifier(Arc::new(any)).with_no_client_auth()
 }
 

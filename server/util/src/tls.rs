@@ -25,6 +25,10 @@ pub const HANDSHAKE: u8 = 0x16;
 
 /// The one implementation of the algorithms.
 #[must_use]
+#[expect(
+    deprecated,
+    reason = "ring lacks post-quantum algorithms, but aws-lc would add minutes to each build"
+)]
 pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }

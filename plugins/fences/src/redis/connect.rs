@@ -43,7 +43,7 @@ impl Server {
 
     pub(crate) async fn connect(&self) -> Result<MultiplexedConnection, Error> {
         // The redis crate uses the process-wide crypto provider.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        let _ = (*leasehold_util::tls::provider()).clone().install_default();
         let config = AsyncConnectionConfig::new()
             .set_connection_timeout(Some(CONNECT_TIMEOUT))
             .set_response_timeout(Some(ANSWER_TIMEOUT));

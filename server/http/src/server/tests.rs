@@ -237,6 +237,36 @@ async fn heads_that_cannot_be_read_get_the_one_shape() {
     assert_eq!(running.count(unreadable).await, 2);
 }
 
+/// A proxy and the node could otherwise disagree about where a request ends.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_with_wrong_framing_is_refused() {
+    let running = running_with(|settings| settings.body_timeout = HOUR).await;
+    let head = "POST /v1/acquire-lock HTTP/1.1\r\nHost: localhost\r\n\
+                Content-Type: application/json\r\nTransfer-Encoding: chunked\r\n\r\n";
+    let body = r#"{"resource":"r","client_id":"c","ttl_ms":10000}"#;
+    let size = format!("{:x}", body.len());
+    let long = "x".repeat(20_000);
+    for request in [
+        format!("{head}{size}\r\n{body}\r\n0\r\n\n"),
+        format!("{head}{size}\r\n{body}\r\n0\r\nx: y\n\r\n"),
+        format!("{head}{size};{long}\r\n{body}\r\n0\r\n\r\n"),
+        format!("{head}{size}\r\n{body}\r\n0\r\nx: {long}\r\n\r\n"),
+        format!("GET /livez HTTP/1.1\r\nHost: localhost\r\n{}: y\r\n\r\n", "x".repeat(70_000)),
+    ] {
+        let answer = running.connect().await.exchange(&request).await;
+        assert!(matches!(answer.status, 400 | 431), "{request:.200}: {answer:?}");
+        assert!(answer.body.contains("urn:leasehold:problem:"), "{request:.200}: {answer:?}");
+    }
+    running.hold("r").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_address_that_ends_in_v1_is_named_as_the_mistake() {
+    let running = running().await;
+    let answer = running.connect().await.exchange(&get("/v1/v1/stats")).await;
+    assert!(answer.status == 404 && answer.body.contains("remove /v1"), "{answer:?}");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn heads_that_do_not_arrive_are_not_waited_for() {
     let running = running().await;

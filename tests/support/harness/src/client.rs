@@ -81,6 +81,7 @@ impl Client {
         let Some(authority) = authority else { return self };
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(CertificateDer::from_pem_file(authority));
+        #[expect(deprecated, reason = "the build has only one provider, and this picks it")]
         let config = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
         let tls = ClientConnection::new(config.into(), "localhost".try_into().expect("a name"));
         Self {
