@@ -49,6 +49,7 @@ pub(super) fn build<'r>(routes: impl Iterator<Item = &'r Route>) -> Value {
             "securitySchemes": { "bearer": { "type": "http", "scheme": "bearer" } },
         },
     });
+    super::generators::suit(&mut document["components"]["schemas"]);
     examples::add_to(&mut document);
     document
 }

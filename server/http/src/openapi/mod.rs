@@ -3,6 +3,7 @@
 
 mod document;
 mod examples;
+mod generators;
 mod problems;
 #[cfg(test)]
 mod tests;

@@ -123,6 +123,49 @@ fn every_integer_that_can_exceed_32_bits_says_so() {
     assert!(wide > 0, "there are such integers");
 }
 
+/// A generated C# client does not compile with a bound that its `long` cannot hold.
+#[test]
+fn every_bound_fits_a_signed_integer() {
+    walk(&served(), &mut |map| {
+        let maximum = map.get("maximum").and_then(Value::as_u64);
+        assert!(maximum.is_none_or(|maximum| i64::try_from(maximum).is_ok()), "{map:?}");
+    });
+}
+
+/// The generated clients for C# and PHP cannot read or write any other union.
+#[test]
+fn every_union_has_a_discriminator() {
+    walk(&served(), &mut |map| {
+        assert!(!map.contains_key("anyOf"), "{map:?}");
+        if let Some(Value::Array(branches)) = map.get("oneOf") {
+            let mapping = map["discriminator"]["mapping"].as_object().expect("a discriminator");
+            let is_mapped = |branch: &Value| mapping.values().any(|it| *it == branch["$ref"]);
+            assert!(branches.iter().all(is_mapped), "{map:?}");
+        }
+    });
+}
+
+/// PHP knows no `\u`, and matches bytes. Ruby confuses a field `pattern` with that field's pattern.
+#[test]
+fn every_pattern_works_in_generated_clients() {
+    walk(&served(), &mut |map| match map.get("pattern") {
+        Some(Value::String(pattern)) => {
+            let is_wide = [r"\u", r"\x8", r"\x9"].iter().any(|it| pattern.contains(it));
+            assert!(pattern.is_ascii() && !is_wide, "{pattern}");
+        }
+        Some(field) => assert!(field.get("pattern").is_none(), "{field}"),
+        None => {}
+    });
+}
+
+/// A generated Go client does not compile with such a default.
+#[test]
+fn no_default_is_an_object_or_a_list() {
+    walk(&served()["components"], &mut |map| {
+        assert!(map.get("default").is_none_or(|it| !it.is_object() && !it.is_array()), "{map:?}");
+    });
+}
+
 /// Pronouns, question words and prepositions. "Whether" is the usual opening for a boolean.
 const RIDDLE_OPENINGS: &str = "it its they their those these that nobody somebody everybody \
     what which who whom whose why how when where \
@@ -304,8 +347,13 @@ fn names(document: &Value) -> BTreeMap<String, BTreeSet<String>> {
 const RELEASED: &str = include_str!("../../../../tests/data/openapi-0.7.0.txt");
 
 /// What has been removed on purpose since that release. The changelog says what to use instead.
-const REMOVED: [&str; 4] =
-    ["Grant2", "Lock.holder_principals", "LockSummary.holder_principals", "Why.holder_principals"];
+const REMOVED: [&str; 5] = [
+    "DomainPage",
+    "Grant2",
+    "Lock.holder_principals",
+    "LockSummary.holder_principals",
+    "Why.holder_principals",
+];
 
 #[test]
 fn no_released_name_or_field_has_left_by_accident() {

@@ -5,17 +5,18 @@ use actix_web::http::header::{self, HeaderMap};
 use leasehold_convert::ApiError;
 use leasehold_wire::api::{Code, Problem};
 
+const JSON: &str = "application/json";
+const PROBLEM: &str = "application/problem+json";
+
 impl Gives {
     fn ranges(self) -> &'static [&'static str] {
         match self {
-            Self::Json => &["*/*", "application/*", "application/json", "application/problem+json"],
-            // JSON is allowed too: a client may list only the type of the problems.
-            Self::Events => {
-                &["*/*", "text/*", "text/event-stream", "application/*", "application/json"]
-            }
+            Self::Json => &["*/*", "application/*", JSON, PROBLEM],
+            // JSON is allowed too: a generated client may list only the type of the problems.
+            Self::Events => &["*/*", "text/*", "text/event-stream", "application/*", JSON, PROBLEM],
             Self::Html | Self::Dashboard => &["text/html"],
-            Self::Text => &["*/*", "text/*", "text/plain", "application/json"],
-            Self::File => &["*/*", "application/*", "application/octet-stream", "application/json"],
+            Self::Text => &["*/*", "text/*", "text/plain", JSON, PROBLEM],
+            Self::File => &["*/*", "application/*", "application/octet-stream", JSON, PROBLEM],
         }
     }
 
@@ -112,7 +113,9 @@ mod tests {
 
     #[test]
     fn a_stream_is_for_those_who_take_one() {
-        for (value, good) in [("text/event-stream", true), ("text/html", false), ("*/*", true)] {
+        for (value, good) in
+            [("text/event-stream", true), ("text/html", false), ("*/*", true), (PROBLEM, true)]
+        {
             let mut headers = HeaderMap::new();
             headers.insert(header::ACCEPT, HeaderValue::from_static(value));
             assert_eq!(check(&headers, Gives::Events).is_ok(), good, "{value}");

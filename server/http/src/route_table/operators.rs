@@ -10,7 +10,7 @@ use crate::router::{Class, Gives, Mark, Parameter, Route};
 use leasehold_access::Permission;
 use leasehold_wire::api::schema::Schemas;
 use leasehold_wire::api::{self, Code};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 pub(super) fn rows() -> Vec<Row> {
     vec![
@@ -132,7 +132,7 @@ fn domain_name() -> Parameter {
 }
 
 fn one_or_all(schemas: &mut Schemas) -> Value {
-    let one = schemas.answer::<api::Domain<'static>>();
-    let all = schemas.answer::<api::Page<'static, api::Domain<'static>>>();
-    json!({ "anyOf": [one, all] })
+    schemas.either_answer::<api::Domain<'static>, api::Page<'static, api::Domain<'static>>>(
+        "The settings of the named domain, or else a page with `items`.",
+    )
 }

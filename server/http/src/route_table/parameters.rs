@@ -29,7 +29,7 @@ pub(super) fn domain(description: &'static str) -> Parameter {
         "type": "string",
         "minLength": 1,
         "maxLength": RESOURCE_MAX,
-        "pattern": r"^[^/\u0000-\u001f\u007f-\u009f]*$",
+        "pattern": r"^[^/\x00-\x1f\x7f]*$",
     });
     query("domain", description, schema)
 }

@@ -16,10 +16,8 @@ pub struct PolicyFacts {
     #[schemars(with = "PreviousGrant")]
     pub previous: Option<PreviousGrant>,
     /// The time that the request has spent in the queue, in milliseconds.
-    #[schemars(range(max = u64::MAX))]
     pub waited_ms: u64,
     /// The age of the grant that is being renewed, in milliseconds; 0 for an acquire.
-    #[schemars(range(max = u64::MAX))]
     pub held_ms: u64,
     /// The number of semaphore permits that the request gives, if any.
     #[serde(deserialize_with = "given", skip_serializing_if = "Option::is_none")]
@@ -46,7 +44,6 @@ pub struct PreviousGrant {
     /// The reason why the grant ended.
     pub how: crate::api::EndedHow,
     /// The time when the grant ended, in milliseconds since 1970.
-    #[schemars(range(max = u64::MAX))]
     pub ended_ms: u64,
 }
 

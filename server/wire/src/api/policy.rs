@@ -129,11 +129,9 @@ pub struct PolicyRequest {
     pub mode: Mode,
     /// The time to live, in milliseconds; default: 10000.
     #[serde(default)]
-    #[schemars(range(max = u64::MAX))]
     pub ttl_ms: u64,
     /// The longest time that the request would wait in the queue, in milliseconds.
     #[serde(default)]
-    #[schemars(range(max = u64::MAX))]
     pub wait_ms: u64,
     /// The priority in the queue; a higher one is served first.
     #[serde(default)]
@@ -143,7 +141,6 @@ pub struct PolicyRequest {
     pub metadata: Metadata<'static>,
     /// The time when the request arrived, in milliseconds since 1970. Default: now.
     #[serde(default)]
-    #[schemars(range(max = u64::MAX))]
     pub received_ms: u64,
 }
 
@@ -203,13 +200,10 @@ pub struct PolicyLoad {
     #[schemars(range(max = u32::MAX))]
     pub node_limit: u32,
     /// The median latency of recent acquires, in microseconds.
-    #[schemars(range(max = u64::MAX))]
     pub p50_us: u64,
     /// The 99th percentile latency of recent acquires, in microseconds.
-    #[schemars(range(max = u64::MAX))]
     pub p99_us: u64,
     /// The number of log entries that are not applied yet.
-    #[schemars(range(max = u64::MAX))]
     pub raft_lag: u64,
 }
 
@@ -234,10 +228,8 @@ pub struct PolicyHolder {
     /// The client id of the holder.
     pub client_id: String,
     /// The time since the lock was granted, in milliseconds.
-    #[schemars(range(max = u64::MAX))]
     pub held_ms: u64,
     /// The remaining time of the holder's lease, in milliseconds.
-    #[schemars(range(max = u64::MAX))]
     pub remaining_ms: u64,
 }
 

@@ -26,8 +26,9 @@ pub const EXACT_MAX: u64 = (1 << 53) - 1;
 /// The longest address of a node, in bytes.
 pub const ADDR_MAX: u32 = 261;
 
-/// Text without control characters, in the dialect that all readers of JSON Schema share.
-pub const NO_CONTROL: &str = r"^[^\u0000-\u001f\u007f-\u009f]*$";
+/// Text without ASCII's control characters. The service refuses the others too, but PHP matches bytes,
+/// and would take a part of `ß` for such a character.
+pub const NO_CONTROL: &str = r"^[^\x00-\x1f\x7f]*$";
 /// The id of a lease: 32 hexadecimal digits in lower case.
 pub const HEX_ID: &str = "^[0-9a-f]{32}$";
 
@@ -65,6 +66,22 @@ impl Schemas {
     /// A reference to the schema of something that clients get.
     pub fn answer<T: JsonSchema>(&mut self) -> Value {
         self.answers.subschema_for::<T>().to_value()
+    }
+
+    /// A reference to one object for an answer that is an `A` or a `B`. It has the fields of both, and
+    /// requires none. For a union, most generators write a client that fails to compile or to read it.
+    pub fn either_answer<A: JsonSchema, B: JsonSchema>(&mut self, description: &str) -> Value {
+        let mut properties = Map::new();
+        for mut form in [A::json_schema(&mut self.answers), B::json_schema(&mut self.answers)] {
+            if let Some(Value::Object(fields)) = form.remove("properties") {
+                properties.extend(fields);
+            }
+        }
+        let name = format!("{}Or{}", A::schema_name(), B::schema_name());
+        let reference = json_schema!({ "$ref": format!("#/components/schemas/{name}") });
+        let both = json_schema!({ "type": "object", "description": description, "properties": properties });
+        self.answers.definitions_mut().insert(name, both.to_value());
+        reference.to_value()
     }
 
     /// All schemas that were referred to, by name.
@@ -226,7 +243,7 @@ pub fn peer_addr(_: &mut SchemaGenerator) -> Schema {
         "minLength": 1,
         "maxLength": ADDR_MAX,
         "pattern": concat!(
-            r"^[^\u0000-\u0020\u007f-\u009f/@]+:",
+            r"^[^\x00-\x20\x7f/@]+:",
             "(6553[0-5]|655[0-2][0-9]|65[0-4][0-9]{2}|6[0-4][0-9]{3}|[1-5][0-9]{4}|[1-9][0-9]{0,3})$"
         ),
     })
