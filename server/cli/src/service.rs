@@ -3,13 +3,15 @@
 use crate::failure::Failure;
 use crate::output::{self, Output};
 use crate::{args, notice};
+use clap::builder::{OsStringValueParser, TypedValueParser};
 use clap::{Arg, ArgMatches, Args as _, Command};
-use leasehold_client::{Answer, BootInstant, Builder, Client, Error};
+use leasehold_client::{
+    Answer, BootInstant, Builder, Client, Error, addresses, trimmed, unless_blank,
+};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 use std::fmt::Display;
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -48,11 +50,11 @@ pub(crate) struct Connection {
     pub(crate) credential_command: Option<String>,
     /// A file with your secret or JWT; alternatively, put the value in LEASEHOLD_CREDENTIAL
     /// [env: LEASEHOLD_CREDENTIAL_FILE]
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", value_parser = any_path())]
     pub(crate) credential_file: Option<PathBuf>,
     /// The CA certificates to trust for HTTPS, instead of the system's [env:
     /// LEASEHOLD_SERVER_CA]
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", value_parser = any_path())]
     server_ca: Option<PathBuf>,
     /// The client certificate for mTLS [env: LEASEHOLD_CLIENT_CERT]
     #[arg(long, value_name = "FILE")]
@@ -115,7 +117,7 @@ impl Credential {
     /// A flag overrides every variable.
     pub(crate) fn of(given: &ArgMatches) -> Result<Self, Failure> {
         let flags: Connection = args::parsed(given)?;
-        match (flags.credential_file, flags.credential_command) {
+        match (flags.credential_file.and_then(unless_blank), flags.credential_command) {
             (Some(_), Some(_)) => Err(Failure::Usage(
                 "give --credential-file or --credential-command, not both".to_owned(),
             )),
@@ -137,8 +139,13 @@ impl Credential {
     }
 }
 
+/// Unlike clap's own parser, it takes an empty path, which means that the flag is left out.
+fn any_path() -> impl TypedValueParser<Value = PathBuf> {
+    OsStringValueParser::new().map(PathBuf::from)
+}
+
 fn path_in(variable: &str) -> Option<PathBuf> {
-    std::env::var_os(variable).filter(|path| !path.is_empty()).map(PathBuf::from)
+    unless_blank(std::env::var_os(variable)?.into())
 }
 
 /// A client of the service, and the output format.
@@ -190,7 +197,7 @@ impl Service {
         let generated_ca = secrets.as_ref().map(|dir| dir.join("ca.pem"));
         let mut builder = Client::builder()
             .servers(servers)
-            .client_id(client_id.unwrap_or_else(own_label))
+            .client_id(client_id.filter(|it| !it.trim().is_empty()).unwrap_or_else(own_label))
             .attempt_timeout(attempt);
         if let Some(url) = variable(PROXY)?.and_then(|url| trimmed(&url)) {
             builder = builder.proxy(url);
@@ -205,7 +212,8 @@ impl Service {
             Credential::Command(command) => builder.credential_command(command),
         };
         builder = with_headers(builder, flags.header)?;
-        let ca_file = flags.server_ca.or_else(|| path_in(SERVER_CA)).or(generated_ca);
+        let ca_file =
+            flags.server_ca.and_then(unless_blank).or_else(|| path_in(SERVER_CA)).or(generated_ca);
         let certificate = flags.client_cert.or_else(|| path_in(CLIENT_CERT));
         let key = flags.client_key.or_else(|| path_in(CLIENT_KEY));
         if let Some(path) = ca_file {
@@ -263,16 +271,14 @@ fn with_headers(mut builder: Builder, flags: Vec<String>) -> Result<Builder, Fai
     let of_flags = flags.into_iter().map(|line| ("--header", line));
     for (source, line) in of_variable.chain(of_flags) {
         let wrong = |why: &str| Err(Failure::Usage(format!("{source} has {why}")));
-        let (name, value) = line.split_once(':').unwrap_or_default();
-        // An unset variable or missing quotes leave the value out.
-        if value.trim().is_empty() {
+        let Some((name, value)) = line.split_once(':') else {
             return wrong("a header without a value: write 'Name: value'");
-        }
+        };
         // A shell keeps `\n` in ordinary quotes as two characters.
         if value.split_once(r"\n").is_some_and(|(_, rest)| rest.contains(": ")) {
             return wrong(r"`\n` between two headers: give each header a line or a flag");
         }
-        builder = builder.header(name.trim(), value.trim());
+        builder = builder.header(name.trim(), value);
     }
     Ok(builder)
 }
@@ -305,37 +311,12 @@ pub(crate) fn servers(
 ) -> Result<Vec<String>, Failure> {
     let flags: Connection = args::parsed(given)?;
     if !flags.server.is_empty() {
-        return Ok(flags.server.iter().flat_map(|list| urls(list)).collect());
+        return Ok(flags.server.iter().flat_map(|list| addresses(list)).collect());
     }
-    let named = urls(&variable(SERVER)?.unwrap_or_default());
+    let named = addresses(&variable(SERVER)?.unwrap_or_default());
     let default = if flags.secrets_dir().is_some() { DEFAULT_TLS_SERVER } else { DEFAULT_SERVER };
     let fallback = fallback.unwrap_or_else(|| default.to_owned());
     Ok(if named.is_empty() { vec![fallback] } else { named })
-}
-
-fn urls(list: &str) -> Vec<String> {
-    list.split(',').map(str::trim).filter(|one| !one.is_empty()).map(url).collect()
-}
-
-/// Reads the address that a node prints, and one from the browser's address bar.
-fn url(typed: &str) -> String {
-    let Some((scheme, rest)) = typed.split_once("://") else {
-        // To another machine, plain HTTP could give a credential away.
-        let address = typed.parse::<SocketAddr>();
-        let local_port = typed.strip_prefix("localhost:").and_then(|it| it.parse::<u16>().ok());
-        let is_local = address.is_ok_and(|it| it.ip().is_loopback()) || local_port.is_some();
-        return if is_local { format!("http://{typed}") } else { typed.to_owned() };
-    };
-    let path = rest.split(['?', '#']).next().unwrap_or(rest);
-    let of_page = path.rsplit_once('/').and_then(|(folder, page)| {
-        // Behind a gateway, `/ui/prod` may be the prefix of a node, but no prefix has a query.
-        let is_page = page.is_empty() || path != rest;
-        folder.strip_suffix("/ui").filter(|_node| is_page)
-    });
-    match path.strip_suffix("/ui").or(of_page) {
-        Some(node) => format!("{scheme}://{node}"),
-        None => typed.to_owned(),
-    }
 }
 
 /// A file or a header that is wrong is a wrong use of the command.
@@ -346,12 +327,6 @@ fn of_setting(error: Error) -> Failure {
         }
         _ => error.into(),
     }
-}
-
-/// Strips a byte order mark and surrounding whitespace.
-fn trimmed(text: &str) -> Option<String> {
-    let credential = text.trim_start_matches('\u{feff}').trim();
-    (!credential.is_empty()).then(|| credential.to_owned())
 }
 
 pub(crate) fn variable(name: &str) -> Result<Option<String>, Failure> {
@@ -387,30 +362,5 @@ mod tests {
         };
         assert_eq!(named(&["--server", "a, b,", "--server", "c"]), ["a", "b", "c"]);
         assert_eq!(named(&["--server", ""]), [""; 0]);
-    }
-
-    #[test]
-    fn a_local_address_and_a_page_of_the_dashboard_name_their_node() {
-        for (typed, read) in [
-            ("127.0.0.1:7070", "http://127.0.0.1:7070"),
-            ("localhost:81", "http://localhost:81"),
-            ("[::1]:81", "http://[::1]:81"),
-            ("locks.example:7070", "locks.example:7070"),
-            ("http://a:1/ui", "http://a:1"),
-            ("http://a:1/ui/", "http://a:1"),
-            ("https://a/locks/ui/lock?resource=b/ui/c", "https://a/locks"),
-            ("https://a/ui/prod", "https://a/ui/prod"),
-            ("localhost:80@other.example", "localhost:80@other.example"),
-            ("https://ui/locks", "https://ui/locks"),
-            ("https://a/build-ui", "https://a/build-ui"),
-        ] {
-            assert_eq!(url(typed), read);
-        }
-    }
-
-    #[test]
-    fn a_credential_loses_its_byte_order_mark_and_its_line_end() {
-        assert_eq!(trimmed("\u{feff}sesame\r\n").as_deref(), Some("sesame"));
-        assert_eq!(trimmed("\u{feff}\n"), None);
     }
 }

@@ -1,7 +1,7 @@
 //! Client settings.
 
 use crate::client::{Client, Inner, SPAN_MAX, Times};
-use crate::combine::Combiner;
+use crate::combiner::Combiner;
 use crate::credential::{Credential, Source};
 use crate::error::Error;
 use crate::headers;
@@ -11,6 +11,7 @@ use crate::proxy::Proxy;
 use crate::servers::Servers;
 use crate::shutdown::Shutdown;
 use crate::transport::{OnWarning, TraceContext, Transport};
+use crate::turns::Turns;
 use leasehold_util::reload::Reloaded;
 use leasehold_util::{pem, tls};
 use rustls::RootCertStore;
@@ -19,7 +20,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Settings of a [`Client`]; start with [`Client::builder`].
+/// The default limit of one attempt. A node that works answers sooner, even through an election.
+const ATTEMPT_MAX: Duration = Duration::from_secs(5);
+
+/// Settings of a [`Client`]; start with [`Client::builder`]. An empty text counts as left out.
 #[derive(Clone)]
 pub struct Builder {
     servers: Vec<String>,
@@ -40,7 +44,7 @@ impl Default for Builder {
     fn default() -> Self {
         let times = Times {
             budget: Duration::from_secs(15),
-            attempt: Duration::from_secs(5),
+            attempt: ATTEMPT_MAX,
             connect: Duration::from_secs(2),
             silence: Duration::from_secs(45),
         };
@@ -87,9 +91,11 @@ impl Client {
 }
 
 impl Builder {
-    /// Adds a node, such as `http://127.0.0.1:7070`. Any node serves any call. The client starts
-    /// with the first, prefers the leader once known, and fails over when a node is unreachable,
-    /// unavailable or silent, also during a wait or a watch. It contacts no other address.
+    /// Adds a node, such as `http://127.0.0.1:7070`, or several with commas between them.
+    ///
+    /// Any node serves any call. The client starts with the first, prefers the leader once known,
+    /// and fails over when a node is unreachable, unavailable or silent, also during a wait or a
+    /// watch. It contacts no other address.
     #[must_use]
     pub fn server(mut self, url: impl Into<String>) -> Self {
         self.servers.push(url.into());
@@ -106,14 +112,14 @@ impl Builder {
     /// The client's label, 1 to 256 bytes. Default: one that is unique to this client.
     #[must_use]
     pub fn client_id(mut self, client_id: impl Into<String>) -> Self {
-        self.client_id = Some(client_id.into());
+        self.client_id = Some(client_id.into()).filter(|it| !it.trim().is_empty());
         self
     }
 
     /// The credential, sent as a bearer token.
     #[must_use]
     pub fn credential(mut self, credential: impl Into<String>) -> Self {
-        self.credential = Some(Source::Text(credential.into()));
+        self.credential = trimmed(&credential.into()).map(Source::Text);
         self
     }
 
@@ -121,7 +127,7 @@ impl Builder {
     /// secret or a token can be replaced under a held lock.
     #[must_use]
     pub fn credential_file(mut self, path: impl Into<PathBuf>) -> Self {
-        self.credential = Some(Source::File(path.into()));
+        self.credential = unless_blank(path.into()).map(Source::File);
         self
     }
 
@@ -139,7 +145,7 @@ impl Builder {
     /// A PEM file with the authorities to trust for `https`. Default: those of the machine.
     #[must_use]
     pub fn ca_file(mut self, path: impl Into<PathBuf>) -> Self {
-        self.ca_file = Some(path.into());
+        self.ca_file = unless_blank(path.into());
         self
     }
 
@@ -153,7 +159,7 @@ impl Builder {
     /// Connects through this proxy: `http://[USER:PASSWORD@]HOST:PORT`. `HTTP_PROXY` is ignored.
     #[must_use]
     pub fn proxy(mut self, url: impl Into<String>) -> Self {
-        self.proxy = Some(url.into());
+        self.proxy = trimmed(&url.into());
         self
     }
 
@@ -243,7 +249,8 @@ impl Builder {
     /// Builds the client without connecting. [`Error::Invalid`] names a wrong setting.
     pub fn build(self) -> Result<Client, Error> {
         let servers = Servers::parse(&self.servers)?;
-        let headers = headers::parse(&self.headers, self.credential.is_some())?;
+        let headers =
+            headers::parse(&self.headers, self.credential.is_some(), self.proxy.is_some())?;
         self.warn_of_plain_text(&servers);
         let on_warning = self.on_warning;
         let credential =
@@ -264,7 +271,7 @@ impl Builder {
         let is_plain = servers.bases().iter().all(|base| base.starts_with("http://"));
         let tls = tls::client_with(roots.or_else(|| is_plain.then(RootCertStore::empty)), own);
         let client_id = self.client_id.unwrap_or_else(own_label);
-        if client_id.is_empty() || client_id.len() > 256 {
+        if client_id.len() > 256 {
             return Err(Error::invalid("client_id", "the client id must have 1 to 256 bytes"));
         }
         let proxy = self.proxy.as_deref().map(Proxy::parse).transpose()?;
@@ -278,6 +285,7 @@ impl Builder {
             servers,
             transport,
             combiner,
+            turns: Turns::default(),
             times: self.times,
             shutdown: Shutdown::default(),
             leftovers: Leftovers::default(),
@@ -287,6 +295,19 @@ impl Builder {
         let (client_id, budget) = (client_id.into(), self.times.budget);
         Ok(Client { inner: Arc::new(inner), client_id, budget, fail_fast: None })
     }
+}
+
+/// Strips a byte order mark and surrounding whitespace. `None` if nothing is left.
+#[must_use]
+pub fn trimmed(text: &str) -> Option<String> {
+    let rest = text.trim_start_matches('\u{feff}').trim();
+    (!rest.is_empty()).then(|| rest.to_owned())
+}
+
+/// `None` for an empty path, which is what an unset variable leaves.
+#[must_use]
+pub fn unless_blank(path: PathBuf) -> Option<PathBuf> {
+    (!path.to_string_lossy().trim().is_empty()).then_some(path)
 }
 
 fn own_label() -> String {

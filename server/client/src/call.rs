@@ -1,9 +1,16 @@
 //! One call: attempts within a budget, on one server after the other.
+//!
+//! The first attempt of an acquire or a release may travel in a batch (`combiner`). Every other attempt
+//! goes alone, and an acquire then takes a turn (`turns`). After a failure, `retry` decides whether and
+//! when the call goes on, and `servers` chooses where.
+//!
+//! A repeat is safe because the request stays the same: an acquire has a request id, and a renewal or a
+//! release has a token. `docs/client-design.md` has the rules, which all clients share.
 
 use crate::answer::Answer;
 use crate::client::Client;
 use crate::clock::BootInstant;
-use crate::combine::{Combinable, Sent, Travel};
+use crate::combiner::{Sent, Travel};
 use crate::encode::{ms, with_query};
 use crate::error::Error;
 use crate::failure::Failure;
@@ -11,12 +18,14 @@ pub(crate) use crate::retry::Repeat;
 use crate::retry::{Attempt, Retries};
 use crate::servers::{Choice, Fault, OUTAGE_MIN};
 use crate::transport::{self, FullResponse};
+use crate::turns::LockCall;
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper::header::{ACCEPT, CONTENT_TYPE, HeaderMap, HeaderValue};
 use hyper::{Method, Request};
 use hyper_util::client::legacy::connect::{CaptureConnection, capture_connection};
+use leasehold_wire::api::Acquire;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fmt::Display;
@@ -54,8 +63,8 @@ pub(crate) struct Call {
     /// The time that a live server gets on top of every limit.
     work: Duration,
     pub(crate) sent: Arc<Sent>,
-    /// Set if its first attempt may share a request.
-    pub(crate) combinable: Option<Combinable>,
+    /// Set for an acquire and for a release.
+    pub(crate) lock_call: Option<LockCall>,
     /// Its caller outlasts every outage, so a refused certificate must not look like one.
     pub(crate) is_standby: bool,
     /// Receives the status of each answer, which no error has if a gateway sent it.
@@ -102,7 +111,7 @@ impl Call {
             request_id: None,
             work: Duration::ZERO,
             sent: Arc::default(),
-            combinable: None,
+            lock_call: None,
             is_standby: false,
             last_status: None,
         }
@@ -161,6 +170,20 @@ impl Call {
         self.wait_ends = wait_ends;
         self.request_id = Some(request_id.to_owned());
         self
+    }
+
+    pub(crate) fn has_wait(&self) -> bool {
+        self.wait_ends.is_some()
+    }
+
+    /// The same acquire as a try. `None` if the call has no wait.
+    pub(crate) fn without_wait(&self) -> Option<Self> {
+        self.wait_ends?;
+        let mut acquire: Acquire<'_> = serde_json::from_slice(&self.body).ok()?;
+        acquire.wait_ms = 0;
+        acquire.keep_place = false;
+        acquire.shed_early = false;
+        Self { wait_ends: None, ..self.clone() }.json(&acquire).ok()
     }
 
     /// Returns the local timeout of one attempt, and the timeout to send to the service.
@@ -224,21 +247,23 @@ impl Client {
         loop {
             let begun = Instant::now();
             let left = || deadline.saturating_duration_since(Instant::now());
-            let patience = self.patience(call, retries.failures);
+            let attempt_limit = self.attempt_limit(call, retries.failures);
             let is_first = retries.failures == 0;
             let travel =
                 if is_first { self.combine(call, left()).await } else { Travel::Alone(None) };
-            let choice = self.inner.servers.choice();
-            let outcome = match travel {
-                Travel::Shared(outcome) => outcome.and_then(read),
-                Travel::Alone(_place) => self.once(call, choice, patience, left(), read).await,
+            let (choice, outcome) = match travel {
+                Travel::Shared(outcome) => (self.inner.servers.choice(), outcome.and_then(read)),
+                Travel::Alone(_under_way) => {
+                    self.go_alone(call, attempt_limit, deadline, read).await
+                }
             };
             let failure = match outcome {
                 Ok(answer) => return Ok(answer),
                 Err(failure) => failure,
             };
+            self.inner.turns.learn_from(call, &failure);
             let waited = call.wait_ends.map(|_| begun.elapsed());
-            let pause = match retries.after(&Attempt { choice, patience, waited }, failure) {
+            let pause = match retries.after(&Attempt { choice, attempt_limit, waited }, failure) {
                 Err(Error::Unavailable { detail, .. })
                     if call.is_standby && retries.is_hopeless() =>
                 {
@@ -252,7 +277,7 @@ impl Client {
 
     /// The timeout of one attempt. With several servers it starts short, so that a frozen one
     /// cannot use up the budget. It doubles each round, so that slow calls finish.
-    pub(crate) fn patience(&self, call: &Call, failures: u32) -> Duration {
+    pub(crate) fn attempt_limit(&self, call: &Call, failures: u32) -> Duration {
         match call.repeat {
             Repeat::IfNothingWasDone => self.inner.times.attempt,
             Repeat::Reading | Repeat::Freely => self.brief(failures),
@@ -270,17 +295,17 @@ impl Client {
     }
 
     /// Makes one attempt, and fails over if the server cannot serve. A wait in the queue extends
-    /// `patience` but not `limit`.
+    /// `attempt_limit` but not `limit`.
     pub(crate) async fn once<T>(
         &self,
         call: &Call,
         choice: Choice,
-        patience: Duration,
+        attempt_limit: Duration,
         limit: Duration,
         read: Reader<'_, T>,
     ) -> Result<T, Failure> {
         let begun = Instant::now();
-        let outcome = self.attempt(call, choice, patience, limit).await.and_then(read);
+        let outcome = self.attempt(call, choice, attempt_limit, limit).await.and_then(read);
         let outcome = outcome.map_err(|failure| self.blame_dns(choice, failure));
         if outcome.as_ref().is_err_and(Failure::leaves_nothing) {
             call.sent.add(-1);
@@ -327,13 +352,13 @@ impl Client {
         choice: Choice,
         target: &str,
         media_type: &'static str,
-        patience: Duration,
+        attempt_limit: Duration,
     ) -> Result<(HeaderMap, Incoming), Failure> {
         let mut request = transport::request(self.inner.servers.base(choice), target)?;
         request.headers_mut().insert(ACCEPT, HeaderValue::from_static(media_type));
-        let opened = timeout(patience, self.inner.transport.stream(request)).await;
+        let opened = timeout(attempt_limit, self.inner.transport.stream(request)).await;
         opened
-            .unwrap_or_else(|_| Err(Failure::timed_out(patience, patience)))
+            .unwrap_or_else(|_| Err(Failure::timed_out(attempt_limit, attempt_limit)))
             .map_err(|failure| self.blame_dns(choice, failure))
             .inspect_err(|failure| self.fail_over(choice, failure))
     }
@@ -358,10 +383,10 @@ impl Client {
         &self,
         call: &Call,
         choice: Choice,
-        patience: Duration,
+        attempt_limit: Duration,
         limit: Duration,
     ) -> Result<Done, Failure> {
-        let (within, announced) = call.times(patience, limit);
+        let (within, announced) = call.times(attempt_limit, limit);
         if within.is_zero() {
             return Err(Failure::NotSent("timed out before the request could be sent".to_owned()));
         }
@@ -381,7 +406,7 @@ impl Client {
         let answered = tokio::select! {
             never = in_line, if call.wait_ends.is_some() => never,
             answered = timeout(within, self.inner.transport.send(request)) => answered,
-            () = self.silence(choice, patience), if call.wait_ends.is_some() || !call.work.is_zero() => {
+            () = self.silence(choice, attempt_limit), if call.wait_ends.is_some() || !call.work.is_zero() => {
                 return Err(Failure::Silent("timed out waiting for data from the server".to_owned()));
             }
         };
@@ -396,7 +421,7 @@ impl Client {
             Ok(Ok(whole)) if whole.status.is_success() => Ok(Done::new(sent, whole)),
             Ok(Ok(whole)) => Err(Failure::of_answer(whole.status, &whole.headers, &whole.body)),
             Ok(Err(failure)) => Err(failure),
-            Err(_) => Err(Failure::timed_out(within, patience)),
+            Err(_) => Err(Failure::timed_out(within, attempt_limit)),
         }
     }
 }

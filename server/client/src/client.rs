@@ -1,10 +1,11 @@
 //! The handle, and what all its calls share.
 
-use crate::combine::Combiner;
+use crate::combiner::Combiner;
 use crate::leftovers::Leftovers;
 use crate::servers::Servers;
 use crate::shutdown::Shutdown;
 use crate::transport::Transport;
+use crate::turns::Turns;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -45,6 +46,7 @@ pub(crate) struct Inner {
     pub(crate) transport: Transport,
     /// `None` if each call has a request of its own.
     pub(crate) combiner: Option<Combiner>,
+    pub(crate) turns: Turns,
     pub(crate) times: Times,
     pub(crate) shutdown: Shutdown,
     pub(crate) leftovers: Leftovers,

@@ -47,10 +47,10 @@ impl Failure {
         Self::Foreign { detail, retry_after: seconds.map(Duration::from_secs) }
     }
 
-    /// A server counts as silent only if no limit of the caller has cut its `patience` short.
-    pub(crate) fn timed_out(within: Duration, patience: Duration) -> Self {
+    /// A server counts as silent only if no limit of the caller has cut its `attempt_limit` short.
+    pub(crate) fn timed_out(within: Duration, attempt_limit: Duration) -> Self {
         let detail = format!("no answer from the server within {within:.1?}");
-        if within < patience { Self::Unanswered(detail) } else { Self::Silent(detail) }
+        if within < attempt_limit { Self::Unanswered(detail) } else { Self::Silent(detail) }
     }
 
     pub(crate) fn of_other_request() -> Self {

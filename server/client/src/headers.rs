@@ -1,16 +1,19 @@
 //! The headers that an application adds to every request. A value may be a secret, so no error shows it.
 
 use crate::error::Error;
-use hyper::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue};
+use hyper::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue, PROXY_AUTHORIZATION};
 
 /// The headers that HTTP or the client sets, besides those that begin with `leasehold-`.
-const RESERVED: &str = "accept accept-encoding connection content-encoding content-length \
-    content-type expect if-match if-none-match keep-alive te trailer transfer-encoding upgrade \
-    user-agent";
+const RESERVED: &str = "accept-encoding connection content-encoding content-length content-type \
+    expect host if-match if-none-match keep-alive te trailer transfer-encoding upgrade user-agent";
 /// Gateways commonly refuse more.
 const BYTES_MAX: usize = 16 * 1024;
 
-pub(crate) fn parse(pairs: &[(String, String)], has_credential: bool) -> Result<HeaderMap, Error> {
+pub(crate) fn parse(
+    pairs: &[(String, String)],
+    has_credential: bool,
+    has_proxy: bool,
+) -> Result<HeaderMap, Error> {
     let refused = |detail: String| Err(Error::invalid("header", detail));
     let bytes: usize = pairs.iter().map(|(name, value)| name.len() + value.len()).sum();
     if bytes > BYTES_MAX {
@@ -23,15 +26,22 @@ pub(crate) fn parse(pairs: &[(String, String)], has_credential: bool) -> Result<
             return refused(format!("header number {number} has no valid name, such as X-Key"));
         };
         let is_reserved = RESERVED.split(' ').any(|reserved| reserved == name.as_str());
-        let is_credential = has_credential && name == AUTHORIZATION;
+        let is_credential =
+            (has_credential && name == AUTHORIZATION) || (has_proxy && name == PROXY_AUTHORIZATION);
         if is_reserved || is_credential || name.as_str().starts_with("leasehold-") {
             return refused(format!("the header {name} is set by the client or by HTTP itself"));
         }
-        let Ok(mut value) = value.parse::<HeaderValue>() else {
-            return refused(format!("the header {name} has a line break or a control character"));
+        let Some(mut value) =
+            value.trim().parse::<HeaderValue>().ok().filter(|it| it.to_str().is_ok())
+        else {
+            return refused(format!("the header {name} is not one line of printable ASCII"));
         };
         value.set_sensitive(true);
-        headers.insert(name, value);
+        if value.is_empty() {
+            headers.remove(name);
+        } else {
+            headers.insert(name, value);
+        }
     }
     Ok(headers)
 }

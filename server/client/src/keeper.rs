@@ -1,4 +1,8 @@
 //! The task behind a guard. It renews the lock, and acts when the holder is told to stop.
+//!
+//! The other clients have one keeper for all their locks. Here each lock has its own, on the runtime
+//! that took the lock. Several runtimes can share a client, and a common keeper would let all locks
+//! expire if its runtime stopped. `renewal` has the rule, and `validity` the state that it changes.
 
 use crate::belief::Belief;
 use crate::client::Client;

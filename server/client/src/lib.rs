@@ -49,7 +49,7 @@
 //! | [`AcquireAll`] (`several`), [`Lead`] (`election`) | several locks in one call; leader election |
 //! | [`Acquire`], `semaphore`, `nesting`, `late_try`, [`Guard`], `keeper`, [`Lease`], `renewal` | a lock request, a held lock, a lease with many locks; the renewal rule |
 //! | `operator`, `policies`, `readers`, `verbs`, `filters`, [`Watch`], `sse`, [`Pages`], [`Backup`] | the calls; events, lists, backups |
-//! | `call`, `retry`, `leader`, `liveness`, `backoff`, `leftovers` | retries, also of failed releases; leader discovery, probes |
+//! | `call`, `combiner`, `turns`, `retry`, `leader`, `liveness`, `backoff`, `leftovers` | how an attempt travels; retries, also of failed releases; leader discovery, probes |
 //! | [`Builder`], [`Client`], `shutdown`, `transport`, `headers`, `proxy`, `memory`, `failure`, `servers` | the handle, its connections, failover |
 //! | [`Answer`], [`Error`], `encode` | what calls take and return |
 //! | [`Belief`], [`validity`] | held, uncertain, lost |
@@ -83,7 +83,7 @@ mod builder;
 mod call;
 mod client;
 mod clock;
-mod combine;
+mod combiner;
 mod credential;
 mod credential_command;
 mod election;
@@ -120,6 +120,7 @@ mod stale;
 pub mod testing;
 mod timer;
 mod transport;
+mod turns;
 pub mod validity;
 mod verbs;
 mod watch;
@@ -130,6 +131,8 @@ pub use answer::Answer;
 pub use backup::Backup;
 pub use belief::Belief;
 pub use builder::Builder;
+#[doc(hidden)]
+pub use builder::{trimmed, unless_blank};
 pub use client::Client;
 pub use clock::BootInstant;
 pub use election::{Lead, Leader};
@@ -140,6 +143,8 @@ pub use guard::Guard;
 pub use lease::Lease;
 pub use leasehold_wire as wire;
 pub use pages::Pages;
+#[doc(hidden)]
+pub use servers::addresses;
 pub use several::{AcquireAll, Guards, lock_order};
 pub use stale::is_stale_token;
 pub use validity::{Lost, State};

@@ -25,8 +25,16 @@ use tokio::time::{Instant, timeout_at};
 
 pub use crate::answer::Extension;
 
-/// The longest pause while no server responds, so that a restarted service is found quickly.
-const UNREACHABLE_PAUSE_MAX: Duration = Duration::from_millis(400);
+/// A renewal is due with this share of the TTL left, which is room for three time-outs.
+const RENEW_AT_SHARE: f64 = 2.0 / 3.0;
+const TIMEOUT_SHARE: f64 = 0.2;
+/// After a long wait, the work begins with at least this share of the TTL. That is more than the half
+/// that `exec` may reserve for stopping its job. Yet the default TTL never needs a repeat of its
+/// acquire, which an overloaded service could shed.
+const BEGIN_WITH_SHARE: f64 = 0.6;
+/// The backoff is short, so that a new leader is found soon after its election.
+const BACKOFF_SHARE: f64 = 0.05;
+const BACKOFF_MAX: Duration = Duration::from_millis(300);
 
 /// A renewal is hedged after this share of the TTL, so that each of three servers is asked
 /// between the end of a slow failover and the end of the lock.
@@ -107,7 +115,7 @@ impl Renewer {
 
     fn new(client: &Client, call: Call, ttl_ms: u64, until: BootInstant) -> Self {
         let ttl = Duration::from_millis(ttl_ms);
-        let timeout = (ttl / 6).max(Duration::from_millis(100));
+        let timeout = ttl.mul_f64(TIMEOUT_SHARE).max(Duration::from_millis(100));
         let due = next_due(until, ttl);
         Self {
             client: client.clone(),
@@ -178,8 +186,8 @@ impl Renewer {
             return outcome;
         }
         *unanswered = Some(request);
-        let patience = self.client.inner.times.attempt;
-        let failure = Failure::timed_out(self.timeout.min(patience), patience);
+        let attempt_limit = self.client.inner.times.attempt;
+        let failure = Failure::timed_out(self.timeout.min(attempt_limit), attempt_limit);
         let failure = self.client.blame_dns(choice, failure);
         self.client.fail_over(choice, &failure);
         Err(failure)
@@ -189,9 +197,9 @@ impl Renewer {
     /// connection. The earlier requests go on, since the whole service may be slow.
     async fn hedged(&self, unanswered: &mut Option<BoxFuture<'static, Outcome>>) -> Outcome {
         let (client, servers) = (&self.client, &self.client.inner.servers);
-        let patience = client.inner.times.attempt;
+        let attempt_limit = client.inner.times.attempt;
         let every = self.ttl.mul_f64(HEDGE_SHARE).max(HEDGE_MIN).min(client.brief(0));
-        let end = Instant::now() + self.timeout.min(patience);
+        let end = Instant::now() + self.timeout.min(attempt_limit);
         let first = servers.choice();
         let mut is_hedged = false;
         let mut running = FuturesUnordered::new();
@@ -204,7 +212,9 @@ impl Renewer {
                 let hedge = async move {
                     (
                         choice,
-                        client.once(&self.call, choice, patience, end - now, &Done::read).await,
+                        client
+                            .once(&self.call, choice, attempt_limit, end - now, &Done::read)
+                            .await,
                     )
                 };
                 running.push(hedge.right_future());
@@ -351,26 +361,19 @@ fn classify(failure: Failure) -> Renewal {
 /// The service's margin for clock drift grows with the wait. A repeat of the acquire does not wait, so
 /// it brings the whole validity. If the request took less than a TTL, the cause is a slow network, and
 /// a repeat would gain nothing.
-///
-/// Three fifths is more than the half that `exec` may reserve for stopping its job. Yet the default TTL
-/// never needs a repeat, which an overloaded service could shed.
 pub(crate) fn is_short_after_wait(ttl: Duration, took: Duration, left: Duration) -> bool {
-    took > ttl && left < ttl / 5 * 3
+    took > ttl && left < ttl.mul_f64(BEGIN_WITH_SHARE)
 }
 
 /// The jitter spreads the renewals of grants that were made together.
 fn next_due(until: BootInstant, ttl: Duration) -> BootInstant {
-    until.saturating_sub(ttl / 3 * 2 + (ttl / 20).mul_f64(fastrand::f64()))
+    until.saturating_sub(ttl.mul_f64(RENEW_AT_SHARE + fastrand::f64() / 20.0))
 }
 
 /// A pause must leave room for more attempts. The service can stretch it to the normal interval.
 fn longest_pause(failure: &Failure, ttl: Duration) -> Duration {
-    match failure {
-        Failure::Refused(_) | Failure::Foreign { retry_after: Some(_), .. } => {
-            failure.retry_after().unwrap_or_default().saturating_add(ttl / 10).min(ttl / 3)
-        }
-        _ => UNREACHABLE_PAUSE_MAX.min(ttl / 10),
-    }
+    let backoff = BACKOFF_MAX.min(ttl.mul_f64(BACKOFF_SHARE));
+    backoff.saturating_add(failure.retry_after().unwrap_or_default()).min(ttl / 3)
 }
 
 #[cfg(test)]
@@ -407,10 +410,10 @@ mod tests {
     #[test]
     fn a_pause_leaves_room_for_more_attempts() {
         let ttl = Duration::from_secs(9);
-        for (retry_after_ms, ms) in [(None, 900), (Some(700), 1_600), (Some(3_600_000), 3_000)] {
+        for (retry_after_ms, ms) in [(None, 300), (Some(700), 1_000), (Some(3_600_000), 3_000)] {
             let busy = refusal(503, Code::NoLeader, retry_after_ms);
             assert_eq!(longest_pause(&busy, ttl).as_millis(), ms);
         }
-        assert_eq!(longest_pause(&Failure::NotSent(String::new()), ttl), UNREACHABLE_PAUSE_MAX);
+        assert_eq!(longest_pause(&Failure::NotSent(String::new()), ttl), BACKOFF_MAX);
     }
 }

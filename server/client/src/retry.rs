@@ -28,7 +28,7 @@ pub(crate) enum Repeat {
 /// An attempt that has failed.
 pub(crate) struct Attempt {
     pub(crate) choice: Choice,
-    pub(crate) patience: Duration,
+    pub(crate) attempt_limit: Duration,
     /// How long it lasted, if it was a wait for a lock.
     pub(crate) waited: Option<Duration>,
 }
@@ -108,7 +108,7 @@ impl<'a> Retries<'a> {
             // A resolver asks its second name server after 5 s.
             Failure::Unresolved(_) => 0,
             // It may only be slow, and gets more time in the next round.
-            Failure::Silent(_) if attempt.patience < self.client.inner.times.attempt => 0,
+            Failure::Silent(_) if attempt.attempt_limit < self.client.inner.times.attempt => 0,
             _ => self.absent + 1,
         };
     }

@@ -5,12 +5,13 @@
 use crate::error::Error;
 use hyper::Uri;
 use parking_lot::Mutex;
+use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 /// How long a silent server is avoided if others respond, unless it answers a probe.
-const SILENT_FOR: Duration = Duration::from_secs(30);
+const AVOID_FOR: Duration = Duration::from_secs(30);
 /// How long leader hints to a failed server are ignored.
 const UNABLE_FOR: Duration = Duration::from_secs(2);
 
@@ -80,7 +81,8 @@ pub(crate) enum Hint {
 }
 
 impl Servers {
-    pub(crate) fn parse(urls: &[String]) -> Result<Self, Error> {
+    pub(crate) fn parse(lists: &[String]) -> Result<Self, Error> {
+        let urls = Vec::from_iter(lists.iter().flat_map(|list| addresses(list)));
         if urls.is_empty() {
             return Err(Error::invalid("server", "at least one server URL is required"));
         }
@@ -269,7 +271,7 @@ impl Known {
 
     fn prefer(&mut self, server: usize) {
         let mark = &self.marks[server];
-        let failed = mark.is_within(Fault::Silent, SILENT_FOR)
+        let failed = mark.is_within(Fault::Silent, AVOID_FOR)
             || mark.is_within(Fault::Unable, UNABLE_FOR)
             || mark.is_within(Fault::Absent, UNABLE_FOR);
         if !failed {
@@ -292,11 +294,11 @@ impl Mark {
 
     fn seems_frozen(&self) -> bool {
         let has_responded_since = self.heard > self.failed.map(|(at, _)| at);
-        self.is_within(Fault::Silent, SILENT_FOR) && !has_responded_since
+        self.is_within(Fault::Silent, AVOID_FOR) && !has_responded_since
     }
 
     fn may_respond(&self) -> bool {
-        !self.seems_frozen() && !self.is_within(Fault::Absent, SILENT_FOR)
+        !self.seems_frozen() && !self.is_within(Fault::Absent, AVOID_FOR)
     }
 
     fn is_within(&self, wanted: Fault, span: Duration) -> bool {
@@ -305,6 +307,36 @@ impl Mark {
 }
 
 /// Validates a server URL.
+/// The addresses in a list with commas, as URLs where their meaning is clear.
+#[must_use]
+pub fn addresses(list: &str) -> Vec<String> {
+    // A password may have a comma, and the error must know where the password ends.
+    if list.contains('@') {
+        return vec![url(list.trim())];
+    }
+    list.split(',').map(str::trim).filter(|one| !one.is_empty()).map(url).collect()
+}
+
+/// Reads the address that a node prints, and one from the browser's address bar.
+fn url(typed: &str) -> String {
+    let Some((scheme, rest)) = typed.split_once("://") else {
+        // To another machine, plain HTTP could give a credential away.
+        let address = typed.parse::<SocketAddr>();
+        let local_port = typed.strip_prefix("localhost:").and_then(|it| it.parse::<u16>().ok());
+        let is_local = address.is_ok_and(|it| it.ip().is_loopback()) || local_port.is_some();
+        return if is_local { format!("http://{typed}") } else { typed.to_owned() };
+    };
+    let scheme = scheme.to_ascii_lowercase();
+    let path = rest.split(['?', '#']).next().unwrap_or(rest);
+    let of_page = path.rsplit_once('/').and_then(|(folder, page)| {
+        // Behind a gateway, `/ui/prod` may be the prefix of a node, but no prefix has a query.
+        let is_page = page.is_empty() || path != rest;
+        if is_page { folder.strip_suffix("/ui") } else { None }
+    });
+    let node = path.strip_suffix("/ui").or(of_page).unwrap_or(rest);
+    format!("{scheme}://{node}")
+}
+
 fn base(url: &str) -> Result<String, Error> {
     // A password must not reach a log.
     let shown =

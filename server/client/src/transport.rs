@@ -197,7 +197,10 @@ impl Transport {
         mut request: Request<Full<Bytes>>,
     ) -> Result<Response<Incoming>, Failure> {
         let server = request.uri().authority().map(ToString::to_string).unwrap_or_default();
-        request.headers_mut().extend(self.headers.clone());
+        for (name, value) in &self.headers {
+            // A stream needs its own `Accept`.
+            request.headers_mut().entry(name).or_insert_with(|| value.clone());
+        }
         // From the system, since a fork or a seed would repeat the numbers of a generator.
         let id = HeaderValue::from(getrandom::u64().unwrap_or_else(|_| fastrand::u64(..)));
         request.headers_mut().insert(CORRELATION_ID, id.clone());

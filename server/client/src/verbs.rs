@@ -5,9 +5,9 @@
 use crate::answer::Answer;
 use crate::call::{Call, Repeat};
 use crate::client::Client;
-use crate::combine::Combinable;
 use crate::encode::{ms, with_query};
 use crate::error::Error;
+use crate::turns::LockCall;
 use crate::wire::{
     Batch, BatchResults, CancelWait, Code, HexId, KeepAlive, KeptAlive, LeaseEnded, LeaseOpened,
     OpenLease, Operation, Release, Released, Renew, Renewed, WaitCancelled,
@@ -84,7 +84,7 @@ impl Client {
         let mut body = Release::new(resource, token);
         body.client_id = Some(self.client_id().into());
         let mut call = Call::post("/v1/release-lock", &body)?;
-        call.combinable = Some(Combinable::new(Verb::Release, resource));
+        call.lock_call = Some(LockCall::new(Verb::Release, resource, true));
         self.run(call).await
     }
 

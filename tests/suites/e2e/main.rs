@@ -55,6 +55,7 @@ mod rust_calls;
 mod rust_client;
 mod rust_recipes;
 mod semaphores;
+mod settings;
 mod stale_holders;
 mod status;
 mod stock_clients;

@@ -222,9 +222,8 @@ fn a_wrong_header_is_a_usage_error_that_shows_no_value() {
     let (_runtime, fake) = fake(|_| Reply::renewed(60_000));
     for (line, why) in [
         ("sesame", "a header without a value"),
-        ("X-Key: ", "a header without a value"),
         ("X-Key sesame: 1", "has no valid name"),
-        ("X-Key: sesame\u{1b}", "x-key has a line break or a control character"),
+        ("X-Key: sesame\u{1b}", "x-key is not one line of printable ASCII"),
         (r"X-Id: 7\nX-Key: sesame", "between two headers"),
         ("Content-Type: sesame", "content-type is set by the client"),
     ] {

@@ -71,7 +71,7 @@ impl ExecOptions {
             ttl: leasehold_client::renewal::Linger::ttl(ttl, hold_at_least),
             wait: if tries_once { Duration::ZERO } else { flags.wait },
             metadata: flags.metadata.pairs,
-            client_id: flags.client_id,
+            client_id: flags.client_id.filter(|it| !it.trim().is_empty()),
             conflict_exit_code: flags.conflict_exit_code,
             command: flags.job.command,
         })

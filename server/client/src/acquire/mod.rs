@@ -7,7 +7,7 @@ use crate::backoff;
 use crate::call::{Call, Done};
 use crate::client::{Client, SPAN_MAX};
 use crate::clock::BootInstant;
-use crate::combine::{Combinable, Sent};
+use crate::combiner::Sent;
 use crate::encode::ms;
 use crate::error::Error;
 use crate::failure::Failure;
@@ -16,6 +16,7 @@ use crate::lease::{self, Lease};
 use crate::nesting;
 use crate::renewal::{Linger, is_short_after_wait};
 use crate::semaphore::{self, Granted};
+use crate::turns::LockCall;
 use crate::validity::Lost;
 use crate::verbs::new_request_id;
 use leasehold_wire::api::batch::Verb;
@@ -23,6 +24,7 @@ use leasehold_wire::api::{self, Code, Grant, Holding, Metadata, Mode};
 use std::future::IntoFuture;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep};
@@ -312,12 +314,16 @@ impl Acquire {
         };
         let mut late = false;
         let mut early = 0;
-        let mut combinable = self.combinable();
+        // A given id may be that of a repeat, which has a place in the queue.
+        cleanup.sent.is_waiter.store(self.request_id.is_some(), Ordering::Relaxed);
+        let mut may_share = self.is_plain();
         loop {
             let asked = Instant::now();
             let left = wait_ends.saturating_duration_since(asked);
             let last = left <= PART_MAX;
-            match self.ask(&request_id, &cleanup.sent, combinable.take(), left, deadline).await {
+            // A repeat must find its place or its grant again, which it cannot in a batch.
+            let may_share = std::mem::take(&mut may_share);
+            match self.ask(&request_id, &cleanup.sent, may_share, left, deadline).await {
                 Ok(granted) if self.needs_repeat(&granted) => {
                     late = true;
                     continue;
@@ -375,12 +381,11 @@ impl Acquire {
     }
 
     /// Only the plain case may share a request. A given id may be that of a repeat.
-    fn combinable(&self) -> Option<Combinable> {
-        let is_plain = self.request_id.is_none()
+    fn is_plain(&self) -> bool {
+        self.request_id.is_none()
             && self.permits.is_none()
             && self.claim.is_none()
-            && self.holding.is_empty();
-        is_plain.then(|| Combinable::new(Verb::Acquire, &self.resource))
+            && self.holding.is_empty()
     }
 
     /// Sends one request with the next part of the wait.
@@ -388,13 +393,13 @@ impl Acquire {
         &self,
         request_id: &str,
         sent: &Arc<Sent>,
-        combinable: Option<Combinable>,
+        may_share: bool,
         left: Duration,
         deadline: Instant,
     ) -> Result<Granted, Error> {
         let wait = if self.wait.is_zero() { self.wait } else { left.clamp(PART_MIN, PART_MAX) };
         let mut call = self.call(request_id, wait, left > PART_MAX || self.keep_place)?;
-        call.combinable = combinable;
+        call.lock_call = Some(LockCall::new(Verb::Acquire, &self.resource, may_share));
         call.sent = Arc::clone(sent);
         call.is_standby = self.is_standby;
         let deadline = deadline.min(Instant::now() + OUTAGE_MAX + self.client.budget);

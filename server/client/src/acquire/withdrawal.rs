@@ -3,7 +3,7 @@
 use super::Acquire;
 use crate::call::{Call, Done};
 use crate::client::Client;
-use crate::combine::Sent;
+use crate::combiner::Sent;
 use crate::error::Error;
 use crate::failure::Failure;
 use crate::shutdown::Pending;

@@ -239,7 +239,7 @@ fn a_wrong_header_is_refused_without_its_value() {
     for (name, value, why) in [
         ("X-Key: sesame", "x", "header number 1 has no valid name"),
         ("", "sesame", "header number 1 has no valid name"),
-        ("X-Key", "sesame\r\nX-Other: 1", "x-key has a line break"),
+        ("X-Key", "sesame\r\nX-Other: 1", "x-key is not one line"),
         ("X-Key", long.as_str(), "the limit is 16384"),
         ("Content-Length", "sesame", "content-length is set by"),
         ("User-Agent", "sesame", "user-agent is set by"),

@@ -25,7 +25,7 @@ const VALID_MS: u64 = 3_600_000;
 /// The client's time limits, so that none of them ends a call.
 const HOUR: Duration = Duration::from_secs(3_600);
 /// Only a hung test reaches this.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Running calls, by the names of their locks.
 type Burst<T> = BTreeMap<String, JoinHandle<Result<T, Error>>>;
@@ -114,16 +114,22 @@ fn release_all(client: &Client, prefix: &str) -> Burst<Answer<Released>> {
 async fn finish<T>(calls: Burst<T>) -> BTreeMap<String, T> {
     let mut answers = BTreeMap::new();
     for (name, call) in calls {
-        let outcome = timeout(PATIENCE, call).await.expect("the call ends").expect("no panic");
+        let outcome = timeout(TIMEOUT, call).await.expect("the call ends").expect("no panic");
         answers.insert(name, outcome.expect("the call succeeds"));
     }
     answers
 }
 
-/// Waits for the first batch, and returns its operations.
-async fn first_batch(fake: &Fake) -> Vec<Value> {
-    fake.until(|received| count(received, BATCH) > 0).await;
-    operations(&requests_to(fake, BATCH)[0])
+/// The operations of all batches so far.
+fn shared(fake: &Fake) -> Vec<Value> {
+    requests_to(fake, BATCH).iter().flat_map(operations).collect()
+}
+
+/// Waits until every call of a burst has reached the server, and returns those that are in batches.
+async fn shared_of_burst(fake: &Fake) -> Vec<Value> {
+    let calls = |it: &Received| if it.path() == BATCH { operations(it).len() } else { 1 };
+    fake.until(|received| received.iter().map(calls).sum::<usize>() >= CALLS).await;
+    shared(fake)
 }
 
 fn name_of(operation: &Value) -> &str {
@@ -135,52 +141,49 @@ fn withdrawals(received: &[Received], operation: &Value) -> usize {
     all.filter(|it| it.json()["request_id"] == operation["request_id"]).count()
 }
 
-/// Asserts that there was one batch, and that each of its acquires came once more, with the same id.
-async fn assert_repeated_alone(fake: &Fake) {
+/// Asserts that each acquire of a batch came once more alone, with the same id.
+fn assert_repeated_alone(fake: &Fake) {
     let alone: Vec<Value> = acquires(fake).iter().map(Received::json).collect();
-    for operation in first_batch(fake).await {
+    assert!(!shared(fake).is_empty());
+    for operation in shared(fake) {
         let repeats = alone.iter().filter(|it| name_of(it) == name_of(&operation));
         let ids: Vec<&Value> = repeats.map(|it| &it["request_id"]).collect();
         assert!(operation["request_id"].is_string(), "{operation}");
         assert_eq!(ids, [&operation["request_id"]]);
     }
-    assert_eq!(count(&fake.received(), BATCH), 1);
 }
 
 #[tokio::test]
-async fn the_first_batch_has_two_operations() {
+async fn a_new_client_splits_its_first_burst_into_halves() {
     let fake = server(served).await;
     finish(acquire_all(&client_of(&fake), "a")).await;
 
-    assert_eq!(first_batch(&fake).await.len(), 2);
-    assert_eq!(count(&fake.received(), BATCH), 1);
-    assert_eq!(acquires(&fake).len(), CALLS - 2);
+    let mut sizes = Vec::from_iter(requests_to(&fake, BATCH).iter().map(|it| operations(it).len()));
+    sizes.sort_unstable();
+    // The first call has no company yet.
+    assert_eq!(acquires(&fake).len(), 1);
+    assert_eq!(sizes, [CALLS / 2 - 1, CALLS / 2]);
 }
 
 #[tokio::test]
 async fn concurrent_calls_share_a_request() {
     let fake = server(served).await;
     let client = client_of(&fake);
-    finish(acquire_all(&client, "a")).await;
-    let before = fake.received().len();
-
     let acquiring = acquire_all(&client, "b");
     let releasing = release_all(&client, "a");
     let grants = finish(acquiring).await;
     let releases = finish(releasing).await;
 
     let batches = requests_to(&fake, BATCH);
-    assert_eq!(batches.len(), 2);
-    assert_eq!(batches[1].json()["independent"], true);
-    let shared = operations(&batches[1]);
-    assert_eq!(shared[0]["op"], "release");
-    assert_eq!(shared[shared.len() - 1]["op"], "acquire");
-    let alone = fake.received().len() - before - 1;
-    assert_eq!(shared.len() + alone, 2 * CALLS, "each call is sent once");
+    assert!(batches.iter().all(|batch| batch.json()["independent"] == true));
+    let releases_first = |batch| operations(batch).is_sorted_by_key(|it| it["op"] != "release");
+    assert!(batches.iter().all(releases_first));
+    let alone = fake.received().len() - batches.len();
+    assert_eq!(shared(&fake).len() + alone, 2 * CALLS, "each call is sent once");
 
     assert!(grants.iter().all(|(name, grant)| grant.value.resource == name.as_str()));
     assert!(releases.values().all(|answer| answer.value.released));
-    assert_eq!(releases[name_of(&shared[0])].revision.as_deref(), Some("9"));
+    assert!(releases.values().any(|answer| answer.revision.as_deref() == Some("9")));
 }
 
 #[tokio::test]
@@ -231,18 +234,19 @@ async fn a_call_with_a_trace_context_goes_alone() {
 
 #[tokio::test]
 async fn after_a_307_an_acquire_continues_alone_with_the_same_id() {
-    let results = json!({"results": [{"status": 307}, {"status": 307, "held": true}]});
-    let fake = server(move |_| Reply::json(200, &results)).await;
+    let result = |index| json!({"status": 307, "held": index % 2 == 0});
+    let results = move |batch: &Received| Vec::from_iter((0..operations(batch).len()).map(result));
+    let fake = server(move |batch| Reply::json(200, &json!({"results": results(batch)}))).await;
     let client = client_of(&fake);
     finish(burst("a", |name| client.acquire(name).wait(HOUR).grant())).await;
 
-    assert_repeated_alone(&fake).await;
-    assert!(client.close(PATIENCE).await);
+    assert_repeated_alone(&fake);
+    assert!(client.close(TIMEOUT).await);
     assert_eq!(count(&fake.received(), WITHDRAW), 0);
 }
 
 #[tokio::test]
-async fn after_a_batch_that_is_not_understood_all_calls_go_alone() {
+async fn after_a_refused_batch_all_calls_go_alone() {
     for status in [400, 403, 404] {
         // An earlier release answers 400, and the others come from gateways.
         let fake = server(move |_| match status {
@@ -252,11 +256,12 @@ async fn after_a_batch_that_is_not_understood_all_calls_go_alone() {
         .await;
         let client = client_of(&fake);
         finish(acquire_all(&client, "a")).await;
-        assert_repeated_alone(&fake).await;
+        assert_repeated_alone(&fake);
+        let batches = count(&fake.received(), BATCH);
 
         finish(acquire_all(&client, "b")).await;
         finish(release_all(&client, "a")).await;
-        assert_eq!(count(&fake.received(), BATCH), 1, "{status}");
+        assert_eq!(count(&fake.received(), BATCH), batches, "{status}");
     }
 }
 
@@ -266,31 +271,41 @@ async fn a_first_batch_that_fails_starts_a_pause() {
     let fake = server(|_| Reply::json(503, &json!({"message": "no server"}))).await;
     let client = client_of(&fake);
     finish(acquire_all(&client, "a")).await;
+    let batches = count(&fake.received(), BATCH);
     finish(acquire_all(&client, "b")).await;
-    assert_eq!(count(&fake.received(), BATCH), 1);
+    assert_eq!(count(&fake.received(), BATCH), batches);
 }
 
 #[tokio::test]
 async fn batches_without_an_answer_do_not_hold_back_later_calls() {
-    let mut batches = 0;
-    let fake = server(move |batch| {
-        batches += 1;
-        if batches == 1 { served(batch) } else { Reply::Silence }
-    })
-    .await;
+    let fake = server(|_| Reply::Silence).await;
     let client = client_of(&fake);
-    finish(acquire_all(&client, "a")).await;
+    let _stuck = acquire_all(&client, "a");
+    shared_of_burst(&fake).await;
 
-    // Two requests are as many as the client keeps in flight.
-    let first = acquire_all(&client, "b");
-    fake.until(|received| count(received, BATCH) == 2).await;
-    let second = acquire_all(&client, "c");
-    fake.until(|received| count(received, BATCH) == 3).await;
-
-    let later = timeout(PATIENCE, client.acquire("r").grant()).await;
+    let later = timeout(TIMEOUT, client.acquire("r").grant()).await;
     later.expect("the call ends").expect("a grant");
-    for stuck in [first, second] {
-        assert!(stuck.values().any(|call| !call.is_finished()));
+}
+
+#[tokio::test]
+async fn only_releases_leave_while_the_most_batches_are_open() {
+    const OPEN_MAX: usize = 64;
+    let (fake, opener) = gated_server().await;
+    let client = client_of(&fake);
+    let mut bursts = Vec::new();
+    while count(&fake.received(), BATCH) < OPEN_MAX {
+        let earlier = count(&fake.received(), BATCH);
+        bursts.push(acquire_all(&client, &format!("a{earlier}")));
+        fake.until(|received| count(received, BATCH) > earlier).await;
+    }
+    bursts.push(acquire_all(&client, "last"));
+    tokio::task::yield_now().await;
+
+    timeout(TIMEOUT, client.release("r", TOKEN)).await.expect("the call ends").expect("a release");
+    assert_eq!(count(&fake.received(), BATCH), OPEN_MAX);
+    opener.send_replace(true);
+    for burst in bursts {
+        finish(burst).await;
     }
 }
 
@@ -299,18 +314,18 @@ async fn a_cancelled_acquire_is_withdrawn_at_once_and_again_after_its_batch() {
     let (fake, opener) = gated_server().await;
     let client = client_of(&fake);
     let mut calls = acquire_all(&client, "a");
-    let shared = first_batch(&fake).await;
+    let shared = shared_of_burst(&fake).await;
 
     calls.remove(name_of(&shared[0])).expect("its call").abort();
     fake.until(|received| withdrawals(received, &shared[0]) == 1).await;
     opener.send_replace(true);
     fake.until(|received| withdrawals(received, &shared[0]) == 2).await;
 
-    // The other call of the batch keeps its grant.
+    // The other calls of the batch keep their grants.
     finish(calls).await;
-    assert!(client.close(PATIENCE).await);
+    assert!(client.close(TIMEOUT).await);
     assert_eq!(count(&fake.received(), WITHDRAW), 2);
-    assert_eq!(acquires(&fake).len(), CALLS - 2);
+    assert_eq!(acquires(&fake).len(), CALLS - shared.len());
 }
 
 #[tokio::test]
@@ -318,11 +333,11 @@ async fn closing_waits_for_the_withdrawals_after_an_open_batch() {
     let (fake, opener) = gated_server().await;
     let client = client_of(&fake);
     let _calls = acquire_all(&client, "a");
-    let shared = first_batch(&fake).await;
+    let shared = shared_of_burst(&fake).await;
 
     // Closing cancels the acquires.
     let closer = client.clone();
-    let closing = tokio::spawn(async move { closer.close(PATIENCE).await });
+    let closing = tokio::spawn(async move { closer.close(TIMEOUT).await });
     fake.until(|received| shared.iter().all(|it| withdrawals(received, it) > 0)).await;
     // During these round trips, the client reads the answers to its withdrawals.
     for _ in 0..CALLS {
@@ -337,14 +352,14 @@ async fn closing_waits_for_the_withdrawals_after_an_open_batch() {
 }
 
 #[tokio::test]
-async fn the_acquires_of_a_refused_batch_are_retried_with_the_same_ids() {
+async fn the_acquires_of_a_failed_batch_are_retried_with_the_same_ids() {
     let fake = server(|_| Reply::code(503, Code::ShuttingDown)).await;
     finish(acquire_all(&client_of(&fake), "a")).await;
-    assert_repeated_alone(&fake).await;
+    assert_repeated_alone(&fake);
 }
 
 #[tokio::test]
-async fn the_releases_of_a_refused_batch_go_alone_at_once() {
+async fn the_releases_of_a_failed_batch_go_alone_at_once() {
     // A retry after this pause would be beyond the budget.
     let problem = Problem::new(503, Code::StorageFull, "full").with_retry_after_ms(2 * VALID_MS);
     let refusal = json!(problem);
@@ -352,7 +367,7 @@ async fn the_releases_of_a_refused_batch_go_alone_at_once() {
     finish(release_all(&client_of(&fake), "a")).await;
 
     let received = fake.received();
-    assert_eq!(count(&received, BATCH), 1);
+    assert!(count(&received, BATCH) > 0);
     assert_eq!(count(&received, RELEASE), CALLS);
 }
 
@@ -360,7 +375,7 @@ async fn the_releases_of_a_refused_batch_go_alone_at_once() {
 async fn the_validity_counts_from_the_sending_of_the_batch() {
     let (fake, opener) = gated_server().await;
     let calls = acquire_all(&client_of(&fake), "a");
-    let shared = first_batch(&fake).await;
+    let shared = shared_of_burst(&fake).await;
     let arrived = BootInstant::now();
     opener.send_replace(true);
 

@@ -8,6 +8,8 @@ mod library;
 mod nodes;
 mod recipes;
 mod retry;
+mod settings;
+mod turns;
 mod waiting;
 mod watch;
 

@@ -90,7 +90,11 @@ fn not_found<'r>(routes: impl Iterator<Item = &'r Route> + Clone, path: &str) ->
 
     let mut error = ApiError::not_found();
     let detail = error.problem.detail.to_mut();
-    if let Some((_, Route { method, path, .. })) = nearest {
+    if path.starts_with("/v1/v1/") {
+        detail.push_str(
+            "; remove /v1 from the end of the server's address, because the client adds it",
+        );
+    } else if let Some((_, Route { method, path, .. })) = nearest {
         detail.push_str(&format!("; the nearest route is `{method} {path}`"));
     }
     if routes.clone().any(Route::is_dashboard) {

@@ -1,0 +1,124 @@
+//! Sends the first attempts of concurrent acquires and releases as one independent batch.
+//!
+//! A call that has company takes a `Seat` in the queue. The queue is flushed while fewer than two
+//! requests are young, so the node works on one request while the client prepares the other. `queue`
+//! decides which calls share a request, and `batch` sends them and delivers the results.
+//!
+//! A caller fares as it would alone, because combining changes only how a first attempt travels. Its
+//! result is read like the answer to a request of its own, and whatever follows goes alone: retries,
+//! the wait, and the withdrawal. `docs/client-design.md` has the rules, which all clients share.
+
+mod batch;
+mod queue;
+
+pub(crate) use queue::{Combiner, UnderWay};
+
+use crate::call::{Call, Done};
+use crate::client::Client;
+use crate::failure::Failure;
+use parking_lot::Mutex;
+use queue::Entered;
+use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
+use std::time::Duration;
+use tokio::sync::{oneshot, watch};
+use tokio::time::{timeout, timeout_at};
+
+/// A larger call goes alone. That keeps a full batch below the 256 KiB that a node takes by default.
+const OPERATION_BYTES_MAX: usize = 1_536;
+
+/// What the attempts of one call may have left in the service.
+#[derive(Debug, Default)]
+pub(crate) struct Sent {
+    /// The attempts that may have taken effect.
+    count: AtomicI32,
+    /// It closes when the batch that has carried the call has ended.
+    batch: Mutex<Option<watch::Receiver<()>>>,
+    /// Whether the acquire may have a place in its lock's queue.
+    pub(crate) is_waiter: AtomicBool,
+}
+
+impl Sent {
+    pub(crate) fn add(&self, attempts: i32) {
+        self.count.fetch_add(attempts, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_any(&self) -> bool {
+        self.count.load(Ordering::Relaxed) > 0
+    }
+
+    /// Resolves when the call's batch has ended. `None` if it is in no open batch.
+    pub(crate) fn end_of_batch(&self) -> Option<impl Future<Output = ()> + use<>> {
+        let mut batch = self.batch.lock().take().filter(|batch| batch.has_changed().is_ok())?;
+        Some(async move { while batch.changed().await.is_ok() {} })
+    }
+}
+
+/// How a first attempt travels.
+pub(crate) enum Travel<'a> {
+    /// A batch has made the attempt.
+    Shared(Result<Done, Failure>),
+    /// The caller makes the attempt, and keeps this value until the answer.
+    Alone(Option<UnderWay<'a>>),
+}
+
+/// What a call with a seat is told.
+enum Told {
+    Shared(Result<Done, Failure>),
+    /// The call is to go alone. With a number, its request counts as young.
+    GoAlone(Option<u64>),
+}
+
+impl Client {
+    /// Makes the first attempt of a call within `left`, unless it is to go alone.
+    pub(crate) async fn combine(&self, call: &Call, left: Duration) -> Travel<'_> {
+        let (Some(combiner), Some(lock_call)) = (&self.inner.combiner, call.lock_call) else {
+            return Travel::Alone(None);
+        };
+        // A batch belongs to no caller's trace.
+        let may_share = lock_call.may_share
+            && !left.is_zero()
+            && call.body.len() <= OPERATION_BYTES_MAX
+            && self.inner.transport.traceparent().is_none()
+            && !self.inner.turns.was_found_held(lock_call.lock);
+        let attempt_limit = self.brief(0);
+        let (_, announced) = call.times(attempt_limit, left);
+        let (mut under_way, entered) = combiner.enter(call, lock_call, may_share, announced);
+        let told = match entered {
+            Entered::Seated(told) => told,
+            Entered::Alone => return Travel::Alone(Some(under_way)),
+            Entered::Following(first) => {
+                first.follow().await;
+                return Travel::Alone(Some(under_way));
+            }
+        };
+        // The batch has a time-out of its own, so no call is sent again while its batch is open.
+        let within = left.min(2 * attempt_limit);
+        match timeout(within, self.flush_until_told(combiner, told)).await {
+            Ok(Some(Told::Shared(outcome))) => Travel::Shared(outcome),
+            Ok(Some(Told::GoAlone(request))) => {
+                under_way.request = request;
+                Travel::Alone(Some(under_way))
+            }
+            Ok(None) => Travel::Alone(Some(under_way)),
+            Err(_) => Travel::Shared(Err(Failure::timed_out(within, attempt_limit))),
+        }
+    }
+
+    /// Flushes the queue whenever there is room. `None` if the call's seat was dropped.
+    async fn flush_until_told(
+        &self,
+        combiner: &Combiner,
+        mut told: oneshot::Receiver<Told>,
+    ) -> Option<Told> {
+        loop {
+            // The callers that were woken together take their seats first.
+            tokio::task::yield_now().await;
+            let Some(room_at) = combiner.flush(self) else { return told.await.ok() };
+            tokio::select! {
+                biased;
+                told = &mut told => return told.ok(),
+                _ = timeout_at(room_at, combiner.request_ended.notified()) => {}
+            }
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! Bounds the connections of acquires that go alone.
+//!
+//! Such an acquire takes a turn for each attempt. A waiter takes none, because it could keep the turn
+//! for as long as its lock is held. But only the service knows whether a lock is held. So when turns
+//! are scarce, an acquire first goes without its wait, and becomes a waiter if that is refused.
+//!
+//! No other call takes a turn, so a renewal, a release or a withdrawal never queues behind acquires.
+//! `docs/client-design.md` has the rules, which all clients share.
+
+use crate::call::{Call, Reader};
+use crate::client::Client;
+use crate::failure::Failure;
+use crate::servers::Choice;
+use leasehold_wire::api::Code;
+use leasehold_wire::api::batch::Verb;
+use parking_lot::Mutex;
+use std::collections::HashMap;
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::time::{Instant, timeout_at};
+
+const TURNS_MAX: usize = 64;
+/// An acquire takes its wait along only while at most so many turns are taken. So acquires that turn
+/// out to wait leave the other turns free.
+const WAITING_TURNS_MAX: usize = 32;
+/// How long the client remembers that a lock was found held, and for how many locks.
+const HELD_FOR: Duration = Duration::from_secs(1);
+const HELD_LOCKS_MAX: usize = 1_024;
+
+/// What the turns and the combiner must know of an acquire or a release.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct LockCall {
+    pub(crate) verb: Verb,
+    /// A hash of the lock's name. A collision only makes a call go alone.
+    pub(crate) lock: u64,
+    /// Whether its first attempt may be part of a batch.
+    pub(crate) may_share: bool,
+}
+
+impl LockCall {
+    pub(crate) fn new(verb: Verb, resource: &str, may_share: bool) -> Self {
+        let lock = BuildHasherDefault::<DefaultHasher>::new().hash_one(resource);
+        Self { verb, lock, may_share }
+    }
+}
+
+pub(crate) struct Turns {
+    free: Semaphore,
+    /// When each lock was found held.
+    held: Mutex<HashMap<u64, Instant>>,
+}
+
+impl Default for Turns {
+    fn default() -> Self {
+        Self { free: Semaphore::new(TURNS_MAX), held: Mutex::default() }
+    }
+}
+
+impl Turns {
+    pub(crate) fn mark_held(&self, lock: u64) {
+        let held = &mut self.held.lock();
+        // A forgotten mark costs only a round trip.
+        if held.len() >= HELD_LOCKS_MAX {
+            held.clear();
+        }
+        held.insert(lock, Instant::now());
+    }
+
+    pub(crate) fn was_found_held(&self, lock: u64) -> bool {
+        self.held.lock().get(&lock).is_some_and(|at| at.elapsed() < HELD_FOR)
+    }
+
+    /// Marks the call's lock if the failure says that the lock is held.
+    pub(crate) fn learn_from(&self, call: &Call, failure: &Failure) {
+        if let (Some(lock_call), Failure::Refused(problem)) = (call.lock_call, failure)
+            && matches!(problem.code, Code::Held | Code::WaitTimeout)
+        {
+            self.mark_held(lock_call.lock);
+        }
+    }
+
+    /// `None` if the call needs no turn, or if its deadline has passed. Dropping a turn gives it back.
+    async fn take(&self, call: &Call, deadline: Instant) -> Option<SemaphorePermit<'_>> {
+        let lock = call.lock_call.filter(|it| it.verb == Verb::Acquire)?.lock;
+        let is_waiter = || {
+            call.has_wait()
+                && (call.sent.is_waiter.load(Ordering::Relaxed) || self.was_found_held(lock))
+        };
+        if is_waiter() {
+            return None;
+        }
+        let turn = timeout_at(deadline, self.free.acquire()).await.ok()?.ok()?;
+        // An acquire that had its turn earlier may have found the lock held.
+        (!is_waiter()).then_some(turn)
+    }
+
+    fn are_scarce(&self) -> bool {
+        TURNS_MAX - self.free.available_permits() > WAITING_TURNS_MAX
+    }
+}
+
+impl Client {
+    /// Makes one attempt as a request of its own, and tells which server it has asked.
+    pub(crate) async fn go_alone<T>(
+        &self,
+        call: &Call,
+        attempt_limit: Duration,
+        deadline: Instant,
+        read: Reader<'_, T>,
+    ) -> (Choice, Result<T, Failure>) {
+        let turns = &self.inner.turns;
+        let left = || deadline.saturating_duration_since(Instant::now());
+        let mut turn = turns.take(call, deadline).await;
+        let choice = self.inner.servers.choice();
+        if turn.is_some()
+            && turns.are_scarce()
+            && let Some(try_once) = call.without_wait()
+        {
+            // Boxed, so that the future of an ordinary call stays small.
+            match Box::pin(self.once(&try_once, choice, attempt_limit, left(), read)).await {
+                Err(refusal @ Failure::Refused(_)) if !refusal.is_transient() => {
+                    turns.learn_from(call, &refusal);
+                    drop(turn.take());
+                }
+                outcome => return (choice, outcome),
+            }
+        }
+        call.sent.is_waiter.store(call.has_wait(), Ordering::Relaxed);
+        (choice, self.once(call, choice, attempt_limit, left(), read).await)
+    }
+}
