@@ -588,7 +588,8 @@ tests:
               description: >-
                 They keep their locks 40 times as long as usual.
                 Leasehold itself is not slow, so look at the database or service behind these locks.
-                A hold target protects it: `leasehold domains set DOMAIN --hold-target TIME`.
+                If the domain has no hold target, protect it with half of the callers' deadline:
+                `leasehold domains set payments --hold-target TIME`.
               runbook_url: docs/runbooks.md#leaseholdholdersslow
           - exp_labels: { severity: warning, job: leasehold, domain: orders }
             exp_annotations:
@@ -596,6 +597,25 @@ tests:
               description: >-
                 They are too slow for the domain's hold target, so surplus acquires are refused.
                 Leasehold itself is not slow, so look at the database or service behind these locks.
+              runbook_url: docs/runbooks.md#leaseholdholdersslow
+
+  - name: the name of a slow domain stays out of the command if a shell would act on it
+    interval: 1m
+    input_series:
+      - *up
+      - { series: 'leasehold_domain_holders_slowdown{job="leasehold", instance="a", domain="a;b"}', values: 40x4 }
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: LeaseholdHoldersSlow
+        exp_alerts:
+          - exp_labels: { severity: warning, job: leasehold, domain: a;b }
+            exp_annotations:
+              summary: The holders in the domain a;b of leasehold are slow.
+              description: >-
+                They keep their locks 40 times as long as usual.
+                Leasehold itself is not slow, so look at the database or service behind these locks.
+                If the domain has no hold target, protect it with half of the callers' deadline:
+                `leasehold domains set DOMAIN --hold-target TIME`.
               runbook_url: docs/runbooks.md#leaseholdholdersslow
 
   - name: an enforced policy fails on few of its requests, and one in shadow mode

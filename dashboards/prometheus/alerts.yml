@@ -299,6 +299,7 @@ groups:
 
       # The leader judges the hold times, and exports this gauge only while they are slow. So any value
       # counts. It is 0 if a hold target limits the domain, but the leader has measured no slowdown.
+      # Any client can name a domain, so only a plain name goes into the command, which may be pasted.
       - alert: LeaseholdHoldersSlow
         expr: max by (job, namespace, domain) (max_over_time(leasehold_domain_holders_slowdown[1m]))
         for: 2m
@@ -309,7 +310,8 @@ groups:
             {{ if $value }}They keep their locks {{ $value | printf "%.0f" }} times as long as usual.
             {{- else }}They are too slow for the domain's hold target, so surplus acquires are refused.{{ end }}
             Leasehold itself is not slow, so look at the database or service behind these locks.
-            {{- if $value }} A hold target protects it: `leasehold domains set DOMAIN --hold-target TIME`.{{ end }}
+            {{- if $value }} If the domain has no hold target, protect it with half of the callers' deadline:
+            `leasehold domains set {{ if match "^\\w[\\w.-]*$" $labels.domain }}{{ $labels.domain }}{{ else }}DOMAIN{{ end }} --hold-target TIME`.{{ end }}
           runbook_url: docs/runbooks.md#leaseholdholdersslow
 
       - alert: LeaseholdOldWaiter

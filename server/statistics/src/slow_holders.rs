@@ -163,11 +163,13 @@ pub(crate) fn concern(
     };
     let remedy = match (limited, status) {
         (Some((status, limit)), _) => format!(
-            "To protect it, the domain admits {limit} holders at a time. It has {}, and has \
-             refused {} acquires.",
+            "To protect it, the domain admits {limit} holders at a time. It counts {} recent holders, \
+             and has refused {} acquires.",
             status.holders, status.refused
         ),
-        (None, Some(status)) => format!("The hold target of {:?} is not exceeded.", status.target),
+        (None, Some(status)) => {
+            format!("The hold target of {:?} limits nobody at present.", status.target)
+        }
         (None, None) => "A hold target of half the callers' deadline would protect it.".to_owned(),
     };
     let message = format!(

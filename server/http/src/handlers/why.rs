@@ -173,7 +173,7 @@ fn explanation(status: &WhyStatus) -> String {
     {
         text.push_str(&format!(
             ". The resource behind the domain's locks is slow, so the domain admits only {limit} \
-             holders at a time: it has {}, and has refused {} acquires",
+             holders at a time: it counts {} recent holders, and has refused {} acquires",
             domain.holders, domain.refused
         ));
     }
