@@ -306,7 +306,6 @@ impl Mark {
     }
 }
 
-/// Validates a server URL.
 /// The addresses in a list with commas, as URLs where their meaning is clear.
 #[must_use]
 pub fn addresses(list: &str) -> Vec<String> {
@@ -337,6 +336,7 @@ fn url(typed: &str) -> String {
     format!("{scheme}://{node}")
 }
 
+/// Validates a server URL.
 fn base(url: &str) -> Result<String, Error> {
     // A password must not reach a log.
     let shown =
@@ -487,8 +487,8 @@ mod tests {
     #[test]
     fn what_is_no_server_is_refused_with_a_reason() {
         for (url, why) in [
-            ("", "not a URL"),
-            ("127.0.0.1:7070", "not a URL like"),
+            ("", "at least one"),
+            ("node-1:7070", "not a URL like"),
             ("ftp://a", "not a URL like"),
             ("http://a:70700", "port"),
             ("http://a:", "port"),
