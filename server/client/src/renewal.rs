@@ -18,7 +18,7 @@ use crate::validity::Lost;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
-use leasehold_wire::api::{Code, Grant, LeaseOpened};
+use leasehold_wire::api::{Code, Grant, LeaseOpened, Problem};
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
@@ -335,21 +335,25 @@ impl Linger {
 
 /// Every server would give the same refusal.
 fn is_about_the_lock(failure: &Failure) -> bool {
-    matches!(failure, Failure::Refused(problem) if matches!(problem.status, 404 | 409 | 410))
+    let Failure::Refused(problem) = failure else { return false };
+    matches!(problem.status, 409 | 410) || is_unknown_lease(problem)
+}
+
+/// A wrong route gets `not_found` too, but that answer names no field.
+fn is_unknown_lease(problem: &Problem<'_>) -> bool {
+    problem.code == Code::NotFound && problem.field.as_deref() == Some("lease_id")
 }
 
 fn classify(failure: Failure) -> Renewal {
     if let Failure::Refused(problem) = &failure {
-        match (problem.code, problem.reason.as_deref()) {
-            (
-                code @ (Code::GrantEnded | Code::LeaseEnded | Code::NotHolder | Code::NotFound),
-                _,
-            ) => {
-                let how = problem.how.as_deref().map(str::to_owned);
-                return Renewal::Ended(Lost::Ended { code, how }, problem.detail.to_string());
-            }
-            (Code::Conflict, Some("draining")) => return Renewal::Draining,
-            _ => {}
+        let code = problem.code;
+        let has_ended = matches!(code, Code::GrantEnded | Code::LeaseEnded | Code::NotHolder);
+        if has_ended || is_unknown_lease(problem) {
+            let how = problem.how.as_deref().map(str::to_owned);
+            return Renewal::Ended(Lost::Ended { code, how }, problem.detail.to_string());
+        }
+        if code == Code::Conflict && problem.reason.as_deref() == Some("draining") {
+            return Renewal::Draining;
         }
     }
     let doubt = !failure.nothing_was_done();
@@ -379,7 +383,6 @@ fn longest_pause(failure: &Failure, ttl: Duration) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use leasehold_wire::api::Problem;
 
     fn refusal(status: u16, code: Code, retry_after_ms: Option<u64>) -> Failure {
         let mut problem = Problem::new(status, code, "why");
@@ -391,7 +394,10 @@ mod tests {
     fn only_the_service_itself_ends_a_lock() {
         let ended = classify(refusal(410, Code::GrantEnded, None));
         assert!(matches!(ended, Renewal::Ended(_, why) if why == "why"));
-        for (status, code) in [(409, Code::Conflict), (503, Code::NoLeader)] {
+        let unknown = Problem::new(404, Code::NotFound, "why").with_field("lease_id");
+        assert!(matches!(classify(Failure::Refused(Box::new(unknown))), Renewal::Ended(..)));
+        for (status, code) in [(404, Code::NotFound), (409, Code::Conflict), (503, Code::NoLeader)]
+        {
             assert!(matches!(classify(refusal(status, code, None)), Renewal::Failed(_)));
         }
     }
