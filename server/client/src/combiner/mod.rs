@@ -93,32 +93,34 @@ impl Client {
         };
         // The batch has a time-out of its own, so no call is sent again while its batch is open.
         let within = left.min(2 * attempt_limit);
-        match timeout(within, self.flush_until_told(combiner, told)).await {
-            Ok(Some(Told::Shared(outcome))) => Travel::Shared(outcome),
-            Ok(Some(Told::GoAlone(request))) => {
+        let told = timeout(within, self.flush_until_told(combiner, told)).await;
+        under_way.was_told = told.is_ok();
+        match told {
+            Ok(Told::Shared(outcome)) => Travel::Shared(outcome),
+            Ok(Told::GoAlone(request)) => {
                 under_way.request = request;
                 Travel::Alone(Some(under_way))
             }
-            Ok(None) => Travel::Alone(Some(under_way)),
             Err(_) => Travel::Shared(Err(Failure::timed_out(within, attempt_limit))),
         }
     }
 
-    /// Flushes the queue whenever there is room. `None` if the call's seat was dropped.
+    /// Flushes the queue whenever there is room. A call whose seat was dropped goes alone.
     async fn flush_until_told(
         &self,
         combiner: &Combiner,
         mut told: oneshot::Receiver<Told>,
-    ) -> Option<Told> {
-        loop {
+    ) -> Told {
+        let outcome = loop {
             // The callers that were woken together take their seats first.
             tokio::task::yield_now().await;
-            let Some(room_at) = combiner.flush(self) else { return told.await.ok() };
+            let Some(room_at) = combiner.flush(self) else { break told.await };
             tokio::select! {
                 biased;
-                told = &mut told => return told.ok(),
+                told = &mut told => break told,
                 _ = timeout_at(room_at, combiner.request_ended.notified()) => {}
             }
-        }
+        };
+        outcome.unwrap_or(Told::GoAlone(None))
     }
 }

@@ -44,6 +44,7 @@ pub(crate) struct Combiner {
 
 #[derive(Default)]
 struct State {
+    /// The releases are first, because others may be waiting for their locks.
     queue: Vec<Seat>,
     /// The young requests by their numbers, and when each left.
     young: Vec<(u64, Instant)>,
@@ -101,6 +102,8 @@ pub(crate) struct UnderWay<'a> {
     combiner: &'a Combiner,
     lock: u64,
     has_had_seat: bool,
+    /// Its seat has left the queue, so the drop need not search a queue that may be long.
+    pub(super) was_told: bool,
     /// The number of its request, if the call has left the queue alone.
     pub(super) request: Option<u64>,
 }
@@ -136,7 +139,7 @@ impl State {
         self.paused_until.is_some_and(|until| now < until)
     }
 
-    /// Takes the calls of the next request out of the queue, in which the releases are first.
+    /// Takes the calls of the next request out of the queue.
     fn next_request(&mut self) -> Vec<Seat> {
         let in_batches: usize = self.open_batches.iter().map(|(_, calls)| calls).sum();
         // With unequal halves, the client and the node would wait for each other.
@@ -160,7 +163,8 @@ impl Combiner {
         timeout: Duration,
     ) -> (UnderWay<'_>, Entered) {
         let lock = lock_call.lock;
-        let mut under_way = UnderWay { combiner: self, lock, has_had_seat: false, request: None };
+        let mut under_way =
+            UnderWay { combiner: self, lock, has_had_seat: false, was_told: false, request: None };
         let state = &mut *self.state.lock();
         let has_company = state.busy.len() + 1 >= COMPANY_MIN;
         let may_share = may_share && has_company && !state.is_paused(Instant::now());
@@ -183,9 +187,13 @@ impl Combiner {
         }
         busy.has_seated_release = lock_call.verb == Verb::Release;
         under_way.has_had_seat = true;
+        let at = match lock_call.verb {
+            Verb::Release => state.queue.partition_point(Seat::is_release),
+            _ => state.queue.len(),
+        };
         let (tell, told) = oneshot::channel();
         let sent = Arc::clone(&call.sent);
-        state.queue.push(Seat { lock_call, body: call.body.clone(), timeout, sent, tell });
+        state.queue.insert(at, Seat { lock_call, body: call.body.clone(), timeout, sent, tell });
         (under_way, Entered::Seated(told))
     }
 
@@ -203,8 +211,6 @@ impl Combiner {
             if state.young.len() >= YOUNG_MAX && state.queue.len() < OPERATIONS_MAX {
                 break Some(state.young[0].1 + LINGER);
             }
-            // Others may be waiting for the locks of the releases.
-            state.queue.sort_by_key(|seat| !seat.is_release());
             let mut seats = state.next_request();
             if seats.is_empty() {
                 break Some(now + LOOK_AGAIN_AFTER);
@@ -281,7 +287,7 @@ impl Drop for UnderWay<'_> {
                 busy.followers.clear();
             }
         }
-        if self.has_had_seat {
+        if self.has_had_seat && !self.was_told {
             state.go_alone(self.lock);
         }
         drop(state);
