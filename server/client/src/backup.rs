@@ -6,21 +6,15 @@ use crate::failure::Failure;
 use crate::transport;
 use bytes::Bytes;
 use hyper::body::Incoming;
-use std::fmt;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 /// A backup download. Only its trailer proves it complete, so the caller must check the file.
+#[derive(Debug)]
 pub struct Backup {
     body: Incoming,
     silence: Duration,
     revision: Option<String>,
-}
-
-impl fmt::Debug for Backup {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Backup").field("revision", &self.revision).finish_non_exhaustive()
-    }
 }
 
 impl Backup {

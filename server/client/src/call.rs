@@ -406,8 +406,8 @@ impl Client {
         let answered = tokio::select! {
             never = in_line, if call.wait_ends.is_some() => never,
             answered = timeout(within, self.inner.transport.send(request)) => answered,
-            () = self.silence(choice, attempt_limit), if call.wait_ends.is_some() || !call.work.is_zero() => {
-                return Err(Failure::Silent("timed out waiting for data from the server".to_owned()));
+            silent = self.silence(choice, attempt_limit), if call.wait_ends.is_some() || !call.work.is_zero() => {
+                return Err(silent);
             }
         };
         if let Ok(Ok(whole)) = &answered {

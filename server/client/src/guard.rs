@@ -251,10 +251,12 @@ impl Drop for Guard {
         if self.settled {
             return;
         }
-        // A grant that the service ended needs no release.
-        let ended = matches!(self.belief.lost_now(), Some(Lost::Ended { .. }));
         let (until, lost) = (self.valid_until(), self.belief.lost_now());
         self.detach();
+        // A grant that the service ended needs no release.
+        if matches!(lost, Some(Lost::Ended { .. })) {
+            return;
+        }
         if let Some(end) = self.kept_until.filter(|end| !end.has_passed()) {
             let rest = Linger {
                 client: self.client.clone(),
@@ -263,10 +265,8 @@ impl Drop for Guard {
                 until,
                 end,
             };
-            if !ended {
-                drop(self.runtime.spawn(release_at_end(rest, lost.is_some())));
-            }
-        } else if !ended {
+            drop(self.runtime.spawn(release_at_end(rest, lost.is_some())));
+        } else {
             let (client, grant) = (self.client.clone(), self.grant.clone());
             let pending = self.pending.clone();
             drop(self.runtime.spawn(async move {

@@ -17,7 +17,7 @@ const EVERY_SHARE: f64 = 0.3;
 
 impl Client {
     /// Resolves when a probe gets no response within `patience`, and marks the server as silent.
-    pub(crate) async fn silence(&self, choice: Choice, patience: Duration) {
+    pub(crate) async fn silence(&self, choice: Choice, patience: Duration) -> Failure {
         let servers = &self.inner.servers;
         let begun = Instant::now();
         let every = self.inner.times.attempt.mul_f64(EVERY_SHARE);
@@ -26,7 +26,7 @@ impl Client {
             sleep_until(heard + every).await;
             let _one = servers.asking(choice).lock().await;
             if servers.is_silent_since(choice, begun) {
-                return;
+                break;
             }
             // Another call may have got a response meanwhile.
             if servers.last_heard(choice).is_some_and(|heard| heard.elapsed() < every) {
@@ -38,9 +38,10 @@ impl Client {
             } else {
                 servers.fails_since(asked);
                 servers.move_on(choice, Fault::Silent);
-                return;
+                break;
             }
         }
+        Failure::Silent("timed out waiting for data from the server".to_owned())
     }
 
     /// Probes the other servers that seem frozen. They get no calls, so nothing else would show that one

@@ -209,13 +209,11 @@ impl Renewer {
             let choice = if is_hedged { servers.choice() } else { first };
             let now = Instant::now();
             if is_hedged && now < end {
+                let left = end - now;
                 let hedge = async move {
-                    (
-                        choice,
-                        client
-                            .once(&self.call, choice, attempt_limit, end - now, &Done::read)
-                            .await,
-                    )
+                    let outcome =
+                        client.once(&self.call, choice, attempt_limit, left, &Done::read).await;
+                    (choice, outcome)
                 };
                 running.push(hedge.right_future());
             }

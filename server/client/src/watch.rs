@@ -179,9 +179,7 @@ impl Reader {
             let choice = link.choice;
             let next = tokio::select! {
                 next = next_chunk(&mut link.body, self.client.inner.times.silence) => next,
-                () = self.client.silence(choice, self.client.brief(self.failures)) => {
-                    Err(Failure::Silent("timed out waiting for data from the server".to_owned()))
-                }
+                silent = self.client.silence(choice, self.client.brief(self.failures)) => Err(silent),
             };
             match next {
                 Ok(None) => {

@@ -17,7 +17,7 @@ use crate::call::{Call, Done};
 use crate::client::Client;
 use crate::failure::Failure;
 use parking_lot::Mutex;
-use queue::Entered;
+use queue::{Entered, LINGER};
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 use std::time::Duration;
 use tokio::sync::{oneshot, watch};
@@ -86,8 +86,12 @@ impl Client {
         let told = match entered {
             Entered::Seated(told) => told,
             Entered::Alone => return Travel::Alone(Some(under_way)),
-            Entered::Following(first) => {
-                first.follow().await;
+            Entered::Following(released) => {
+                match released {
+                    // A try that overtook the release would find the lock still held.
+                    Some(released) => drop(timeout(LINGER, released).await),
+                    None => tokio::task::yield_now().await,
+                }
                 return Travel::Alone(Some(under_way));
             }
         };

@@ -14,7 +14,7 @@ use std::collections::hash_map::{Entry, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, oneshot, watch};
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 /// A call goes alone unless so many locks have calls under way, counting its own.
 const COMPANY_MIN: usize = 2;
@@ -22,7 +22,7 @@ const COMPANY_MIN: usize = 2;
 const YOUNG_MAX: usize = 2;
 /// A request is young until it is answered or this old. So a stuck batch, a wait or a distant node
 /// holds back later calls for this long at most.
-const LINGER: Duration = Duration::from_millis(3);
+pub(super) const LINGER: Duration = Duration::from_millis(3);
 const OPERATIONS_MIN: usize = 4;
 const OPERATIONS_MAX: usize = 128;
 /// While so many batches are open, only releases leave the queue.
@@ -81,20 +81,8 @@ pub(super) enum Entered {
     Seated(oneshot::Receiver<Told>),
     Alone,
     /// The call goes alone, after an earlier call for its lock that the queue has delayed.
-    Following(First),
-}
-
-/// The earlier call. It has a receiver if it is a release.
-pub(super) struct First(Option<oneshot::Receiver<()>>);
-
-impl First {
-    /// Lets the earlier call go first. A try that overtook a release would find the lock still held.
-    pub(super) async fn follow(self) {
-        match self.0 {
-            Some(released) => drop(timeout(LINGER, released).await),
-            None => tokio::task::yield_now().await,
-        }
-    }
+    /// There is a receiver if that call is a release.
+    Following(Option<oneshot::Receiver<()>>),
 }
 
 /// A first attempt that is under way. Dropping it takes the call out of the queue.
@@ -178,8 +166,7 @@ impl Combiner {
                 released = Some(receiver);
             }
             let must_follow = state.go_alone(lock) || released.is_some();
-            let entered =
-                if must_follow { Entered::Following(First(released)) } else { Entered::Alone };
+            let entered = if must_follow { Entered::Following(released) } else { Entered::Alone };
             return (under_way, entered);
         }
         if !may_share {
