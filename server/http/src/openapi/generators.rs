@@ -19,7 +19,12 @@ pub(super) fn suit(schemas: &mut Value) {
                         a list of strings.",
         "if": { "type": "array" },
         "then": { "items": { "type": "string" } },
-        "else": { "type": ["boolean", "integer", "string"], "minimum": i64::MIN, "maximum": i64::MAX },
+        "else": {
+            "type": ["boolean", "integer", "string"],
+            "format": "int64",
+            "minimum": i64::MIN,
+            "maximum": i64::MAX,
+        },
     });
     schemas["Gate"]["properties"]["points"]["items"] =
         json!({ "$ref": "#/components/schemas/GatePoint" });

@@ -162,7 +162,9 @@ fn every_pattern_works_in_generated_clients() {
 #[test]
 fn no_default_is_an_object_or_a_list() {
     walk(&served()["components"], &mut |map| {
-        assert!(map.get("default").is_none_or(|it| !it.is_object() && !it.is_array()), "{map:?}");
+        // The schema of a field that is named `default` is no default.
+        let default = map.get("default").filter(|it| it.get("$ref").is_none());
+        assert!(default.is_none_or(|it| !it.is_object() && !it.is_array()), "{map:?}");
     });
 }
 
