@@ -57,7 +57,10 @@ fn agrees(schema: &Value, fields: &[Field], all: &Map<String, Value>) {
             Kind::Objects(inner) if field.name != "operations" => {
                 agrees(follow(&property["items"], all), inner, all);
             }
-            Kind::Count => assert!(property["maximum"].is_u64(), "{}: {property}", field.name),
+            Kind::Count => {
+                let is_bounded = property["maximum"].is_u64() || property["format"] == "int64";
+                assert!(is_bounded, "{}: {property}", field.name);
+            }
             Kind::UpTo(max) => assert_eq!(property["maximum"], max, "{}", field.name),
             Kind::Object(inner) => agrees(property, inner, all),
             _ => {}
