@@ -604,6 +604,11 @@ tests:
     input_series:
       - *up
       - { series: 'leasehold_domain_holders_slowdown{job="leasehold", instance="a", domain="a;b"}', values: 40x4 }
+    promql_expr_test:
+      - eval_time: 2m
+        expr: *firing
+        exp_samples:
+          - { labels: '{alertname="LeaseholdHoldersSlow", job="leasehold", domain="a;b"}', value: 1 }
     alert_rule_test:
       - eval_time: 2m
         alertname: LeaseholdHoldersSlow
