@@ -127,21 +127,21 @@ class Renewal:
             return math.inf if self.state is State.EXPIRED else self._validity_left(at)
         return min(self._validity_left(at), self._hold_left(at))
 
-    def until_due(self, at: Instant) -> float:
-        """The time until the next operation."""
+    def until_due(self, at: Instant, early: float = 0) -> float:
+        """The time until the next operation. A renewal may be so much `early`, but no release."""
         if self.state is State.SENDING or not self.is_kept:
             return math.inf
         until_release = self._release_at - at.boot if self.phase is Phase.LINGERING else math.inf
         if self.state not in RENEWABLE or until_release < self._validity_left(at):
             return until_release
-        return max(self.until_renewal(at), self._send_from - at.boot)
+        return max(self.until_renewal(at) - early, self._send_from - at.boot)
 
     def until_renewal(self, at: Instant) -> float:
         """It is negative from when a renewal is due until one is confirmed."""
         return self._validity_left(at) - RENEW_AT_SHARE * self._grant.ttl
 
     def is_nearly_due(self, at: Instant) -> bool:
-        is_near = 0 < self.until_due(at) <= EARLY_SHARE * self._grant.ttl
+        is_near = self.until_due(at, EARLY_SHARE * self._grant.ttl) <= 0 < self.until_due(at)
         return is_near and self.state is State.CONFIRMED
 
     def must_avoid_batches(self, at: Instant) -> bool:

@@ -136,6 +136,14 @@ def test_at_least_keeps_the_lock_and_then_frees_it(fake: FakeClient) -> None:
     assert fake.held() == {"long"}
 
 
+def test_the_end_of_one_job_leaves_the_next_its_at_least(fake: FakeClient) -> None:
+    assert fake.run_if_free("first", Guard.check, at_least=0.1)
+    with fake.lock("second", ttl=100 * HOUR, at_least=HOUR):
+        pass
+    assert fake.run_if_free("first", Guard.check, at_least=0, wait=PATIENCE)
+    assert fake.held() == {"second"}
+
+
 def test_a_shutdown_frees_nothing_under_running_work(fake: FakeClient) -> None:
     with pytest.raises(LockLost, match="shut down"), fake.lock("a"):
         assert not fake.shutdown(timeout=0)

@@ -88,6 +88,19 @@ def test_it_avoids_batches_only_late_and_without_an_answer_from_leasehold() -> N
     assert not renewal.must_avoid_batches(at(5))
 
 
+def test_a_release_that_is_nearly_due_brings_no_renewal() -> None:
+    renewal = granted(at_least=5)
+    assert renewal.is_nearly_due(at(2.5))
+    renewal.end_work(at(2.5), keeps_at_least=True)
+    assert not renewal.is_nearly_due(at(4.5))
+
+
+def test_a_renewal_that_has_gained_little_does_not_join_the_next_request() -> None:
+    renewal = granted()
+    renewal.renewed(Validity(at(3), 6.5), at(3))
+    assert not renewal.is_nearly_due(at(3.1))
+
+
 def test_a_late_answer_revives_nothing() -> None:
     renewal = granted()
     renewal.renewed(sent_at(8), at(9.5))
