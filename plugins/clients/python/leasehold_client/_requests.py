@@ -299,6 +299,9 @@ class Renew(Request[Validity]):
         return self.grant._asdict()
 
     def read(self, answer: object, sent: Instant) -> Validity:
+        # The answer to an acquire has a validity too, and must not pass for a renewal.
+        if isinstance(answer, dict) and answer.get("token") not in (None, self.grant.token):
+            raise MisdirectedAnswer
         return _validity(answer, sent)
 
 

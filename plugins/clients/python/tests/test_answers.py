@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 from leasehold_client import Client, Guard, NotAcquired, Unavailable
-from scripted import HOUR, Rule, Scripted, Seen, altered, due_soon, http, problem, reply
+from scripted import HOUR, Rule, Scripted, Seen, altered, due_soon, http, problem, reply, wait_until
 
 
 @pytest.mark.parametrize(
@@ -89,6 +89,16 @@ def test_failed_renewals_end_no_lock_and_are_logged_once(
     assert "are failing" in fails
     assert r"the lock 'two\nlines' is uncertain" in uncertain
     assert "is back" in back
+
+
+def test_the_grant_of_another_call_renews_no_lock(server: Scripted, client: Client) -> None:
+    server.script("acquire", due_soon)
+    server.script("renew", altered(resource="other", token=7, valid_for_ms=2 * HOUR * 1000))
+    with client.lock("a", ttl=HOUR) as guard:
+        wait_until(lambda: guard.remaining > 0.9 * HOUR)
+        assert guard.remaining < HOUR
+    first, second = server.seen["renew"]
+    assert first.port != second.port
 
 
 def test_a_failed_release_is_logged(
