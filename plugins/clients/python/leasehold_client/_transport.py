@@ -225,8 +225,8 @@ class Transport:
         try:
             return self._read(server, request, outcome)
         except (LeaseholdError, ValueError) as error:
-            # A refusal shows that the attempt has had no effect.
-            call.is_in_doubt = isinstance(error, Unavailable)
+            if _shows_no_effect(error):
+                call.is_in_doubt = False
             raise
 
     def _attempt_timeout(self, growth: int) -> float:
@@ -288,17 +288,10 @@ class Transport:
         try:
             exchange = yield from self._exchange(server, connection, request, call, timeout)
             return self._read(server, request, exchange)
-        except ServerFailure as error:
-            connection.close()
-            if isinstance(error, ProxyLoginRefused):
-                call.is_in_doubt = was_in_doubt
-            raise
-        except NoSuchRoute:
-            connection.close()
-            raise
         except (LeaseholdError, ValueError) as error:
-            # A refusal shows that this attempt has had no effect.
-            if not isinstance(error, Unavailable):
+            if isinstance(error, ServerFailure | NoSuchRoute):
+                connection.close()
+            if _shows_no_effect(error):
                 call.is_in_doubt = was_in_doubt
             raise
         finally:
@@ -407,7 +400,12 @@ def is_refused(status: int, problem: Json | None) -> bool:
     if status == 401:
         # Without Leasehold's problem, this may be how a gateway refuses a route.
         return problem is None
-    return status == 501 or (status < 500 and status not in (408, 429))
+    return status == 501 or (status < 500 and status not in (407, 408, 429))
+
+
+def _shows_no_effect(error: Exception) -> bool:
+    """A refusal, by Leasehold or by the proxy, shows that the attempt has had no effect."""
+    return isinstance(error, ProxyLoginRefused) or not isinstance(error, Unavailable)
 
 
 def announced_timeout_ms(body: Json, timeout: float) -> int:

@@ -416,6 +416,14 @@ def test_after_a_refused_batch_calls_go_alone_and_stay_in_doubt(rig: Rig, rule: 
     assert rig.transport._current.failed_at == -math.inf
 
 
+def test_a_refused_proxy_login_is_no_refusal_of_the_batch_and_leaves_no_doubt(rig: Rig) -> None:
+    rig.server.script("combined", reply(407, ""))
+    assert outcomes(rig.batch("a", "b")) == [Unavailable, Unavailable]
+    rig.client.close()
+    assert not rig.sent("withdraw")
+    assert rig.is_queued("c")
+
+
 def test_after_the_pause_comes_another_batch(rig: Rig) -> None:
     rig.server.script("combined", problem(400, "invalid"))
     outcomes(rig.batch(*"abc"))
