@@ -10,6 +10,7 @@ import logging
 import subprocess
 import sys
 import time
+import timeit
 import uuid
 from collections.abc import Callable
 
@@ -86,12 +87,8 @@ def measure(kind: str, pattern: str) -> list[int]:
 
 
 def time_a_collection() -> float:
-    heap = [[number] for number in range(OBJECTS)]
-    began = time.monotonic()
-    gc.collect()
-    took = time.monotonic() - began
-    del heap
-    return took
+    _heap = [[number] for number in range(OBJECTS)]
+    return timeit.timeit(gc.collect, number=1)
 
 
 def main() -> None:

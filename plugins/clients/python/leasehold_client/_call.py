@@ -1,6 +1,7 @@
 """What the attempts of one call share."""
 
 import math
+from dataclasses import dataclass, field
 
 from ._clock import boot
 from ._connection import Connection, KeepsWaiting
@@ -14,38 +15,30 @@ ATTEMPT_MIN = 0.05
 BATCH_WAIT_MAX = 15.0
 
 
+@dataclass(eq=False, repr=False)
 class Call:
-    """Another thread may abort it."""
+    """Another thread may abort it. It has no repr, which would show the values of its headers."""
 
-    def __init__(
-        self,
-        deadline: float = math.inf,
-        headers: Headers | None = None,
-        *,
-        is_renewal: bool = False,
-        may_combine: bool = False,
-        takes_turns: bool = False,
-    ) -> None:
-        self.deadline = deadline
-        #: The application's own.
-        self.headers = headers or {}
-        self.is_renewal = is_renewal
-        #: Whether its next request may travel in a batch with those of other calls.
-        self.may_combine = may_combine
-        #: True for an application's acquire, but not for the acquire that a withdrawal repeats.
-        self.takes_turns = takes_turns
-        #: Whether it may wait in the service's queue, on a connection of its own, without a turn.
-        self.is_waiter = False
-        #: It is set when its batch can no longer take effect for this call.
-        self.batch_ended: Flag | None = None
-        #: Whether an attempt may have taken effect.
-        self.is_in_doubt = False
-        #: Lets its connections wait beyond their time-outs.
-        self.keeps_waiting: KeepsWaiting | None = None
-        #: Whether such a time-out has passed. The server has been left for it then.
-        self.is_overdue = False
-        self.aborted = Flag()
-        self._connection: Connection | None = None
+    deadline: float = math.inf
+    #: The application's own.
+    headers: Headers = field(default_factory=dict)
+    is_renewal: bool = False
+    #: Whether its next request may travel in a batch with those of other calls.
+    may_combine: bool = False
+    #: True for an application's acquire, but not for the acquire that a withdrawal repeats.
+    takes_turns: bool = False
+    #: Whether it may wait in the service's queue, on a connection of its own, without a turn.
+    is_waiter: bool = False
+    #: It is set when its batch can no longer take effect for this call.
+    batch_ended: Flag | None = None
+    #: Whether an attempt may have taken effect.
+    is_in_doubt: bool = False
+    #: Lets its connections wait beyond their time-outs.
+    keeps_waiting: KeepsWaiting | None = None
+    #: Whether such a time-out has passed. The server has been left for it then.
+    is_overdue: bool = False
+    aborted: Flag = field(default_factory=Flag)
+    _connection: Connection | None = None
 
     def limit(self, timeout: float) -> float:
         """Shortens a time-out to what the deadline leaves."""

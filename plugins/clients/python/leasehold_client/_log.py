@@ -2,22 +2,15 @@
 
 import contextlib
 import logging
-from functools import partialmethod
+from typing import Any
 
 
-class _Log:
-    def __init__(self) -> None:
-        self._logger = logging.getLogger("leasehold_client")
-
-    def _write(self, level: int, message: str, *args: object, exc_info: bool = False) -> None:
+# Python 3.10 takes no type argument here.
+class _Log(logging.LoggerAdapter):  # type: ignore[type-arg]
+    def log(self, level: int, msg: object, *args: object, **options: Any) -> None:
         # `logging` passes on what a handler or a filter raises, which would end the renewals.
         with contextlib.suppress(Exception):
-            self._logger.log(level, message, *args, exc_info=exc_info, stacklevel=2)
-
-    debug = partialmethod(_write, logging.DEBUG)
-    info = partialmethod(_write, logging.INFO)
-    warning = partialmethod(_write, logging.WARNING)
-    exception = partialmethod(_write, logging.ERROR, exc_info=True)
+            self.logger.log(level, msg, *args, stacklevel=2, **options)
 
 
-log = _Log()
+log = _Log(logging.getLogger("leasehold_client"))
