@@ -37,7 +37,7 @@ type rig struct {
 	*testing.T
 	transport  *transport.Transport
 	client     *leasehold.Client
-	url        string
+	id, url    string
 	requests   chan *request
 	blockCount int
 }
@@ -58,12 +58,13 @@ type request struct {
 }
 
 func newRig(t *testing.T, changes ...func(*rig, *transport.Config)) *rig {
-	r := &rig{T: t, requests: make(chan *request, 1000)}
+	r := &rig{T: t, id: api.NewID(), requests: make(chan *request, 1000)}
 	config := transport.Config{
 		Servers:    []*url.URL{r.serve()},
 		Credential: &transport.Credential{},
 		TLS:        &tls.Config{},
 		Log:        func() *slog.Logger { return slog.New(slog.NewTextHandler(io.Discard, nil)) },
+		Headers:    http.Header{"Rig": {r.id}},
 		Combines:   true,
 	}
 	r.url = config.Servers[0].String()
@@ -96,6 +97,9 @@ func start(t *testing.T, changes ...func(*rig, *transport.Config)) *rig {
 func (r *rig) serve() *url.URL {
 	testEnded := make(chan struct{})
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, in *http.Request) {
+		if in.Header.Get("Rig") != r.id {
+			return // A clean-up of an earlier test is still retrying, and its port has been reused.
+		}
 		data, _ := io.ReadAll(in.Body)
 		got := &request{route: in.URL.Path, body: string(data), header: in.Header.Clone()}
 		got.header.Set("Host", "http://"+in.Host)
