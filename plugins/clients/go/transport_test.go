@@ -82,6 +82,15 @@ func TestLeaseholdsAnswerToASingleRenewalEndsTheLock(t *testing.T) {
 	expect.Equal(t, expect.As[*leasehold.Error](t, guard.Check()).Code, "grant_ended")
 }
 
+func TestLeaseholds404ForASingleRenewalEndsNoLock(t *testing.T) {
+	t.Parallel()
+	node, client := start(t)
+	node.next(renewPath, noSuchRoute)
+	guard := acquire(t, client, "a", renewing)
+	expect.Eventually(t, func() bool { return guard.Remaining() > time.Hour || guard.Check() != nil })
+	expect.NoError(t, guard.Check())
+}
+
 func TestTheDetailOfA404ReachesTheCaller(t *testing.T) {
 	node, client := start(t)
 	node.next(acquirePath, answer(404,

@@ -2,6 +2,7 @@ package transport
 
 import (
 	"context"
+	"net/http"
 	"net/url"
 	"time"
 
@@ -152,8 +153,9 @@ func (t *Transport) Keep(
 		limits.OnOverdue(failure)
 	}}
 	err := t.attempt(ctx, &c, limits.HangUpAfter)
-	if problem, ok := api.AsProblem(err); ok && !c.isBatch {
-		// On a single route, Leasehold's refusal is about this very grant.
+	if problem, ok := api.AsProblem(err); ok && !c.isBatch && problem.Status != http.StatusNotFound {
+		// On a single route, Leasehold's refusal is about this very grant. A 404 may not be, because
+		// a wrong route gets it too.
 		results[0].Problem, err = problem, nil
 	}
 	for i := range results {
