@@ -124,7 +124,7 @@ func (t *Transport) retry(ctx context.Context, c *call) error {
 		if err == nil || ctx.Err() != nil || errors.Is(err, api.ErrRouteRefused) {
 			return err
 		}
-		if problem, ok := api.AsProblem(err); ok && !t.isWorthRetrying(problem, c.credential) {
+		if problem, ok := api.AsProblem(err); ok && !t.isWorthRetrying(problem, c) {
 			return err
 		}
 		if isLasting(err) {
@@ -156,10 +156,10 @@ func (t *Transport) attemptTimeout(round int, deadline time.Time) time.Duration 
 }
 
 // isWorthRetrying reports whether the service may accept the same request a little later.
-func (t *Transport) isWorthRetrying(problem *api.Problem, sentCredential string) bool {
+func (t *Transport) isWorthRetrying(problem *api.Problem, c *call) bool {
 	switch problem.Status {
 	case http.StatusUnauthorized:
-		return t.credential.current() != sentCredential
+		return t.credential.current() != c.credential
 	case http.StatusRequestTimeout, http.StatusServiceUnavailable:
 		return !problem.IsPolicyFailure()
 	}

@@ -65,8 +65,9 @@ func (t *Transport) attemptInTurn(ctx context.Context, c *call, round int) (isFi
 	}
 	c.isWaiter = c.hasWait && turnsMax-len(t.turns) <= waitingTurnsMax
 	err := t.attempt(ctx, c, t.attemptTimeout(round, c.deadline))
-	// A failover makes no waiters, or the whole burst would connect to the next server at once.
-	if _, isProblem := api.AsProblem(err); isProblem && c.omitsWait() && !isServerFailure(err) {
+	// Only a final refusal makes a waiter. Otherwise a whole burst would connect at once to a busy
+	// node, or to the next server after a failover.
+	if problem, ok := api.AsProblem(err); ok && c.omitsWait() && !t.isWorthRetrying(problem, c) {
 		c.isWaiter = true
 		return false, nil
 	}

@@ -70,6 +70,18 @@ func TestInABurstAnAcquireWaitsOnlyAfterARefusal(t *testing.T) {
 	}
 }
 
+func TestABusyNodeMakesNoWaiters(t *testing.T) {
+	for code, status := range map[string]int{"overloaded": 503, "request_timeout": 408} {
+		t.Run(code, func(t *testing.T) {
+			r := startUncombined(t, 32)
+			r.acquire(ctx, "a", patient)
+			r.next("acquire a").answer(status, problem(code))
+			expect.Equal(t, r.next("acquire a").Wait, 0)
+			expect.Equal(t, r.transport.FreeTurns(), 31)
+		})
+	}
+}
+
 func TestAWaitForALockThatWasFoundHeldTakesNoTurn(t *testing.T) {
 	r := startUncombined(t, 63)
 	try := r.acquire(ctx, "a", once)
