@@ -121,9 +121,9 @@ func (a *acquisition) run(ctx context.Context) (*Guard, error) {
 		return a.client.handOut(ctx, guard)
 	}
 	if a.needsCleanUp {
-		wasMisdirected := untilClosed.Err() == nil && !a.client.service.IsAddressPlausible()
-		w := &withdrawal{client: a.client, request: a.request, wasMisdirected: wasMisdirected}
-		w.start(ctx, a.batchEnded)
+		w := &withdrawal{client: a.client, request: a.request, batchEnded: a.batchEnded}
+		w.wasMisdirected = untilClosed.Err() == nil && !a.client.service.IsAddressPlausible()
+		w.start(ctx)
 	}
 	if untilClosed.Err() != nil {
 		return nil, cmp.Or(ctx.Err(), closedError())

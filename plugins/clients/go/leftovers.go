@@ -24,8 +24,8 @@ const (
 // leftover is a grant that may still exist, because Leasehold has not answered its release.
 type leftover struct {
 	resource string
-	// free asks for the end of the grant, with retries until the deadline.
-	free func(ctx context.Context, deadline time.Time) error
+	// free asks for the end of the grant, with retries until the time-out.
+	free func(ctx context.Context, timeout time.Duration) error
 }
 
 // leftovers repeats failed releases, one at a time, until Leasehold answers or the client has
@@ -71,7 +71,7 @@ func (l *leftovers) enqueue(entry leftover) bool {
 
 func (l *leftovers) workOff(entry leftover) {
 	for hasMore := true; hasMore; {
-		err := entry.free(l.ctx, time.Now().Add(transport.AttemptMax))
+		err := entry.free(l.ctx, transport.AttemptMax)
 		l.log().Debug("leasehold: repeated a release", "resource", entry.resource, "error", err)
 		isSettled := api.IsDefinite(err)
 		if !isSettled && clock.Sleep(l.ctx, leftoverPause+rand.N(leftoverPause)) != nil {

@@ -20,7 +20,7 @@ func TestAFailedLeftoverGoesToTheBackUntilItsAnswerIsDefinite(t *testing.T) {
 	queue := newLeftovers(newActivity(), slog.Default)
 	tries := make(chan string)
 	entry := func(name string, outcomes ...error) leftover {
-		return leftover{name, func(context.Context, time.Time) error {
+		return leftover{name, func(context.Context, time.Duration) error {
 			tries <- name
 			outcome := outcomes[0]
 			outcomes = outcomes[1:]
@@ -40,7 +40,7 @@ func TestLeftoversAreBoundedAndEndWithTheClient(t *testing.T) {
 	var log bytes.Buffer
 	logger := slog.New(slog.NewTextHandler(&log, nil))
 	queue := newLeftovers(newActivity(), func() *slog.Logger { return logger })
-	hang := func(ctx context.Context, _ time.Time) error {
+	hang := func(ctx context.Context, _ time.Duration) error {
 		<-ctx.Done()
 		return io.EOF
 	}
@@ -81,4 +81,39 @@ func TestAJobThatHasLostItsLockReleasesItAfterAtLeast(t *testing.T) {
 	client.keeper.add(guard)
 	expect.Is(t, guard.endTask(context.Background()), ErrLost)
 	expect.Equal(t, expect.Receive(t, service.verbs), api.Release)
+}
+
+// withdrawer loses the answer to an acquire in a batch, and shows for each withdrawal whether that
+// batch was still open.
+type withdrawer struct {
+	api.Service
+	batch   context.Context
+	wasOpen chan bool
+}
+
+func (w withdrawer) Acquire(
+	context.Context, func() api.Acquire, time.Time,
+) (api.Grant, api.Delivery, error) {
+	return api.Grant{}, api.Delivery{InDoubt: true, BatchEnded: w.batch.Done()}, io.EOF
+}
+
+func (w withdrawer) Withdraw(context.Context, api.Withdraw, time.Time) error {
+	w.wasOpen <- w.batch.Err() == nil
+	return nil
+}
+
+func (withdrawer) IsAddressPlausible() bool { return true }
+
+func TestAWithdrawalBeyondTheLimitOfCleanUpsStillFollowsItsBatch(t *testing.T) {
+	t.Parallel()
+	batch, cancel := context.WithTimeout(context.Background(), 200*time.Millisecond)
+	defer cancel()
+	service := withdrawer{batch: batch, wasOpen: make(chan bool, 1)}
+	client := newClient(service, Config{Logger: slog.New(slog.NewTextHandler(io.Discard, nil))})
+	for range maxCleanUps {
+		client.activity.cleanUps <- struct{}{}
+	}
+	_, err := client.Acquire(context.Background(), "a", Options{})
+	expect.Is(t, err, io.EOF)
+	expect.Equal(t, expect.Receive(t, service.wasOpen), false)
 }

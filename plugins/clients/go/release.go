@@ -182,8 +182,8 @@ func (g *Guard) repeatRelease() {
 	}
 }
 
-func (g *Guard) free(ctx context.Context, deadline time.Time) error {
-	_, err := g.client.service.ReleaseByToken(ctx, g.grant.GrantID, deadline)
+func (g *Guard) free(ctx context.Context, timeout time.Duration) error {
+	_, err := g.client.service.ReleaseByToken(ctx, g.grant.GrantID, time.Now().Add(timeout))
 	if err == nil || endsGrant(err) {
 		g.update(func(r *renewal.Renewal, _ clock.Instant) { r.Released() })
 	}

@@ -18,6 +18,8 @@ type withdrawal struct {
 	client *Client
 	// request has no wait.
 	request api.Acquire
+	// batchEnded is nil unless the request was abandoned in a batch.
+	batchEnded <-chan struct{}
 	// wasMisdirected is set if the client has only ever met what points to a wrong configuration.
 	// Repeats would be in vain then, and would hold up [Client.Close].
 	wasMisdirected bool
@@ -26,16 +28,14 @@ type withdrawal struct {
 }
 
 // start makes the first try in the background, with the values of the caller's context.
-func (w *withdrawal) start(ctx context.Context, batchEnded <-chan struct{}) {
+func (w *withdrawal) start(ctx context.Context) {
 	done, ok := w.client.activity.goCleanUp(func() {
-		if batchEnded != nil {
-			// A withdrawal can overtake the batch, and the service remembers only a few that have.
-			// So the one after the batch decides, and this one only frees the lock sooner.
-			early := *w
-			_ = early.free(context.WithoutCancel(ctx), time.Now().Add(cleanUpTimeout))
-			<-batchEnded
+		if w.batchEnded != nil {
+			// The withdrawal after the batch decides, and this one only frees the lock sooner.
+			early := withdrawal{client: w.client, request: w.request}
+			_ = early.free(context.WithoutCancel(ctx), cleanUpTimeout)
 		}
-		if err := w.free(context.WithoutCancel(ctx), time.Now().Add(cleanUpTimeout)); err != nil {
+		if err := w.free(context.WithoutCancel(ctx), cleanUpTimeout); err != nil {
 			w.noteFailure(err)
 		}
 	})
@@ -57,12 +57,16 @@ func (w *withdrawal) noteFailure(err error) {
 	}
 }
 
-func (w *withdrawal) free(ctx context.Context, deadline time.Time) error {
+func (w *withdrawal) free(ctx context.Context, timeout time.Duration) error {
+	if w.batchEnded != nil {
+		// A withdrawal can overtake the batch, and the service remembers only a few that have.
+		<-w.batchEnded
+	}
 	service := w.client.service
+	deadline := time.Now().Add(timeout)
 	if w.grant != nil {
 		return service.Release(ctx, *w.grant, deadline)
 	}
-	budget := time.Until(deadline)
 	request := api.Withdraw{
 		ClientID:  w.request.ClientID,
 		RequestID: w.request.RequestID,
@@ -72,7 +76,7 @@ func (w *withdrawal) free(ctx context.Context, deadline time.Time) error {
 		return err
 	}
 	// On a slow network, what is left of the time might never suffice.
-	return w.freeInSteps(ctx, time.Now().Add(budget))
+	return w.freeInSteps(ctx, time.Now().Add(timeout))
 }
 
 // freeInSteps leaves the queue. If the request is not there, a repeat of it finds its grant, or
