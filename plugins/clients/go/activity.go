@@ -95,10 +95,3 @@ func (a *activity) wait(ctx context.Context) error {
 		return ctx.Err()
 	}
 }
-
-func awaitBriefly(done <-chan struct{}) {
-	select {
-	case <-done:
-	case <-time.After(cleanUpGrace):
-	}
-}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/api"
+	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/clock"
 )
 
 const (
@@ -94,24 +95,18 @@ func (c *Client) campaign(
 		pause := backoff/2 + rand.N(backoff/2)
 		level := slog.LevelDebug
 		// The warning about the server names only the first failure of an outage.
-		isOutage := errors.Is(err, ErrUnavailable) && !c.activity.isClosed()
-		if isOutage || isFrozen {
+		if errors.Is(err, ErrUnavailable) || isFrozen {
 			level = slog.LevelWarn
 		}
 		c.log().Log(ctx, level, "leasehold: standing for election again",
 			"resource", resource, "in", pause, "error", err)
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		case <-c.activity.closed.Done():
-			return nil, closedError()
-		}
+		// If the context ends or the client closes, the next acquire fails at once and says so.
+		clock.Await(ctx, c.activity.closed.Done(), pause)
 	}
 }
 
 func (c *Client) isTemporary(err error) bool {
-	if codeOf(err) == api.CodeWouldDeadlock {
+	if c.activity.isClosed() || codeOf(err) == api.CodeWouldDeadlock {
 		return false
 	}
 	isOutage := errors.Is(err, ErrUnavailable) && c.service.IsAddressPlausible()

@@ -101,7 +101,7 @@ func (g *Guard) endTask(ctx context.Context) (loss error) {
 	}
 	pending, loss := g.release(ctx, g.update((*renewal.Renewal).EndWork))
 	if pending != nil {
-		awaitBriefly(pending)
+		clock.Await(context.Background(), pending, cleanUpGrace)
 	}
 	return loss
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/api"
+	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/clock"
 )
 
 // It is long enough to pass over a frozen server.
@@ -44,7 +45,7 @@ func (w *withdrawal) start(ctx context.Context) {
 		return
 	}
 	if errors.Is(ctx.Err(), context.Canceled) {
-		awaitBriefly(done)
+		clock.Await(context.Background(), done, cleanUpGrace)
 	}
 }
 

@@ -33,13 +33,22 @@ func (at Instant) SteadySince(earlier Instant) time.Duration {
 	return max(at.Boot-earlier.Boot, at.Monotonic-earlier.Monotonic)
 }
 
-// Sleep pauses, and returns the context's error if that ends first.
-func Sleep(ctx context.Context, pause time.Duration) error {
-	timer := time.NewTimer(pause)
+// Await waits for the event until the limit has passed or the context has ended, and reports
+// whether the event has come.
+func Await(ctx context.Context, event <-chan struct{}, limit time.Duration) bool {
+	timer := time.NewTimer(limit)
 	defer timer.Stop()
 	select {
+	case <-event:
+		return true
 	case <-timer.C:
 	case <-ctx.Done():
 	}
+	return false
+}
+
+// Sleep pauses, and returns the context's error if that ends first.
+func Sleep(ctx context.Context, pause time.Duration) error {
+	Await(ctx, nil, pause)
 	return ctx.Err()
 }

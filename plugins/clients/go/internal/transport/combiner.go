@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/api"
+	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/clock"
 )
 
 const (
@@ -169,7 +170,7 @@ func (m *combiner) follow(ctx context.Context, c *call, first *seat) {
 	m.mu.Unlock()
 	if c.isAcquire && first.call.verb == api.Release {
 		// An acquire that overtook the release would find its own client's lock still held.
-		_ = await(ctx, first.ended, m.linger)
+		clock.Await(ctx, first.ended, m.linger)
 	}
 }
 
@@ -178,12 +179,12 @@ func (m *combiner) attemptSeated(ctx context.Context, s *seat) error {
 	defer close(s.ended)
 	// Only the call's deadline may end this wait early, so that no retry overtakes an open batch.
 	limit := max(time.Until(s.call.deadline), minAttempt) + readGrace
-	if err := cmp.Or(await(ctx, s.ready, limit), ctx.Err()); err != nil {
+	if !clock.Await(ctx, s.ready, limit) || ctx.Err() != nil {
 		m.vacate(s)
 		if s.batch != nil {
 			s.call.delivery = api.Delivery{InDoubt: true, BatchEnded: s.ready}
 		}
-		return &api.NoAnswerError{Server: m.preferred().url, Cause: err}
+		return &api.NoAnswerError{Server: m.preferred().url, Cause: cmp.Or(ctx.Err(), errTimeout)}
 	}
 	if s.batch == nil {
 		defer m.vacate(s)
@@ -198,19 +199,6 @@ func (m *combiner) attemptSeated(ctx context.Context, s *seat) error {
 		return err
 	}
 	return m.attemptAlone(ctx, s.call, 0)
-}
-
-func await(ctx context.Context, event <-chan struct{}, limit time.Duration) error {
-	timer := time.NewTimer(limit)
-	defer timer.Stop()
-	select {
-	case <-event:
-		return nil
-	case <-timer.C:
-		return errTimeout
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }
 
 // vacate gives a seat up, because its caller has its answer or no longer waits for one.

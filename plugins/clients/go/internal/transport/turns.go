@@ -1,11 +1,13 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"time"
 
 	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/api"
+	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/clock"
 )
 
 const (
@@ -30,10 +32,6 @@ func newTurns() turns {
 	return t
 }
 
-func (t turns) take(ctx context.Context, deadline time.Time) error {
-	return await(ctx, t, max(time.Until(deadline), minAttempt))
-}
-
 func (t turns) giveBack() { t <- struct{}{} }
 
 // isWaiter reports whether an acquire goes alone without a turn. A waiter stays a waiter, because
@@ -46,8 +44,8 @@ func (t *Transport) isWaiter(c *call) bool {
 // attemptAlone sends a call to its own route. An acquire needs a turn unless it is a waiter.
 func (t *Transport) attemptAlone(ctx context.Context, c *call, round int) error {
 	if c.isAcquire && !t.isWaiter(c) {
-		if err := t.turns.take(ctx, c.deadline); err != nil {
-			return &api.NoAnswerError{Server: t.preferred().url, Cause: err}
+		if !clock.Await(ctx, t.turns, max(time.Until(c.deadline), minAttempt)) {
+			return &api.NoAnswerError{Server: t.preferred().url, Cause: cmp.Or(ctx.Err(), errTimeout)}
 		}
 		if isFinal, err := t.attemptInTurn(ctx, c, round); isFinal {
 			return err
