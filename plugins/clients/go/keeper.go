@@ -69,8 +69,14 @@ type keeper struct {
 func newKeeper(service api.Service, activity *activity, log func() *slog.Logger) *keeper {
 	k := &keeper{service: service, activity: activity, log: log, readAt: clock.Now()}
 	k.byGrant = map[api.GrantID]*Guard{}
-	k.alarm.Ring = func() { k.update(func() { k.advance(clock.Now()) }) }
+	k.alarm.Ring = func() { k.update(k.onAlarm) }
 	return k
+}
+
+// onAlarm clears the alarm, so that wake can set it for a later moment.
+func (k *keeper) onAlarm() {
+	k.alarm.Stop()
+	k.advance(clock.Now())
 }
 
 // update makes a change under the mutex, and then does whatever has become due.

@@ -2,7 +2,6 @@ package clock
 
 import (
 	"io"
-	"sync"
 	"time"
 )
 
@@ -16,14 +15,14 @@ const (
 )
 
 // Alarm calls a function by the earliest of the times that were asked for, and soon after a suspend
-// or a step of the wall clock has skipped that time. It may ring early.
+// or a step of the wall clock has skipped that time. It may ring early. Its owner must not call
+// its methods concurrently.
 type Alarm struct {
-	// Ring is called on a goroutine of its own.
+	// Ring is called on a goroutine of its own. It must call Stop, or the alarm still counts as set.
 	Ring func()
 	// RuntimeOnly leaves the system's timers alone, which a test's clock cannot drive.
 	RuntimeOnly bool
 
-	mu sync.Mutex
 	at time.Time
 	// The timers are nil while the alarm is not set.
 	timer     *time.Timer
@@ -32,23 +31,21 @@ type Alarm struct {
 
 // RingWithin sets the alarm, unless it rings that soon already.
 func (a *Alarm) RingWithin(span time.Duration) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
 	at := time.Now().Add(span)
 	if a.timer != nil && !at.Before(a.at) {
 		return
 	}
-	a.stopLocked()
+	a.Stop()
 	a.at = at
-	a.timer = time.AfterFunc(a.startWallTimerLocked(span), a.fire)
+	a.timer = time.AfterFunc(a.setWallTimer(span), a.Ring)
 }
 
-// startWallTimerLocked returns how long Go's timer may sleep.
-func (a *Alarm) startWallTimerLocked(span time.Duration) time.Duration {
+// setWallTimer returns how long Go's timer may sleep.
+func (a *Alarm) setWallTimer(span time.Duration) time.Duration {
 	if a.RuntimeOnly || span <= ShortSleep {
 		return span
 	}
-	wallTimer, err := startWallTimer(a.at, a.fire)
+	wallTimer, err := startWallTimer(a.at, a.Ring)
 	if err != nil {
 		return ShortSleep
 	}
@@ -58,12 +55,6 @@ func (a *Alarm) startWallTimerLocked(span time.Duration) time.Duration {
 
 // Stop clears the alarm.
 func (a *Alarm) Stop() {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.stopLocked()
-}
-
-func (a *Alarm) stopLocked() {
 	if a.timer != nil {
 		a.timer.Stop()
 		a.timer = nil
@@ -72,9 +63,4 @@ func (a *Alarm) stopLocked() {
 		_ = a.wallTimer.Close() // At worst it rings once more.
 		a.wallTimer = nil
 	}
-}
-
-func (a *Alarm) fire() {
-	a.Stop()
-	a.Ring()
 }

@@ -26,6 +26,7 @@ func TestAnAlarmKeepsTheEarliestTimeAndCanBeSetAgain(t *testing.T) {
 		alarm.RingWithin(10 * time.Millisecond)
 		alarm.RingWithin(time.Hour)
 		expect.Receive(t, rings)
+		alarm.Stop()
 	}
 }
 
