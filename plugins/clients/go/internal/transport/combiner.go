@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -116,8 +115,7 @@ func (m *combiner) newSeat(ctx context.Context, c *call) *seat {
 	}
 	s := &seat{call: c, callerErr: ctx.Err, timeout: m.attemptTimeout(0, c.deadline)}
 	s.ready, s.ended = make(chan struct{}), make(chan struct{})
-	request, wait := c.body(false)
-	body, _ := json.Marshal(request) // Strings and integers cannot fail.
+	body, wait := c.body(false)
 	const format = `{"op":"%s","timeout_ms":%d,%s`
 	s.operation = fmt.Appendf(nil, format, c.verb, announced(ctx, wait, s.timeout), body[1:])
 	if len(s.operation) > operationBytesMax {

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -50,7 +49,7 @@ func (s *server) exchange(ctx context.Context, c *call, timeout time.Duration) (
 	body, wait := c.body(c.omitsWait())
 	ctx, hangUp := context.WithCancelCause(ctx)
 	defer hangUp(nil)
-	timer := hangUpAfter(wait+timeout, hangUp)
+	timer := afterTimeout(wait+timeout, func() { hangUp(errTimeout) })
 	defer timer.Stop()
 	if wait > 0 && s.prober != nil {
 		s.prober.add(c, hangUp)
@@ -63,14 +62,14 @@ func (s *server) exchange(ctx context.Context, c *call, timeout time.Duration) (
 		ctx, stop = c.overdue.start(ctx, &connection)
 		defer stop()
 	}
-	request, err := newRequest(connection.attach(ctx), s.url+c.path, body, c.credential)
+	request, err := s.newRequest(connection.attach(ctx), c, body)
 	if err != nil {
 		return trip{}, &api.NoAnswerError{Server: s.url, Cause: err}
 	}
 	request.Header.Set("Leasehold-Timeout-Ms", strconv.FormatInt(announced(ctx, wait, timeout), 10))
 	// An earlier start of the validity is safe, and a later one is not.
 	c.delivery.SentAt = clock.Now()
-	header, err := s.roundTrip(request, c.readAnswer)
+	header, err := s.roundTrip(request, c)
 	result := connection.trip()
 	result.wasForwarded = header.Get("Leasehold-Leader") != ""
 	if err == nil {
@@ -87,10 +86,6 @@ func (s *server) exchange(ctx context.Context, c *call, timeout time.Duration) (
 	return result, &api.NoAnswerError{Server: s.url, Cause: cause, RetryAfter: retryAfter(header)}
 }
 
-func hangUpAfter(timeout time.Duration, hangUp context.CancelCauseFunc) *time.Timer {
-	return afterTimeout(timeout, func() { hangUp(errTimeout) })
-}
-
 func afterTimeout(timeout time.Duration, expire func()) *time.Timer {
 	return time.AfterFunc(timeout, func() {
 		time.Sleep(readGrace)
@@ -98,32 +93,23 @@ func afterTimeout(timeout time.Duration, expire func()) *time.Timer {
 	})
 }
 
-func encodeRequest(ctx context.Context, url string, body any) (*http.Request, error) {
-	if body == nil {
-		return http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
-	}
-	data, isEncoded := body.([]byte)
-	if !isEncoded {
-		data, _ = json.Marshal(body) // Strings and integers cannot fail.
-	}
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(data))
+func (s *server) newRequest(ctx context.Context, c *call, body []byte) (*http.Request, error) {
+	url := s.url + c.path
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, bytes.NewReader(body))
 	if err != nil {
 		return nil, err
 	}
-	request.Header.Set("Content-Type", "application/json")
-	return request, nil
-}
-
-func newRequest(ctx context.Context, url string, body any, secret string) (*http.Request, error) {
-	request, err := encodeRequest(ctx, url, body)
-	if err != nil {
-		return nil, err
+	if body != nil {
+		request.Method = http.MethodPost
+		request.Header.Set("Content-Type", "application/json")
 	}
 	request.Header.Set("User-Agent", "leasehold-go")
 	request.Header.Set(correlationHeader, api.NewID())
-	if secret != "" {
-		request.Header.Set("Authorization", "Bearer "+secret)
+	if c.credential != "" {
+		request.Header.Set("Authorization", "Bearer "+c.credential)
 	}
+	// The application's RoundTripper may change the values that it gets.
+	maps.Copy(request.Header, s.headers.Clone())
 	return request, nil
 }
 
@@ -139,14 +125,10 @@ func announced(ctx context.Context, wait, timeout time.Duration) int64 {
 	return min(max(timeout, minAttempt), maxAnnounced).Milliseconds()
 }
 
-// roundTrip returns the header of the answer, if one came, and what read makes of the answer.
+// roundTrip returns the header of the answer, if one came, and what the call makes of the answer.
 // It follows no redirect, so the credential and the application's headers go to the configured
 // servers alone.
-func (s *server) roundTrip(
-	request *http.Request, read func(*http.Request, *http.Response, []byte) error,
-) (http.Header, error) {
-	// The application's RoundTripper may change the values that it gets.
-	maps.Copy(request.Header, s.headers.Clone())
+func (s *server) roundTrip(request *http.Request, c *call) (http.Header, error) {
 	response, err := s.roundTripper.RoundTrip(request)
 	if err != nil {
 		return nil, err
@@ -156,7 +138,7 @@ func (s *server) roundTrip(
 	if err != nil {
 		return response.Header, fmt.Errorf("reading the answer: %w", err)
 	}
-	return response.Header, read(request, response, data)
+	return response.Header, c.readAnswer(request, response, data)
 }
 
 func (c *call) readAnswer(request *http.Request, response *http.Response, data []byte) error {

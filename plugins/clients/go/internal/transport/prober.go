@@ -2,7 +2,7 @@ package transport
 
 import (
 	"context"
-	"net/http"
+	"errors"
 	"sync"
 	"time"
 )
@@ -58,17 +58,9 @@ func (p *prober) stopIfIdle() bool {
 
 // isFrozen takes anything but silence for a sign of life.
 func (p *prober) isFrozen() bool {
-	ctx, hangUp := context.WithCancelCause(context.Background())
-	defer hangUp(nil)
-	timer := hangUpAfter(probeInterval, hangUp)
-	defer timer.Stop()
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, p.server.url+"/livez", nil)
-	if err != nil {
-		return false
-	}
-	acceptAny := func(*http.Request, *http.Response, []byte) error { return nil }
-	_, err = p.server.roundTrip(request, acceptAny)
-	return err != nil && ctx.Err() != nil
+	probe := &call{path: "/livez", body: fixedBody(nil), decode: func([]byte) error { return nil }}
+	_, err := p.server.exchange(context.Background(), probe, probeInterval)
+	return errors.Is(err, errTimeout)
 }
 
 func (p *prober) hangUpAll() {

@@ -2,6 +2,7 @@ package transport
 
 import (
 	"context"
+	"encoding/json"
 	"net/http"
 	"net/url"
 	"time"
@@ -12,9 +13,9 @@ import (
 // call is a request with all its attempts.
 type call struct {
 	path string
-	// body returns the request of the next attempt, and how long the service may keep it waiting.
-	// A nil request makes the call a GET, and a []byte is sent as it is.
-	body func(omitWait bool) (request any, wait time.Duration)
+	// body returns the JSON of the next attempt, and how long the service may keep it waiting.
+	// Without JSON the call is a GET.
+	body func(omitWait bool) (data []byte, wait time.Duration)
 	// decode checks and keeps an answer with the status 200.
 	decode   func(data []byte) error
 	deadline time.Time
@@ -36,21 +37,30 @@ type call struct {
 	delivery   api.Delivery
 }
 
-func fixedBody(request any) func(bool) (any, time.Duration) {
-	return func(bool) (any, time.Duration) { return request, 0 }
+// newCall returns a call whose body is the same for each attempt.
+func newCall(path string, body []byte, deadline time.Time) *call {
+	return &call{path: path, body: fixedBody(body), deadline: deadline}
 }
 
-// ask makes a call whose request is the same for each attempt.
+func fixedBody(data []byte) func(bool) ([]byte, time.Duration) {
+	return func(bool) ([]byte, time.Duration) { return data, 0 }
+}
+
+func encode(request any) []byte {
+	data, _ := json.Marshal(request) // Strings and integers cannot fail.
+	return data
+}
+
+// ask makes the call, and returns its decoded answer.
 func ask[T any](
-	ctx context.Context, t *Transport,
-	path string, request any, decode func([]byte) (T, error), deadline time.Time,
+	ctx context.Context, t *Transport, c *call, decode func([]byte) (T, error),
 ) (T, error) {
 	var answer T
-	keep := func(data []byte) (err error) {
+	c.decode = func(data []byte) (err error) {
 		answer, err = decode(data)
 		return err
 	}
-	err := t.retry(ctx, &call{path: path, body: fixedBody(request), decode: keep, deadline: deadline})
+	err := t.retry(ctx, c)
 	return answer, err
 }
 
@@ -59,63 +69,52 @@ func (t *Transport) Acquire(
 	ctx context.Context, request func() api.Acquire, deadline time.Time,
 ) (api.Grant, api.Delivery, error) {
 	sent := request()
-	var grant api.Grant
 	c := call{path: "/v1/acquire-lock", deadline: deadline, lock: sent.Resource, isAcquire: true}
 	c.hasWait, c.isWaiter = sent.Wait > 0, sent.IsWaiter
-	c.body = func(omitWait bool) (any, time.Duration) {
+	c.body = func(omitWait bool) ([]byte, time.Duration) {
 		sent = request()
 		if omitWait {
 			sent.Wait, sent.KeepPlace, sent.ShedEarly = 0, false, false
 		}
-		return &sent, sent.Wait.Duration()
-	}
-	c.decode = func(data []byte) (err error) {
-		grant, err = decodeGrant(data, &sent)
-		return err
+		return encode(&sent), sent.Wait.Duration()
 	}
 	if sent.IsPlain {
 		c.verb = api.Take
 	}
-	err := t.retry(ctx, &c)
+	decode := func(data []byte) (api.Grant, error) { return decodeGrant(data, &sent) }
+	grant, err := ask(ctx, t, &c, decode)
 	c.delivery.IsWaiter = c.isWaiter
 	return grant, c.delivery, err
 }
 
 // Withdraw implements [api.Service].
 func (t *Transport) Withdraw(ctx context.Context, request api.Withdraw, deadline time.Time) error {
-	c := call{
-		path:         "/v1/withdraw",
-		body:         fixedBody(request),
-		decode:       func(data []byte) error { return decodeWithdrawn(data, request.RequestID) },
-		deadline:     deadline,
-		mayBeUnknown: true,
-	}
-	return t.retry(ctx, &c)
+	c := newCall("/v1/withdraw", encode(request), deadline)
+	c.decode = func(data []byte) error { return decodeWithdrawn(data, request.RequestID) }
+	c.mayBeUnknown = true
+	return t.retry(ctx, c)
 }
 
 // CancelWait implements [api.Service].
 func (t *Transport) CancelWait(
 	ctx context.Context, request api.CancelWait, deadline time.Time,
 ) (bool, error) {
-	return ask(ctx, t, "/v1/cancel-wait", request, decodeCancelled, deadline)
+	return ask(ctx, t, newCall("/v1/cancel-wait", encode(request), deadline), decodeCancelled)
 }
 
 // Release implements [api.Service].
 func (t *Transport) Release(ctx context.Context, grant api.GrantID, deadline time.Time) error {
-	c := call{path: "/v1/release-lock", body: fixedBody(grant), verb: api.Release}
-	c.lock, c.deadline = grant.Resource, deadline
-	c.decode = func(data []byte) error {
-		_, err := decodeReleased(data)
-		return err
-	}
-	return t.retry(ctx, &c)
+	c := newCall("/v1/release-lock", encode(grant), deadline)
+	c.lock, c.verb = grant.Resource, api.Release
+	_, err := ask(ctx, t, c, decodeReleased)
+	return err
 }
 
 // ReleaseByToken implements [api.Service].
 func (t *Transport) ReleaseByToken(
 	ctx context.Context, grant api.GrantID, deadline time.Time,
 ) (bool, error) {
-	return ask(ctx, t, "/v1/release-lock", grant, decodeReleased, deadline)
+	return ask(ctx, t, newCall("/v1/release-lock", encode(grant), deadline), decodeReleased)
 }
 
 // Holders implements [api.Service].
@@ -124,7 +123,7 @@ func (t *Transport) Holders(
 ) ([]api.LockHolder, error) {
 	path := "/v1/lock?resource=" + url.QueryEscape(resource)
 	decode := func(data []byte) ([]api.LockHolder, error) { return decodeHolders(data, resource) }
-	return ask(ctx, t, path, nil, decode, deadline)
+	return ask(ctx, t, newCall(path, nil, deadline), decode)
 }
 
 // GapBefore implements [api.Service].
@@ -133,7 +132,7 @@ func (t *Transport) GapBefore(
 ) (time.Duration, error) {
 	path := "/v1/grants?limit=2&resource=" + url.QueryEscape(grant.Resource)
 	decode := func(data []byte) (time.Duration, error) { return decodeGap(data, grant) }
-	return ask(ctx, t, path, nil, decode, deadline)
+	return ask(ctx, t, newCall(path, nil, deadline), decode)
 }
 
 // Keep implements [api.Service].
@@ -141,10 +140,13 @@ func (t *Transport) Keep(
 	ctx context.Context, operations []api.Operation, limits api.Limits,
 ) ([]api.Result, error) {
 	results := make([]api.Result, len(operations))
-	c := call{path: "/v1/batch", body: fixedBody(api.Batch{Operations: operations}), isBatch: true}
-	c.decode = func(data []byte) error { return decodeResults(data, operations, results) }
-	if only := operations[0]; len(operations) == 1 {
-		c = call{path: "/v1/" + string(only.Verb) + "-lock", body: fixedBody(only.GrantID)}
+	c := call{isBatch: len(operations) > 1}
+	if c.isBatch {
+		c.path, c.body = "/v1/batch", fixedBody(encode(api.Batch{Operations: operations}))
+		c.decode = func(data []byte) error { return decodeResults(data, operations, results) }
+	} else {
+		only := operations[0]
+		c.path, c.body = "/v1/"+string(only.Verb)+"-lock", fixedBody(encode(only.GrantID))
 		c.decode = func(data []byte) error { return decodeKept(data, only.Verb, &results[0]) }
 	}
 	c.overdue = &overdueWatch{timeout: limits.Timeout, report: func(soFar trip) {
