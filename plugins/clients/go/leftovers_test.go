@@ -97,7 +97,7 @@ func (w withdrawer) Acquire(
 	return api.Grant{}, api.Delivery{InDoubt: true, BatchEnded: w.batch.Done()}, io.EOF
 }
 
-func (w withdrawer) Withdraw(context.Context, api.Withdraw, time.Time) error {
+func (w withdrawer) Withdraw(context.Context, api.Acquire, time.Time) error {
 	w.wasOpen <- w.batch.Err() == nil
 	return nil
 }

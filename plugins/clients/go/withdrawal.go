@@ -68,12 +68,7 @@ func (w *withdrawal) free(ctx context.Context, timeout time.Duration) error {
 	if w.grant != nil {
 		return service.Release(ctx, *w.grant, deadline)
 	}
-	request := api.Withdraw{
-		ClientID:  w.request.ClientID,
-		RequestID: w.request.RequestID,
-		Resource:  w.request.Resource,
-	}
-	if err := service.Withdraw(ctx, request, deadline); !errors.Is(err, api.ErrRouteRefused) {
+	if err := service.Withdraw(ctx, w.request, deadline); !errors.Is(err, api.ErrRouteRefused) {
 		return err
 	}
 	// On a slow network, what is left of the time might never suffice.
@@ -84,8 +79,7 @@ func (w *withdrawal) free(ctx context.Context, timeout time.Duration) error {
 // makes one.
 func (w *withdrawal) freeInSteps(ctx context.Context, deadline time.Time) error {
 	service := w.client.service
-	wait := api.CancelWait{ClientID: w.request.ClientID, RequestID: w.request.RequestID}
-	wasQueued, err := service.CancelWait(ctx, wait, deadline)
+	wasQueued, err := service.CancelWait(ctx, w.request, deadline)
 	if err != nil || wasQueued {
 		return err
 	}

@@ -57,9 +57,9 @@ func (c *claim) await(ctx context.Context, nextPart func() api.Acquire) {
 }
 
 // Withdraw has nothing to do, because a wait leaves the queue as it returns.
-func (service) Withdraw(context.Context, api.Withdraw, time.Time) error { return nil }
+func (service) Withdraw(context.Context, api.Acquire, time.Time) error { return nil }
 
-func (service) CancelWait(context.Context, api.CancelWait, time.Time) (bool, error) {
+func (service) CancelWait(context.Context, api.Acquire, time.Time) (bool, error) {
 	return true, nil
 }
 

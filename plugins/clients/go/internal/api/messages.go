@@ -49,11 +49,11 @@ type Acquire struct {
 // Grant is the answer to an [Acquire].
 type Grant struct {
 	GrantID
-	Mode     Mode
-	TTL      Millis
-	ValidFor Millis
+	Mode     Mode   `json:"mode"`
+	TTL      Millis `json:"ttl_ms"`
+	ValidFor Millis `json:"valid_for_ms"`
 	// Slot is nil unless the request had permits.
-	Slot *int
+	Slot *int `json:"slot"`
 }
 
 // LockHolder is a grant as a reader of its lock sees it.
@@ -62,19 +62,6 @@ type LockHolder struct {
 	Token    int64             `json:"token"`
 	Mode     Mode              `json:"mode"`
 	Metadata map[string]string `json:"metadata"`
-}
-
-// Withdraw ends an [Acquire], whether it waits, holds or has not arrived yet.
-type Withdraw struct {
-	ClientID  string `json:"client_id"`
-	RequestID string `json:"request_id"`
-	Resource  string `json:"resource"`
-}
-
-// CancelWait takes an [Acquire] out of its queue.
-type CancelWait struct {
-	ClientID  string `json:"client_id"`
-	RequestID string `json:"request_id"`
 }
 
 // Verb is what an [Operation] does.

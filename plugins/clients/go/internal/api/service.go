@@ -19,10 +19,11 @@ import (
 type Service interface {
 	// Acquire calls request for each attempt, because the time left to wait shrinks.
 	Acquire(ctx context.Context, request func() Acquire, deadline time.Time) (Grant, Delivery, error)
-	// Withdraw can also fail with [ErrRouteRefused].
-	Withdraw(ctx context.Context, request Withdraw, deadline time.Time) error
-	// CancelWait reports whether the request was in the queue.
-	CancelWait(ctx context.Context, request CancelWait, deadline time.Time) (bool, error)
+	// Withdraw ends an acquire, whether it waits, holds or has not arrived yet. It can also fail
+	// with [ErrRouteRefused].
+	Withdraw(ctx context.Context, request Acquire, deadline time.Time) error
+	// CancelWait takes an acquire out of its queue, and reports whether it was there.
+	CancelWait(ctx context.Context, request Acquire, deadline time.Time) (bool, error)
 	// Release may share its request with other calls.
 	Release(ctx context.Context, grant GrantID, deadline time.Time) error
 	// ReleaseByToken is for a grant of any client. It reports false if that was released before.

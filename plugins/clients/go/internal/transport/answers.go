@@ -17,12 +17,9 @@ var errForeignOK = &foreignError{status: http.StatusOK}
 
 func decodeGrant(data []byte, request *api.Acquire) (api.Grant, error) {
 	var answer struct {
-		api.GrantID
+		api.Grant
 		ClientID string      `json:"client_id"`
-		Mode     api.Mode    `json:"mode"`
-		TTL      api.Millis  `json:"ttl_ms"`
 		ValidFor *api.Millis `json:"valid_for_ms"`
-		Slot     *int        `json:"slot"`
 	}
 	err := json.Unmarshal(data, &answer)
 	hasNames := answer.Resource != "" && answer.ClientID != "" && answer.Mode != ""
@@ -39,13 +36,8 @@ func decodeGrant(data []byte, request *api.Acquire) (api.Grant, error) {
 	if request.Permits > 0 && !hasSlot {
 		return api.Grant{}, errForeignOK
 	}
-	return api.Grant{
-		GrantID:  answer.GrantID,
-		Mode:     answer.Mode,
-		TTL:      answer.TTL,
-		ValidFor: *answer.ValidFor,
-		Slot:     answer.Slot,
-	}, nil
+	answer.Grant.ValidFor = *answer.ValidFor
+	return answer.Grant, nil
 }
 
 func decodeHolders(data []byte, resource string) ([]api.LockHolder, error) {

@@ -88,8 +88,10 @@ func (t *Transport) Acquire(
 }
 
 // Withdraw implements [api.Service].
-func (t *Transport) Withdraw(ctx context.Context, request api.Withdraw, deadline time.Time) error {
-	c := newCall("/v1/withdraw", encode(request), deadline)
+func (t *Transport) Withdraw(ctx context.Context, request api.Acquire, deadline time.Time) error {
+	names := namesOf(request)
+	names["resource"] = request.Resource
+	c := newCall("/v1/withdraw", encode(names), deadline)
 	c.decode = func(data []byte) error { return decodeWithdrawn(data, request.RequestID) }
 	c.mayBeUnknown = true
 	return t.retry(ctx, c)
@@ -97,9 +99,14 @@ func (t *Transport) Withdraw(ctx context.Context, request api.Withdraw, deadline
 
 // CancelWait implements [api.Service].
 func (t *Transport) CancelWait(
-	ctx context.Context, request api.CancelWait, deadline time.Time,
+	ctx context.Context, request api.Acquire, deadline time.Time,
 ) (bool, error) {
-	return ask(ctx, t, newCall("/v1/cancel-wait", encode(request), deadline), decodeCancelled)
+	return ask(ctx, t, newCall("/v1/cancel-wait", encode(namesOf(request)), deadline), decodeCancelled)
+}
+
+// namesOf returns the fields by which the service finds an acquire again.
+func namesOf(request api.Acquire) map[string]string {
+	return map[string]string{"client_id": request.ClientID, "request_id": request.RequestID}
 }
 
 // Release implements [api.Service].
