@@ -92,20 +92,11 @@ func (c Config) clientID() string {
 }
 
 func (c Config) transport() (*transport.Transport, error) {
-	servers, err := c.servers()
-	if err != nil {
-		return nil, err
-	}
-	credential, err := c.credential()
-	if err != nil {
-		return nil, err
-	}
-	tlsConfig, err := c.tlsConfig()
-	if err != nil {
-		return nil, err
-	}
-	proxy, err := c.proxy()
-	if err != nil {
+	servers, serversErr := c.servers()
+	credential, credentialErr := c.credential()
+	tlsConfig, tlsErr := c.tlsConfig()
+	proxy, proxyErr := c.proxy()
+	if err := cmp.Or(serversErr, credentialErr, tlsErr, proxyErr); err != nil {
 		return nil, err
 	}
 	headers, err := c.headers(credential.IsSet(), proxy != nil)

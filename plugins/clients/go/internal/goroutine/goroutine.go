@@ -16,10 +16,7 @@ func Current() ID {
 	var buffer [len("goroutine 18446744073709551615 ")]byte
 	head := buffer[:runtime.Stack(buffer[:], false)]
 	digits, _, _ := bytes.Cut(bytes.TrimPrefix(head, []byte("goroutine ")), []byte(" "))
-	id, err := strconv.ParseUint(string(digits), 10, 64)
-	if err != nil {
-		return 0
-	}
+	id, _ := strconv.ParseUint(string(digits), 10, 64) // It is zero if they are no number.
 	return ID(id)
 }
 

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/http/httptrace"
 	"slices"
+	"sort"
 	"sync"
 	"time"
 
@@ -221,10 +222,7 @@ func (m *combiner) dequeue(s *seat) bool {
 
 // queuedReleases needs the mutex.
 func (m *combiner) queuedReleases() int {
-	if i := slices.IndexFunc(m.queue, func(s *seat) bool { return s.call.isAcquire }); i >= 0 {
-		return i
-	}
-	return len(m.queue)
+	return sort.Search(len(m.queue), func(i int) bool { return m.queue[i].call.isAcquire })
 }
 
 // flush sends as much of the queue as there is room for. The caller has the mutex.

@@ -23,24 +23,18 @@ const (
 // connections is the [http.RoundTripper] for one server: an [http.Transport] that can be replaced.
 type connections struct {
 	dialer  *dial.Dialer
-	config  Config
 	current atomic.Pointer[http.Transport]
 }
 
 func newConnections(config Config) *connections {
-	c := &connections{dialer: dial.New(), config: config}
-	c.current.Store(c.newTransport())
-	return c
-}
-
-func (c *connections) newTransport() *http.Transport {
-	tlsConfig := c.config.TLS.Clone()
+	c := &connections{dialer: dial.New()}
+	tlsConfig := config.TLS.Clone()
 	// A configuration that the application also uses elsewhere may offer HTTP/2, with which one
 	// dead connection would hold up every call.
 	tlsConfig.NextProtos = nil
-	return &http.Transport{
+	c.current.Store(&http.Transport{
 		DialContext:            c.dialer.DialContext,
-		Proxy:                  http.ProxyURL(c.config.Proxy),
+		Proxy:                  http.ProxyURL(config.Proxy),
 		OnProxyConnectResponse: checkTunnel,
 		TLSClientConfig:        tlsConfig,
 		TLSHandshakeTimeout:    AttemptMax,
@@ -48,7 +42,8 @@ func (c *connections) newTransport() *http.Transport {
 		IdleConnTimeout:        idleTimeout,
 		MaxResponseHeaderBytes: maxAnswerBytes,
 		DisableCompression:     true,
-	}
+	})
+	return c
 }
 
 // checkTunnel keeps the status of a refusal, which package http drops.
@@ -69,5 +64,5 @@ func (c *connections) RoundTrip(request *http.Request) (*http.Response, error) {
 // CloseIdleConnections also has the connections in use closed, when their requests end. A Transport
 // does that only until its next request, so a new one takes its place.
 func (c *connections) CloseIdleConnections() {
-	c.current.Swap(c.newTransport()).CloseIdleConnections()
+	c.current.Swap(c.current.Load().Clone()).CloseIdleConnections()
 }
