@@ -168,10 +168,10 @@ class Keeper:
             at = self._service.now()
             if hold.renewal.has_work_ended:
                 return False
-            if self._held_at_shutdown is not None:
-                # The shutdown has missed a lock that was lost before it.
-                hold.renewal.shut_down(at)
             hold.renewal.end_work(at, keeps_at_least)
+            if self._held_at_shutdown is not None:
+                # No lock may begin to linger now, not even one that was lost before the shutdown.
+                hold.renewal.shut_down(at)
             if not hold.renewal.loss:
                 hold.callbacks.clear()
             if hold.renewal.phase is not Phase.IDLE:
@@ -260,8 +260,7 @@ class Keeper:
         with self._mutex:
             if self._held_at_shutdown is None:
                 self._held_at_shutdown = list(self._holds)
-        holds = self._held_at_shutdown
-        with self._mutex:
+            holds = self._held_at_shutdown
             at = self._service.now()
             for hold in holds:
                 hold.renewal.shut_down(at)

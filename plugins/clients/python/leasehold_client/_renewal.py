@@ -80,7 +80,6 @@ class Renewal:
         self.has_work_ended = False
         #: Whether the grant is left to its TTL on purpose, to honour `at_least`.
         self.is_left = False
-        self._is_shut_down = False
         self._grant = grant
         self._validity = grant.validity
         self._began = at
@@ -222,8 +221,6 @@ class Renewal:
             return
         if not keeps_at_least or at.boot >= self._keep_until:
             self.phase = Phase.RELEASING
-        elif self._is_shut_down:
-            self._leave()
         else:
             self.phase = Phase.LINGERING
             self._release_at = self._keep_until
@@ -247,21 +244,18 @@ class Renewal:
             self.loss = LockLost(f"{self._grant.id.resource}: {error}", error.problem)
 
     def shut_down(self, at: Instant) -> None:
+        """It is called again when work ends during the shutdown."""
         self.advance(at)
-        self._is_shut_down = True
         if self.phase is Phase.WORKING:
             self._lose("the client is shut down")
             self.phase = Phase.STOPPING
         elif self.phase is Phase.LINGERING and self.has_work_ended and at.boot < self._keep_until:
-            self._leave()
+            self.is_left = True
+            self.give_up()
 
     def stop_renewing(self) -> None:
         if self.phase in (Phase.STOPPING, Phase.LINGERING):
             self.give_up()
-
-    def _leave(self) -> None:
-        self.is_left = True
-        self.give_up()
 
     def _lose(
         self, why: str, refusal: LeaseholdError | None = None, cause: Exception | None = None

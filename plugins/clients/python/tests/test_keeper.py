@@ -51,9 +51,11 @@ class Rig:
         result = {"status": 200, "renewed": renewed, "released": {"released": True}}
         return request.read({"results": [result] * count, "released": True, **renewed}, self.now())
 
-    def take(self, count: int, ttl: float = TTL, max_hold: float = math.inf) -> list[Hold]:
+    def take(
+        self, count: int, ttl: float = TTL, max_hold: float = math.inf, at_least: float = 0
+    ) -> list[Hold]:
         grant = Grant(GrantId("a", 1), True, ttl, Validity(self.now(), ttl + LEAD))
-        holds = [Hold(grant, Renewal(grant, self.now(), max_hold, 0)) for _ in range(count)]
+        holds = [Hold(grant, Renewal(grant, self.now(), max_hold, at_least)) for _ in range(count)]
         for hold in holds:
             self.keeper.keep(hold)
         return holds
@@ -183,3 +185,14 @@ def test_a_single_renewal_takes_only_an_answer_about_its_grant(
     holds = rig.take(1)
     rig.run_until(3.1)
     assert states(holds) == {state}
+
+
+@pytest.mark.parametrize("was_lost_before", [False, True])
+def test_work_that_ends_in_a_shutdown_does_not_linger(rig: Rig, was_lost_before: bool) -> None:
+    rig.is_silent = True
+    (hold,) = rig.take(1, at_least=2 * TTL)
+    rig.run_until(TTL + 1 if was_lost_before else 1)
+    shutdown = rig.keeper.shut_down(math.inf)
+    next(shutdown, None)
+    rig.keeper.end_work(hold, keeps_at_least=True)
+    assert hold.renewal.loss and hold.renewal.is_left and hold.finished.is_set

@@ -223,5 +223,6 @@ def test_work_that_ends_in_a_shutdown_leaves_its_lock_for_at_least(max_hold: flo
     renewal = granted(max_hold=max_hold, at_least=7)
     renewal.shut_down(at(2))
     renewal.end_work(at(3), keeps_at_least=True)
+    renewal.shut_down(at(3))
     assert renewal.is_left
     assert renewal.is_finished
