@@ -98,6 +98,13 @@ describe("a lock", { concurrency: true }, () => {
     });
   }
 
+  test("outlives Leasehold's answer that the route does not exist", async (t) => {
+    const node = await MockNode.start(t);
+    node.next("renew-lock", answer(404, problem("not_found")));
+    const guard = await acquireDue(new Client({ servers: node.url }), node);
+    await assertOutlives(guard, node.until("renew-lock", 2));
+  });
+
   test("is lost by Leasehold's answer to a single renewal", async (t) => {
     const node = await MockNode.start(t);
     node.next("renew-lock", answer(410, problem("grant_ended")));

@@ -127,12 +127,13 @@ export class HttpService implements Service {
   }
 
   /**
-   * Leasehold's refusal of a single request is about that grant. The refusal of a whole batch ends
-   * no grant, because every status that could say so makes it a refused batch.
+   * Leasehold's refusal of a single request is about that grant, apart from `not_found`, which a
+   * wrong route gets. The refusal of a whole batch ends no grant, because every status that could
+   * say so makes it a refused batch.
    */
   #failAll(operations: readonly Operation[], cause: unknown): Outcome[] {
-    const answered = cause instanceof LeaseholdError ? cause.problem : {};
-    const problem = { ...answered, detail: messageOf(cause) };
+    const isAnswer = cause instanceof LeaseholdError && cause.code !== "not_found";
+    const problem = { ...(isAnswer ? cause.problem : {}), detail: messageOf(cause) };
     this.#log.debug(`a request for ${operations.length} locks has failed: ${problem.detail}`);
     if (cause instanceof RouteRefused) return operations.map(() => ({ kind: "refused" }));
     return operations.map(() => ({ kind: "failed", problem, cause }));
