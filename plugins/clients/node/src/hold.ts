@@ -58,7 +58,9 @@ export class Hold {
 
   /** The time until `advance` has something to do. */
   changesInMs(at: Instant): number {
-    const maxHoldLeftMs = this.isInUse(at) ? this.#maxHoldLeftMs(at) : Infinity;
+    // The maximum hold time counts until the work has been told of it, also once it has passed.
+    const isUntold = this.#isWorking && !this.#overdueSince;
+    const maxHoldLeftMs = isUntold ? this.#maxHoldLeftMs(at) : Infinity;
     return Math.min(this.renewal.remainingMs(at), maxHoldLeftMs);
   }
 

@@ -211,7 +211,6 @@ export class Keeper {
   /** Puts the lock into `timers` under the next moment at which it needs attention. */
   #plan(hold: Hold, at: Instant): void {
     let inMs = Math.min(hold.changesInMs(at), hold.nextStep(at).dueInMs);
-    if (hold.renewal.state === "expired" && !hold.isInUse(at)) inMs = hold.releaseDueInMs(at);
     if (this.#isLeftForAtLeast(hold, at)) inMs = 0;
     this.#due.delete(hold);
     this.#timers.set(hold, this.#timeOf(at) + inMs);
@@ -245,7 +244,9 @@ export class Keeper {
       this.#remove(hold);
     } else if (state === "expired" && hold.isInUse(at)) {
       this.#leaveToTtl(hold);
-    } else if (state === "expired" && hold.releaseDueInMs(at) <= 0) {
+    } else if (state === "expired" && hold.releaseDueInMs(at) > 0) {
+      this.#timers.set(hold, this.#timeOf(at) + hold.releaseDueInMs(at));
+    } else if (state === "expired") {
       // The end of the validity does not spare the release, since a restart renews the grant.
       const fate = this.#repeatRelease(hold);
       return failure && releaseWarning(hold, fate, detailOf(failure.problem));

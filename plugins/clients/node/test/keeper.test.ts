@@ -51,12 +51,12 @@ class Rig {
   }
 
   /** Adds locks with a TTL of an hour, of which this share is left. */
-  keep(count: number, leftShare: number): Hold[] {
+  keep(count: number, leftShare: number, maxHoldMs = Infinity): Hold[] {
     const validity = { from: this.service.now(), ms: leftShare * HOUR };
     return Array.from({ length: count }, () => {
       const token = (this.#lastToken += 1);
       const grant = { resource: "r", token, mode: "shared", ttlMs: HOUR, validity } as const;
-      return this.keeper.keep(grant, { maxHoldMs: Infinity, atLeastMs: 0 });
+      return this.keeper.keep(grant, { maxHoldMs, atLeastMs: 0 });
     });
   }
 
@@ -153,3 +153,17 @@ test("a jump of the wall clock ends a lock whose timer is far off", async (t) =>
   await once(hold!.signal, "abort");
   assert.match(hold!.loss!.message, /clock has jumped/);
 });
+
+for (const [name, stallMs] of [
+  ["the maximum hold time", 1000],
+  ["the maximum hold time and the validity", HOUR],
+] as const) {
+  test(`an answer after the end of ${name} does not delay the news of the loss`, async (t) => {
+    const rig = new Rig(t);
+    const [hold] = rig.keep(1, 0.6, 1000);
+    await rig.untilSent();
+    advanceClock(stallMs);
+    await rig.endAll(rig.renewed);
+    assert.ok(hold!.signal.aborted);
+  });
+}
