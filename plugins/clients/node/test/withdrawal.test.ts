@@ -56,6 +56,23 @@ describe("a clean-up", () => {
     });
   }
 
+  const shed = answer(429, problem("shed", { retry_after_ms: 1 }));
+  const usedUp = (call: Call) => call.reply(200, { ...call.usual, valid_for_ms: 0 });
+  for (const [name, rules, withdrawals] of [
+    ["follows a refusal after a grant that came too late", [usedUp], 1],
+    ["follows a refusal after a doubtful attempt and a shed one", [answer(502, ""), shed], 1],
+    ["is not needed if every attempt was refused", [shed, shed], 0],
+  ] as const) {
+    test(name, async (t) => {
+      const node = await MockNode.start(t);
+      node.next("acquire-lock", ...rules, answer(429, problem("shed")));
+      const client = new Client({ servers: node.url });
+      await assert.rejects(client.acquire("r", { waitMs: 60_000 }), { code: "shed" });
+      assert.ok(await client.close({ timeoutMs: 60_000 }));
+      assert.equal(node.seen("withdraw").length, withdrawals);
+    });
+  }
+
   test("withdraws again after a gateway has known no route at all", async (t) => {
     const node = await MockNode.start(t);
     node.next("withdraw", answer(404, ""));

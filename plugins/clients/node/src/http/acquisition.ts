@@ -47,7 +47,8 @@ export class Acquisition {
   #isWaiter = false;
   #omitsWait = false;
   #sends = 0;
-  #sendsOfPart = 0;
+  /** The attempts that may have got a grant. A refusal counts until the call goes on after it. */
+  #sendsInDoubt = 0;
   #unwantedGrant: Grant | undefined;
   /** The end of the batch that carried the request when its caller gave up. */
   #batchEnded: Promise<void> | undefined;
@@ -73,7 +74,6 @@ export class Acquisition {
     const call = { op: "acquire", resource, request, deadline, signal, onAbandoned } as const;
     let mayShare = permits === undefined && holding.length === 0;
     do {
-      this.#sendsOfPart = 0;
       try {
         const grant = await combiner.call({ ...call, ...hooks, inTurn, mayShare });
         // If the wait or the network has used up the validity, a repeat renews the grant.
@@ -99,7 +99,7 @@ export class Acquisition {
     if (this.#batchEnded) return true;
     const isRefusal = [NotAcquired, Denied, RangeError].some((kind) => error instanceof kind);
     // An attempt before the refused one may have been granted.
-    return isRefusal && !signal.aborted ? this.#sendsOfPart > 1 : this.#sends > 0;
+    return isRefusal && !signal.aborted ? this.#sendsInDoubt > 1 : this.#sends > 0;
   }
 
   /**
@@ -161,7 +161,7 @@ export class Acquisition {
 
   #countSends(change: number): void {
     this.#sends += change;
-    this.#sendsOfPart += change;
+    this.#sendsInDoubt += change;
   }
 
   /** Leaves the queue. If the request is not there, a repeat finds its grant, or makes one. */
@@ -182,13 +182,17 @@ export class Acquisition {
     switch (refusal.code) {
       case "grant_ended":
         this.#requestId = randomUUID();
+        this.#sendsInDoubt = 0;
         break;
       case "wait_timeout":
         // A policy may have shortened the wait.
         if (this.#isLastPart || refusal.problem.policy) throw refusal;
+        this.#sendsInDoubt = 0;
         break;
       case "shed":
         await this.#backOff(refusal, signal);
+        // Unlike the other two answers, this one says nothing about the earlier attempts.
+        this.#sendsInDoubt -= 1;
         break;
       default:
         throw refusal;
