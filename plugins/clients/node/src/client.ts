@@ -1,23 +1,18 @@
 // The client: the ways to take a lock, and the shutdown.
 
+import { steadyNow } from "./clock.js";
 import { Candidate, electionRequest, type Leader, leaderAmong } from "./election.js";
-import {
-  ignoreLoss,
-  isAbortBy,
-  LeaseholdError,
-  LockLost,
-  NotAcquired,
-  Unavailable,
-} from "./errors.js";
-import { type Guard, LockGuard, type Permit, type Task } from "./guard.js";
+import { ignoreLoss, LeaseholdError, LockLost, NotAcquired, Unavailable } from "./errors.js";
+import { type Guard, LockGuard, type Permit, runAndRelease, type Task } from "./guard.js";
 import type { Hold } from "./hold.js";
 import { HttpService } from "./http/service.js";
 import { Keeper } from "./keeper.js";
-import { JobTry } from "./late-try.js";
+import { confirmTry } from "./late-try.js";
 import { createLog, quote } from "./log.js";
 import {
   checkClientOptions,
   checkResource,
+  checkTask,
   checkToken,
   type ClientOptions,
   type CloseOptions,
@@ -39,7 +34,7 @@ import {
   type Service,
   TtlRefused,
 } from "./service.js";
-import { acquireInOrder, type Guards, runUnder } from "./several.js";
+import { acquireInOrder, type Guards } from "./several.js";
 import { startTimer } from "./timers.js";
 
 const RELEASED_BY_TOKEN = {
@@ -52,9 +47,9 @@ const RELEASED_BY_TOKEN = {
 export class Client implements AsyncDisposable {
   readonly #keeper: Keeper;
   readonly #service: Service;
-  readonly #acquires = new Map<AbortController, Promise<Grant>>();
-  /** The other calls that a shutdown aborts. */
+  /** A shutdown aborts all calls, and waits for the acquires among them. */
   readonly #calls = new Set<AbortController>();
+  readonly #acquires = new Set<Promise<Grant>>();
   #closing: Promise<boolean> | undefined;
 
   constructor(options?: ClientOptions);
@@ -73,9 +68,7 @@ export class Client implements AsyncDisposable {
    */
   request<T>(resource: string, options: LockOptions, task: Task<T>): Promise<T>;
   async request<T>(resource: string, options: LockOptions, task: Task<T, Permit>): Promise<T> {
-    if (typeof task !== "function") {
-      throw new TypeError("task is not a function: call request(resource, options, task)");
-    }
+    checkTask(task, "request(resource, options, task)");
     return await this.#run(await this.acquire(resource, options), task as Task<T>, 0);
   }
 
@@ -103,11 +96,10 @@ export class Client implements AsyncDisposable {
     options: LockOptions & { atLeastMs: number },
     task: Task<unknown, Permit>,
   ): Promise<boolean> {
-    const { atLeastMs, ...lockOptions } = jobOptions(options);
-    if (typeof task !== "function") {
-      throw new TypeError("task is not a function: call runIfFree(resource, options, task)");
-    }
-    const jobTry = new JobTry(lockOptions, atLeastMs);
+    const job = jobOptions(options);
+    const { atLeastMs, ...lockOptions } = job;
+    checkTask(task, "runIfFree(resource, options, task)");
+    const began = steadyNow();
     let guard: Guard;
     try {
       guard = await this.acquire(resource, lockOptions);
@@ -120,7 +112,7 @@ export class Client implements AsyncDisposable {
     }
     const readGapMs = () =>
       this.#untilClosed(options.signal, (signal) => this.#service.gapMs(guard, signal));
-    if (!(await jobTry.confirm(guard, readGapMs))) return false;
+    if (!(await confirmTry(guard, job, steadyNow() - began, readGapMs))) return false;
     await this.#run(guard, task as Task<unknown>, atLeastMs);
     return true;
   }
@@ -130,7 +122,8 @@ export class Client implements AsyncDisposable {
   /** Takes the lock for `await using`. Without that, the caller must release it. */
   acquire(resource: string, options?: LockOptions): Promise<Guard>;
   async acquire(resource: string, options: LockOptions = {}): Promise<Guard> {
-    const hold = await this.#take(lockRequest(resource, options), options.signal);
+    const request = lockRequest(resource, options);
+    const hold = await this.#untilClosed(options.signal, (signal) => this.#take(request, signal));
     return new LockGuard(hold, this.#keeper);
   }
 
@@ -140,10 +133,10 @@ export class Client implements AsyncDisposable {
     options: Omit<LockOptions, "permits">,
     task: (held: Guards) => T | Promise<T>,
   ): Promise<T> {
-    if (typeof task !== "function") {
-      throw new TypeError("task is not a function: call requestAll(resources, options, task)");
-    }
-    return await runUnder(await this.acquireAll(resources, options), task);
+    checkTask(task, "requestAll(resources, options, task)");
+    const held = await this.acquireAll(resources, options);
+    const losses = () => held.all.map(({ signal }) => signal.reason);
+    return await runAndRelease(held, task, () => held.release(), losses);
   }
 
   /**
@@ -170,14 +163,12 @@ export class Client implements AsyncDisposable {
    * stop the task, and free the lock once it has ended. After `close` the result is undefined.
    */
   async lead<T>(resource: string, options: LeadOptions, task: Task<T>): Promise<T | undefined> {
-    if (typeof task !== "function") {
-      throw new TypeError("task is not a function: call lead(resource, options, task)");
-    }
+    checkTask(task, "lead(resource, options, task)");
     const request = electionRequest(resource, options);
     if (this.#closing) return undefined;
     return await this.#untilClosed(options.signal, async (signal) => {
-      const candidate = new Candidate(this.#keeper, () => this.#take(request, signal), signal);
-      const outcome = await candidate.run(task);
+      const take = () => this.#untilClosed(signal, (inner) => this.#take(request, inner));
+      const outcome = await new Candidate(this.#keeper, take, signal).run(task);
       if (outcome?.status === "rejected") throw outcome.reason;
       if (!outcome) options.signal?.throwIfAborted();
       return outcome?.value;
@@ -237,7 +228,6 @@ export class Client implements AsyncDisposable {
     if (!this.#closing) {
       // This comes first, because the abort listeners of the guards may call the client.
       this.#closing = this.#awaitShutdown(timeoutMs);
-      for (const cancel of this.#acquires.keys()) cancel.abort(closedError());
       for (const cancel of this.#calls) cancel.abort(closedError());
       this.#keeper.beginShutdown();
     }
@@ -267,27 +257,22 @@ export class Client implements AsyncDisposable {
     }
   }
 
-  async #take(request: LockRequest, signal: AbortSignal | undefined): Promise<Hold> {
-    signal?.throwIfAborted();
-    if (this.#closing) throw closedError();
+  /** The signal must come from `#untilClosed`. */
+  async #take(request: LockRequest, signal: AbortSignal): Promise<Hold> {
     this.#refuseReentry(request);
-    const cancel = new AbortController();
-    const forwardAbort = () => cancel.abort(signal?.reason);
-    signal?.addEventListener("abort", forwardAbort);
+    const granting = this.#service.acquire(request, signal);
+    this.#acquires.add(granting);
     try {
-      const granting = this.#service.acquire(request, cancel.signal);
-      this.#acquires.set(cancel, granting);
       const hold = this.#keeper.keep(await granting, request);
-      if (cancel.signal.aborted) {
+      if (signal.aborted) {
         this.#keeper.release(hold, "now").catch(ignoreLoss);
-        throw cancel.signal.reason;
+        throw signal.reason;
       }
       return hold;
     } catch (error) {
       throw this.#withReentryHint(error, request);
     } finally {
-      this.#acquires.delete(cancel);
-      signal?.removeEventListener("abort", forwardAbort);
+      this.#acquires.delete(granting);
     }
   }
 
@@ -317,26 +302,18 @@ export class Client implements AsyncDisposable {
     return new NotAcquired(`${error.message}; ${hint}`, error.problem);
   }
 
-  async #run<T>(guard: Guard, task: Task<T>, atLeastMs: number): Promise<T> {
+  #run<T>(guard: Guard, task: Task<T>, atLeastMs: number): Promise<T> {
     // An override of `acquire` may have wrapped the guard, or made one up.
     const hold = this.#keeper.find(guard);
     hold?.keepAtLeast(atLeastMs);
     const release = async () =>
       hold && atLeastMs > 0 ? this.#keeper.release(hold, "afterAtLeast") : guard.release();
-    let result: T;
-    try {
-      result = await task(guard);
-    } catch (error) {
-      await release().catch(ignoreLoss);
-      throw hold?.loss && isAbortBy(hold.loss, error) ? hold.loss : error;
-    }
-    await release();
-    return result;
+    return runAndRelease(guard, task, release, () => [hold?.loss]);
   }
 
   async #awaitShutdown(timeoutMs: number): Promise<boolean> {
     // Once these have ended, each has started its clean-up.
-    const drained = Promise.allSettled(this.#acquires.values()).then(() => this.#drain());
+    const drained = Promise.allSettled(this.#acquires).then(() => this.#drain());
     let stopTimer!: () => void;
     const timedOut = new Promise<boolean>((resolve) => {
       stopTimer = startTimer(timeoutMs, () => resolve(false));

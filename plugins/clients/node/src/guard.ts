@@ -1,6 +1,6 @@
 // The application's view of a held lock. renewal.ts explains how its validity is counted.
 
-import { LockLost } from "./errors.js";
+import { ignoreLoss, isAbortBy, LockLost } from "./errors.js";
 import type { Hold } from "./hold.js";
 import type { Keeper } from "./keeper.js";
 import { quote } from "./log.js";
@@ -88,6 +88,24 @@ export class LockGuard implements Guard {
   [Symbol.asyncDispose](): Promise<void> {
     return this.release();
   }
+}
+
+/** @internal If a loss has aborted the task, this throws that loss instead of the AbortError. */
+export async function runAndRelease<T, G>(
+  held: G,
+  task: Task<T, G>,
+  release: () => Promise<void>,
+  losses: () => unknown[],
+): Promise<T> {
+  let result: T;
+  try {
+    result = await task(held);
+  } catch (error) {
+    await release().catch(ignoreLoss);
+    throw losses().find((loss) => isAbortBy(loss, error)) ?? error;
+  }
+  await release();
+  return result;
 }
 
 /** Leaves only slashes and the unreserved characters of RFC 3986, as all clients do. */

@@ -181,6 +181,11 @@ export function checkResource(resource: string): void {
 }
 
 /** @internal */
+export function checkTask(task: unknown, usage: string): void {
+  if (typeof task !== "function") throw new TypeError(`task is not a function: call ${usage}`);
+}
+
+/** @internal */
 export function checkToken(token: number): void {
   if (!Number.isSafeInteger(token) || token < 1) {
     throw new RangeError(`token is ${inspect(token)}, and must be a whole number of at least 1`);

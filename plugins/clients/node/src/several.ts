@@ -3,7 +3,7 @@
 import { inspect } from "node:util";
 import type { Client } from "./client.js";
 import { steadyNow } from "./clock.js";
-import { ignoreLoss, isAbortBy } from "./errors.js";
+import { ignoreLoss } from "./errors.js";
 import type { Guard } from "./guard.js";
 import type { LockOptions } from "./options.js";
 
@@ -98,23 +98,6 @@ export async function acquireInOrder(
     if (!signal.aborted) await released;
     throw error;
   }
-}
-
-/** @internal Runs the task, and releases the locks. */
-export async function runUnder<T>(
-  held: Guards,
-  task: (held: Guards) => T | Promise<T>,
-): Promise<T> {
-  let result: T;
-  try {
-    result = await task(held);
-  } catch (error) {
-    await held.release().catch(ignoreLoss);
-    const lost = held.all.find(({ signal }) => signal.aborted && isAbortBy(signal.reason, error));
-    throw lost ? lost.signal.reason : error;
-  }
-  await held.release();
-  return result;
 }
 
 function forwardAbort(from: AbortSignal, to: AbortController): void {
