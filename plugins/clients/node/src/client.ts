@@ -263,7 +263,7 @@ export class Client implements AsyncDisposable {
     const granting = this.#service.acquire(request, signal);
     this.#acquires.add(granting);
     try {
-      const hold = this.#keeper.keep(await granting, request);
+      const hold = this.#keeper.keep(await granting, request.maxHoldMs);
       if (signal.aborted) {
         this.#keeper.release(hold, "now").catch(ignoreLoss);
         throw signal.reason;
@@ -305,7 +305,7 @@ export class Client implements AsyncDisposable {
   #run<T>(guard: Guard, task: Task<T>, atLeastMs: number): Promise<T> {
     // An override of `acquire` may have wrapped the guard, or made one up.
     const hold = this.#keeper.find(guard);
-    hold?.keepAtLeast(atLeastMs);
+    if (hold) hold.atLeastMs = atLeastMs;
     const release = async () =>
       hold && atLeastMs > 0 ? this.#keeper.release(hold, "afterAtLeast") : guard.release();
     return runAndRelease(guard, task, release, () => [hold?.loss]);

@@ -5,14 +5,12 @@ import { type Instant, since } from "./clock.js";
 import { LockLost } from "./errors.js";
 import { quote } from "./log.js";
 import { type Failure, Renewal } from "./renewal.js";
-import { detailOf, type Grant, type LockRequest, type Operation } from "./service.js";
+import { detailOf, type Grant, type Operation } from "./service.js";
 
 /** After the longest hold, the work has this long to stop before its lock is freed. */
 const MAX_HOLD_GRACE_MS = 1000;
 const STALLED = "the event loop was blocked, or the process paused";
 const JUMPED = "the wall clock has jumped forward: it was set, or the machine was suspended";
-
-export type Limits = Pick<LockRequest, "maxHoldMs" | "atLeastMs">;
 
 export interface Step {
   readonly op: Operation["op"];
@@ -22,7 +20,9 @@ export interface Step {
 export class Hold {
   readonly grant: Grant;
   readonly renewal: Renewal;
-  #limits: Limits;
+  /** A job's lock is kept for so long after its grant, even if the work ends sooner. */
+  atLeastMs = 0;
+  readonly #maxHoldMs: number;
   readonly #began: Instant;
   readonly #onLoss: (loss: LockLost) => void;
   readonly #abort = new AbortController();
@@ -30,10 +30,10 @@ export class Hold {
   #overdueSince: Instant | undefined;
   #loss: LockLost | undefined;
 
-  constructor(grant: Grant, limits: Limits, at: Instant, onLoss: (loss: LockLost) => void) {
+  constructor(grant: Grant, maxHoldMs: number, at: Instant, onLoss: (loss: LockLost) => void) {
     this.grant = grant;
     this.renewal = new Renewal(grant.ttlMs, grant.validity);
-    this.#limits = limits;
+    this.#maxHoldMs = maxHoldMs;
     this.#began = at;
     this.#onLoss = onLoss;
   }
@@ -65,11 +65,7 @@ export class Hold {
   }
 
   atLeastLeftMs(at: Instant): number {
-    return this.#limits.atLeastMs - since(this.#began, at);
-  }
-
-  keepAtLeast(atLeastMs: number): void {
-    this.#limits = { ...this.#limits, atLeastMs };
+    return this.atLeastMs - since(this.#began, at);
   }
 
   isInUse(at: Instant): boolean {
@@ -123,6 +119,6 @@ export class Hold {
   }
 
   #maxHoldLeftMs(at: Instant): number {
-    return this.#limits.maxHoldMs - since(this.#began, at);
+    return this.#maxHoldMs - since(this.#began, at);
   }
 }

@@ -17,7 +17,7 @@ import { type Instant, JUMP_MIN_MS, since, steadyNow } from "./clock.js";
 import { withoutCaller } from "./context.js";
 import { LeaseholdError, LockLost, messageOf, type Problem } from "./errors.js";
 import { Heap } from "./heap.js";
-import { Hold, type Limits } from "./hold.js";
+import { Hold } from "./hold.js";
 import { type Logger, quote } from "./log.js";
 import {
   CONNECTIONS_MAX,
@@ -46,9 +46,6 @@ const TIMEOUT_SHARE = 1 / 5;
 /** Each overdue request takes a connection. This lets full batches run three more time-outs. */
 const OVERDUE_MAX = 12;
 
-/** What becomes of a release that has failed. */
-type Fate = "repeated" | "left";
-
 /** Renewals that go alone as a last resort have their own bound, so stuck batches stop none. */
 type Lane = "usual" | "lastResort";
 
@@ -57,11 +54,6 @@ interface OverdueRequest {
   readonly holds: readonly Hold[];
   readonly sent: Instant;
   readonly hangUp: AbortController;
-}
-
-interface Shutdown {
-  areAllFreed: boolean;
-  onIdle?: () => void;
 }
 
 export class Keeper {
@@ -86,7 +78,10 @@ export class Keeper {
   readonly #overdue = new Set<OverdueRequest>();
   #releasesUnderWay = 0;
   readonly #unloggedLosses: string[] = [];
-  #shutdown: Shutdown | undefined;
+  #isClosing = false;
+  /** Whether no lock was left to its TTL since the shutdown began. */
+  #areAllFreed = true;
+  #onIdle: (() => void) | undefined;
 
   constructor(service: Service, log: Logger) {
     this.service = service;
@@ -94,9 +89,9 @@ export class Keeper {
     this.#lastWake = service.now();
   }
 
-  keep(grant: Grant, limits: Limits): Hold {
+  keep(grant: Grant, maxHoldMs: number): Hold {
     const at = this.service.now();
-    const hold = new Hold(grant, limits, at, (loss) => this.#logLoss(loss));
+    const hold = new Hold(grant, maxHoldMs, at, (loss) => this.#logLoss(loss));
     if (Number.isFinite(hold.changesInMs(at))) this.#keepingAlive.add(hold);
     this.#add(hold, at);
     return hold;
@@ -138,7 +133,8 @@ export class Keeper {
 
   /** Tells all work to stop. Its locks are renewed until it has, or until `stop`. */
   beginShutdown(): void {
-    this.#shutdown = { areAllFreed: true };
+    this.#isClosing = true;
+    this.#areAllFreed = true;
     for (const hold of this.#holds) hold.lose("the client is closing");
     for (const hold of this.#holds) this.#plan(hold, this.service.now());
     this.#setAlarm();
@@ -146,9 +142,8 @@ export class Keeper {
 
   /** Waits after `beginShutdown` until no lock is left, and returns whether all were freed. */
   drain(): Promise<boolean> {
-    const shutdown = this.#shutdown!;
     return new Promise((resolve) => {
-      shutdown.onIdle = () => resolve(shutdown.areAllFreed);
+      this.#onIdle = () => resolve(this.#areAllFreed);
       this.#restIfIdle();
     });
   }
@@ -181,8 +176,7 @@ export class Keeper {
   #judgeFailedRelease(hold: Hold, error: unknown): void {
     const name = quote(hold.grant.resource);
     if (!(error instanceof LeaseholdError && saysGrantHasEnded(error.problem))) {
-      const fate = isDefinite(error) ? this.#leaveToTtl(hold) : this.#repeatRelease(hold);
-      this.log.warn(releaseWarning(hold, fate, messageOf(error)));
+      this.log.warn(this.#passOnRelease(hold, messageOf(error), !isDefinite(error)));
       return;
     }
     // An expiry after the validity has come after the work too.
@@ -195,17 +189,16 @@ export class Keeper {
     throw loss;
   }
 
-  #repeatRelease(hold: Hold): Fate {
-    if (!this.service.repeatRelease?.(hold.grant)) return this.#leaveToTtl(hold);
-    hold.renewal.handOver();
+  /** Repeats a release in the background, or leaves the lock to its TTL. Returns the warning. */
+  #passOnRelease(hold: Hold, why: string, mayRepeat = true): string {
+    const isRepeated = mayRepeat && this.service.repeatRelease?.(hold.grant);
+    if (isRepeated) hold.renewal.handOver();
+    else this.#areAllFreed = false;
     this.#remove(hold);
-    return "repeated";
-  }
-
-  #leaveToTtl(hold: Hold): Fate {
-    this.#noteNotFreed();
-    this.#remove(hold);
-    return "left";
+    const consequence = isRepeated
+      ? "and is repeated in the background"
+      : "so the lock may stay held until its TTL expires";
+    return `releasing the lock ${quote(hold.grant.resource)} failed, ${consequence}: ${why}`;
   }
 
   /** Puts the lock into `timers` under the next moment at which it needs attention. */
@@ -243,13 +236,14 @@ export class Keeper {
     if (state === "ended" || this.#isLeftForAtLeast(hold, at)) {
       this.#remove(hold);
     } else if (state === "expired" && hold.isInUse(at)) {
-      this.#leaveToTtl(hold);
+      this.#areAllFreed = false;
+      this.#remove(hold);
     } else if (state === "expired" && hold.releaseDueInMs(at) > 0) {
       this.#timers.set(hold, this.#timeOf(at) + hold.releaseDueInMs(at));
     } else if (state === "expired") {
       // The end of the validity does not spare the release, since a restart renews the grant.
-      const fate = this.#repeatRelease(hold);
-      return failure && releaseWarning(hold, fate, detailOf(failure.problem));
+      const warning = this.#passOnRelease(hold, detailOf(failure?.problem ?? {}));
+      return failure && warning;
     } else if (hold.nextStep(at).dueInMs <= 0) {
       this.#due.set(hold, this.#timeOf(at) + hold.renewal.remainingMs(at));
       this.#timers.set(hold, this.#timeOf(at) + hold.changesInMs(at));
@@ -337,7 +331,7 @@ export class Keeper {
       if (outcome.kind !== "failed" || renewal.isOver) continue;
       const why = detailOf(outcome.problem);
       if (operations[index]!.op === "release") {
-        warnings.push(releaseWarning(hold, this.#repeatRelease(hold), why));
+        warnings.push(this.#passOnRelease(hold, why));
       } else if (!hadFailed) {
         warnings.push(
           `the lock ${quote(grant.resource)} is uncertain: a renewal failed, ` +
@@ -377,7 +371,7 @@ export class Keeper {
 
   /** A shutdown does not wait for `atLeastMs`, and leaves such a lock to expire. */
   #isLeftForAtLeast(hold: Hold, at: Instant): boolean {
-    return this.#shutdown !== undefined && !hold.isWorking && hold.atLeastLeftMs(at) > 0;
+    return this.#isClosing && !hold.isWorking && hold.atLeastLeftMs(at) > 0;
   }
 
   /** It never postpones the alarm, or a stream of new locks could hide a suspend for ever. */
@@ -418,11 +412,7 @@ export class Keeper {
     if (this.#holds.size > 0) return;
     this.#stopAlarm();
     this.#pruneOverdue();
-    if (this.#releasesUnderWay === 0) this.#shutdown?.onIdle?.();
-  }
-
-  #noteNotFreed(): void {
-    if (this.#shutdown) this.#shutdown.areAllFreed = false;
+    if (this.#releasesUnderWay === 0) this.#onIdle?.();
   }
 
   /** Locks that are lost together share a line. */
@@ -435,14 +425,6 @@ export class Keeper {
     if (first === undefined) return;
     this.log.warn(others.length > 0 ? `${first} (and ${others.length} more locks)` : first);
   }
-}
-
-function releaseWarning({ grant }: Hold, fate: Fate, why: string): string {
-  const consequence =
-    fate === "repeated"
-      ? "and is repeated in the background"
-      : "so the lock may stay held until its TTL expires";
-  return `releasing the lock ${quote(grant.resource)} failed, ${consequence}: ${why}`;
 }
 
 function mayJoinRequest(hold: Hold, at: Instant): boolean {

@@ -149,7 +149,6 @@ export function lockRequest(resource: string, options: LockOptions): LockRequest
     ttlMs: Math.round(duration("ttlMs", ttlMs)),
     waitMs: duration("waitMs", waitMs),
     maxHoldMs: duration("maxHoldMs", maxHoldMs),
-    atLeastMs: 0,
     shedEarly: Boolean(options.shedEarly),
     metadata: options.metadata,
     holding: heldGuards(holding),

@@ -18,7 +18,6 @@ export interface LockRequest {
   readonly ttlMs: number;
   readonly waitMs: number;
   readonly maxHoldMs: number;
-  readonly atLeastMs: number;
   readonly shedEarly: boolean;
   readonly metadata: Readonly<Record<string, string>> | undefined;
   readonly holding: readonly Guard[];

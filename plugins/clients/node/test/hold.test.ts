@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Instant } from "../src/clock.js";
 import type { Problem } from "../src/errors.js";
-import { Hold, type Limits } from "../src/hold.js";
+import { Hold } from "../src/hold.js";
 import { isShortAfterWait, Renewal, validityLeftMs } from "../src/renewal.js";
 import type { Grant, Outcome, Validity } from "../src/service.js";
 
@@ -16,7 +16,7 @@ const renewed = (sentMs: number): Outcome => ({ kind: "renewed", validity: valid
 const failed = (problem: Problem): Outcome => ({ kind: "failed", problem });
 const newRenewal = () => new Renewal(TTL, validFrom(0));
 
-function newHold(limits: Partial<Limits>): Hold {
+function newHold({ maxHoldMs = Infinity, atLeastMs = 0 }): Hold {
   const grant: Grant = {
     resource: "r",
     token: 1,
@@ -24,7 +24,9 @@ function newHold(limits: Partial<Limits>): Hold {
     ttlMs: TTL,
     validity: validFrom(0),
   };
-  return new Hold(grant, { maxHoldMs: Infinity, atLeastMs: 0, ...limits }, at(0), () => {});
+  const hold = new Hold(grant, maxHoldMs, at(0), () => {});
+  hold.atLeastMs = atLeastMs;
+  return hold;
 }
 
 test("a renewal is due with two thirds of the TTL left, and counts from its sending", () => {

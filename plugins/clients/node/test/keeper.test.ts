@@ -56,7 +56,7 @@ class Rig {
     return Array.from({ length: count }, () => {
       const token = (this.#lastToken += 1);
       const grant = { resource: "r", token, mode: "shared", ttlMs: HOUR, validity } as const;
-      return this.keeper.keep(grant, { maxHoldMs, atLeastMs: 0 });
+      return this.keeper.keep(grant, maxHoldMs);
     });
   }
 

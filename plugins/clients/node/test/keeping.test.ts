@@ -155,7 +155,7 @@ test("unanswered renewals of a thousand locks are bounded, and end with the lock
   const validity = { from: service.now(), ms: 0.6 * HOUR };
   for (let token = 1; token <= 1000; token += 1) {
     const grant = { resource: "r", token, mode: "shared", ttlMs: HOUR, validity } as const;
-    keeper.keep(grant, { maxHoldMs: Infinity, atLeastMs: 0 });
+    keeper.keep(grant, Infinity);
   }
   await manySent;
   const open = countOpen();
