@@ -240,11 +240,12 @@ export class Combiner {
   async #sendBatch(seats: Seat[]): Promise<void> {
     const onSend = () => seats.forEach(({ call }) => call.onSend?.());
     const onNotForwarded = () => seats.forEach(({ call }) => call.onNotForwarded?.());
-    const batch = { request: () => independentRequest(seats), onSend, onNotForwarded };
+    const deadline = steadyNow() + this.timeoutMs;
+    const batch = { request: () => independentRequest(seats), deadline, onSend, onNotForwarded };
     this.#young.set(seats, steadyNow());
     this.#openBatches.add(seats);
     try {
-      this.#deliver(seats, await this.transport.tryShared(batch, this.timeoutMs));
+      this.#deliver(seats, await this.transport.tryShared(batch));
     } catch (error) {
       // A refused batch has had no effect, so its acquires need no clean-up. Only a gateway's 200
       // may have replaced the node's answer.

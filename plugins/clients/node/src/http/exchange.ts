@@ -19,9 +19,9 @@ const CERTIFICATE_ALERT = /alert (\w+ )?certificate|alert unknown ca/;
 const NOT_TLS = /wrong version number|packet length too long|record layer failure/;
 
 export interface HttpRequest extends Lifetime {
-  readonly method: "GET" | "POST";
   readonly path: string;
   readonly headers?: http.OutgoingHttpHeaders;
+  /** A request without one is a GET. */
   readonly body?: string;
   /** The server may be silent so long before the time-out begins. */
   readonly waitMs: number;

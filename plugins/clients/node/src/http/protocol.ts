@@ -27,12 +27,9 @@ interface GrantRecord extends GrantId {
   readonly grantedAt: number;
 }
 
-export interface RequestKey {
+export interface AcquireBody {
   readonly client_id: string;
   readonly request_id: string;
-}
-
-export interface AcquireBody extends RequestKey {
   readonly resource: string;
   readonly mode: Mode;
   readonly permits?: number;
@@ -91,15 +88,13 @@ export function withdrawRequest({
     read(json) {
       // A gateway that mirrors the request has the id, but no `was`.
       if (!isText(json.request_id) || !isText(json.was)) return undefined;
-      if (json.request_id !== request_id) {
-        throw new AttemptFailure("transient", "the answer is for another request_id");
-      }
+      if (json.request_id !== request_id) throw misdelivered("request_id");
       return true;
     },
   };
 }
 
-export function cancelWaitRequest({ client_id, request_id }: RequestKey): ApiRequest<boolean> {
+export function cancelWaitRequest({ client_id, request_id }: AcquireBody): ApiRequest<boolean> {
   const read = (json: Json) => asBoolean(json.cancelled);
   return { path: "/v1/cancel-wait", body: { client_id, request_id }, read };
 }
@@ -109,9 +104,7 @@ export function holdersRequest(resource: string): ApiRequest<Holder[]> {
     path: `/v1/lock?resource=${encodeURIComponent(resource)}`,
     read(json) {
       if (!isText(json.resource) || !Array.isArray(json.holders)) return undefined;
-      if (json.resource !== resource) {
-        throw new AttemptFailure("transient", "the answer is for another resource");
-      }
+      if (json.resource !== resource) throw misdelivered("resource");
       const holders = json.holders.map(readHolder);
       return holders.every((holder) => holder !== undefined) ? holders : undefined;
     },
@@ -125,9 +118,7 @@ export function gapRequest({ resource, token }: GrantId): ApiRequest<number> {
       if (!Array.isArray(items)) return undefined;
       const records = items.map(readRecord);
       if (!records.every((record) => record !== undefined)) return undefined;
-      if (records.some((record) => record.resource !== resource)) {
-        throw new AttemptFailure("transient", "the answer is for another resource");
-      }
+      if (records.some((record) => record.resource !== resource)) throw misdelivered("resource");
       const [newest, before] = records;
       if (newest?.token !== token) return 0;
       return before ? newest.grantedAt - before.grantedAt : Infinity;
@@ -211,6 +202,10 @@ export function refusalError(status: number, problem: Problem): Error {
   }
   if ([400, 413, 422].includes(status)) return new RangeError(detail);
   return new Unavailable(detail, problem);
+}
+
+function misdelivered(field: string): AttemptFailure {
+  return new AttemptFailure("transient", `the answer is for another ${field}`);
 }
 
 function saysRouteIsUnknown(status: number, json: Json): boolean {

@@ -17,7 +17,6 @@ const IDLE_MAX = 64;
 /** A probe's pause and its time-out. Both fit into the 3 s that a place outlives its node. */
 const PROBE_MS = 1000;
 const PROBE: HttpRequest = {
-  method: "GET",
   path: "/livez",
   waitMs: 0,
   timeoutMs: PROBE_MS,
@@ -61,7 +60,7 @@ export class Server {
       agent: this.#agent,
       host: this.#peer.hostname,
       port: this.#peer.port,
-      method: request.method,
+      method: request.body ? "POST" : "GET",
       path: this.#pathPrefix + request.path,
       headers: { ...this.#customHeaders, ...request.headers, ...this.#proxyHeaders },
       lookup: this.#addresses.lookup(request.isUrgent),

@@ -23,6 +23,7 @@ import { Combiner } from "./combiner.js";
 import { RouteRefused } from "./failure.js";
 import { type Leftover, Leftovers } from "./leftovers.js";
 import {
+  type ApiRequest,
   batchRequest,
   gapRequest,
   holdersRequest,
@@ -79,22 +80,16 @@ export class HttpService implements Service {
     await this.#combiner.call({ ...call, request: () => releaseRequest(grant), ...limits });
   }
 
-  async releaseByToken(grant: GrantId, signal: AbortSignal): Promise<boolean> {
-    const request = () => releaseRequest(grant);
-    const deadline = steadyNow() + this.timeoutMs;
-    return await this.#transport.call({ request, deadline, signal });
+  releaseByToken(grant: GrantId, signal: AbortSignal): Promise<boolean> {
+    return this.#call(releaseRequest(grant), signal);
   }
 
-  async holders(resource: string, signal: AbortSignal): Promise<Holder[]> {
-    const request = () => holdersRequest(resource);
-    const deadline = steadyNow() + this.timeoutMs;
-    return await this.#transport.call({ request, deadline, signal });
+  holders(resource: string, signal: AbortSignal): Promise<Holder[]> {
+    return this.#call(holdersRequest(resource), signal);
   }
 
-  async gapMs(grant: GrantId, signal: AbortSignal): Promise<number> {
-    const request = () => gapRequest(grant);
-    const deadline = steadyNow() + this.timeoutMs;
-    return await this.#transport.call({ request, deadline, signal });
+  gapMs(grant: GrantId, signal: AbortSignal): Promise<number> {
+    return this.#call(gapRequest(grant), signal);
   }
 
   async attempt(all: readonly Operation[], limits: AttemptLimits<Outcome[]>): Promise<Outcome[]> {
@@ -124,6 +119,11 @@ export class HttpService implements Service {
   close(): void {
     this.#leftovers.stop();
     this.#transport.closeIdleConnections();
+  }
+
+  #call<T>(request: ApiRequest<T>, signal: AbortSignal): Promise<T> {
+    const deadline = steadyNow() + this.timeoutMs;
+    return this.#transport.call({ request: () => request, deadline, signal });
   }
 
   /**

@@ -63,20 +63,13 @@ export interface Call<T> extends CallLimits, Partial<Pick<HttpRequest, "onSend" 
   inTurn?(attempt: () => Promise<T>): Promise<T>;
   /** With these, the attempt runs on after its time-out. */
   readonly limits?: AttemptLimits<Error>;
+  /** It is a batch. After a stale connection each of its calls is repeated alone instead. */
+  readonly isShared?: boolean;
 }
 
 /** The limits of a short call, in which a dead idle connection must not use up all the time. */
 export function withRoomForRetry(ms: number): CallLimits {
   return { deadline: steadyNow() + ms, attemptMaxMs: Math.ceil(ms / 2) };
-}
-
-interface Attempt {
-  readonly server: Server;
-  readonly credential: string;
-  readonly timeoutMs: number;
-  readonly mayRedial: boolean;
-  /** It is a batch. After a stale connection each of its calls is repeated alone instead. */
-  readonly isShared?: boolean;
 }
 
 /** An attempt that has ended. Its server has been judged. */
@@ -147,16 +140,9 @@ export class Transport {
   }
 
   /** Makes the first attempt of several calls. It never retries, because each call does so. */
-  async tryShared<T>(call: Omit<Call<T>, "deadline">, limitMs: number): Promise<Tried<T>> {
-    const sender = { server: this.#failover.current, credential: this.#credential.current() };
+  tryShared<T>(call: Call<T>): Promise<Tried<T>> {
     const timeoutMs = this.#failover.servers.length === 1 ? ATTEMPT_MAX_MS : ATTEMPT_FIRST_MS;
-    const attempt = { ...sender, timeoutMs, mayRedial: true, isShared: true };
-    const deadline = steadyNow() + limitMs;
-    const answer = await this.#ask({ ...call, deadline }, attempt).catch((failure: unknown) => {
-      if (failure instanceof AttemptFailure) return failure;
-      throw failure;
-    });
-    return { ...sender, answer };
+    return this.#ask(this.#failover.current, { ...call, isShared: true }, timeoutMs);
   }
 
   closeIdleConnections(): void {
@@ -164,9 +150,7 @@ export class Transport {
   }
 
   async #attempt<T>(server: Server, call: Call<T>, timeoutMs: number): Promise<T> {
-    const credential = this.#credential.current();
-    const answer = await this.#ask(call, { server, credential, timeoutMs, mayRedial: true });
-    return await this.#conclude({ server, credential, answer });
+    return await this.#conclude(await this.#ask(server, call, timeoutMs));
   }
 
   async #conclude<T>({ credential, answer }: Tried<T>): Promise<T> {
@@ -179,15 +163,15 @@ export class Transport {
     throw refusalError(status, problem);
   }
 
-  /** Gets one checked answer, and notes what it shows about the server. */
-  async #ask<T>(call: Call<T>, attempt: Attempt): Promise<Answer<T>> {
+  /** Gets one checked answer within `ms`, and notes what it shows about the server. */
+  async #ask<T>(server: Server, call: Call<T>, ms: number, mayRedial = true): Promise<Tried<T>> {
     call.signal?.throwIfAborted();
-    const { server } = attempt;
+    const credential = this.#credential.current();
     const request = call.request();
     const correlationId = randomUUID();
     // An earlier start of the validity is safe, and a later one is not.
     const sent = now();
-    const exchange = server.send(toHttp(request, call, attempt, correlationId));
+    const exchange = server.send(toHttp(request, call, ms, credential, correlationId));
     if (request.waitMs && this.#failover.servers.length > 1) server.failIfFrozen(exchange);
     if (call.limits) this.#outlastTimeout(server, exchange, call.limits);
     try {
@@ -199,18 +183,18 @@ export class Transport {
       const isForwarded = "leasehold-leader" in response.headers;
       if (nodeFailure) this.#avoid(server, exchange, detailOf(nodeFailure));
       else if (!exchange.isOverdue) this.#failover.noteAnswer(server, !isForwarded);
-      return answer;
+      return { server, credential, answer };
     } catch (failure) {
       if (!(failure instanceof AttemptFailure)) throw failure;
       if (failure.kind !== "lasting") this.#isAddressPlausible = true;
-      if (failure.kind === "stale" && attempt.mayRedial && !exchange.isOverdue) {
+      if (failure.kind === "stale" && mayRedial && !exchange.isOverdue) {
         this.#log.debug(`retry on a new connection: ${server.url}: ${failure.message}`);
         server.closeIdleConnections();
-        if (attempt.isShared) throw failure;
-        return await this.#ask(call, { ...attempt, mayRedial: false });
+        if (!call.isShared) return await this.#ask(server, call, ms, false);
+      } else {
+        this.#avoid(server, exchange, failure.message);
       }
-      this.#avoid(server, exchange, failure.message);
-      throw failure;
+      return { server, credential, answer: failure };
     }
   }
 
@@ -238,13 +222,14 @@ export class Transport {
 function toHttp<T>(
   request: ApiRequest<T>,
   call: Call<T>,
-  attempt: Attempt,
+  attemptMs: number,
+  credential: string,
   correlationId: string,
 ): HttpRequest {
   const { path, waitMs = 0 } = request;
   const { signal, onSend, isBackground, isUrgent = false, attemptMaxMs = ATTEMPT_MAX_MS } = call;
   const leftAfterWaitMs = Math.max(call.deadline - steadyNow() - waitMs, ATTEMPT_MIN_MS);
-  const timeoutMs = Math.min(attempt.timeoutMs, leftAfterWaitMs, attemptMaxMs);
+  const timeoutMs = Math.min(attemptMs, leftAfterWaitMs, attemptMaxMs);
   const usefulMs = Math.min(call.limits?.usefulMs ?? timeoutMs, ANNOUNCED_MAX_MS);
   const headers: HttpRequest["headers"] = {
     "Content-Type": "application/json",
@@ -252,10 +237,9 @@ function toHttp<T>(
     "Leasehold-Correlation-Id": correlationId,
     "Leasehold-Timeout-Ms": waitMs > 0 ? waitMs + AFTER_WAIT_MS : Math.ceil(usefulMs),
   };
-  if (attempt.credential) headers.Authorization = `Bearer ${attempt.credential}`;
+  if (credential) headers.Authorization = `Bearer ${credential}`;
   const body = request.body ? JSON.stringify(request.body) : request.text;
-  const method = body ? "POST" : "GET";
-  return { method, path, headers, body, waitMs, timeoutMs, isUrgent, isBackground, signal, onSend };
+  return { path, headers, body, waitMs, timeoutMs, isUrgent, isBackground, signal, onSend };
 }
 
 function nodeFailureIn<T>(request: ApiRequest<T>, answer: Answer<T>): Problem | undefined {
