@@ -11,7 +11,6 @@ import type {
   Operation,
   Outcome,
   Service,
-  Validity,
 } from "./service.js";
 import { startTimer } from "./timers.js";
 
@@ -87,12 +86,10 @@ export class MemoryService implements Service {
     return Infinity;
   }
 
+  /** All operations are releases, because an endless validity is never renewed. */
   async attempt(operations: readonly Operation[]): Promise<Outcome[]> {
-    return operations.map((operation) => {
-      if (operation.op === "renew") return { kind: "renewed", validity: this.#endlessValidity() };
-      this.#release(operation);
-      return { kind: "released" };
-    });
+    for (const operation of operations) this.#release(operation);
+    return operations.map(() => ({ kind: "released" }));
   }
 
   /** Ends the grant, and returns whether it was held. */
@@ -120,11 +117,7 @@ export class MemoryService implements Service {
     const token = this.#lastToken;
     const slot = permits === undefined ? undefined : lowestFreeSlot(lock);
     lock.holders.set(token, { clientId, token, slot, mode, metadata: { ...metadata } });
-    return { resource, token, slot, mode, ttlMs, validity: this.#endlessValidity() };
-  }
-
-  #endlessValidity(): Validity {
-    return { from: this.now(), ms: Infinity };
+    return { resource, token, slot, mode, ttlMs, validity: { from: this.now(), ms: Infinity } };
   }
 
   #wait(lock: Lock, request: LockRequest, signal: AbortSignal): Promise<Grant> {

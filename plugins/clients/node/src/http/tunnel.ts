@@ -1,5 +1,6 @@
 // TLS connections through a proxy's CONNECT.
 
+import { once } from "node:events";
 import http from "node:http";
 import https from "node:https";
 import type { Duplex } from "node:stream";
@@ -34,7 +35,7 @@ export class TunnelAgent extends https.Agent {
       .then((socket) => done?.(null, socket), done as (error: Error) => void);
   }
 
-  #openTunnel({ lookup, autoSelectFamily, onTunnel }: DialOptions): Promise<Duplex> {
+  async #openTunnel({ lookup, autoSelectFamily, onTunnel }: DialOptions): Promise<Duplex> {
     const options: DialOptions = {
       ...urlToHttpOptions(this.#proxy.url),
       method: "CONNECT",
@@ -44,21 +45,13 @@ export class TunnelAgent extends https.Agent {
       lookup,
       autoSelectFamily,
     };
-    return new Promise((resolve, reject) => {
-      const connect = http.request(options);
-      connect.on("error", reject);
-      connect.on("connect", ({ statusCode = 0 }, socket) => {
-        if (statusCode >= 200 && statusCode < 300) {
-          resolve(socket);
-          return;
-        }
-        socket.destroy();
-        const message = `the proxy has answered CONNECT with HTTP ${statusCode}`;
-        if (statusCode === 407) reject(new ProxyLoginRefused());
-        else reject(new AttemptFailure(kindOfStatus(statusCode), message));
-      });
-      onTunnel?.(connect);
-      connect.end();
-    });
+    const connect = http.request(options);
+    onTunnel?.(connect);
+    const [{ statusCode }, socket] = await once(connect.end(), "connect");
+    if (statusCode >= 200 && statusCode < 300) return socket;
+    socket.destroy();
+    if (statusCode === 407) throw new ProxyLoginRefused();
+    const message = `the proxy has answered CONNECT with HTTP ${statusCode}`;
+    throw new AttemptFailure(kindOfStatus(statusCode), message);
   }
 }
