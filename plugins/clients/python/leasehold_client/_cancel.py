@@ -16,9 +16,7 @@ class CancelOnLoss:
         self._loop = asyncio.get_running_loop()
         self._task = asyncio.current_task()
         self._has_cancelled = False
-        self._earlier_cancellations = 0
-        if self._task and sys.version_info >= (3, 11):
-            self._earlier_cancellations = self._task.cancelling()
+        self._earlier_cancellations = cancellations()
         for hold in holds:
             hold.over.listen(partial(self._cancel_soon, hold))
 
@@ -40,3 +38,11 @@ class CancelOnLoss:
         if task and self._has_cancelled and sys.version_info >= (3, 11):
             return task.uncancel() <= self._earlier_cancellations
         return self._has_cancelled
+
+
+def cancellations() -> int:
+    """How many are pending for the current task. Python 3.10 does not count them."""
+    task = asyncio.current_task()
+    if task and sys.version_info >= (3, 11):
+        return task.cancelling()
+    return 0

@@ -199,11 +199,9 @@ class Client:
         An exclusive try that took a second or more reads the lock's history, and returns False if
         another run's `at_least` reached into that time. If that read fails, it raises the error.
         """
-        at_least = seconds("at_least", at_least, least=0)
-        lock = self._job_lock(resource, at_least, options)
-        job_try = JobTry(lock, at_least)
+        job_try = self._job_try(resource, at_least, options)
         try:
-            guard = lock.acquire()
+            guard = job_try.lock.acquire()
         except NotAcquired as error:
             if error.code in JOB_NOT_FREE:
                 return False
@@ -230,11 +228,9 @@ class Client:
         **options: "Unpack[JobOptions]",
     ) -> bool:
         """Like `run_if_free`. A loss cancels the task."""
-        at_least = seconds("at_least", at_least, least=0)
-        lock = self._job_lock(resource, at_least, options)
-        job_try = JobTry(lock, at_least)
+        job_try = self._job_try(resource, at_least, options)
         try:
-            guard = await lock.acquire_async()
+            guard = await job_try.lock.acquire_async()
         except NotAcquired as error:
             if error.code in JOB_NOT_FREE:
                 return False
@@ -303,15 +299,16 @@ class Client:
     async def __aexit__(self, kind: object, error: object, trace: object) -> None:
         await self.shutdown_async()
 
-    def _job_lock(self, resource: str, at_least: float, options: JobOptions) -> Lock:
+    def _job_try(self, resource: str, at_least: Duration, options: JobOptions) -> JobTry:
         """Refuses an override of `lock` with which another machine could repeat the job."""
+        at_least = seconds("at_least", at_least, least=0)
         lock = self.lock(resource, at_least=at_least, **options)
         if not isinstance(lock, Lock) or lock._options.at_least < at_least:
             raise TypeError(
                 f"{type(self).__name__}.lock() must pass at_least on to Client.lock() and return "
                 "its result, or the job could run twice"
             )
-        return lock
+        return JobTry(lock, at_least)
 
     def _candidate(
         self, resource: str, ttl: Duration, metadata: Mapping[str, str] | None

@@ -29,7 +29,7 @@ from ._process import Process
 from ._requests import Acquire, Release, Request, read_problem, read_results
 from ._server import Server
 from ._settings import Settings
-from ._steps import Flag, Steps, Wait
+from ._steps import Flag, Steps, Wait, as_steps
 from ._transport import (
     CONNECTIONS_MAX,
     OTHER_SERVER,
@@ -219,10 +219,9 @@ class Combiner(Transport):
         """Without room it does nothing, because the end of a request's youth brings a flush."""
         if self._has_room(len(self._queue)) and boot() >= self._flush_expected_by:
             self._flush_expected_by = boot() + BLOCKED_MAX
-            self._process.calls.spawn_urgent(self._flush_soon())
+            self._process.calls.spawn_urgent(as_steps(self._flush_as_planned))
 
-    def _flush_soon(self) -> Steps[None]:
-        yield from ()
+    def _flush_as_planned(self) -> None:
         self._flush_expected_by = -math.inf
         self._flush()
 

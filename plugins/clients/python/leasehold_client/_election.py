@@ -3,10 +3,10 @@
 import asyncio
 import contextlib
 import inspect
-import sys
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from typing import Generic, TypeVar
 
+from ._cancel import cancellations
 from ._clock import boot
 from ._errors import Denied, LeaseholdError, LockLost, NotAcquired, Unavailable
 from ._guard import Guard
@@ -58,7 +58,7 @@ class Candidate:
     async def lead_async(self, task: Callable[[Guard], Awaitable[T]]) -> T | None:
         if not callable(task):
             raise TypeError(f"lead_async needs a function, not {task!r}")
-        earlier_cancellations = _cancellations()
+        earlier_cancellations = cancellations()
         while guard := await self._stand_async():
             term: Term[T] = self._begin_term(guard)
             with contextlib.suppress(LockLost):
@@ -68,13 +68,12 @@ class Candidate:
             if term.is_last:
                 return term.outcome()
             # A task that was stopping for a loss may have swallowed the caller's cancellation.
-            if _cancellations() > earlier_cancellations:
+            if cancellations() > earlier_cancellations:
                 raise asyncio.CancelledError
         return None
 
     def _stand(self) -> Guard | None:
         """Returns None once the client is shut down."""
-        self._backoff = BACKOFF
         while not self._runtime.stopped.is_set:
             try:
                 return self._lock.acquire()
@@ -85,7 +84,6 @@ class Candidate:
         return None
 
     async def _stand_async(self) -> Guard | None:
-        self._backoff = BACKOFF
         while not self._runtime.stopped.is_set:
             try:
                 return await self._lock.acquire_async()
@@ -97,6 +95,7 @@ class Candidate:
 
     def _begin_term(self, guard: Guard) -> "Term[T]":
         self._start_ends = boot()
+        self._backoff = BACKOFF
         return Term(guard)
 
     def _is_lasting(self, error: LeaseholdError) -> bool:
@@ -145,11 +144,3 @@ class Term(Generic[T]):
         if self._error is not None:
             raise self._error
         return self.result
-
-
-def _cancellations() -> int:
-    """Python 3.10 does not count them."""
-    task = asyncio.current_task()
-    if task and sys.version_info >= (3, 11):
-        return task.cancelling()
-    return 0

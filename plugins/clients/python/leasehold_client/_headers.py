@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping
 from ._log import log
 from ._process import Process
 from ._settings import Settings
-from ._steps import Flag, Steps, Wait
+from ._steps import Flag, Steps, Wait, as_steps
 
 Headers = Mapping[str, str]
 AddHeaders = Callable[[dict[str, str]], None]
@@ -77,12 +77,11 @@ class ExtraHeaders:
         headers: dict[str, str] = {}
         made = Flag()
 
-        def make() -> Steps[None]:
-            yield Wait(0)
+        def make() -> None:
             headers.update(self.for_caller_or_none())
             made.set()
 
-        process.calls.spawn_urgent(make())
+        process.calls.spawn_urgent(as_steps(make))
         yield Wait(deadline, (made,))
         if made.is_set:
             return headers

@@ -17,7 +17,7 @@ class JobTry:
     """One try for the lock of a job. Its delay counts from the moment that it is made."""
 
     def __init__(self, lock: Lock, at_least: float) -> None:
-        self._lock = lock
+        self.lock = lock
         self._at_least = at_least
         self._began = boot()
 
@@ -28,7 +28,7 @@ class JobTry:
             return True
         may_run = False
         try:
-            gap = self._lock._runtime().read(_gap_before(guard))
+            gap = self.lock._runtime().read(_gap_before(guard))
             may_run = gap >= self._at_least + delay
         finally:
             if not may_run:
@@ -40,7 +40,7 @@ class JobTry:
         if not self._needs_history(delay):
             return True
         try:
-            gap = await self._lock._runtime().read_async(_gap_before(guard))
+            gap = await self.lock._runtime().read_async(_gap_before(guard))
         except Exception:
             await guard._release_async(keeps_at_least=False)
             raise
@@ -56,7 +56,7 @@ class JobTry:
     def _needs_history(self, delay: float) -> bool:
         if delay < LATE_AFTER or not self._at_least:
             return False
-        options = self._lock._options
+        options = self.lock._options
         return not options.wait and not options.shared
 
 

@@ -9,7 +9,7 @@ import uuid
 from collections.abc import Callable
 
 from ._clock import boot
-from ._steps import Flag, Steps, Wait, run_blocking
+from ._steps import Flag, Steps, Wait, as_steps, run_blocking
 from ._worker import Worker, start_thread
 
 # A clean-up or release tries for about so long in one go. An exit does not wait for its repeats.
@@ -47,15 +47,10 @@ class Process:
 
     def run_in_thread(self, function: Callable[[], object]) -> None:
         """For code that blocks. If no thread can be started, it delays calls, but no renewal."""
-
-        def as_steps() -> Steps[None]:
-            yield Wait(0)
-            function()
-
         try:
             start_thread(function)
         except RuntimeError:
-            self.calls.spawn(as_steps())
+            self.calls.spawn(as_steps(function))
 
 
 class CleanUps:

@@ -99,9 +99,9 @@ class Request(ABC, Generic[T]):
     def waits(self) -> bool:
         return False
 
-    @abstractmethod
     def body(self) -> Json:
-        """The body of an attempt that is sent now."""
+        """The body of an attempt that is sent now. A read has none."""
+        return {}
 
     @abstractmethod
     def read(self, answer: object, sent: Instant) -> T:
@@ -196,9 +196,6 @@ class ReadLeader(Request[Leader | None]):
     def target(self) -> str:
         return f"{self.path}?resource={quote(self.resource, safe='')}"
 
-    def body(self) -> Json:
-        return {}
-
     def read(self, answer: object, sent: Instant) -> Leader | None:
         if _field(answer, "resource", str) != self.resource:
             raise MisdirectedAnswer
@@ -229,9 +226,6 @@ class ReadGap(Request[float]):
     @property
     def target(self) -> str:
         return f"{self.path}?resource={quote(self.grant.resource, safe='')}&limit=2"
-
-    def body(self) -> Json:
-        return {}
 
     def read(self, answer: object, sent: Instant) -> float:
         newest_first = _field(answer, "items", list)

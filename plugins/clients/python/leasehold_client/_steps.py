@@ -80,6 +80,12 @@ T = TypeVar("T")
 Steps = Generator[Wait, None, T]
 
 
+def as_steps(function: Callable[[], object]) -> Steps[None]:
+    """Lets a worker call the function on its thread."""
+    yield from ()
+    function()
+
+
 def run_blocking(steps: Steps[T]) -> T:
     """An exception from a signal handler closes the steps, so they cannot take it for their own."""
     pid = os.getpid()
