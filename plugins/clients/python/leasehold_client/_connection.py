@@ -44,12 +44,10 @@ class NetworkError(Exception):
 
 
 class NotTls(NetworkError):
+    is_lasting = True
+
     def __init__(self) -> None:
         super().__init__("the server does not speak TLS on this port: use http://, not https://")
-
-    @property
-    def is_lasting(self) -> bool:
-        return True
 
 
 class TimedOut(NetworkError):

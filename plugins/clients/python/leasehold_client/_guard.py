@@ -176,14 +176,12 @@ class BaseGuard(ABC):
     def _release(self, keeps_at_least: bool) -> bool:
         """Returns whether it was the first release."""
         try:
-            ended = self._end_work(keeps_at_least)
-            if not ended:
-                return False
-            run_blocking(self._release_steps(ended))
+            if ended := self._end_work(keeps_at_least):
+                run_blocking(self._release_steps(ended))
         except BaseException:
             self._release_in_background(keeps_at_least)
             raise
-        return True
+        return bool(ended)
 
     async def _release_async(self, keeps_at_least: bool, timeout: float | None = None) -> bool:
         ended = self._end_work(keeps_at_least)

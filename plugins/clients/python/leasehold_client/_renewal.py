@@ -13,7 +13,7 @@ import enum
 import math
 
 from ._clock import Instant
-from ._errors import ENDED, LeaseholdError, LockLost
+from ._errors import ENDED, Json, LeaseholdError, LockLost
 from ._requests import Grant, Operation, Outcome, Validity
 
 # The validity ends this much early, so that a timer that is a little late still reports in time.
@@ -196,7 +196,7 @@ class Renewal:
         if not self.is_kept:
             return
         if error.code in ENDED:
-            self._lose(str(error), refusal=error)
+            self._lose(str(error), error.problem)
             self.end()
         elif error.problem.get("reason") == "draining" and self.state in RENEWABLE:
             self.failure = error
@@ -257,11 +257,8 @@ class Renewal:
         if self.phase in (Phase.STOPPING, Phase.LINGERING):
             self.give_up()
 
-    def _lose(
-        self, why: str, refusal: LeaseholdError | None = None, cause: Exception | None = None
-    ) -> None:
+    def _lose(self, why: str, problem: Json | None = None, cause: Exception | None = None) -> None:
         if self.phase is Phase.WORKING:
-            problem = refusal.problem if refusal else None
             self.loss = LockLost(f"the lock {self._grant.id.resource} is lost: {why}", problem)
             self.loss.__cause__ = cause
 

@@ -93,9 +93,6 @@ class LastingFailure(ServerFailure):
 class ProxyLoginRefused(LastingFailure):
     """The proxy has not passed the request on."""
 
-    def __init__(self, server: Server) -> None:
-        super().__init__(f"{server}: the proxy refuses the login with HTTP 407")
-
 
 class Exchange(NamedTuple):
     correlation_id: str
@@ -448,7 +445,7 @@ def _network_failure(server: Server, error: NetworkError) -> ServerFailure:
 
 def _foreign_failure(server: Server, why: str, response: Response) -> ServerFailure:
     if response.status == 407:
-        return ProxyLoginRefused(server)
+        return ProxyLoginRefused(f"{server}: the proxy refuses the login with HTTP 407")
     message = f"{server}: {why}"
     if response.status < 500 and response.status not in (408, 429):
         return LastingFailure(message)
