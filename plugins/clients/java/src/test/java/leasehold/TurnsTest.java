@@ -33,8 +33,8 @@ class TurnsTest extends WithServer {
       assertEquals(paths.get(call.path()), call.body().text("resource"));
     }
 
-    // A retry needs a new turn.
-    open.get(1).refuse(503, "no_leader");
+    // A retry needs a new turn, unless the acquire has gone with its wait.
+    open.get(Transport.TURNS_MAX - 1).refuse(503, "no_leader");
     assertEquals("second", server.next().body().text("resource"));
   }
 
