@@ -7,6 +7,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
+import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Consumer;
 
@@ -305,7 +306,10 @@ final class Transport implements Service {
       if (Problem.in(error).meansNotFree()) {
         markHeld(first.resource());
       }
-      if (owesWait && error instanceof RuntimeException && source instanceof Acquisition acquire) {
+      // A cancelled attempt was never counted as sent, and an earlier one may have been granted.
+      boolean isAnswer =
+          error instanceof RuntimeException && !(error instanceof CancellationException);
+      if (owesWait && isAnswer && source instanceof Acquisition acquire) {
         // The caller gets the answer to its own request, which has the wait.
         acquire.isWaiter = true;
         if (!(error instanceof UnavailableException)) {

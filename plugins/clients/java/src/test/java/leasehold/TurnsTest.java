@@ -89,6 +89,34 @@ class TurnsTest extends WithServer {
     }
   }
 
+  @Test
+  void aRetryThatIsCancelledBeforeItLeavesStillWithdraws() throws Exception {
+    takeTurns(Transport.WAITING_TURNS_MAX);
+    var guard = waitFor("a");
+    Call withoutWait = server.next();
+    // The application's handler runs first, and keeps the cancellation from reaching the loop.
+    var inHandler = new CompletableFuture<Void>();
+    var checked = new CompletableFuture<Void>();
+    guard.whenComplete(
+        (none, cancellation) -> {
+          inHandler.complete(null);
+          checked.join();
+        });
+    onThread(() -> guard.cancel(false));
+    inHandler.get();
+    try {
+      withoutWait.refuse(503, "outcome_unknown");
+      // The JDK sends the head of the retry before it asks for the body.
+      Call next = server.next();
+      while (!next.body().isObject()) {
+        next = server.next();
+      }
+      next.confirmWithdrawal();
+    } finally {
+      checked.complete(null);
+    }
+  }
+
   /** The requests stay unanswered. */
   private List<Call> takeTurns(int count) throws InterruptedException {
     List<Call> open = new ArrayList<>();
