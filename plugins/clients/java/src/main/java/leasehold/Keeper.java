@@ -446,7 +446,7 @@ final class Keeper {
       Renewal.Phase phase = hold.renewal.phase();
       if (phase == Renewal.Phase.DROPPED) {
         forget(hold, hold.renewal.state() == Renewal.State.ENDED);
-      } else if (phase == Renewal.Phase.LINGERING && isClosing) {
+      } else if (isClosing && hold.renewal.isKeptForAtLeast(service.now())) {
         forget(hold, true);
       } else if (phase == Renewal.Phase.RELEASING) {
         unplan(hold);

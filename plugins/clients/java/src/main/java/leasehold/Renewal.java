@@ -128,6 +128,11 @@ final class Renewal {
     return phase != Phase.RELEASING && phase != Phase.DROPPED;
   }
 
+  /** Whether only its at-least time keeps the grant. After that time its release is due. */
+  boolean isKeptForAtLeast(Moment now) {
+    return phase == Phase.LINGERING && untilReleaseMs(now) > 0;
+  }
+
   void keepAtLeast(long atLeastMs) {
     this.atLeastMs = atLeastMs;
   }

@@ -124,6 +124,22 @@ class KeeperTest {
     assertEquals("/v1/release-lock", alone.get(0).request.path());
   }
 
+  @Test
+  void aShutdownWaitsForTheReleasesOfARefusedBatch() throws Exception {
+    for (Hold hold : keep(2)) {
+      keeper.keepAtLeast(hold, 1_000);
+      keeper.endWork(hold, Caller.NOBODY);
+    }
+    Pending batch = at(1_000).get(0);
+    var freed = keeper.stopAll();
+    List<Pending> alone = answer(batch, new Operation.Refused());
+    assertFalse(freed.isDone());
+    for (Pending release : alone) {
+      answer(release, new Operation.Released());
+    }
+    assertTrue(freed.get());
+  }
+
   @ParameterizedTest
   @CsvSource({"'',4499,0", "'',4500,64", "no_leader,4500,0"})
   void withoutAnAnswerFromLeaseholdRetriesGoAloneAtHalfTheTtl(String code, long atMs, int alone)
