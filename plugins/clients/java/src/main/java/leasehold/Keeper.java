@@ -396,7 +396,9 @@ final class Keeper {
 
   private boolean repeatRelease(Grant grant) {
     var release = new Request.Release(grant);
-    return leftovers.add(grant.resource(), () -> service.attempt(release, Leftovers.TIMEOUT_MS));
+    return leftovers.add(
+        grant.resource(),
+        () -> service.attempt(release, Leftovers.TIMEOUT_MS, Leftovers.TIMEOUT_MS, silence -> {}));
   }
 
   private void release(Hold hold, Caller caller, CompletableFuture<Void> released) {

@@ -53,14 +53,9 @@ final class MemoryService implements Service {
   }
 
   @Override
-  public <T> CompletableFuture<Answer<T>> attempt(Request<T> request, long timeoutMs) {
-    return call(new Fixed<>(request, Caller.NOBODY), Moment.steadyMs() + timeoutMs, timeoutMs);
-  }
-
-  @Override
   public <T> CompletableFuture<Answer<T>> attempt(
       Request<T> request, long timeoutMs, long limitMs, Consumer<Throwable> onOverdue) {
-    return attempt(request, limitMs);
+    return call(new Fixed<>(request, Caller.NOBODY), Moment.steadyMs() + limitMs, limitMs);
   }
 
   @Override

@@ -65,12 +65,10 @@ interface Service {
    */
   <T> CompletableFuture<Answer<T>> call(Source<T> source, long deadlineMs, long timeoutMs);
 
-  /** Makes one attempt, which has no caller and waits for no other call. */
-  <T> CompletableFuture<Answer<T>> attempt(Request<T> request, long timeoutMs);
-
   /**
-   * Makes one attempt that stays open after its time-out. At the time-out it calls {@code
-   * onOverdue} once, and further requests avoid its server. It ends at the limit, or if cancelled.
+   * Makes one attempt, which has no caller and waits for no other call. It ends at the limit, or if
+   * it is cancelled. At an earlier time-out it calls {@code onOverdue} once, and further requests
+   * avoid its server.
    */
   <T> CompletableFuture<Answer<T>> attempt(
       Request<T> request, long timeoutMs, long limitMs, Consumer<Throwable> onOverdue);

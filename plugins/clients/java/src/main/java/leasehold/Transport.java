@@ -95,16 +95,21 @@ final class Transport implements Service {
   }
 
   @Override
-  public <T> CompletableFuture<Answer<T>> attempt(Request<T> request, long timeoutMs) {
-    return withPublicErrors(newAttempt(request, timeoutMs).start());
-  }
-
-  @Override
   public <T> CompletableFuture<Answer<T>> attempt(
       Request<T> request, long timeoutMs, long limitMs, Consumer<Throwable> onOverdue) {
     Attempt<T> attempt = newAttempt(request, timeoutMs);
     attempt.allowOvertime(limitMs, silence -> onOverdue.accept(silence.toUnavailable(false)));
-    return withPublicErrors(attempt.start());
+    CompletableFuture<Answer<T>> answer = attempt.start();
+    CompletableFuture<Answer<T>> result = new CompletableFuture<>();
+    Futures.always(result, () -> answer.cancel(false));
+    Futures.step(
+        result,
+        answer,
+        result::complete,
+        error ->
+            result.completeExceptionally(
+                error instanceof AttemptFailure failure ? failure.toUnavailable(false) : error));
+    return result;
   }
 
   @Override
@@ -120,19 +125,6 @@ final class Transport implements Service {
   <T> Attempt<T> newAttempt(Request<T> request, long timeoutMs) {
     Source<T> source = new Fixed<>(request, Caller.NOBODY);
     return new Attempt<>(network, servers.current(), credential, source, timeoutMs);
-  }
-
-  private static <T> CompletableFuture<T> withPublicErrors(CompletableFuture<T> attempt) {
-    CompletableFuture<T> result = new CompletableFuture<>();
-    Futures.onFailure(result, error -> attempt.cancel(false));
-    Futures.step(
-        result,
-        attempt,
-        result::complete,
-        error ->
-            result.completeExceptionally(
-                error instanceof AttemptFailure failure ? failure.toUnavailable(false) : error));
-    return result;
   }
 
   void markHeld(String lock) {

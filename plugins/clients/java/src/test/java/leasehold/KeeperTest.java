@@ -236,17 +236,12 @@ class KeeperTest {
 
   private final class ScriptedService implements Service {
     @Override
-    @SuppressWarnings("unchecked") // The keeper makes no other attempts of this kind.
+    @SuppressWarnings("unchecked") // No test gets as far as the repeat of a release.
     public <T> CompletableFuture<Answer<T>> attempt(
         Request<T> request, long timeoutMs, long limitMs, Consumer<Throwable> onOverdue) {
       var sent = new Pending((Request.Upkeep) request, now, new CompletableFuture<>(), onOverdue);
       pending.add(sent);
       return (CompletableFuture<Answer<T>>) (Object) sent.answer;
-    }
-
-    @Override
-    public <T> CompletableFuture<Answer<T>> attempt(Request<T> request, long timeoutMs) {
-      return new CompletableFuture<>();
     }
 
     @Override
