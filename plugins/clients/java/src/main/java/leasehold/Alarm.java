@@ -19,6 +19,13 @@ final class Alarm {
     timer = next;
   }
 
+  /** Like {@link #set}, but an action that is due no later stays. */
+  void setIfSooner(long delayMs, Runnable action) {
+    if (timer == null || Moment.steadyMs() + delayMs < timer.dueMs()) {
+      set(delayMs, action);
+    }
+  }
+
   void clear() {
     if (timer != null) {
       timer.cancel();

@@ -86,18 +86,19 @@ final class Keeper {
   private long jumpedMs;
   private boolean isClosing;
 
-  // Only the event loop uses these. A request is in one of the three until it has ended.
+  // Only the event loop uses these. A request is in one of the first three until it has ended.
   private final List<Sent> open = new ArrayList<>();
   private final List<Sent> openAlone = new ArrayList<>();
   private final Deque<Sent> overdue = new ArrayDeque<>();
+  private final Alarm timer;
   private int batchSize = BATCH_MAX;
   private long smallBatchesUntilMs;
-  private EventLoop.Timer timer;
 
   Keeper(EventLoop loop, Service service, Leftovers leftovers) {
     this.loop = loop;
     this.leftovers = leftovers;
     this.service = service;
+    timer = new Alarm(loop);
     lastReading = service.now();
   }
 
@@ -115,9 +116,7 @@ final class Keeper {
     remember(hold);
     plan(hold, now);
     long sleepMs = Math.min(renewal.untilChangeMs(now), renewal.untilOperationMs(now));
-    if (timer == null || Moment.steadyMs() + sleepMs < timer.dueMs()) {
-      replaceTimer(wakeIn(sleepMs));
-    }
+    timer.setIfSooner(Math.min(sleepMs, SLEEP_MAX_MS), this::wake);
     return Optional.of(hold);
   }
 
@@ -254,18 +253,11 @@ final class Keeper {
     while (!due.isEmpty() && hasFreeRequest()) {
       send(nextRequest(nowMs), open);
     }
-    replaceTimer(timers.isEmpty() ? null : wakeIn(timers.first().wakeAtMs() - nowMs));
-  }
-
-  private EventLoop.Timer wakeIn(long sleepMs) {
-    return loop.schedule(Math.min(sleepMs, SLEEP_MAX_MS), this::wake);
-  }
-
-  private void replaceTimer(EventLoop.Timer next) {
-    if (timer != null) {
-      timer.cancel();
+    if (timers.isEmpty()) {
+      timer.clear();
+    } else {
+      timer.set(Math.min(timers.first().wakeAtMs() - nowMs, SLEEP_MAX_MS), this::wake);
     }
-    timer = next;
   }
 
   private boolean hasFreeRequest() {
@@ -427,7 +419,7 @@ final class Keeper {
     forget(hold, isGone || (Leftovers.needsRepeat(error) && repeatRelease(hold.grant)));
     if (holdsByLock.isEmpty()) {
       pruneRequests();
-      replaceTimer(null);
+      timer.clear();
     }
     return isGone;
   }
