@@ -195,8 +195,11 @@ final class Attempt<T> {
     boolean wasForwarded = response.header("Leasehold-Leader").isPresent();
     if (response.status() == 200) {
       T value = request.read(json);
-      request
-          .problemsIn(value)
+      // A batch succeeds even if this server could not serve its operations.
+      json.list("results").stream()
+          .map(operation -> operation.get("problem"))
+          .filter(Json::isObject)
+          .map(Problem::read)
           .filter(Problem::needsOtherServer)
           .findAny()
           .ifPresentOrElse(

@@ -8,7 +8,6 @@ import java.util.Optional;
 import java.util.OptionalInt;
 import java.util.TreeMap;
 import java.util.stream.IntStream;
-import java.util.stream.Stream;
 
 /** A call of the HTTP API, and the check of its answer. */
 sealed interface Request<T> {
@@ -46,11 +45,6 @@ sealed interface Request<T> {
   /** The answer to give if the route is refused. If it is empty, such a refusal is a failure. */
   default Optional<T> withoutRoute() {
     return Optional.empty();
-  }
-
-  /** The problems of single operations within a successful answer. */
-  default Stream<Problem> problemsIn(T answer) {
-    return Stream.empty();
   }
 
   /** What every repeat of an acquire has in common. */
@@ -317,11 +311,6 @@ sealed interface Request<T> {
     public Optional<List<Json>> withoutRoute() {
       return Optional.of(List.of());
     }
-
-    @Override
-    public Stream<Problem> problemsIn(List<Json> answer) {
-      return answer.stream().map(it -> it.get("problem")).filter(Json::isObject).map(Problem::read);
-    }
   }
 
   /** The renewals and releases that {@link Keeper} sends together. A single one goes alone. */
@@ -359,13 +348,6 @@ sealed interface Request<T> {
       return IntStream.range(0, results.size())
           .mapToObj(index -> operations.get(index).read(results.get(index)))
           .toList();
-    }
-
-    @Override
-    public Stream<Problem> problemsIn(List<Operation.Outcome> answer) {
-      return answer.stream()
-          .filter(Operation.Failed.class::isInstance)
-          .map(failed -> ((Operation.Failed) failed).problem());
     }
   }
 }
