@@ -55,6 +55,9 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
   /** Set by the transport. It is kept here because it must last through all parts of the wait. */
   boolean isWaiter;
 
+  /** Set by the transport for an attempt that must leave out the wait. */
+  boolean owesWait;
+
   private String requestId = UUID.randomUUID().toString();
   private Request.Wait part = Request.Wait.NONE;
   private Runnable cancelStep = () -> {};
@@ -87,8 +90,9 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
       part =
           new Request.Wait(Math.min(leftMs, PART_MAX_MS), !isLast, isLast && options.shedsEarly());
     }
-    return new Request.Acquire(
-        options.terms(), requestId, part, stillHeld().limit(HOLDING_MAX).toList());
+    List<Grant> holding = stillHeld().limit(HOLDING_MAX).toList();
+    Request.Wait wait = owesWait ? Request.Wait.NONE : part;
+    return new Request.Acquire(options.terms(), requestId, wait, holding);
   }
 
   @Override
@@ -148,6 +152,7 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
     synchronized (this) {
       sendsOfPart = 0;
     }
+    owesWait = false;
     var call = session.service().call(this, deadlineMs, Service.ATTEMPT_MAX_MS);
     cancelStep = () -> call.cancel(false);
     Futures.step(outcome, call, this::onGrant, this::onError);

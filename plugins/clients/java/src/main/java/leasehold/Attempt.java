@@ -38,7 +38,6 @@ final class Attempt<T> {
   private String correlationId;
   private Moment sent;
   private Exchange exchange;
-  private boolean keepsWait = true;
   private boolean isResent;
   private boolean isOverdue;
   private volatile boolean hasLeft;
@@ -64,11 +63,6 @@ final class Attempt<T> {
     this.onOverdue = onOverdue;
   }
 
-  /** Makes the attempt ask for an answer at once, even if its acquire has a wait. */
-  void leaveOutWait() {
-    keepsWait = false;
-  }
-
   /** Completes on any thread when the attempt has its connection. */
   CompletableFuture<Void> sending() {
     return sending;
@@ -90,7 +84,7 @@ final class Attempt<T> {
 
   private void send(String bearer) {
     this.bearer = bearer;
-    request = keepsWait ? source.next() : source.next().withoutWait();
+    request = source.next();
     correlationId = UUID.randomUUID().toString();
     // An earlier start of the validity is safe, and a later one is not.
     sent = Moment.now();

@@ -38,10 +38,6 @@ sealed interface Request<T> {
     return 0;
   }
 
-  default Request<T> withoutWait() {
-    return this;
-  }
-
   /** The answer to give if the route is refused. If it is empty, such a refusal is a failure. */
   default Optional<T> withoutRoute() {
     return Optional.empty();
@@ -66,11 +62,6 @@ sealed interface Request<T> {
     @Override
     public String resource() {
       return terms.resource();
-    }
-
-    @Override
-    public Acquire withoutWait() {
-      return new Acquire(terms, requestId, Wait.NONE, holding);
     }
 
     @Override

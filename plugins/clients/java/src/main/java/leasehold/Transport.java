@@ -207,9 +207,6 @@ final class Transport implements Service {
     private AttemptFailure lastFailure;
     private int failures;
 
-    /** Whether the last attempt has left out the acquire's wait. */
-    private boolean owesWait;
-
     Retries(Source<T> source, long deadlineMs, long timeoutMaxMs) {
       this.source = source;
       this.deadlineMs = deadlineMs;
@@ -261,9 +258,9 @@ final class Transport implements Service {
           goAlone();
           return;
         }
-        owesWait = line == turns && turns.countTaken() > WAITING_TURNS_MAX;
+        acquire.owesWait = line == turns && turns.countTaken() > WAITING_TURNS_MAX;
         // A request with a wait may get a place in the queue, which no retry must give up.
-        acquire.isWaiter = !owesWait;
+        acquire.isWaiter = !acquire.owesWait;
       }
       send();
     }
@@ -271,9 +268,6 @@ final class Transport implements Service {
     private void send() {
       Servers.Server server = servers.current();
       Attempt<T> attempt = new Attempt<>(network, server, credential, source, timeoutMs());
-      if (owesWait) {
-        attempt.leaveOutWait();
-      }
       if (line != turns) {
         attempt.sending().thenRun(() -> line.giveBack(this));
       }
@@ -301,7 +295,7 @@ final class Transport implements Service {
       // A cancelled attempt was never counted as sent, and an earlier one may have been granted.
       boolean isAnswer =
           error instanceof RuntimeException && !(error instanceof CancellationException);
-      if (owesWait && isAnswer && source instanceof Acquisition acquire) {
+      if (isAnswer && source instanceof Acquisition acquire && acquire.owesWait) {
         // The caller gets the answer to its own request, which has the wait.
         acquire.isWaiter = true;
         if (!(error instanceof UnavailableException)) {
