@@ -28,6 +28,7 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
 
   /** A {@link LockRequest} as it was at the call. */
   record Options(
+      String resource,
       Request.Terms terms,
       long waitMs,
       boolean shedsEarly,
@@ -36,15 +37,7 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
       Caller caller) {
     /** The same for one of several locks. */
     Options forLock(String resource, long waitLeftMs, List<Guard> held) {
-      var renamed =
-          new Request.Terms(
-              resource,
-              terms.clientId(),
-              terms.mode(),
-              terms.ttlMs(),
-              terms.metadata(),
-              terms.permits());
-      return new Options(renamed, waitLeftMs, shedsEarly, maxHoldMs, held, caller);
+      return new Options(resource, terms, waitLeftMs, shedsEarly, maxHoldMs, held, caller);
     }
   }
 
@@ -92,7 +85,7 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
     }
     List<Grant> holding = stillHeld().limit(HOLDING_MAX).toList();
     Request.Wait wait = owesWait ? Request.Wait.NONE : part;
-    return new Request.Acquire(options.terms(), requestId, wait, holding);
+    return new Request.Acquire(options.resource(), options.terms(), requestId, wait, holding);
   }
 
   @Override
@@ -136,7 +129,7 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
   private void refuseReentry() {
     Request.Terms terms = options.terms();
     for (Grant held : stillHeld().toList()) {
-      if (held.resource().equals(terms.resource()) && held.mode().conflictsWith(terms.mode())) {
+      if (held.resource().equals(options.resource()) && held.mode().conflictsWith(terms.mode())) {
         String message = "the caller already holds the lock %s, and locks are not reentrant";
         String code = options.waitMs() > 0 ? Problem.WOULD_DEADLOCK : Problem.HELD;
         throw new NotAcquiredException(
@@ -162,10 +155,7 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
     if (Moment.steadyMs() + pauseMs >= deadlineMs) {
       throw new UnavailableException(why);
     }
-    session
-        .loop()
-        .log()
-        .debug("asking for " + Json.write(options.terms().resource()) + " again: " + why);
+    session.loop().log().debug("asking for " + Json.write(options.resource()) + " again: " + why);
     cancelStep = session.loop().schedule(pauseMs, () -> Futures.within(outcome, this::ask))::cancel;
   }
 
@@ -197,7 +187,7 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
       askAgain(0, "one request's share of the wait has elapsed");
     } else if (isOwnHolder(problem)) {
       String message = "%s; this client already holds the lock %s, and locks are not reentrant";
-      String resource = Json.write(options.terms().resource());
+      String resource = Json.write(options.resource());
       outcome.completeExceptionally(
           new NotAcquiredException(message.formatted(error.getMessage(), resource), problem));
     } else {
@@ -210,7 +200,7 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
     return problem.meansNotFree()
         && options.terms().permits().isEmpty()
         && problem.holders().contains(options.terms().clientId())
-        && session.keeper().holds(options.terms().resource());
+        && session.keeper().holds(options.resource());
   }
 
   private boolean isShedForNow(Problem problem) {
@@ -247,7 +237,7 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
 
   /** A withdrawal can overtake an open batch, so another one follows when that batch has ended. */
   private CompletableFuture<Boolean> cleanUp() {
-    var withdrawn = session.cleanUp(options.terms().resource(), options.caller(), this::withdraw);
+    var withdrawn = session.cleanUp(options.resource(), options.caller(), this::withdraw);
     var bothEnded = CompletableFuture.allOf(withdrawn, batch).exceptionally(failure -> null);
     return batch.isDone() ? withdrawn : bothEnded.thenCompose(ended -> cleanUp());
   }
@@ -263,7 +253,7 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
 
   /** Each repeat of the clean-up tries this route first, because a gateway's routes may change. */
   private CompletableFuture<Boolean> withdraw(Caller caller) {
-    var withdraw = new Request.Withdraw(options.terms(), requestId);
+    var withdraw = new Request.Withdraw(options.resource(), options.terms().clientId(), requestId);
     return call(withdraw, caller, Moment.steadyMs() + CLEAN_UP_MS)
         .thenCompose(
             isWithdrawn ->
@@ -286,7 +276,9 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
   }
 
   private CompletableFuture<Boolean> findAndRelease(Caller caller, long untilMs) {
-    var repeat = new Request.Acquire(options.terms(), requestId, Request.Wait.NONE, List.of());
+    var repeat =
+        new Request.Acquire(
+            options.resource(), options.terms(), requestId, Request.Wait.NONE, List.of());
     return call(repeat, caller, untilMs)
         .thenCompose(grant -> call(new Request.Release(grant), caller, untilMs));
   }

@@ -144,6 +144,6 @@ final class Campaign<T, E extends Exception> {
   }
 
   private String name() {
-    return Json.write(options.terms().resource());
+    return Json.write(options.resource());
   }
 }

@@ -243,7 +243,8 @@ public final class LockRequest {
   }
 
   private Acquisition.Options options(long ttlMs, List<Guard> held) {
-    var terms = new Request.Terms(resource, session.clientId(), mode, ttlMs, metadata, permits);
-    return new Acquisition.Options(terms, waitMs, shedsEarly, maxHoldMs, held, session.caller());
+    var terms = new Request.Terms(session.clientId(), mode, ttlMs, metadata, permits);
+    return new Acquisition.Options(
+        resource, terms, waitMs, shedsEarly, maxHoldMs, held, session.caller());
   }
 }

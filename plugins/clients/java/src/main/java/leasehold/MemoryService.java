@@ -166,7 +166,7 @@ final class MemoryService implements Service {
 
   private void acquire(Waiter waiter, long deadlineMs) {
     Request.Acquire request = waiter.request();
-    String resource = request.terms().resource();
+    String resource = request.resource();
     if (grantsByRequestId.containsKey(request.requestId())) {
       waiter.answer().complete(grantsByRequestId.get(request.requestId()));
       return;
@@ -190,7 +190,7 @@ final class MemoryService implements Service {
   }
 
   private static boolean waitsForOwnPermit(Request.Acquire request) {
-    String pool = request.terms().resource();
+    String pool = request.resource();
     long own = request.holding().stream().filter(grant -> grant.resource().equals(pool)).count();
     return request.waitMs() > 0 && own >= holdersMax(request.terms());
   }
@@ -200,7 +200,7 @@ final class MemoryService implements Service {
   }
 
   private void turnAway(Waiter waiter, String code) {
-    String resource = waiter.request().terms().resource();
+    String resource = waiter.request().resource();
     List<String> holders = holders(resource).stream().map(Grant::clientId).toList();
     waiters.remove(waiter);
     String message = resource + " is held by " + String.join(", ", holders);
@@ -222,7 +222,7 @@ final class MemoryService implements Service {
               tokens.getAsLong(),
               terms.ttlMs(),
               Millis.FOR_EVER,
-              lowestFreeSlot(terms));
+              lowestFreeSlot(resource, terms));
       metadata.put(grant, terms.metadata());
       waiters.remove(waiter);
       grantsByRequestId.put(waiter.request().requestId(), grant);
@@ -230,24 +230,24 @@ final class MemoryService implements Service {
     }
   }
 
-  private OptionalInt lowestFreeSlot(Request.Terms terms) {
+  private OptionalInt lowestFreeSlot(String resource, Request.Terms terms) {
     if (terms.permits().isEmpty()) {
       return OptionalInt.empty();
     }
     BitSet taken = new BitSet();
-    holders(terms.resource()).forEach(grant -> grant.slot().ifPresent(taken::set));
+    holders(resource).forEach(grant -> grant.slot().ifPresent(taken::set));
     return OptionalInt.of(taken.nextClearBit(0));
   }
 
   private Optional<Waiter> nextToGrant(String resource) {
     return waiters.stream()
-        .filter(waiter -> waiter.request().terms().resource().equals(resource))
+        .filter(waiter -> waiter.request().resource().equals(resource))
         .findFirst()
-        .filter(first -> isFreeFor(first.request().terms()));
+        .filter(first -> isFreeFor(resource, first.request().terms()));
   }
 
-  private boolean isFreeFor(Request.Terms terms) {
-    List<Grant> holders = holders(terms.resource());
+  private boolean isFreeFor(String resource, Request.Terms terms) {
+    List<Grant> holders = holders(resource);
     return holders.size() < holdersMax(terms)
         && holders.stream().map(Grant::mode).noneMatch(terms.mode()::conflictsWith);
   }

@@ -43,27 +43,17 @@ sealed interface Request<T> {
     return Optional.empty();
   }
 
-  /** What every repeat of an acquire has in common. */
+  /** What every repeat of an acquire has in common, and so have the acquires of several locks. */
   record Terms(
-      String resource,
-      String clientId,
-      Mode mode,
-      long ttlMs,
-      Map<String, String> metadata,
-      OptionalInt permits) {}
+      String clientId, Mode mode, long ttlMs, Map<String, String> metadata, OptionalInt permits) {}
 
   /** One part of a wait. */
   record Wait(long ms, boolean keepsPlace, boolean shedsEarly) {
     static final Wait NONE = new Wait(0, false, false);
   }
 
-  record Acquire(Terms terms, String requestId, Wait part, List<Grant> holding)
+  record Acquire(String resource, Terms terms, String requestId, Wait part, List<Grant> holding)
       implements Request<Grant> {
-    @Override
-    public String resource() {
-      return terms.resource();
-    }
-
     @Override
     public String path() {
       return "/v1/acquire-lock";
@@ -77,7 +67,7 @@ sealed interface Request<T> {
     @Override
     public Map<String, Object> body() {
       Map<String, Object> body = new HashMap<>();
-      body.put("resource", terms.resource());
+      body.put("resource", resource);
       body.put("client_id", terms.clientId());
       body.put("mode", terms.mode().wireName());
       body.put("ttl_ms", terms.ttlMs());
@@ -101,13 +91,13 @@ sealed interface Request<T> {
 
     @Override
     public Grant read(Json answer) {
-      String resource = answer.required("resource", String.class);
+      String lock = answer.required("resource", String.class);
       String clientId = answer.required("client_id", String.class);
       String mode = answer.required("mode", String.class);
       long token = answer.count("token");
       long ttlMs = answer.count("ttl_ms");
       long validForMs = answer.count("valid_for_ms");
-      if (!resource.equals(terms.resource())
+      if (!lock.equals(resource)
           || !clientId.equals(terms.clientId())
           || !mode.equals(terms.mode().wireName())) {
         throw AttemptFailure.ofMismatch();
@@ -206,7 +196,7 @@ sealed interface Request<T> {
   }
 
   /** Its answer is false if a gateway lacks the route. */
-  record Withdraw(Terms terms, String requestId) implements Request<Boolean> {
+  record Withdraw(String resource, String clientId, String requestId) implements Request<Boolean> {
     @Override
     public String path() {
       return "/v1/withdraw";
@@ -214,8 +204,7 @@ sealed interface Request<T> {
 
     @Override
     public Map<String, Object> body() {
-      return Map.of(
-          "client_id", terms.clientId(), "request_id", requestId, "resource", terms.resource());
+      return Map.of("client_id", clientId, "request_id", requestId, "resource", resource);
     }
 
     @Override

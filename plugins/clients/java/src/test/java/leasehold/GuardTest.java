@@ -173,9 +173,9 @@ class GuardTest {
     EventLoop loop = new EventLoop();
     Service service = new MemoryService(loop, () -> 1, grant -> {});
     Session session = new Session(loop, new Workers(loop), service, "me", 60_000, Map::of);
-    var terms = new Request.Terms("a", "me", Mode.EXCLUSIVE, 60_000, Map.of(), OptionalInt.empty());
+    var terms = new Request.Terms("me", Mode.EXCLUSIVE, 60_000, Map.of(), OptionalInt.empty());
     var options =
-        new Acquisition.Options(terms, 0, false, Millis.FOR_EVER, List.of(), Caller.NOBODY);
+        new Acquisition.Options("a", terms, 0, false, Millis.FOR_EVER, List.of(), Caller.NOBODY);
     CompletableFuture<Runnable> delivery = new CompletableFuture<>();
     Acquisition call = new Acquisition(session, options, delivery::complete);
     delivery.thenRun(() -> call.result.cancel(false));
