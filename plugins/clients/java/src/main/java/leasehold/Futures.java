@@ -72,17 +72,20 @@ final class Futures {
             (done, error) -> error == null && futures.stream().allMatch(CompletableFuture::join));
   }
 
-  /** Starts a daemon thread that completes the outcome with what the work returns or throws. */
+  /** A task that completes the outcome with what the work returns or throws. */
+  static <T> Runnable reporting(Callable<T> work, CompletableFuture<T> outcome) {
+    return () -> {
+      try {
+        outcome.complete(work.call());
+      } catch (Throwable error) {
+        outcome.completeExceptionally(error);
+      }
+    };
+  }
+
+  /** Starts a daemon thread that is {@link #reporting} on the work. */
   static <T> Thread onNewThread(String name, Callable<T> work, CompletableFuture<T> outcome) {
-    Runnable reporting =
-        () -> {
-          try {
-            outcome.complete(work.call());
-          } catch (Throwable error) {
-            outcome.completeExceptionally(error);
-          }
-        };
-    Thread thread = Workers.daemons(name).newThread(reporting);
+    Thread thread = Workers.daemons(name).newThread(reporting(work, outcome));
     thread.start();
     return thread;
   }

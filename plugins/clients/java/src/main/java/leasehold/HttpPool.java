@@ -1,7 +1,6 @@
 package leasehold;
 
 import java.io.ByteArrayOutputStream;
-import java.io.IOException;
 import java.net.InetSocketAddress;
 import java.net.ProtocolException;
 import java.net.ProxySelector;
@@ -174,16 +173,8 @@ final class HttpPool {
 
   private Future<?> sendOnWorker(
       HttpRequest request, BodyHandler<Void> handler, CompletableFuture<Response> response) {
-    FutureTask<Void> task =
-        new FutureTask<>(
-            () -> {
-              try {
-                response.complete(withoutBody(http.send(request, handler)));
-              } catch (IOException | RuntimeException error) {
-                response.completeExceptionally(error);
-              }
-              return null;
-            });
+    Runnable send = Futures.reporting(() -> withoutBody(http.send(request, handler)), response);
+    FutureTask<Void> task = new FutureTask<>(send, null);
     Runnable sender =
         () -> {
           task.run();
