@@ -101,7 +101,7 @@ final class Attempt<T> {
     if (isWait) {
       server.probeDuring(exchange, response);
     }
-    Futures.always(result, exchange::cancel);
+    Futures.always(result, () -> response.cancel(false));
     Futures.step(result, response, this::onResponse, this::onNoResponse);
   }
 

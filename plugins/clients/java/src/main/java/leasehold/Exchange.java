@@ -52,17 +52,13 @@ final class Exchange {
     network.loop().unlessDone(response, limitMs, () -> response.completeExceptionally(silence()));
   }
 
-  /** Sends the request. Any failure closes the connection. */
+  /** Sends the request. Any failure closes the connection, and so does a cancellation. */
   CompletableFuture<Response> start(long limitMs) {
-    Futures.onFailure(response, transfer::completeExceptionally);
+    Futures.step(transfer, response, transfer::complete);
     transfer.whenCompleteAsync(this::onTransferred, network.loop());
     network.loop().unlessDone(response, limitMs, this::timeOut);
     Futures.step(response, route.addresses().next(), this::send);
     return response;
-  }
-
-  void cancel() {
-    response.cancel(false);
   }
 
   void timeOut() {

@@ -53,15 +53,6 @@ final class Futures {
     future.whenComplete((value, error) -> action.run());
   }
 
-  static void onFailure(CompletableFuture<?> future, Consumer<Throwable> action) {
-    future.whenComplete(
-        (value, error) -> {
-          if (error != null) {
-            action.accept(unwrap(error));
-          }
-        });
-  }
-
   static CompletableFuture<Void> all(List<? extends CompletableFuture<?>> futures) {
     return CompletableFuture.allOf(futures.toArray(CompletableFuture<?>[]::new));
   }

@@ -137,7 +137,11 @@ final class HttpPool {
       Futures.step(response, call, answer -> response.complete(withoutBody(answer)));
       transfer = call;
     }
-    Futures.onFailure(response, error -> transfer.cancel(true));
+    response.exceptionally(
+        error -> {
+          transfer.cancel(true);
+          return null;
+        });
   }
 
   void onEnded(boolean wasAnswered) {
