@@ -26,7 +26,6 @@ final class Attempt<T> {
 
   private final Network network;
   private final Servers.Server server;
-  private final Credential credential;
   private final Service.Source<T> source;
   private final long timeoutMs;
   private final CompletableFuture<Void> sending = new CompletableFuture<>();
@@ -43,15 +42,9 @@ final class Attempt<T> {
   private volatile boolean hasLeft;
 
   /** The time-out counts from the end of the request's wait. */
-  Attempt(
-      Network network,
-      Servers.Server server,
-      Credential credential,
-      Service.Source<T> source,
-      long timeoutMs) {
+  Attempt(Network network, Servers.Server server, Service.Source<T> source, long timeoutMs) {
     this.network = network;
     this.server = server;
-    this.credential = credential;
     this.source = source;
     this.timeoutMs = timeoutMs;
     limitMs = timeoutMs;
@@ -78,7 +71,7 @@ final class Attempt<T> {
 
   /** Fails with an {@link AttemptFailure}, or with the service's refusal. It can be cancelled. */
   CompletableFuture<Service.Answer<T>> start() {
-    Futures.step(result, credential.current(), this::send);
+    Futures.step(result, network.credential().current(), this::send);
     return result;
   }
 
@@ -213,7 +206,7 @@ final class Attempt<T> {
     if (status == 401) {
       Futures.step(
           result,
-          credential.reload(),
+          network.credential().reload(),
           latest -> {
             throw latest.equals(bearer) ? problem.toException(status) : retryable(problem);
           });

@@ -278,11 +278,11 @@ public final class Client implements AutoCloseable {
       EventLoop loop = new EventLoop();
       Workers workers = new Workers(loop);
       try {
+        SSLContext trust = tlsFor(endpoints);
+        Credential bearer = new Credential(loop, workers, credential, credentialFile);
         Network network =
-            new Network(
-                loop, workers, new SilentSockets(workers), tlsFor(endpoints), proxy, headers);
-        Credential bearer = new Credential(network, credential, credentialFile);
-        Service service = new Transport(network, endpoints, bearer, combining);
+            new Network(loop, workers, new SilentSockets(workers), bearer, trust, proxy, headers);
+        Service service = new Transport(network, endpoints, combining);
         return new Client(new Session(loop, workers, service, clientId, timeoutMs, checked));
       } catch (IOException error) {
         throw new IllegalArgumentException("cannot read a TLS or credential file: " + error, error);

@@ -16,7 +16,8 @@ final class Credential {
 
   private static final Pattern ONE_WORD = Pattern.compile("[!-~]+");
 
-  private final Network network;
+  private final EventLoop loop;
+  private final Workers workers;
   private final Path file;
   private String text;
   private long readAtMs = Moment.steadyMs();
@@ -24,8 +25,9 @@ final class Credential {
   private CompletableFuture<Void> readOrLate = CompletableFuture.completedFuture(null);
 
   /** Either may be null. The text takes precedence. */
-  Credential(Network network, String text, Path file) throws IOException {
-    this.network = network;
+  Credential(EventLoop loop, Workers workers, String text, Path file) throws IOException {
+    this.loop = loop;
+    this.workers = workers;
     this.file = text == null ? file : null;
     if (this.file != null) {
       this.text = oneWord(Files.readString(file), file);
@@ -42,9 +44,9 @@ final class Credential {
   CompletableFuture<String> reload() {
     readAtMs = Moment.steadyMs();
     if (file != null && (errand == null || errand.isOver())) {
-      errand = network.workers().offload(this::readFile);
+      errand = workers.offload(this::readFile);
       var read = errand.result().thenAccept(latest -> text = latest);
-      readOrLate = network.loop().doneOrLate(read, READ_WAIT_MS);
+      readOrLate = loop.doneOrLate(read, READ_WAIT_MS);
     }
     return readOrLate.thenApply(done -> text);
   }

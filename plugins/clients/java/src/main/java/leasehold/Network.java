@@ -13,6 +13,7 @@ record Network(
     EventLoop loop,
     Workers workers,
     SilentSockets silentSockets,
+    Credential credential,
     SSLContext tls,
     HttpProxy proxy,
     Map<String, String> headers) {}

@@ -60,7 +60,6 @@ final class Transport implements Service {
   private final Network network;
   private final EventLoop loop;
   private final Servers servers;
-  private final Credential credential;
 
   /** Null if combining is off. */
   private final Combiner combiner;
@@ -80,10 +79,8 @@ final class Transport implements Service {
   long heldForMs = HELD_FOR_MS;
 
   /** If the limits for combining are null, every call goes alone. */
-  Transport(
-      Network network, List<Endpoint> endpoints, Credential credential, Combiner.Limits combining) {
+  Transport(Network network, List<Endpoint> endpoints, Combiner.Limits combining) {
     this.network = network;
-    this.credential = credential;
     loop = network.loop();
     servers = new Servers(network, endpoints);
     combiner = combining == null ? null : new Combiner(loop, this, combining);
@@ -124,7 +121,7 @@ final class Transport implements Service {
 
   <T> Attempt<T> newAttempt(Request<T> request, long timeoutMs) {
     Source<T> source = new Fixed<>(request, Caller.NOBODY);
-    return new Attempt<>(network, servers.current(), credential, source, timeoutMs);
+    return new Attempt<>(network, servers.current(), source, timeoutMs);
   }
 
   void markHeld(String lock) {
@@ -267,7 +264,7 @@ final class Transport implements Service {
 
     private void send() {
       Servers.Server server = servers.current();
-      Attempt<T> attempt = new Attempt<>(network, server, credential, source, timeoutMs());
+      Attempt<T> attempt = new Attempt<>(network, server, source, timeoutMs());
       if (line != turns) {
         attempt.sending().thenRun(() -> line.giveBack(this));
       }

@@ -49,7 +49,7 @@ class SharedSettingsTest {
   void credentials() {
     for (Map<?, ?> row : rows("credentials")) {
       Map<String, Object> properties = Map.of("leasehold.credential", row.get("value"));
-      assertThat(read(properties, "service", "credential", "text")).isEqualTo(row.get("means"));
+      assertThat(read(properties, "service", "network", "credential", "text")).isEqualTo(row.get("means"));
     }
   }
 
@@ -60,8 +60,8 @@ class SharedSettingsTest {
       for (var name : List.of("credential", "credential-file", "ca-file", "proxy", "client-id")) {
         properties.put("leasehold." + name, blank);
       }
-      assertThat(read(properties, "service", "credential", "text"))
-          .isEqualTo(read(Map.of(), "service", "credential", "text"));
+      assertThat(read(properties, "service", "network", "credential", "text"))
+          .isEqualTo(read(Map.of(), "service", "network", "credential", "text"));
       assertThat(read(properties, "clientId")).isEqualTo(read(Map.of(), "clientId"));
     }
   }
