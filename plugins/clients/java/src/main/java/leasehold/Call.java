@@ -29,11 +29,16 @@ abstract class Call<T> {
 
   abstract void begin();
 
-  /** Cleans up after a caller that has given up just before it got the value, and finishes. */
-  abstract void discard(T value);
+  /** Finishes after a caller that has given up just before it got the value. It may clean up. */
+  void discard(T value) {
+    finished.complete(true);
+  }
 
-  /** Tells the caller, cleans up, and finishes. */
-  abstract void fail(Throwable error);
+  /** Tells the caller, and finishes. A call that may have left something cleans up in between. */
+  void fail(Throwable error) {
+    tellCaller(error);
+    finished.complete(true);
+  }
 
   /** Only the event loop calls it. */
   final void start() {

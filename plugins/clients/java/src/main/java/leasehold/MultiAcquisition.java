@@ -70,8 +70,7 @@ final class MultiAcquisition extends Call<MultiGuard> {
   @Override
   void fail(Throwable error) {
     if (step == null) {
-      tellCaller(error);
-      finished.complete(true);
+      super.fail(error);
       return;
     }
     step.result.cancel(false);

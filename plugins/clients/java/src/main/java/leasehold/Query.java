@@ -25,15 +25,4 @@ final class Query<T> extends Call<T> {
     Futures.always(outcome, () -> call.cancel(false));
     Futures.step(outcome, call, answer -> outcome.complete(answer.value()));
   }
-
-  @Override
-  void discard(T value) {
-    finished.complete(true);
-  }
-
-  @Override
-  void fail(Throwable error) {
-    tellCaller(error);
-    finished.complete(true);
-  }
 }
