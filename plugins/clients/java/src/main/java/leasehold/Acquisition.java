@@ -66,7 +66,7 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
     super(session, new WaitFuture<>(), delivery);
     this.options = options;
     waitEndsMs = Moment.steadyMs() + options.waitMs();
-    deadlineMs = waitEndsMs + session.timeoutMs();
+    deadlineMs = waitEndsMs + session.timeoutMs;
   }
 
   @Override
@@ -123,7 +123,7 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
   private Stream<Grant> stillHeld() {
     return options.holding().stream()
         .filter(guard -> guard.state() != Guard.State.LOST)
-        .map(guard -> guard.hold().grant);
+        .map(guard -> guard.hold.grant);
   }
 
   private void refuseReentry() {
@@ -146,7 +146,7 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
       sendsOfPart = 0;
     }
     owesWait = false;
-    var call = session.service().call(this, deadlineMs, Service.ATTEMPT_MAX_MS);
+    var call = session.service.call(this, deadlineMs, Service.ATTEMPT_MAX_MS);
     cancelStep = () -> call.cancel(false);
     Futures.step(outcome, call, this::onGrant, this::onError);
   }
@@ -155,16 +155,16 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
     if (Moment.steadyMs() + pauseMs >= deadlineMs) {
       throw new UnavailableException(why);
     }
-    session.loop().log().debug("asking for " + Json.write(options.resource()) + " again: " + why);
-    cancelStep = session.loop().schedule(pauseMs, () -> Futures.within(outcome, this::ask))::cancel;
+    session.loop.log().debug("asking for " + Json.write(options.resource()) + " again: " + why);
+    cancelStep = session.loop.schedule(pauseMs, () -> Futures.within(outcome, this::ask))::cancel;
   }
 
   private void onGrant(Service.Answer<Grant> granted) {
-    if (Renewal.isShortAfterWait(granted.value(), session.service().now().since(granted.sent()))) {
+    if (Renewal.isShortAfterWait(granted.value(), session.service.now().since(granted.sent()))) {
       askAgain(0, "the wait has used up too much of the grant's validity");
       return;
     }
-    Optional<Hold> hold = session.keeper().keep(granted, options.maxHoldMs());
+    Optional<Hold> hold = session.keeper.keep(granted, options.maxHoldMs());
     if (hold.isPresent()) {
       outcome.complete(new Guard(session, hold.get()));
     } else {
@@ -200,7 +200,7 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
     return problem.meansNotFree()
         && options.terms().permits().isEmpty()
         && problem.holders().contains(options.terms().clientId())
-        && session.keeper().holds(options.resource());
+        && session.keeper.holds(options.resource());
   }
 
   private boolean isShedForNow(Problem problem) {
@@ -221,7 +221,7 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
     guard.closeAsync(options.caller());
     // The keeper completes this under its monitor, and the end of a call takes that of the session.
     // A shutdown takes the two in the opposite order.
-    guard.hold().freed.thenAcceptAsync(finished::complete, session.loop());
+    guard.hold.freed.thenAcceptAsync(finished::complete, session.loop);
   }
 
   @Override
@@ -285,7 +285,7 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
 
   private <T> CompletableFuture<T> call(Request<T> request, Caller caller, long untilMs) {
     return session
-        .service()
+        .service
         .call(new Service.Fixed<>(request, caller), untilMs, CLEAN_UP_MS / 2)
         .thenApply(Service.Answer::value);
   }

@@ -21,7 +21,7 @@ final class Alarm {
 
   /** Like {@link #set}, but an action that is due no later stays. */
   void setIfSooner(long delayMs, Runnable action) {
-    if (timer == null || Moment.steadyMs() + delayMs < timer.dueMs()) {
+    if (timer == null || Moment.steadyMs() + delayMs < timer.dueMs) {
       set(delayMs, action);
     }
   }

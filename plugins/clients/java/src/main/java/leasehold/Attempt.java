@@ -86,7 +86,7 @@ final class Attempt<T> {
     byte[] body = fields.isEmpty() ? new byte[0] : Json.write(fields).getBytes(UTF_8);
     boolean isWait = request.waitMs() > 0;
     var message = new Message(request.path(), headers(), body, isWait, this::beginSending);
-    exchange = new Exchange(network, server.route(), source.caller(), message);
+    exchange = new Exchange(network, server.route, source.caller(), message);
     if (onOverdue != null) {
       exchange.allowOvertime(limitMs, this::onSilence);
     }
@@ -236,7 +236,7 @@ final class Attempt<T> {
 
   private AttemptFailure describe(Throwable error) {
     String viaProxy = network.proxy() == null ? "" : " through the proxy " + network.proxy();
-    return AttemptFailure.at(server.route().server() + viaProxy, error);
+    return AttemptFailure.at(server.route.server + viaProxy, error);
   }
 
   private AttemptFailure blameServer(Throwable error) {

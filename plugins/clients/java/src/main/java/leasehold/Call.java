@@ -52,7 +52,7 @@ abstract class Call<T> {
   /** Ends the wait. Any thread may call it. */
   final void abort(Supplier<RuntimeException> why) {
     if (!outcome.isDone()) {
-      session.loop().execute(() -> outcome.completeExceptionally(why.get()));
+      session.loop.execute(() -> outcome.completeExceptionally(why.get()));
     }
   }
 

@@ -34,7 +34,7 @@ final class Campaign<T, E extends Exception> {
     this.session = session;
     this.options = options;
     this.task = Objects.requireNonNull(task, "task");
-    denialFailsUntilMs = Moment.steadyMs() + session.timeoutMs();
+    denialFailsUntilMs = Moment.steadyMs() + session.timeoutMs;
   }
 
   Optional<T> run() throws E, InterruptedException {
@@ -74,9 +74,9 @@ final class Campaign<T, E extends Exception> {
         // show that the instance still cannot stand.
         boolean isRoutine = error instanceof NotAcquiredException;
         if (!isRoutine && !session.awaitShutdown(0)) {
-          session.loop().log().warn(message);
+          session.loop.log().warn(message);
         } else {
-          session.loop().log().debug(message);
+          session.loop.log().debug(message);
         }
       }
     }
@@ -118,7 +118,7 @@ final class Campaign<T, E extends Exception> {
     guard.check();
     // The caller waits for the task, so the task would deadlock on the caller's locks too.
     List<Guard> held = Stream.concat(Stream.of(guard), options.holding().stream()).toList();
-    Blocks.Ending block = session.blocks().enter(held);
+    Blocks.Ending block = session.blocks.enter(held);
     try (block) {
       return task.run(guard);
     }
@@ -136,10 +136,8 @@ final class Campaign<T, E extends Exception> {
   private void logUnlessStop(Throwable error) {
     boolean isStop = error instanceof InterruptedException || error instanceof LockLostException;
     if (error != null && !isStop) {
-      session
-          .loop()
-          .log()
-          .warn("the leader's task for " + name() + " failed after the lock was lost: " + error);
+      String message = "the leader's task for %s failed after the lock was lost: %s";
+      session.loop.log().warn(message.formatted(name(), error));
     }
   }
 

@@ -71,7 +71,7 @@ public final class Client implements AutoCloseable {
   public CompletableFuture<Optional<Leader>> leaderAsync(String resource) {
     var request = new Request.ReadLeader(Names.checked(resource));
     return session.submit(
-        new Query<>(session, request, session.caller(), session.workers().completions()));
+        new Query<>(session, request, session.caller(), session.workers.completions()));
   }
 
   /**
@@ -103,7 +103,7 @@ public final class Client implements AutoCloseable {
       throw new IllegalArgumentException("token: " + token + " is below the minimum of 1");
     }
     var request = new Request.Release(Names.checked(resource), token);
-    session.keeper().beforeReleaseByToken(request);
+    session.keeper.beforeReleaseByToken(request);
     var released =
         session.submit(new Query<>(session, request, session.releasingCaller(), Runnable::run));
     if (!Futures.awaitUninterruptibly(released, session.callMaxMs())) {

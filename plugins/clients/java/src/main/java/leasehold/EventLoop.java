@@ -25,17 +25,13 @@ final class EventLoop implements Executor {
 
   /** An action that is due later. */
   final class Timer {
+    final long dueMs;
     private final long sequence = timersMade++;
-    private final long dueMs;
     private final Runnable action;
 
     private Timer(long dueMs, Runnable action) {
       this.dueMs = dueMs;
       this.action = action;
-    }
-
-    long dueMs() {
-      return dueMs;
     }
 
     void cancel() {
@@ -45,7 +41,8 @@ final class EventLoop implements Executor {
 
   private final NavigableSet<Timer> timers =
       new TreeSet<>(
-          Comparator.comparingLong(Timer::dueMs).thenComparingLong(timer -> timer.sequence));
+          Comparator.comparingLong((Timer timer) -> timer.dueMs)
+              .thenComparingLong(timer -> timer.sequence));
   private final Log log = new Log(this::isCurrent);
   private long timersMade;
 

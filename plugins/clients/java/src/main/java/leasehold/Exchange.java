@@ -57,7 +57,7 @@ final class Exchange {
     Futures.step(transfer, response, transfer::complete);
     transfer.whenCompleteAsync(this::onTransferred, network.loop());
     network.loop().unlessDone(response, limitMs, this::timeOut);
-    Futures.step(response, route.addresses().next(), this::send);
+    Futures.step(response, route.addresses.next(), this::send);
     return response;
   }
 
@@ -83,7 +83,7 @@ final class Exchange {
   void distrustRoute() {
     dropIdleConnections();
     if (address != null) {
-      route.addresses().passOver(address.getAddress());
+      route.addresses.passOver(address.getAddress());
     }
   }
 
@@ -101,7 +101,7 @@ final class Exchange {
       caller.runInContext(() -> pool.send(whole, transfer));
     } else {
       caller.runInContext(() -> addTraceHeaders(whole.headers()));
-      new SocketTransfer(network, route.server(), whole, transfer).start(address);
+      new SocketTransfer(network, route.server, whole, transfer).start(address);
     }
   }
 
@@ -114,7 +114,7 @@ final class Exchange {
     if (message.body().length > 0) {
       headers.put("Content-Type", "application/json");
     }
-    if (network.proxy() != null && !route.server().isTls()) {
+    if (network.proxy() != null && !route.server.isTls()) {
       headers.putAll(network.proxy().headers());
     }
     return headers;

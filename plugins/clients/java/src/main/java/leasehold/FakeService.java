@@ -52,7 +52,7 @@ public final class FakeService {
     Objects.requireNonNull(id, "id");
     Session session =
         new Session(loop, new Workers(loop), service, id, Client.DEFAULT_TIMEOUT_MS, Map::of);
-    keepers.add(session.keeper());
+    keepers.add(session.keeper);
     return new Client(session);
   }
 

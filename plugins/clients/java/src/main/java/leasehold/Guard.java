@@ -20,16 +20,17 @@ public final class Guard implements AutoCloseable {
   /** Ends {@link #close} even if an OutOfMemoryError has swallowed the release's own time-out. */
   static final long CLOSE_MAX_MS = 2 * Service.ATTEMPT_MAX_MS;
 
+  final Hold hold;
+
   private final Session session;
   private final Keeper keeper;
-  private final Hold hold;
   private final Object closeLock = new Object();
   private boolean isClosed;
 
   Guard(Session session, Hold hold) {
     this.session = session;
     this.hold = hold;
-    keeper = session.keeper();
+    keeper = session.keeper;
   }
 
   /** The name of the lock. */
@@ -85,7 +86,7 @@ public final class Guard implements AutoCloseable {
   /** Calls back once, on another thread, if the lock is lost before it is closed. It may block. */
   public void onLost(Consumer<? super LockLostException> callback) {
     Objects.requireNonNull(callback, "callback");
-    Executor worker = session.workers().immediate();
+    Executor worker = session.workers.immediate();
     // Not thenAcceptAsync, which would swallow what the callback throws.
     hold.lost.thenAccept(loss -> worker.execute(() -> callback.accept(toException(loss))));
   }
@@ -137,11 +138,7 @@ public final class Guard implements AutoCloseable {
     CompletableFuture<Void> released = releaseNow(caller);
     return released
         .exceptionally(error -> null)
-        .thenRunAsync(() -> finishClose(released), session.workers().completions());
-  }
-
-  Hold hold() {
-    return hold;
+        .thenRunAsync(() -> finishClose(released), session.workers.completions());
   }
 
   /** Begins the release, which goes to {@link #finishClose}. Empty if the guard is closed. */
@@ -189,7 +186,7 @@ public final class Guard implements AutoCloseable {
                     ? "releasing the lock %s failed, and is repeated in the background: %s"
                     : "releasing the lock %s failed, so it may still be held: %s";
             String warning = message.formatted(Json.write(resource()), error.getMessage());
-            session.loop().log().warn(warning);
+            session.loop.log().warn(warning);
           }
         });
     throwIfLost();

@@ -124,7 +124,7 @@ public final class LockRequest {
    * thread of the client that has no part in renewals.
    */
   public CompletableFuture<Guard> acquireAsync() {
-    return session.acquire(asyncOptions(), session.workers().completions());
+    return session.acquire(asyncOptions(), session.workers.completions());
   }
 
   /**
@@ -140,7 +140,7 @@ public final class LockRequest {
    */
   public <E extends Exception> void run(Task<E> task) throws E, InterruptedException {
     Objects.requireNonNull(task, "task");
-    session.blocks().run(acquire(), task);
+    session.blocks.run(acquire(), task);
   }
 
   /**
@@ -172,7 +172,7 @@ public final class LockRequest {
       return false;
     }
     guard.get().keepAtLeast(atLeastMs);
-    session.blocks().run(guard.get(), task);
+    session.blocks.run(guard.get(), task);
     return true;
   }
 
@@ -201,7 +201,7 @@ public final class LockRequest {
     boolean isKept = false;
     try {
       isKept =
-          Query.callBlocking(session, new Request.ReadGap(guard.hold().grant), caller) >= leastMs;
+          Query.callBlocking(session, new Request.ReadGap(guard.hold.grant), caller) >= leastMs;
       return isKept;
     } finally {
       if (!isKept) {
@@ -237,13 +237,13 @@ public final class LockRequest {
   }
 
   private List<Guard> holdingOnThisThread() {
-    return Stream.concat(holding.stream(), session.blocks().enclosing().stream())
+    return Stream.concat(holding.stream(), session.blocks.enclosing().stream())
         .distinct()
         .toList();
   }
 
   private Acquisition.Options options(long ttlMs, List<Guard> held) {
-    var terms = new Request.Terms(session.clientId(), mode, ttlMs, metadata, permits);
+    var terms = new Request.Terms(session.clientId, mode, ttlMs, metadata, permits);
     return new Acquisition.Options(
         resource, terms, waitMs, shedsEarly, maxHoldMs, held, session.caller());
   }

@@ -55,13 +55,13 @@ final class MultiAcquisition extends Call<MultiGuard> {
       outcome.complete(new MultiGuard(session, taken));
     } else {
       guard.onLost(loss -> abort(() -> loss));
-      session.loop().execute(() -> Futures.within(outcome, this::askForNext));
+      session.loop.execute(() -> Futures.within(outcome, this::askForNext));
     }
   }
 
   @Override
   void discard(MultiGuard guards) {
-    finishAfter(guards.closeOn(session.loop(), options.caller()));
+    finishAfter(guards.closeOn(session.loop, options.caller()));
   }
 
   /**
@@ -75,7 +75,7 @@ final class MultiAcquisition extends Call<MultiGuard> {
     }
     step.result.cancel(false);
     CompletableFuture<Void> closed =
-        new MultiGuard(session, taken).closeOn(session.loop(), options.caller());
+        new MultiGuard(session, taken).closeOn(session.loop, options.caller());
     Futures.always(closed, () -> tellCaller(error));
     finishAfter(closed);
   }

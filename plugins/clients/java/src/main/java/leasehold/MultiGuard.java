@@ -91,7 +91,7 @@ public final class MultiGuard implements AutoCloseable {
 
   /** Like {@link #close}, without blocking. Cancelling the future does not stop the releases. */
   public CompletableFuture<Void> closeAsync() {
-    return closeOn(session.workers().completions(), session.releasingCaller());
+    return closeOn(session.workers.completions(), session.releasingCaller());
   }
 
   CompletableFuture<Void> closeOn(Executor delivery, Caller caller) {

@@ -101,7 +101,7 @@ public final class MultiLockRequest {
 
   /** Like {@link #acquire()}, with a future like that of {@link LockRequest#acquireAsync}. */
   public CompletableFuture<MultiGuard> acquireAsync() {
-    Executor delivery = session.workers().completions();
+    Executor delivery = session.workers.completions();
     return session.submit(new MultiAcquisition(session, resources, each.asyncOptions(), delivery));
   }
 
@@ -124,7 +124,7 @@ public final class MultiLockRequest {
   public <E extends Exception> void run(Task<E> task) throws E, InterruptedException {
     Objects.requireNonNull(task, "task");
     try (MultiGuard held = acquire()) {
-      Blocks.Ending block = session.blocks().enter(held.guards());
+      Blocks.Ending block = session.blocks.enter(held.guards());
       try (block) {
         task.run(held);
       }

@@ -20,8 +20,8 @@ final class Query<T> extends Call<T> {
 
   @Override
   void begin() {
-    long deadlineMs = Moment.steadyMs() + session.timeoutMs();
-    var call = session.service().call(source, deadlineMs, Service.ATTEMPT_MAX_MS);
+    long deadlineMs = Moment.steadyMs() + session.timeoutMs;
+    var call = session.service.call(source, deadlineMs, Service.ATTEMPT_MAX_MS);
     Futures.always(outcome, () -> call.cancel(false));
     Futures.step(outcome, call, answer -> outcome.complete(answer.value()));
   }

@@ -18,9 +18,10 @@ final class Route {
   /** The pools of one use, and the workers that they share. At most one is not retired. */
   private record Lane(List<HttpPool> pools, Semaphore senders) {}
 
+  final Endpoint server;
+  final Addresses addresses;
+
   private final Network network;
-  private final Endpoint server;
-  private final Addresses addresses;
   private final boolean suitsPlatform;
   private final Map<HttpPool.Use, Lane> lanes = new EnumMap<>(HttpPool.Use.class);
   private boolean isClosed;
@@ -32,14 +33,6 @@ final class Route {
     addresses = new Addresses(network, proxy == null ? server : proxy.endpoint());
     boolean needsTunnelLogin = server.isTls() && proxy != null && !proxy.headers().isEmpty();
     suitsPlatform = server.hasRegularName() && !needsTunnelLogin;
-  }
-
-  Endpoint server() {
-    return server;
-  }
-
-  Addresses addresses() {
-    return addresses;
   }
 
   /** It is empty if the request needs a {@link SocketTransfer}. */

@@ -26,7 +26,7 @@ final class Servers {
 
   /** A server, and what the client knows of its health. */
   final class Server {
-    private final Route route;
+    final Route route;
     private final Set<Exchange> waits = new LinkedHashSet<>();
     private final Alarm nextProbe = new Alarm(network.loop());
     private long failedAtMs = Moment.steadyMs() - AVOID_FOR_MS;
@@ -34,10 +34,6 @@ final class Servers {
 
     private Server(Endpoint endpoint) {
       route = new Route(network, endpoint);
-    }
-
-    Route route() {
-      return route;
     }
 
     void onFailure(String message) {
@@ -52,7 +48,7 @@ final class Servers {
     /** A server that has forwarded the request does not lead. */
     void onAnswer(boolean wasForwarded) {
       if (isFailing) {
-        network.loop().log().info(route.server() + " is back");
+        network.loop().log().info(route.server + " is back");
       }
       isFailing = false;
       notePlausibleAddress();

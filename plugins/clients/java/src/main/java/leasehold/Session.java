@@ -18,15 +18,16 @@ final class Session {
   /** Each needs a connection. What goes beyond waits among the leftovers. */
   private static final int CLEAN_UPS_MAX = 1_024;
 
-  private final EventLoop loop;
-  private final Workers workers;
-  private final Service service;
+  final EventLoop loop;
+  final Workers workers;
+  final Service service;
+  final Keeper keeper;
+  final Blocks blocks = new Blocks();
+  final String clientId;
+  final long timeoutMs;
+
   private final Leftovers leftovers;
-  private final Keeper keeper;
-  private final String clientId;
-  private final long timeoutMs;
   private final Supplier<Map<String, String>> callHeaders;
-  private final Blocks blocks = new Blocks();
   private final Semaphore cleanUps = new Semaphore(CLEAN_UPS_MAX);
   private final CountDownLatch closing = new CountDownLatch(1);
   private final Thread exitHook = Workers.daemons("leasehold-exit").newThread(this::awaitCleanUps);
@@ -50,34 +51,6 @@ final class Session {
     this.timeoutMs = timeoutMs;
     leftovers = new Leftovers(loop);
     keeper = new Keeper(loop, service, leftovers);
-  }
-
-  EventLoop loop() {
-    return loop;
-  }
-
-  Workers workers() {
-    return workers;
-  }
-
-  Service service() {
-    return service;
-  }
-
-  Keeper keeper() {
-    return keeper;
-  }
-
-  Blocks blocks() {
-    return blocks;
-  }
-
-  String clientId() {
-    return clientId;
-  }
-
-  long timeoutMs() {
-    return timeoutMs;
   }
 
   /** It runs code of the application, so the event loop never calls it. */

@@ -219,7 +219,7 @@ class CombiningTest extends WithServer {
 
   @Test
   void theMarkOfAHeldLockExpires() throws Exception {
-    ((Transport) session.service()).heldForMs = 0;
+    ((Transport) session.service).heldForMs = 0;
     askTogether("a", "b");
     answer(expectBatch("a", "b"), problem(409, "held"), problem(409, "held"));
     failure(NotAcquiredException.class, asked.get("b"));
@@ -438,8 +438,8 @@ class CombiningTest extends WithServer {
     locks = builder.clientId("me").callHeaders(() -> callHeaders).build();
     clients.add(locks);
     session = (Session) field(Client.class, "session").get(locks);
-    loop = session.loop();
-    ((Transport) session.service()).heldForMs = NEVER_MS;
+    loop = session.loop;
+    ((Transport) session.service).heldForMs = NEVER_MS;
   }
 
   /**
@@ -495,7 +495,7 @@ class CombiningTest extends WithServer {
     asked.get("a").get();
     asked.get("b").get();
 
-    Object combiner = field(Transport.class, "combiner").get(session.service());
+    Object combiner = field(Transport.class, "combiner").get(session.service);
     Field pausedUntilMs = field(Combiner.class, "pausedUntilMs");
     long untilMs = pausedUntilMs.getLong(combiner);
     assertTrue(beforeMs + pauseMs <= untilMs && untilMs <= Moment.steadyMs() + pauseMs);

@@ -179,7 +179,7 @@ class GuardTest {
     CompletableFuture<Runnable> delivery = new CompletableFuture<>();
     Acquisition call = new Acquisition(session, options, delivery::complete);
     delivery.thenRun(() -> call.result.cancel(false));
-    var heldMonitor = call.finished.thenApply(freed -> Thread.holdsLock(session.keeper()));
+    var heldMonitor = call.finished.thenApply(freed -> Thread.holdsLock(session.keeper));
     loop.execute(call::start);
     assertFalse(heldMonitor.get());
   }

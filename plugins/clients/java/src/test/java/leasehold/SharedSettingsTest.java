@@ -148,9 +148,9 @@ class SharedSettingsTest extends WithServer {
   /** The client sends nothing, so it never contacts the table's addresses. */
   private static List<String> serversOf(Client.Builder builder) throws Exception {
     try (Client locks = builder.build()) {
-      Service transport = ((Session) field(locks, "session")).service();
+      Service transport = ((Session) field(locks, "session")).service;
       List<?> all = (List<?>) field(field(transport, "servers"), "all");
-      return all.stream().map(it -> ((Servers.Server) it).route().server().toString()).toList();
+      return all.stream().map(it -> ((Servers.Server) it).route.server.toString()).toList();
     }
   }
 

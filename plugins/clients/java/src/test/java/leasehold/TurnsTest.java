@@ -134,7 +134,7 @@ class TurnsTest extends WithServer {
   private Transport transport() throws ReflectiveOperationException {
     Field session = Client.class.getDeclaredField("session");
     session.setAccessible(true);
-    return (Transport) ((Session) session.get(client)).service();
+    return (Transport) ((Session) session.get(client)).service;
   }
 
   private static boolean hasWait(Call call) {
