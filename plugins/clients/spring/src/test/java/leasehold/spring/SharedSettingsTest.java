@@ -49,7 +49,8 @@ class SharedSettingsTest {
   void credentials() {
     for (Map<?, ?> row : rows("credentials")) {
       Map<String, Object> properties = Map.of("leasehold.credential", row.get("value"));
-      assertThat(read(properties, "service", "network", "credential", "text")).isEqualTo(row.get("means"));
+      assertThat(read(properties, "service", "network", "credential", "text"))
+          .isEqualTo(row.get("means"));
     }
   }
 
