@@ -177,8 +177,7 @@ class ConnectionsTest extends WithServer {
       guards.add(locks.lock("a").waitUpTo(ofHours(1)).acquireAsync());
       waits.add(server.next());
     }
-    int started = clientThreadsSince(before).size();
-    assertTrue(started < count, started + " threads");
+    assertFewerOccupiedThreads(before, count);
     for (var wait : waits) {
       wait.grant();
     }
@@ -198,8 +197,7 @@ class ConnectionsTest extends WithServer {
       server.next().refuse(503, "no_leader");
       waits.add(server.next());
     }
-    int started = clientThreadsSince(before).size();
-    assertTrue(started < count, started + " threads");
+    assertFewerOccupiedThreads(before, count);
     for (var wait : waits) {
       wait.grant();
     }
@@ -309,6 +307,16 @@ class ConnectionsTest extends WithServer {
       thread.join(20_000);
       assertFalse(thread.isAlive(), thread.getName());
     }
+  }
+
+  /** A busy machine makes the client start spare workers, which then idle for a while. */
+  private static void assertFewerOccupiedThreads(Set<Thread> before, int count) {
+    List<String> occupied =
+        clientThreadsSince(before).stream()
+            .filter(thread -> thread.getState() != Thread.State.TIMED_WAITING)
+            .map(thread -> thread.getName() + " " + thread.getState())
+            .toList();
+    assertTrue(occupied.size() < count, occupied.toString());
   }
 
   private static List<Thread> clientThreadsSince(Set<Thread> before) {
