@@ -123,16 +123,21 @@ func decodeReleased(data []byte) (bool, error) {
 }
 
 // decodeKept reads the answer to a renewal or a release of the keeper.
-func decodeKept(data []byte, verb api.Verb, result *api.Result) error {
-	if verb == api.Release {
+func decodeKept(data []byte, operation api.Operation, result *api.Result) error {
+	if operation.Verb == api.Release {
 		_, err := decodeReleased(data)
 		return err
 	}
 	var answer struct {
+		api.GrantID
 		ValidFor *api.Millis `json:"valid_for_ms"`
 	}
 	if err := json.Unmarshal(data, &answer); err != nil || answer.ValidFor == nil {
 		return errForeignOK
+	}
+	// The answer to an acquire has a validity too, and must not pass for a renewal.
+	if answer.Token != 0 && answer.Token != operation.Token {
+		return errMismatch
 	}
 	result.ValidFor = *answer.ValidFor
 	return nil
@@ -142,7 +147,7 @@ func decodeKept(data []byte, verb api.Verb, result *api.Result) error {
 func decodeResults(data []byte, operations []api.Operation, results []api.Result) error {
 	answers, err := decodeBatch(data, len(operations))
 	for i, answer := range answers {
-		decode := func(body []byte) error { return decodeKept(body, operations[i].Verb, &results[i]) }
+		decode := func(body []byte) error { return decodeKept(body, operations[i], &results[i]) }
 		failure := answer.read(decode)
 		if results[i].Problem, _ = api.AsProblem(failure); failure != nil && results[i].Problem == nil {
 			return errForeignOK

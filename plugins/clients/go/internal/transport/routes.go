@@ -154,7 +154,7 @@ func (t *Transport) Keep(
 	} else {
 		only := operations[0]
 		c.path, c.body = "/v1/"+string(only.Verb)+"-lock", fixedBody(encode(only.GrantID))
-		c.decode = func(data []byte) error { return decodeKept(data, only.Verb, &results[0]) }
+		c.decode = func(data []byte) error { return decodeKept(data, only, &results[0]) }
 	}
 	c.overdue = &overdueWatch{timeout: limits.Timeout, report: func(soFar trip) {
 		failure := &api.NoAnswerError{Server: c.server.url, Cause: errTimeout}

@@ -129,6 +129,8 @@ export function gapRequest({ resource, token }: GrantId): ApiRequest<number> {
 /** A renewal or a release of the keeper, on its own route. */
 export function singleRequest({ op, resource, token }: Operation): ApiRequest<Outcome[]> {
   const read = (json: Json, sent: Instant) => {
+    // The answer to an acquire has a validity too, and must not pass for a renewal.
+    if (isCount(json.token) && json.token !== token) throw misdelivered("token");
     const outcome = readOutcome({ renewed: json, released: json }, op, sent);
     return outcome && [outcome];
   };

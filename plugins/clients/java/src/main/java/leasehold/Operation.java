@@ -51,6 +51,10 @@ record Operation(Kind kind, Grant grant) {
 
   Outcome readSuccess(Json body) {
     if (kind == Kind.RENEW) {
+      // The answer to an acquire has a validity too, and must not pass for a renewal.
+      if (body.get("token").value() instanceof Long token && token != grant.token()) {
+        throw AttemptFailure.ofMismatch();
+      }
       return new Renewed(body.count("valid_for_ms"));
     }
     body.required("released", Boolean.class);
