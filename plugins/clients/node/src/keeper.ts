@@ -39,8 +39,6 @@ const SLEEP_MAX_MS = 1000;
 const BATCH_MAX = 256;
 /** So many requests may be open that they can carry this many locks. */
 const RENEWALS_OPEN_MAX = 1024;
-/** A renewal that is due within this share of its TTL joins a batch that is sent anyway. */
-const EARLY_SHARE = 1 / 10;
 /** With this share of the TTL for each, three attempts fit into what is left of a validity. */
 const TIMEOUT_SHARE = 1 / 5;
 /** Each overdue request takes a connection. This lets full batches run three more time-outs. */
@@ -429,6 +427,5 @@ export class Keeper {
 
 function mayJoinRequest(hold: Hold, at: Instant): boolean {
   const { op, dueInMs } = hold.nextStep(at);
-  const mayBeEarly = op === "renew" && hold.renewal.state === "confirmed";
-  return dueInMs <= (mayBeEarly ? hold.grant.ttlMs * EARLY_SHARE : 0);
+  return dueInMs <= (op === "renew" ? hold.renewal.earlyMs : 0);
 }

@@ -21,6 +21,8 @@ const LEAD_MS = 50;
 const RENEW_AT_SHARE = 2 / 3;
 /** After a long wait, the work begins with at least this share of the TTL. */
 const BEGIN_WITH_SHARE = 3 / 5;
+/** A renewal that is due within this share of its TTL joins a batch that is sent anyway. */
+const EARLY_SHARE = 1 / 10;
 /** Renewals are this share of the TTL apart at least, even if they gain little. */
 const GAP_SHARE = 1 / 10;
 /** The backoff is short, so that a new leader is found soon after its election. */
@@ -72,6 +74,8 @@ export class Renewal {
   #failure: Failure | undefined;
   /** The next attempt is due when this much of the validity is left. */
   #dueAtLeftMs: number;
+  /** The gap after the last renewal ends when this much of the validity is left. */
+  #leftAfterGapMs = Infinity;
 
   constructor(ttlMs: number, validity: Validity) {
     this.#ttlMs = ttlMs;
@@ -90,6 +94,13 @@ export class Renewal {
   /** The last failure, until a renewal succeeds. */
   get failure(): Failure | undefined {
     return this.#failure;
+  }
+
+  /** How long before it is due a renewal may join a request. */
+  get earlyMs(): number {
+    if (this.#state !== "confirmed") return 0;
+    const afterGapMs = this.#leftAfterGapMs - this.#dueAtLeftMs;
+    return afterGapMs > 0 ? Math.min(this.#ttlMs * EARLY_SHARE, afterGapMs) : 0;
   }
 
   remainingMs(at: Instant): number {
@@ -181,8 +192,8 @@ export class Renewal {
   }
 
   #confirm(at: Instant): void {
-    const leftAfterGapMs = this.remainingMs(at) - this.#ttlMs * GAP_SHARE;
-    this.#dueAtLeftMs = Math.min(this.#ttlMs * RENEW_AT_SHARE, leftAfterGapMs);
+    this.#leftAfterGapMs = this.remainingMs(at) - this.#ttlMs * GAP_SHARE;
+    this.#dueAtLeftMs = Math.min(this.#ttlMs * RENEW_AT_SHARE, this.#leftAfterGapMs);
     this.#state = "confirmed";
   }
 

@@ -39,6 +39,13 @@ test("a renewal is due with two thirds of the TTL left, and counts from its send
   assert.equal(renewal.renewalDueInMs(at(4000)), 2000);
 });
 
+test("a renewal that has gained little does not join the next request", () => {
+  const renewal = newRenewal();
+  assert.equal(renewal.earlyMs, TTL / 10);
+  renewal.apply(renewed(1000), at(3000), 0);
+  assert.equal(renewal.renewalDueInMs(at(3000)) - renewal.earlyMs, TTL / 10);
+});
+
 test("a grant at any point of a wait is repeated or usable", () => {
   for (const ttlMs of [500, 1600, 10_000]) {
     for (let waitMs = 0; waitMs <= 25_000; waitMs += 10) {

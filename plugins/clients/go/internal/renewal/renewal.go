@@ -124,6 +124,8 @@ type Renewal struct {
 	validity deadline
 	nextTry  deadline
 	grace    deadline
+	// slack is how much earlier than nextTry a confirmed lock may be renewed.
+	slack time.Duration
 	// isReleaseSent is set while a release of the keeper is under way.
 	isReleaseSent bool
 	isShutDown    bool
@@ -133,7 +135,7 @@ type Renewal struct {
 
 // New returns the renewal of a grant that was asked for at sentAt, and has arrived now.
 func New(now, sentAt clock.Instant, validFor time.Duration, terms Terms) Renewal {
-	r := Renewal{terms: terms, began: now, phase: Active}
+	r := Renewal{terms: terms, began: now, phase: Active, slack: Share(terms.TTL, earlyShare)}
 	r.validity = deadline{sentAt, validFor - margin}
 	r.nextTry = deadline{now, r.untilRenewal(now)}
 	r.Advance(now)
@@ -221,7 +223,7 @@ func (r *Renewal) Next(now clock.Instant) (Step, bool) {
 	if r.isRenewable() && (r.phase.isWorking() || r.Validity(now) <= r.untilAtLeast(now)) {
 		renew := Step{Verb: api.Renew, In: r.nextTry.left(now)}
 		if r.state == confirmed {
-			renew.Slack = Share(r.terms.TTL, earlyShare)
+			renew.Slack = r.slack
 		}
 		return renew, true
 	}
@@ -378,7 +380,9 @@ func (r *Renewal) confirm(now clock.Instant) {
 		r.state = confirmed
 	}
 	// Without a least interval, answers with little validity would cause a stream of renewals.
-	r.nextTry = deadline{now, max(r.untilRenewal(now), Share(r.terms.TTL, earlyShare))}
+	tenth := Share(r.terms.TTL, earlyShare)
+	r.nextTry = deadline{now, max(r.untilRenewal(now), tenth)}
+	r.slack = min(tenth, r.nextTry.span-tenth)
 }
 
 func (r *Renewal) untilRenewal(now clock.Instant) time.Duration {

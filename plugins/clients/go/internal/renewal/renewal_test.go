@@ -69,6 +69,13 @@ func TestOneRenewalIsSentAfterAThirdOfTheTTL(t *testing.T) {
 	expectNext(t, &r, 4*second, api.Renew, 2*second)
 }
 
+func TestARenewalThatHasGainedLittleDoesNotJoinTheNextRequest(t *testing.T) {
+	r := granted(Terms{})
+	r.Renewed(at(3*second), at(3*second), 7*second)
+	step, _ := r.Next(at(3 * second))
+	expect.Equal(t, step.In-step.Slack, ttl/10)
+}
+
 func TestAShortRenewalNeitherShortensNorFloods(t *testing.T) {
 	r := granted(Terms{})
 	r.Renewed(at(3*second), at(3*second), 0)

@@ -75,6 +75,7 @@ final class Renewal {
   private Loss loss;
   private Moment heldTooLongSince;
   private Moment lastAttempt;
+  private long earlyMs;
 
   // Both spans count from the sending of the last request that was confirmed.
   private Moment sent;
@@ -89,6 +90,7 @@ final class Renewal {
     ttlMs = grant.ttlMs();
     validForMs = grant.validForMs() - LEAD_MS;
     nextAttemptAfterMs = regularRenewalMs();
+    earlyMs = ofTtl(EARLY_SHARE);
   }
 
   /**
@@ -197,7 +199,7 @@ final class Renewal {
 
   /** How much too early a renewal may join a request, so that many locks come to share few. */
   long earlyMs() {
-    return isRenewedForWork() && state == State.CONFIRMED ? ofTtl(EARLY_SHARE) : 0;
+    return isRenewedForWork() && state == State.CONFIRMED ? earlyMs : 0;
   }
 
   /** The time until a retry goes alone, because a gateway may be failing every batch. */
@@ -308,7 +310,9 @@ final class Renewal {
       }
     }
     // An answer that adds little must not start a tight loop of renewals.
-    nextAttemptAfterMs = Math.max(regularRenewalMs(), now.since(sent) + ttlMs / 10);
+    long earliestMs = now.since(sent) + ttlMs / 10;
+    nextAttemptAfterMs = Math.max(regularRenewalMs(), earliestMs);
+    earlyMs = Math.min(ofTtl(EARLY_SHARE), nextAttemptAfterMs - earliestMs);
   }
 
   private void onFailed(Operation.Failed failed, Moment now, double jitter) {

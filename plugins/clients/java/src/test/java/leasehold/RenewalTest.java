@@ -34,6 +34,12 @@ class RenewalTest {
   }
 
   @Test
+  void aRenewalThatHasGainedLittleDoesNotJoinTheNextRequest() {
+    answer(new Operation.Renewed(7_000), 3_000);
+    assertEquals(TTL_MS / 10, renewal.untilOperationMs(at(3_000)) - renewal.earlyMs());
+  }
+
+  @Test
   void anAttemptWithoutAnOutcomeIsRepeated() {
     renewal.beginOperation(at(3_000));
     assertEquals(TTL_MS / 4, renewal.untilOperationMs(at(3_000)));
