@@ -60,7 +60,9 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
 
   // The monitor guards these, because requests leave on other threads.
   private int sends;
-  private int sendsOfPart;
+
+  /** The attempts that may have got a grant. A refusal counts until the call goes on after it. */
+  private int sendsInDoubt;
 
   Acquisition(Session session, Options options, Executor delivery) {
     super(session, new WaitFuture<>(), delivery);
@@ -100,14 +102,14 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
       return false;
     }
     sends++;
-    sendsOfPart++;
+    sendsInDoubt++;
     return true;
   }
 
   @Override
   public synchronized void onNotForwarded() {
     sends--;
-    sendsOfPart--;
+    sendsInDoubt--;
   }
 
   @Override
@@ -142,9 +144,6 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
   }
 
   private void ask() {
-    synchronized (this) {
-      sendsOfPart = 0;
-    }
     owesWait = false;
     var call = session.service.call(this, deadlineMs, Service.ATTEMPT_MAX_MS);
     cancelStep = () -> call.cancel(false);
@@ -179,11 +178,17 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
     long waitLeftMs = waitEndsMs - Moment.steadyMs();
     if (problem.code().equals(Problem.GRANT_ENDED)) {
       requestId = UUID.randomUUID().toString();
+      forgetDoubts();
       askAgain(Millis.random(JITTER_MS), LATE_GRANT);
     } else if (isShedForNow(problem) && waitLeftMs > 0) {
+      // Unlike the other two answers, this one says nothing about the earlier attempts.
+      synchronized (this) {
+        sendsInDoubt--;
+      }
       askAgain(
           Math.min(problem.shedPauseMs() + Millis.random(JITTER_MS), waitLeftMs), problem.detail());
     } else if (endsOnlyThePart(problem)) {
+      forgetDoubts();
       askAgain(0, "one request's share of the wait has elapsed");
     } else if (isOwnHolder(problem)) {
       String message = "%s; this client already holds the lock %s, and locks are not reentrant";
@@ -194,6 +199,10 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
       outcome.completeExceptionally(
           error instanceof Service.FinalRefusal ? error.getCause() : error);
     }
+  }
+
+  private synchronized void forgetDoubts() {
+    sendsInDoubt = 0;
   }
 
   private boolean isOwnHolder(Problem problem) {
@@ -248,7 +257,7 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
     // The heap may have run out between the grant and its guard.
     boolean isInDoubt = isUnanswered || error instanceof Error;
     // An attempt before a refused one may have been granted.
-    return isInDoubt ? sends > 0 : sendsOfPart > 1;
+    return isInDoubt ? sends > 0 : sendsInDoubt > 1;
   }
 
   /** Each repeat of the clean-up tries this route first, because a gateway's routes may change. */
