@@ -2,6 +2,8 @@
 
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { Acquisition } from "../src/http/acquisition.js";
 import { Client } from "../src/index.js";
 import { answer, type Call, MockNode, problem, silence } from "./mock-node.js";
 
@@ -72,6 +74,27 @@ describe("a clean-up", () => {
       assert.equal(node.seen("withdraw").length, withdrawals);
     });
   }
+
+  test("that had no room for its first try still waits for its batch", async (t) => {
+    let endBatch!: () => void;
+    const batchEnded = new Promise<void>((resolve) => (endBatch = resolve));
+    const combiner = {
+      call({ onAbandoned }: { onAbandoned(batchEnded: Promise<void>): void }) {
+        onAbandoned(batchEnded);
+        throw new Error("cancelled");
+      },
+    };
+    const call = t.mock.fn();
+    const request = { resource: "r", waitMs: 0, holding: [] };
+    const acquisition = new Acquisition({ call } as never, console, "me", request as never);
+    await assert.rejects(acquisition.run(combiner as never, 0, AbortSignal.abort()), /cancelled/);
+    const cleanedUp = acquisition.cleanUp({ deadline: Infinity });
+    await nextTurn();
+    assert.equal(call.mock.callCount(), 0);
+    endBatch();
+    await cleanedUp;
+    assert.equal(call.mock.callCount(), 1);
+  });
 
   test("withdraws again after a gateway has known no route at all", async (t) => {
     const node = await MockNode.start(t);

@@ -107,12 +107,18 @@ export class Acquisition {
    * withdrawn ids. So a request that was left in a batch is withdrawn again when that has ended.
    */
   async cleanUpFirst(): Promise<void> {
-    if (this.#batchEnded) await Promise.allSettled([this.cleanUp(), this.#batchEnded]);
-    await this.cleanUp();
+    if (this.#batchEnded) await Promise.allSettled([this.#withdraw(), this.#batchEnded]);
+    await this.#withdraw();
+  }
+
+  /** A later clean-up. If there was no room for the first, the batch may still be open. */
+  async cleanUp(limits: CallLimits): Promise<void> {
+    await Promise.allSettled([this.#batchEnded]);
+    await this.#withdraw(limits);
   }
 
   /** Ends the request, whether it waits, holds or has not arrived yet. */
-  async cleanUp(limits: CallLimits = withRoomForRetry(CLEAN_UP_MS)): Promise<void> {
+  async #withdraw(limits: CallLimits = withRoomForRetry(CLEAN_UP_MS)): Promise<void> {
     if (this.#unwantedGrant) {
       await this.#call(releaseRequest(this.#unwantedGrant), limits);
       return;
