@@ -117,5 +117,6 @@ test("the custom headers", async (t) => {
   }
   for (const name of table.reserved_headers) {
     assert.throws(() => new Client({ headers: { [name]: "x" } }), new RegExp(name));
+    assert.throws(() => new Client({ headers: { [name]: " " } }), new RegExp(name));
   }
 });

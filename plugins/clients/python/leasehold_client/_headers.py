@@ -122,10 +122,10 @@ def _checked(headers: Headers, taken_by_option: Mapping[str, str | None]) -> Hea
             raise ValueError(
                 f"the value of the header {name!r} is not one line of printable ASCII in a str"
             )
-        if not value:
-            continue
         if RESERVED.fullmatch(name.lower()):
             raise ValueError(f"headers has {name!r}, which only the client itself may set")
+        if not value:
+            continue
         if option := taken_by_option.get(name.lower()):
             raise ValueError(f"headers has {name!r}, which a client with {option} sets itself")
         copy[name] = value

@@ -89,10 +89,11 @@ def test_headers(row: Json, server: Scripted) -> None:
         assert server.seen["release"][0].headers[row["name"]] == row["means"]
 
 
-def test_reserved_headers() -> None:
+@pytest.mark.parametrize("value", ["x", " "])
+def test_reserved_headers(value: str) -> None:
     for name in TABLE["reserved_headers"]:
         with pytest.raises(ValueError, match=name):
-            Client(headers={name: "x"})
+            Client(headers={name: value})
 
 
 def test_the_advice_in_a_404_reaches_the_caller(server: Scripted) -> None:

@@ -96,15 +96,13 @@ export function readHeaders(options: ClientOptions, credential: string): Record<
     throw new TypeError('headers must be a plain object, like { "X-Api-Key": key }');
   }
   const pairs = Object.entries(headers).filter(([name, value]) => checkedValue(name, value));
-  const reserved = [...RESERVED_HEADERS];
+  const reserved: RegExp[] = [];
   if (credential) reserved.push(/^authorization$/i);
   if (given(options.proxy)) reserved.push(/^proxy-authorization$/i);
   const names = new Set<string>();
   let bytes = 0;
   for (const [name, value] of pairs) {
-    if (reserved.some((pattern) => pattern.test(name))) {
-      throw new RangeError(`headers has ${quote(name)}, which only the client itself may set`);
-    }
+    refuseReserved(name, reserved);
     if (names.has(name.toLowerCase())) throw new RangeError(`headers has ${quote(name)} twice`);
     names.add(name.toLowerCase());
     bytes += name.length + value.length;
@@ -122,11 +120,18 @@ function checkedValue(name: string, value: unknown): string {
   if (!HEADER_NAME.test(name)) {
     throw new RangeError(`headers has the key ${shown}, which is not the name of a header`);
   }
+  refuseReserved(name, RESERVED_HEADERS);
   if (typeof value !== "string") {
     throw new TypeError(`the value of the header ${shown} must be a string, not ${typeof value}`);
   }
   if (HEADER_VALUE.test(value.trim())) return value.trim();
   throw new RangeError(`the value of the header ${shown} is not one line of printable ASCII`);
+}
+
+function refuseReserved(name: string, reserved: readonly RegExp[]): void {
+  if (reserved.some((pattern) => pattern.test(name))) {
+    throw new RangeError(`headers has ${quote(name)}, which only the client itself may set`);
+  }
 }
 
 function redact(url: string): string {
