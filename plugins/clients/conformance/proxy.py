@@ -249,6 +249,13 @@ async def with_connection_close(call: Call) -> Json:
     return answer
 
 
+def altered(**changes: object) -> Rule:
+    async def rule(call: Call) -> Json:
+        return await call.forward() | changes
+
+    return rule
+
+
 def problem(status: int, code: str, **more: object) -> Rule:
     """An error as a node gives it."""
 

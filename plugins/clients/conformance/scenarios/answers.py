@@ -9,6 +9,7 @@ from proxy import (
     CORRELATION,
     Call,
     Rule,
+    altered,
     drop_answer,
     page,
     problem,
@@ -89,13 +90,6 @@ async def names_and_tokens_are_exact_and_unknown_fields_are_ignored(s: Scene) ->
     )
 
 
-def altered(**changes: object) -> Rule:
-    async def rule(call: Call) -> Json:
-        return await call.forward() | changes
-
-    return rule
-
-
 def lookalike(status: int, code: str, head: str = "") -> Rule:
     """A gateway's error that differs from a node's only in its type."""
     texts = {"type": "about:blank", "title": "Refused", "detail": "by the gateway"}
@@ -142,6 +136,34 @@ async def the_answer_to_another_renewal_extends_nothing(s: Scene) -> None:
     await asyncio.sleep(TTL)
     assert await client.state() == "lost"
     assert proxy.seen("renew")
+
+
+async def check_that_a_renewal_is_repeated(s: Scene, wrong_answer: Rule) -> None:
+    async def is_renewed() -> bool:
+        event = await client.ask("state")
+        assert event["state"] != "lost", "the answer has ended the lock"
+        return bool(event["remaining_ms"] > HOUR_MS // 2)
+
+    proxy, client = await s.begin()
+    # With half of its TTL left, the lock is due at once.
+    proxy.next("acquire", altered(valid_for_ms=HOUR_MS // 2))
+    proxy.next("renew", wrong_answer)
+    await client.ask("acquire", **s.ask(ttl_ms=HOUR_MS))
+    await until("it is renewed", is_renewed)
+    assert proxy.answered("renew"), "it took the answer for a renewal"
+    await client.ask("release")
+    assert await s.ends() == ["released"]
+
+
+@scenario
+async def the_answer_for_a_wrong_route_ends_no_lock(s: Scene) -> None:
+    await check_that_a_renewal_is_repeated(s, problem(404, "not_found"))
+
+
+@scenario
+async def another_grant_without_an_echo_renews_no_lock(s: Scene) -> None:
+    grant = await s.rival(resource=f"{s.resource}/other")
+    await check_that_a_renewal_is_repeated(s, page(200, grant))
 
 
 @scenario

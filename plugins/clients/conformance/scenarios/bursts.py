@@ -2,13 +2,14 @@
 
 import asyncio
 
-from proxy import Call, Proxy, Rule, page, swallow
+from proxy import Call, Proxy, Rule, page, problem, swallow
 from scene import HOUR_MS, ROOMY_TTL_MS, Scene, alone, heavy, scenario
 from stage import Driver, Json, until
 
 BURST = 600
-# These two are constants of docs/client-design.md.
+# These three are constants of docs/client-design.md.
 TURNS_MAX = 64
+WAITING_TURNS_MAX = 32
 CONNECTIONS_MAX = 64
 # A pool may open a connection that it then does not need, and the proxy sees a closing late.
 CONNECTIONS_ALLOWED = TURNS_MAX + CONNECTIONS_MAX + 16
@@ -108,6 +109,24 @@ async def more_waiters_than_turns_reach_their_queues_and_block_no_acquire(s: Sce
 
     await s.free(rivals[-1])
     await client.hear(names[-1], event="acquired")
+
+
+@scenario
+async def a_busy_node_makes_no_waiter(s: Scene) -> None:
+    proxy, client = await s.begin()
+    waiting = s.ask(ttl_ms=HOUR_MS, wait_ms=HOUR_MS, trace=TRACE)
+    proxy.next("acquire", swallow, WAITING_TURNS_MAX)
+    for number in range(WAITING_TURNS_MAX):
+        client.tell("acquire", str(number), **waiting | {"resource": f"{s.resource}/{number}"})
+    await until("turns are scarce", lambda: len(proxy.seen("acquire")) == WAITING_TURNS_MAX)
+
+    # From now on only a waiter sends its wait, and no turn bounds the connections of waiters.
+    for status, code in ((503, "overloaded"), (408, "request_timeout")):
+        earlier = len(proxy.seen("acquire"))
+        proxy.next("acquire", problem(status, code))
+        await client.ask("acquire", code, **waiting | {"resource": f"{s.resource}/{code}"})
+        waits = [call.body.get("wait_ms") for call in proxy.seen("acquire")[earlier:]]
+        assert not any(waits), f"a {status} has made it a waiter"
 
 
 @scenario

@@ -5,6 +5,7 @@ from proxy import (
     Call,
     Proxy,
     Rule,
+    altered,
     drop_answer,
     page,
     pass_on,
@@ -136,6 +137,27 @@ async def a_grant_that_the_application_has_had_is_never_withdrawn(s: Scene) -> N
     await finish_clean_ups(client)
     assert await s.ends() == ["released"]
     assert not proxy.seen("withdraw")
+
+
+async def shed_the_repeats(s: Scene, first_attempt: Rule) -> None:
+    proxy, client = await s.begin()
+    # Only a refusal without advice is final.
+    for rule in (first_attempt, problem(429, "shed", retry_after_ms=1), problem(429, "shed")):
+        proxy.next("acquire", rule)
+    client.tell("acquire", **s.ask(ttl_ms=HOUR_MS, wait_ms=HOUR_MS))
+    await client.hear(event="failed", code="shed")
+    await finish_clean_ups(client)
+    assert await s.is_cleaned_up(), "the first attempt's grant is still held"
+
+
+@scenario
+async def a_late_grant_is_freed_if_the_repeats_are_shed(s: Scene) -> None:
+    await shed_the_repeats(s, altered(valid_for_ms=0))
+
+
+@scenario
+async def an_unanswered_grant_is_freed_if_the_repeats_are_shed(s: Scene) -> None:
+    await shed_the_repeats(s, drop_answer)
 
 
 async def clean_up_without_the_route(s: Scene, *refusals: Rule) -> None:
