@@ -25,7 +25,7 @@ use hyper::body::Incoming;
 use hyper::header::{ACCEPT, CONTENT_TYPE, HeaderMap, HeaderValue};
 use hyper::{Method, Request};
 use hyper_util::client::legacy::connect::{CaptureConnection, capture_connection};
-use leasehold_wire::api::Acquire;
+use leasehold_wire::api::{Acquire, Grant};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fmt::Display;
@@ -227,6 +227,14 @@ impl Done {
             ))
         })?;
         Ok(Answer { value, sent: self.sent, revision: self.revision, age_ms: self.age_ms })
+    }
+
+    /// A grant has all fields of a renewal's answer, but a faulty proxy must not pass it off as one.
+    pub(crate) fn read_renewal<T: DeserializeOwned>(self) -> Result<Answer<T>, Failure> {
+        if serde_json::from_slice::<Grant<'_>>(&self.body).is_ok() {
+            return Err(Failure::of_other_request());
+        }
+        self.read()
     }
 }
 

@@ -84,7 +84,9 @@ impl Failure {
 
     pub(crate) fn is_transient(&self) -> bool {
         match self {
-            Self::Refused(problem) => problem.status == 503 && !policy_failed(problem),
+            Self::Refused(problem) => {
+                matches!(problem.status, 408 | 503) && !policy_failed(problem)
+            }
             Self::Malformed(_) => false,
             _ => true,
         }

@@ -181,7 +181,8 @@ impl Renewer {
         let call = self.call.clone();
         let limit = self.ttl.min(LATE_ANSWER_MAX);
         let mut request =
-            async move { client.once(&call, choice, limit, limit, &Done::read).await }.boxed();
+            async move { client.once(&call, choice, limit, limit, &Done::read_renewal).await }
+                .boxed();
         if let Ok(outcome) = timeout_at(end, &mut request).await {
             return outcome;
         }
@@ -211,8 +212,9 @@ impl Renewer {
             if is_hedged && now < end {
                 let left = end - now;
                 let hedge = async move {
-                    let outcome =
-                        client.once(&self.call, choice, attempt_limit, left, &Done::read).await;
+                    let outcome = client
+                        .once(&self.call, choice, attempt_limit, left, &Done::read_renewal)
+                        .await;
                     (choice, outcome)
                 };
                 running.push(hedge.right_future());

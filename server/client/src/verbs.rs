@@ -3,7 +3,7 @@
 //! Most callers want [`Client::acquire`] and [`Client::open_lease`], which also renew.
 
 use crate::answer::Answer;
-use crate::call::{Call, Repeat};
+use crate::call::{Call, Done, Repeat};
 use crate::client::Client;
 use crate::encode::{ms, with_query};
 use crate::error::Error;
@@ -17,6 +17,7 @@ use leasehold_wire::api::batch::Verb;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::time::Duration;
+use tokio::time::Instant;
 
 impl Client {
     /// Opens a lease that the caller renews with [`Client::keep_alive`]. Fails like
@@ -61,7 +62,8 @@ impl Client {
         token: u64,
         ttl: Option<Duration>,
     ) -> Result<Answer<Renewed<'static>>, Error> {
-        self.run(self.renew_call(resource, token, ttl.map(ms))?).await
+        let call = self.renew_call(resource, token, ttl.map(ms))?;
+        self.run_until(&call, Instant::now() + self.budget, &Done::read_renewal).await
     }
 
     pub(crate) fn renew_call(
