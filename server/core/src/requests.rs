@@ -18,8 +18,9 @@ pub(crate) const UNSEEN: u64 = 0;
 
 /// This many of the cluster's newest ended requests and leases are spared from the limit per client.
 /// A busy client ends 64 requests within milliseconds, and a repeat that was delayed for longer would
-/// be granted again, to nobody. The records take at most 12 MiB.
-const SPARED_MAX: u64 = 24_576;
+/// be granted again, to nobody. The records take 6 MiB, and twice that while a snapshot or a backup
+/// still holds their predecessors.
+const SPARED_MAX: u64 = 12_288;
 
 impl Step<'_> {
     /// Answers an acquire whose request id is already known, so that it has no second effect.

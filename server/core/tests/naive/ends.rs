@@ -79,7 +79,7 @@ impl Naive {
         self.last_ended += 1;
         self.ended.push(Ended { number: self.last_ended, what, how, at_ms: self.now_ms });
         let spared = if self.command_version >= 8 { self.limits.ended_max / 2 } else { 0 };
-        let unspared = self.last_ended.saturating_sub(spared.min(24_576));
+        let unspared = self.last_ended.saturating_sub(spared.min(12_288));
         let owner_of = |row: &Ended| match &row.what {
             Memory::Request { owner, .. } => Some(owner.clone()),
             _ => None,
