@@ -46,7 +46,8 @@ impl Keeper {
             if let Some(renewer) = &mut self.renewer {
                 renewer.run(belief, |renewal| renewal.apply_to(belief)).await;
             } else if !self.has_max_hold {
-                // Waiting for the loss takes a descriptor, and a lease may have thousands of locks.
+                // Waiting for the loss would wake this task at each renewal, and a lease
+                // may have thousands of locks.
                 std::future::pending::<()>().await;
             }
             belief.lost().await

@@ -115,6 +115,7 @@ mod semaphore;
 mod servers;
 mod several;
 mod shutdown;
+mod sleepers;
 mod sse;
 mod stale;
 pub mod testing;

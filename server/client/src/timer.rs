@@ -1,7 +1,7 @@
 //! Sleeping until an instant on the clock that runs through a suspend.
 
 use crate::clock::BootInstant;
-use crate::platform;
+use crate::{platform, sleepers};
 use std::io;
 use std::sync::LazyLock;
 use std::thread::{self, Thread};
@@ -67,7 +67,7 @@ fn report_jumps(mut last: BootInstant) {
 /// May return before `instant`.
 async fn wait(instant: BootInstant) -> io::Result<()> {
     let due = instant.as_of(BootInstant::now()).since_start();
-    platform::sleep_towards(due).await
+    sleepers::sleep(due).await
 }
 
 #[cfg(test)]

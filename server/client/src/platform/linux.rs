@@ -8,8 +8,6 @@ use rustix::time::{
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::time::Duration;
-use tokio::io::Interest;
-use tokio::io::unix::AsyncFd;
 
 pub(crate) const CLOCK: ClockId = ClockId::Boottime;
 
@@ -60,12 +58,4 @@ pub(crate) fn wait_for_clock_step(limit: Duration) {
     if wait().is_err() {
         std::thread::sleep(limit);
     }
-}
-
-/// Sleeps all the way to `due`. If that passes in a suspend, it ends as the machine wakes up.
-#[allow(deprecated, reason = "sound here: what is registered owns its descriptor")]
-pub(crate) async fn sleep_towards(due: Duration) -> io::Result<()> {
-    let timer = Timer::new()?;
-    timer.set(Some(due))?;
-    AsyncFd::with_interest(timer.0, Interest::READABLE)?.readable().await.map(drop)
 }

@@ -6,10 +6,10 @@ mod linux;
 mod portable;
 
 #[cfg(all(target_os = "linux", not(leasehold_portable)))]
-pub(crate) use linux::{CLOCK, Timer, sleep_towards, wait_for_clock_step};
+pub(crate) use linux::{CLOCK, Timer, wait_for_clock_step};
 #[cfg(any(not(target_os = "linux"), leasehold_portable))]
 pub(crate) use {
-    portable::{CLOCK, Timer, sleep_towards},
+    portable::{CLOCK, Timer},
     std::thread::sleep as wait_for_clock_step,
 };
 

@@ -109,12 +109,6 @@ impl Shared {
     }
 }
 
-/// Sleeps one step of the way to `due`. A [`Timer`] would cost a thread for each lock.
-pub(crate) async fn sleep_towards(due: Duration) -> io::Result<()> {
-    tokio::time::sleep(step(read_clock(CLOCK), due)).await;
-    Ok(())
-}
-
 fn step(now: Duration, due: Duration) -> Duration {
     due.saturating_sub(now).min(STEP_MAX)
 }
@@ -179,11 +173,5 @@ mod tests {
         let shared = Arc::downgrade(&timer.0);
         drop(timer);
         eventually(|| shared.strong_count() == 0);
-    }
-
-    #[tokio::test]
-    async fn a_long_sleep_returns_to_read_the_clock() {
-        let sleep = sleep_towards(read_clock(CLOCK) + HOUR);
-        tokio::time::timeout(PATIENCE, sleep).await.expect("it returns").expect("it slept");
     }
 }
