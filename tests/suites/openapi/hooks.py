@@ -103,9 +103,14 @@ def fit(value):
 
 
 def spoil(value: object) -> object:
-    """Keeps a defect from being `null` or `[]`, which the service reads beyond the schema."""
+    """Keeps a defect from being a value that the service reads beyond the schema.
+
+    Those are `null`, `[]`, and a count that only an unsigned integer of 64 bits can hold.
+    """
     if value is None or value == []:
         return [None]
+    if is_count(value) and value >= 2**63:
+        return max(value, 2**64)
     if isinstance(value, dict):
         return {name: spoil(inner) for name, inner in value.items()}
     if isinstance(value, list):
