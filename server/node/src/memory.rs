@@ -4,7 +4,8 @@
 //! includes freed memory that the allocator keeps, so a node would refuse for ever after a flood. The
 //! estimate, which is the formula of `docs/operating.md`, is too high for locks with short names.
 //! So [`Verdict::of`] takes the lower figure, and a load that the formula allows is served. Only when
-//! the measured use, with the room for a snapshot, comes very near the limit does it decide alone.
+//! the measured use comes very near the limit does it decide alone. If it is far above the estimate,
+//! it must also leave room for a snapshot.
 
 use crate::runtime;
 use leasehold_core::view::Counts;
@@ -27,6 +28,10 @@ const ENTRY_BYTES: u64 = 96;
 const CONNECTION_BYTES: u64 = 32 << 10;
 /// A request that waits.
 const WAIT_BYTES: u64 = 16 << 10;
+
+/// A healthy node uses up to so much more than the estimate, mostly for memory that its last snapshot
+/// has freed. The first line of the manual's formula includes it.
+const SLACK_BYTES: u64 = 44 << 20;
 
 /// This part of the limit stays free, for what cannot be refused.
 const MARGIN_PARTS: u64 = 16;
@@ -112,8 +117,14 @@ impl Verdict {
         // The allocator holds about twice what the caches count.
         let estimate = cache_bytes.saturating_mul(2).saturating_add(BASE_BYTES + load_bytes);
         let measured = used + load.table_bytes() / SNAPSHOT_PARTS;
-        // The estimate may miss a cost, and a snapshot must fit even then.
-        let needed = if measured >= last_stop { measured } else { estimate.min(measured) };
+        // The estimate may miss a cost, and a snapshot must fit even then. A use near the estimate
+        // already includes the last snapshot's memory, which must not count twice.
+        let has_missed_a_cost = used > estimate.saturating_add(SLACK_BYTES);
+        let needed = if has_missed_a_cost && measured >= last_stop {
+            measured
+        } else {
+            estimate.min(measured)
+        };
         let is_short = needed >= max && !is_harmless;
         let level = if is_short { MemoryLevel::Short } else { MemoryLevel::Ample };
         // A use that has reached the margin gets the warning, whatever has caused it.
@@ -207,7 +218,7 @@ mod tests {
     fn the_level_follows_the_use_and_the_load() {
         for (story, used_percent, count, expected) in [
             ("a snapshot would not fit", 72, 550_000, Short),
-            ("the formula allows the load, and freed memory is kept", 76, 450_000, Ample),
+            ("the formula allows the load, and freed memory is kept", 95, 450_000, Ample),
             ("the formula misses a cost, and a snapshot would not fit", 85, 300_000, Short),
             ("the locks are smaller than estimated", 60, 650_000, Ample),
             ("the locks are much larger than estimated", 97, 300_000, Exhausted),
