@@ -23,6 +23,7 @@ async function takeAndRelease(client: Client): Promise<void> {
 describe("the repeats", { concurrency: true, timeout: 120_000 }, () => {
   const failures = {
     "a gateway's answer": NOT_FOUND,
+    "a wrong route": answer(404, problem("not_found")),
     "a shed request": answer(429, problem("shed")),
     "an unknown outcome": answer(503, problem("outcome_unknown", { retry_after_ms: HOUR })),
   };

@@ -77,7 +77,8 @@ export class HttpService implements Service {
   async release(grant: Grant): Promise<void> {
     const limits = withRoomForRetry(Math.min(grant.ttlMs, ATTEMPT_MAX_MS));
     const call = { op: "release", resource: grant.resource, mayShare: true } as const;
-    await this.#combiner.call({ ...call, request: () => releaseRequest(grant), ...limits });
+    const request = () => releaseRequest(grant);
+    await this.#combiner.call({ ...call, request, ...limits }).catch(throwReleaseFailure);
   }
 
   releaseByToken(grant: GrantId, signal: AbortSignal): Promise<boolean> {
@@ -104,7 +105,8 @@ export class HttpService implements Service {
 
   repeatRelease({ resource, token }: GrantId): boolean {
     const request = () => releaseRequest({ resource, token });
-    const free = (limits: CallLimits) => this.#transport.call({ request, ...limits });
+    const free = (limits: CallLimits) =>
+      this.#transport.call({ request, ...limits }).catch(throwReleaseFailure);
     return this.#leftovers.add({ resource, free });
   }
 
@@ -172,4 +174,10 @@ export class HttpService implements Service {
     );
     this.#hasCleanUpFailed = true;
   }
+}
+
+/** Only a wrong route answers a release with `not_found`, so that counts as no answer. */
+function throwReleaseFailure(cause: unknown): never {
+  const isWrongRoute = cause instanceof LeaseholdError && cause.code === "not_found";
+  throw isWrongRoute ? new Unavailable(cause.message, {}, { cause }) : cause;
 }
