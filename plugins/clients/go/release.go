@@ -148,7 +148,15 @@ func (g *Guard) releaseInBackground(ctx context.Context) <-chan struct{} {
 func (g *Guard) sendRelease(ctx context.Context) error {
 	// The caller is not kept for longer than the lock would last by itself.
 	timeout := min(g.grant.TTL.Duration(), transport.AttemptMax)
-	return g.client.service.Release(ctx, g.grant.GrantID, time.Now().Add(timeout))
+	return releaseFailure(g.client.service.Release(ctx, g.grant.GrantID, time.Now().Add(timeout)))
+}
+
+// releaseFailure counts not_found as no answer, because a release gets that only at a wrong route.
+func releaseFailure(err error) error {
+	if problem, ok := api.AsProblem(err); ok && problem.Code == "not_found" {
+		return errors.New(problem.Error())
+	}
+	return err
 }
 
 // recordRelease applies and logs the outcome of a release. It returns a loss that the answer shows.
@@ -184,7 +192,7 @@ func (g *Guard) repeatRelease() {
 
 func (g *Guard) free(ctx context.Context, timeout time.Duration) error {
 	_, err := g.client.service.ReleaseByToken(ctx, g.grant.GrantID, time.Now().Add(timeout))
-	if err == nil || endsGrant(err) {
+	if err = releaseFailure(err); err == nil || endsGrant(err) {
 		g.update(func(r *renewal.Renewal, _ clock.Instant) { r.Released() })
 	}
 	return err

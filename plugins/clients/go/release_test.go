@@ -24,6 +24,15 @@ func TestAReleaseIsRepeatedWithOneWarning(t *testing.T) {
 	expect.Equal(t, len(lines), 0)
 }
 
+func TestAReleaseAtAWrongRouteIsNoLossAndIsRepeated(t *testing.T) {
+	t.Parallel()
+	node, client := start(t)
+	node.next(releasePath, noSuchRoute, noSuchRoute)
+	expect.NoError(t, client.Do(ctx, "a", once, nothing))
+	expect.NoError(t, client.Close(ctx))
+	expect.Equal(t, len(node.seen(releasePath)), 3)
+}
+
 func TestCloseTellsWhetherARepeatHasFreedTheLock(t *testing.T) {
 	for isFreed, last := range map[bool]http.HandlerFunc{
 		true:  problem(410, "grant_ended", 0),
