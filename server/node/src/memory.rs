@@ -45,6 +45,10 @@ const HARMLESS_PARTS: u64 = 2 * MARGIN_PARTS;
 const UNSAMPLED_PARTS: u64 = 4 * MARGIN_PARTS;
 /// Below the shortest delay that a refusal asks for, so that a retry meets a new sample.
 const SAMPLE_AGE_MAX: Duration = Duration::from_millis(250);
+/// A sample reads the kernel's files, which takes many times as long as a refusal. So a task takes the
+/// next sample in time, for as long after a request as `IN_USE_FOR`.
+pub(crate) const REFRESH_EVERY: Duration = Duration::from_millis(200);
+const IN_USE_FOR: Duration = Duration::from_secs(5);
 /// The level wavers during a flood, so the log tells of its end only after this long.
 const OVER_AFTER: Duration = Duration::from_secs(30);
 
@@ -133,7 +137,8 @@ impl Verdict {
     }
 }
 
-/// Keeps the last verdict. Those who ask take the samples, because a flood could starve a task.
+/// Keeps the last verdict. Those who ask take a sample if the last is outdated, because a flood could
+/// starve the task that refreshes it.
 pub(crate) struct MemoryWatch {
     meter: Option<Arc<dyn MemoryMeter>>,
     cache_bytes: u64,
@@ -145,6 +150,7 @@ pub(crate) struct MemoryWatch {
 
 struct Sample {
     at: Instant,
+    asked_at: Instant,
     verdict: Option<Verdict>,
     uses_left: u64,
 }
@@ -165,20 +171,32 @@ impl MemoryWatch {
     pub(crate) fn verdict(&self, load: impl FnOnce() -> Load) -> Option<Verdict> {
         let meter = self.meter.as_deref()?;
         let mut last = self.last.lock();
-        last.take_if(|it| it.uses_left == 0 || runtime::since(it.at) > SAMPLE_AGE_MAX);
+        let now = runtime::now();
+        last.take_if(|it| it.uses_left == 0 || now > it.at + SAMPLE_AGE_MAX);
         let sample = last.get_or_insert_with(|| self.sample(meter, &load()));
         sample.uses_left = sample.uses_left.saturating_sub(1);
+        sample.asked_at = now;
         sample.verdict
+    }
+
+    /// Takes a new sample, unless the node is idle.
+    pub(crate) fn refresh(&self, load: impl FnOnce() -> Load) {
+        if let (Some(meter), Some(last)) = (self.meter.as_deref(), &mut *self.last.lock())
+            && runtime::since(last.asked_at) < IN_USE_FOR
+        {
+            *last = Sample { asked_at: last.asked_at, ..self.sample(meter, &load()) };
+        }
     }
 
     fn sample(&self, meter: &dyn MemoryMeter, load: &Load) -> Sample {
         let at = runtime::now();
         let Some((limit, used)) = meter.limit().zip(meter.used(load.connections)) else {
-            return Sample { at, verdict: None, uses_left: u64::MAX };
+            return Sample { at, asked_at: at, verdict: None, uses_left: u64::MAX };
         };
         let verdict = Verdict::of(limit, used, self.cache_bytes, load);
         self.log_change(verdict.level, limit, used);
-        Sample { at, verdict: Some(verdict), uses_left: limit / UNSAMPLED_PARTS / CONNECTION_BYTES }
+        let uses_left = limit / UNSAMPLED_PARTS / CONNECTION_BYTES;
+        Sample { at, asked_at: at, verdict: Some(verdict), uses_left }
     }
 
     fn log_change(&self, level: MemoryLevel, limit_bytes: u64, used_bytes: u64) {
@@ -262,6 +280,25 @@ mod tests {
         fn used(&self, _sockets: u64) -> Option<u64> {
             Some(self.0.load(Relaxed))
         }
+    }
+
+    #[test]
+    fn a_node_in_use_samples_ahead_of_its_requests_and_an_idle_node_never() {
+        let watch = MemoryWatch::new(Some(Arc::new(Meter::default())), 0);
+        let pass = |time: Duration| {
+            let mut last = watch.last.lock();
+            let sample = last.as_mut().expect("a sample");
+            sample.at -= time;
+            sample.asked_at -= time;
+        };
+        watch.verdict(Load::default);
+        for _ in 0..3 {
+            pass(REFRESH_EVERY);
+            watch.refresh(Load::default);
+            watch.verdict(|| panic!("a request has had to take a sample"));
+        }
+        pass(IN_USE_FOR);
+        watch.refresh(|| panic!("an idle node has taken a sample"));
     }
 
     #[test]

@@ -1,10 +1,12 @@
 //! Refuses new work while the node is short of memory. No caller may hold the table's lock.
 
-use super::Node;
+use super::{Inner, Node};
 use crate::answer::Failure;
-use crate::memory::{Load, MemoryLevel, Verdict};
+use crate::memory::{Load, MemoryLevel, REFRESH_EVERY, Verdict};
+use crate::runtime;
 use leasehold_core::command::Acquire;
 use prometheus::IntGauge;
+use std::sync::Weak;
 
 impl Node {
     /// Names the gauge of the clients' connections, which take memory too.
@@ -38,11 +40,22 @@ impl Node {
     }
 
     pub(crate) fn memory_verdict(&self) -> Option<Verdict> {
-        let memory = &self.inner.memory;
-        memory.verdict(|| {
-            let counts = self.table().counts();
-            let connections = memory.connections.get().map_or(0, IntGauge::get).unsigned_abs();
-            Load { counts, queued: self.batcher().queued() as u64, connections }
-        })
+        self.inner.memory.verdict(|| self.load_on_memory())
+    }
+
+    /// Keeps the verdict fresh until the node is dropped.
+    pub(super) async fn refresh_memory(inner: Weak<Inner>) {
+        while let Some(node) = inner.upgrade().map(|inner| Self { inner }) {
+            node.inner.memory.refresh(|| node.load_on_memory());
+            drop(node);
+            runtime::sleep(REFRESH_EVERY).await;
+        }
+    }
+
+    fn load_on_memory(&self) -> Load {
+        let counts = self.table().counts();
+        let connections = self.inner.memory.connections.get().map_or(0, IntGauge::get);
+        let queued = self.batcher().queued() as u64;
+        Load { counts, queued, connections: connections.unsigned_abs() }
     }
 }

@@ -147,6 +147,7 @@ impl Node {
         let node = Self { inner: Arc::new(inner) };
         node.start_cluster_tasks(config, listener, watermark);
         node.start_leader_tasks(config, leading, log, machine);
+        runtime::spawn(Self::refresh_memory(Arc::downgrade(&node.inner)));
         Ok(node)
     }
 
