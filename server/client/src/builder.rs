@@ -138,7 +138,7 @@ impl Builder {
     /// that. After a failure the last credential stays in use, with a warning.
     #[must_use]
     pub fn credential_command(mut self, command: impl Into<String>) -> Self {
-        self.credential = Some(Source::Command(command.into()));
+        self.credential = trimmed(&command.into()).map(Source::Command);
         self
     }
 
@@ -152,7 +152,9 @@ impl Builder {
     /// The PEM files of a client certificate and its key. New connections follow their changes.
     #[must_use]
     pub fn certificate(mut self, certificate: impl Into<PathBuf>, key: impl Into<PathBuf>) -> Self {
-        self.certificate = Some((certificate.into(), key.into()));
+        let certificate = certificate.into();
+        let key = unless_blank(key.into()).or_else(|| unless_blank(certificate.clone()));
+        self.certificate = key.map(|key| (certificate, key));
         self
     }
 
@@ -279,12 +281,14 @@ impl Builder {
             Transport::new(self.times.connect, tls, proxy, credential, self.on_warning);
         transport.headers = headers;
         let combiner = (self.combines && self.memory.is_none()).then(Combiner::default);
+        let renewal_combiner = self.memory.is_none().then(Combiner::for_renewals);
         transport.memory = self.memory;
         transport.trace_context = self.trace_context;
         let inner = Inner {
             servers,
             transport,
             combiner,
+            renewal_combiner,
             turns: Turns::default(),
             times: self.times,
             shutdown: Shutdown::default(),

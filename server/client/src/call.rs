@@ -1,6 +1,6 @@
 //! One call: attempts within a budget, on one server after the other.
 //!
-//! The first attempt of an acquire or a release may travel in a batch (`combiner`). Every other attempt
+//! The first attempt of an acquire or a release may travel in a batch (`combiner`). Every later attempt
 //! goes alone, and an acquire then takes a turn (`turns`). After a failure, `retry` decides whether and
 //! when the call goes on, and `servers` chooses where.
 //!
@@ -63,7 +63,7 @@ pub(crate) struct Call {
     /// The time that a live server gets on top of every limit.
     work: Duration,
     pub(crate) sent: Arc<Sent>,
-    /// Set for an acquire and for a release.
+    /// Set for a call that the combiner or the turns deal with.
     pub(crate) lock_call: Option<LockCall>,
     /// Its caller outlasts every outage, so a refused certificate must not look like one.
     pub(crate) is_standby: bool,

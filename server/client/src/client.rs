@@ -46,6 +46,8 @@ pub(crate) struct Inner {
     pub(crate) transport: Transport,
     /// `None` if each call has a request of its own.
     pub(crate) combiner: Option<Combiner>,
+    /// Renewals have a combiner of their own, so that they never queue behind acquires.
+    pub(crate) renewal_combiner: Option<Combiner>,
     pub(crate) turns: Turns,
     pub(crate) times: Times,
     pub(crate) shutdown: Shutdown,

@@ -5,19 +5,25 @@
 //!
 //! A renewal that gets no answer is hedged: the next server gets it too. After `timeout` it counts as
 //! failed, but its first request goes on, and a late answer to that still renews the lock.
+//!
+//! Concurrent renewals share a batch. Otherwise a busy machine would fall behind with thousands of
+//! locks, and the hedges would add to its load until the locks are lost.
 
 use crate::answer::Answer;
 use crate::belief::Belief;
 use crate::call::{Call, Done};
 use crate::client::Client;
 use crate::clock::BootInstant;
+use crate::combiner::Travel;
 use crate::error::Error;
 use crate::failure::Failure;
 use crate::servers::{Choice, Fault};
+use crate::turns::LockCall;
 use crate::validity::Lost;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
+use leasehold_wire::api::batch::Verb;
 use leasehold_wire::api::{Code, Grant, LeaseOpened, Problem};
 use std::time::Duration;
 use tokio::task::JoinSet;
@@ -170,6 +176,32 @@ impl Renewer {
         outcome
     }
 
+    /// Sends the renewal once. A repeat avoids the batches if it can, because a gateway may fail every
+    /// batch in a way that looks like an outage.
+    fn request(
+        &self,
+        choice: Choice,
+        attempt_limit: Duration,
+        limit: Duration,
+        is_repeat: bool,
+    ) -> BoxFuture<'static, Outcome> {
+        let (client, mut call) = (self.client.clone(), self.call.clone());
+        // Renewals need no order, so each request counts as a lock of its own.
+        let lock_call = LockCall { verb: Verb::Renew, lock: fastrand::u64(..), may_share: true };
+        let is_of_grant = self.token.is_some();
+        Box::pin(async move {
+            let lone = is_repeat.then(|| client.inner.turns.lone_renewals.try_acquire().ok());
+            let lone = lone.flatten();
+            call.lock_call = (is_of_grant && lone.is_none()).then_some(lock_call);
+            match client.combine(&call, limit).await {
+                Travel::Shared(outcome) => outcome.and_then(Done::read_renewal),
+                Travel::Alone(_under_way) => {
+                    client.once(&call, choice, attempt_limit, limit, &Done::read_renewal).await
+                }
+            }
+        })
+    }
+
     /// Waits for the answer until `end`, and then leaves the running request in `unanswered`.
     async fn first_request(
         &self,
@@ -177,12 +209,8 @@ impl Renewer {
         end: Instant,
         unanswered: &mut Option<BoxFuture<'static, Outcome>>,
     ) -> Outcome {
-        let client = self.client.clone();
-        let call = self.call.clone();
         let limit = self.ttl.min(LATE_ANSWER_MAX);
-        let mut request =
-            async move { client.once(&call, choice, limit, limit, &Done::read_renewal).await }
-                .boxed();
+        let mut request = self.request(choice, limit, limit, self.failures > 0);
         if let Ok(outcome) = timeout_at(end, &mut request).await {
             return outcome;
         }
@@ -210,14 +238,8 @@ impl Renewer {
             let choice = if is_hedged { servers.choice() } else { first };
             let now = Instant::now();
             if is_hedged && now < end {
-                let left = end - now;
-                let hedge = async move {
-                    let outcome = client
-                        .once(&self.call, choice, attempt_limit, left, &Done::read_renewal)
-                        .await;
-                    (choice, outcome)
-                };
-                running.push(hedge.right_future());
+                let hedge = self.request(choice, attempt_limit, end - now, true);
+                running.push(hedge.map(move |outcome| (choice, outcome)).right_future());
             }
             while let Ok(Some((asked, outcome))) = timeout_at(now + every, running.next()).await {
                 if is_hedged && outcome.is_ok() {

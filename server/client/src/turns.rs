@@ -25,11 +25,13 @@ const TURNS_MAX: usize = 64;
 /// An acquire takes its wait along only while at most so many turns are taken. So acquires that turn
 /// out to wait leave the other turns free.
 const WAITING_TURNS_MAX: usize = 32;
+/// So many renewals may avoid the batches after a failure.
+const LONE_RENEWALS_MAX: usize = 64;
 /// How long the client remembers that a lock was found held, and for how many locks.
 const HELD_FOR: Duration = Duration::from_secs(1);
 const HELD_LOCKS_MAX: usize = 1_024;
 
-/// What the turns and the combiner must know of an acquire or a release.
+/// What the turns and the combiner must know of a call for one lock.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct LockCall {
     pub(crate) verb: Verb,
@@ -48,13 +50,19 @@ impl LockCall {
 
 pub(crate) struct Turns {
     free: Semaphore,
+    /// Nobody waits for these: a renewal that gets none goes in a batch.
+    pub(crate) lone_renewals: Semaphore,
     /// When each lock was found held.
     held: Mutex<HashMap<u64, Instant>>,
 }
 
 impl Default for Turns {
     fn default() -> Self {
-        Self { free: Semaphore::new(TURNS_MAX), held: Mutex::default() }
+        Self {
+            free: Semaphore::new(TURNS_MAX),
+            lone_renewals: Semaphore::new(LONE_RENEWALS_MAX),
+            held: Mutex::default(),
+        }
     }
 }
 

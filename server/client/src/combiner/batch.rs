@@ -7,6 +7,7 @@ use crate::client::Client;
 use crate::failure::Failure;
 use hyper::{HeaderMap, Method, StatusCode};
 use leasehold_wire::api::BatchResult;
+use leasehold_wire::api::batch::Verb;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use std::sync::Arc;
@@ -24,7 +25,7 @@ struct Results<'a> {
 #[derive(Deserialize)]
 struct Outcome<'a> {
     status: u16,
-    #[serde(borrow, alias = "grant", alias = "released", alias = "problem")]
+    #[serde(borrow, alias = "grant", alias = "renewed", alias = "released", alias = "problem")]
     body: Option<&'a RawValue>,
     #[serde(default)]
     held: bool,
@@ -37,7 +38,7 @@ impl OpenBatch {
     /// Dropping `_open` tells the clean-ups of cancelled calls that the batch has ended.
     pub(super) async fn send_batch(self, seats: Vec<Seat>, _open: watch::Sender<()>) {
         let client = self.client.clone();
-        let Some(combiner) = &client.inner.combiner else { return };
+        let Some(combiner) = client.combiner_for(self.verb) else { return };
         let mut batch = Call::new(Method::POST, "/v1/batch".to_owned(), Repeat::Freely)
             .body("application/json", body_of(&seats));
         let status = Arc::clone(batch.last_status.insert(Arc::default()));
@@ -110,7 +111,11 @@ fn body_of(seats: &[Seat]) -> Vec<u8> {
     let mut body = br#"{"independent":true,"operations":["#.to_vec();
     for (index, seat) in seats.iter().enumerate() {
         let comma = if index == 0 { "" } else { "," };
-        let verb = if seat.is_release() { "release" } else { "acquire" };
+        let verb = match seat.lock_call.verb {
+            Verb::Acquire => "acquire",
+            Verb::Renew => "renew",
+            Verb::Release => "release",
+        };
         let start = format!(r#"{comma}{{"op":"{verb}","timeout_ms":{},"#, timeout_ms(seat.timeout));
         body.extend_from_slice(start.as_bytes());
         body.extend_from_slice(&seat.body[1..]);

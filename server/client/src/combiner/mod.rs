@@ -7,6 +7,8 @@
 //! A caller fares as it would alone, because combining changes only how a first attempt travels. Its
 //! result is read like the answer to a request of its own, and whatever follows goes alone: retries,
 //! the wait, and the withdrawal. `docs/client-design.md` has the rules, which all clients share.
+//!
+//! A second combiner does the same for renewals, because this client has no common keeper.
 
 mod batch;
 mod queue;
@@ -16,6 +18,7 @@ pub(crate) use queue::{Combiner, UnderWay};
 use crate::call::{Call, Done};
 use crate::client::Client;
 use crate::failure::Failure;
+use leasehold_wire::api::batch::Verb;
 use parking_lot::Mutex;
 use queue::{Entered, LINGER};
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
@@ -69,11 +72,17 @@ enum Told {
 }
 
 impl Client {
+    fn combiner_for(&self, verb: Verb) -> Option<&Combiner> {
+        match verb {
+            Verb::Renew => self.inner.renewal_combiner.as_ref(),
+            _ => self.inner.combiner.as_ref(),
+        }
+    }
+
     /// Makes the first attempt of a call within `left`, unless it is to go alone.
     pub(crate) async fn combine(&self, call: &Call, left: Duration) -> Travel<'_> {
-        let (Some(combiner), Some(lock_call)) = (&self.inner.combiner, call.lock_call) else {
-            return Travel::Alone(None);
-        };
+        let Some(lock_call) = call.lock_call else { return Travel::Alone(None) };
+        let Some(combiner) = self.combiner_for(lock_call.verb) else { return Travel::Alone(None) };
         // A batch belongs to no caller's trace.
         let may_share = lock_call.may_share
             && !left.is_zero()

@@ -23,9 +23,12 @@ const YOUNG_MAX: usize = 2;
 /// A request is young until it is answered or this old. So a stuck batch, a wait or a distant node
 /// holds back later calls for this long at most.
 pub(super) const LINGER: Duration = Duration::from_millis(3);
+/// The same for renewals. No caller waits for those, and a frozen node must not get a new connection
+/// every few milliseconds.
+const RENEWAL_LINGER: Duration = Duration::from_millis(20);
 const OPERATIONS_MIN: usize = 4;
 const OPERATIONS_MAX: usize = 128;
-/// While so many batches are open, only releases leave the queue.
+/// While so many batches are open, no acquire leaves the queue.
 const CONNECTIONS_MAX: usize = 64;
 /// The end of a batch wakes a caller then. The others look this often, in case that caller leaves.
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(100);
@@ -35,8 +38,8 @@ const PAUSE_FIRST: Duration = Duration::from_secs(5);
 /// How long all calls go alone after a batch was refused.
 const PAUSE_MAX: Duration = Duration::from_secs(600);
 
-#[derive(Default)]
 pub(crate) struct Combiner {
+    linger: Duration,
     state: Mutex<State>,
     /// Wakes a caller, which flushes the queue.
     pub(super) request_ended: Notify,
@@ -99,6 +102,8 @@ pub(crate) struct UnderWay<'a> {
 /// Counts a batch as open, until its answer or until its runtime stops.
 pub(super) struct OpenBatch {
     pub(super) client: Client,
+    /// The verb of one of its calls, which tells its combiner.
+    pub(super) verb: Verb,
     number: u64,
 }
 
@@ -135,13 +140,23 @@ impl State {
         let may_leave = if self.open_batches.len() < CONNECTIONS_MAX {
             self.queue.len()
         } else {
-            self.queue.partition_point(Seat::is_release)
+            self.queue.partition_point(|seat| seat.lock_call.verb != Verb::Acquire)
         };
         self.queue.drain(..half.clamp(OPERATIONS_MIN, OPERATIONS_MAX).min(may_leave)).collect()
     }
 }
 
+impl Default for Combiner {
+    fn default() -> Self {
+        Self { linger: LINGER, state: Mutex::default(), request_ended: Notify::new() }
+    }
+}
+
 impl Combiner {
+    pub(crate) fn for_renewals() -> Self {
+        Self { linger: RENEWAL_LINGER, ..Self::default() }
+    }
+
     /// Gives a call a seat, unless it is to go alone.
     pub(super) fn enter(
         &self,
@@ -189,14 +204,14 @@ impl Combiner {
         let now = Instant::now();
         let mut batches = Vec::new();
         let mut state = self.state.lock();
-        state.young.retain(|(_, left_at)| now < *left_at + LINGER);
+        state.young.retain(|(_, left_at)| now < *left_at + self.linger);
         let room_at = loop {
             if state.queue.is_empty() {
                 break None;
             }
             // A full batch gains nothing by waiting.
             if state.young.len() >= YOUNG_MAX && state.queue.len() < OPERATIONS_MAX {
-                break Some(state.young[0].1 + LINGER);
+                break Some(state.young[0].1 + self.linger);
             }
             let mut seats = state.next_request();
             if seats.is_empty() {
@@ -217,7 +232,8 @@ impl Combiner {
                 seat.sent.add(1);
                 *seat.sent.batch.lock() = Some(end.clone());
             }
-            batches.push((OpenBatch { client: client.clone(), number }, seats, open));
+            let verb = seats[0].lock_call.verb;
+            batches.push((OpenBatch { client: client.clone(), verb, number }, seats, open));
         };
         // A runtime that has stopped drops a new task at once, and that locks the state.
         drop(state);
@@ -257,7 +273,9 @@ impl Combiner {
 
 impl Drop for OpenBatch {
     fn drop(&mut self) {
-        self.client.inner.combiner.iter().for_each(|combiner| combiner.end_request(self.number));
+        if let Some(combiner) = self.client.combiner_for(self.verb) {
+            combiner.end_request(self.number);
+        }
     }
 }
 

@@ -3,8 +3,10 @@
 //! Which calls of a burst share one depends on the timing, so the tests read that from the batch.
 
 use crate::{acquires, count, requests_to};
+use futures_util::future::join_all;
 use leasehold_client::api::Problem;
-use leasehold_client::wire::{Code, Grant, Released};
+use leasehold_client::renewal::{Renewal, Renewer};
+use leasehold_client::wire::{Code, Grant, Released, Renewed};
 use leasehold_client::{Answer, BootInstant, Builder, Client, Error};
 use leasehold_client_fake::{Fake, Received, Reply};
 use serde_json::{Value, json};
@@ -15,6 +17,7 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 const BATCH: &str = "/v1/batch";
+const RENEW: &str = "/v1/renew-lock";
 const RELEASE: &str = "/v1/release-lock";
 const WITHDRAW: &str = "/v1/withdraw";
 
@@ -35,6 +38,7 @@ async fn server(mut on_batch: impl FnMut(&Received) -> Reply + Send + 'static) -
     let handler = move |received: &Received| match received.path() {
         BATCH => on_batch(received),
         RELEASE => Reply::json(200, &json!({"released": true})),
+        RENEW => Reply::renewed(VALID_MS),
         WITHDRAW => {
             let request_id = received.json()["request_id"].clone();
             Reply::json(200, &json!({"request_id": request_id, "was": "unknown"}))
@@ -80,6 +84,9 @@ fn served(batch: &Received) -> Reply {
 fn success(batch: &Received, operation: &Value) -> Value {
     if operation["op"] == "release" {
         return json!({"status": 200, "released": {"released": true}, "revision": "9"});
+    }
+    if operation["op"] == "renew" {
+        return json!({"status": 200, "renewed": Renewed::new(VALID_MS, VALID_MS)});
     }
     let alone = Received { body: operation.to_string().into_bytes(), ..batch.clone() };
     let Reply::Answer { body, .. } = Reply::grant(&alone, TOKEN, VALID_MS) else {
@@ -384,5 +391,45 @@ async fn the_validity_counts_from_the_sending_of_the_batch() {
     for operation in &shared {
         let grant = &grants[name_of(operation)];
         assert!(grant.valid_until() <= latest_end, "{grant:?} arrived at {arrived:?}");
+    }
+}
+
+/// Renews so many locks at once, with at most `attempts` each, and tells whether all were confirmed.
+async fn renew_all(fake: &Fake, locks: usize, attempts: usize) -> bool {
+    let client = builder(fake).attempt_timeout(TIMEOUT).build().expect("legal settings");
+    let grant = client.acquire("a").ttl(Duration::from_secs(20)).grant().await.expect("a grant");
+    let renewals = (0..locks).map(|_| {
+        let mut renewer = Renewer::for_grant(&client, &grant).expect("a renewer");
+        renewer.timeout = TIMEOUT;
+        async move {
+            for _ in 0..attempts {
+                if matches!(renewer.renew().await, Renewal::Confirmed(_)) {
+                    return true;
+                }
+            }
+            false
+        }
+    });
+    join_all(renewals.map(tokio::spawn)).await.into_iter().all(|it| it.expect("no panic"))
+}
+
+#[tokio::test]
+async fn a_thousand_renewals_share_a_few_requests() {
+    let fake = server(served).await;
+    assert!(renew_all(&fake, 1_000, 1).await);
+    assert!(fake.received().len() < 200, "{} requests", fake.received().len());
+}
+
+#[tokio::test]
+async fn renewals_get_past_a_gateway_that_fails_batches() {
+    let gateways: [(fn(&Received) -> Reply, usize); 3] = [
+        (|_| Reply::json(413, &"too large"), 1),
+        (|_| Reply::Silence, 1),
+        (|_| Reply::json(503, &"no upstream"), 2),
+    ];
+    for (on_batch, attempts) in gateways {
+        let fake = server(on_batch).await;
+        assert!(renew_all(&fake, CALLS, attempts).await);
+        assert!(!shared(&fake).is_empty());
     }
 }

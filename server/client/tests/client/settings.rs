@@ -83,3 +83,14 @@ async fn headers() {
         builder.build().expect_err(text(&name));
     }
 }
+
+#[tokio::test]
+async fn an_empty_command_or_certificate_counts_as_left_out() {
+    let request = request_of(Client::builder().credential_command(" ").certificate("", "")).await;
+    assert_eq!(request.header("authorization"), None);
+    Client::builder()
+        .server("http://a")
+        .certificate("", "key.pem")
+        .build()
+        .expect_err("a key alone");
+}
