@@ -118,7 +118,7 @@ public final class Client implements AutoCloseable {
   }
 
   private static LeaseholdException releaseError(String resource, LeaseholdException error) {
-    if (error.problem().endsGrant()) {
+    if (error.problem().endsGrant() || error.problem().code().equals(Problem.NOT_FOUND)) {
       String message = "the lock " + resource + " is lost: " + error.getMessage();
       return new LockLostException(message, error.problem(), null);
     }

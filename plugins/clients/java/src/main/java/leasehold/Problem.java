@@ -25,8 +25,8 @@ record Problem(
   static final String NOT_FOUND = "not_found";
   static final String SHED = "shed";
 
-  private static final Set<String> ENDED =
-      Set.of(GRANT_ENDED, "lease_ended", NOT_HOLDER, NOT_FOUND);
+  // NOT_FOUND ends no grant, because a renewal or a release gets it only at a wrong route.
+  private static final Set<String> ENDED = Set.of(GRANT_ENDED, "lease_ended", NOT_HOLDER);
   private static final Set<String> OTHER_SERVER =
       Set.of("no_leader", "outcome_unknown", "shutting_down", "not_ready", "storage_full");
   private static final Set<String> POLICY_FAILURES =
@@ -84,9 +84,9 @@ record Problem(
     return ENDED.contains(code);
   }
 
-  /** Whether a request that went alone shows its grant's end. A wrong path is not found too. */
+  /** Whether a request that went alone shows its grant's end. */
   boolean isAboutGrant() {
-    return isDraining() || (endsGrant() && !code.equals(NOT_FOUND));
+    return isDraining() || endsGrant();
   }
 
   boolean isExpiry() {

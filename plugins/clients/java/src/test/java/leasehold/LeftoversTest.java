@@ -2,23 +2,37 @@ package leasehold;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import java.time.Duration;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Executors;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.Semaphore;
 import java.util.function.Supplier;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 
-class LeftoversTest {
+class LeftoversTest extends WithServer {
   private final EventLoop loop = new EventLoop();
   private final Leftovers leftovers = new Leftovers(loop);
   private final BlockingQueue<String> tried = new LinkedBlockingQueue<>();
 
   @AfterEach
-  void stop() {
+  void stopLeftovers() {
     loop.execute(leftovers::close);
+  }
+
+  @Test
+  void aReleaseAtAWrongRouteIsNoLossAndIsRepeated() throws Exception {
+    Runnable close = held(client)::close;
+    var closed = onThread(Executors.callable(close));
+    server.next().refuse(404, "not_found");
+    closed.get();
+    server.next().refuse(404, "not_found");
+    server.next().confirmRelease();
+    assertTrue(client.close(Duration.ofMinutes(1)));
   }
 
   @Test

@@ -109,9 +109,9 @@ class RenewalTest {
   @Test
   void onlyAProblemOfItsOwnOperationEndsIt() {
     answer(
-        Operation.Failed.ofRequest(new UnavailableException("no route", "not_found", null)), 3_000);
+        Operation.Failed.ofRequest(new UnavailableException("other", "grant_ended", null)), 3_000);
     assertEquals(Renewal.Phase.HELD, renewal.phase());
-    answer(new Operation.Failed("gone", Problem.of("not_found"), null), 4_000);
+    answer(new Operation.Failed("gone", Problem.of("grant_ended"), null), 4_000);
     renewal.endWork(at(4_000));
     assertEquals(Renewal.State.ENDED, renewal.state());
   }
