@@ -5,7 +5,8 @@ from typing import Any
 Json = dict[str, Any]
 
 NOT_FREE = ("held", "wait_timeout")
-ENDED = ("grant_ended", "lease_ended", "not_holder", "not_found")
+# `not_found` ends no grant, because a renewal or a release gets it only at a wrong route.
+ENDED = ("grant_ended", "lease_ended", "not_holder")
 # A policy has failed on this very request. Repeats would get the caller held back.
 POLICY_FAILED = ("trap", "cpu", "memory", "stack", "bad_value", "held_back")
 

@@ -132,7 +132,7 @@ class Runtime:
         try:
             yield
         except Unavailable as error:
-            if error.code not in ENDED:
+            if error.code not in (*ENDED, "not_found"):
                 raise
             raise LockLost(f"the lock {grant.resource} is lost: {error}", error.problem) from None
 

@@ -26,6 +26,7 @@ def held_back(until: threading.Event, rule: Rule) -> Rule:
     "failure",
     [
         NOT_FOUND,
+        NO_SUCH_ROUTE,
         problem(429, "shed"),
         problem(500, "internal"),
         problem(503, "outcome_unknown", retry_after_ms=HOUR * 1000),
@@ -41,9 +42,7 @@ def test_a_release_is_repeated_with_one_warning(
     assert caplog.text.count("the lock 'a'") == 1
 
 
-@pytest.mark.parametrize(
-    "answer", [problem(403, "forbidden"), problem(404, "not_found"), problem(410, "grant_ended")]
-)
+@pytest.mark.parametrize("answer", [problem(403, "forbidden"), problem(410, "grant_ended")])
 def test_a_definite_answer_ends_the_repeats(server: Scripted, client: Client, answer: Rule) -> None:
     server.script("release", NOT_FOUND, answer)
     client.lock("a", ttl=HOUR).acquire().release()
