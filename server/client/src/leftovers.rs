@@ -84,6 +84,8 @@ impl Client {
 fn is_final(error: &Error) -> bool {
     match error {
         Error::Unavailable { .. } | Error::OutcomeUnknown { .. } | Error::Transport { .. } => false,
+        // A wrong route gets `not_found` too. Only the answer for an unknown lease names a field.
+        Error::Problem(problem) if problem.code == Code::NotFound => problem.field.is_some(),
         other => !matches!(other.code(), Some(Code::Shed | Code::RequestTimeout | Code::Internal)),
     }
 }

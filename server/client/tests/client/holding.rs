@@ -168,6 +168,35 @@ async fn a_release_that_is_dropped_on_the_way_goes_on() {
 }
 
 #[tokio::test]
+async fn a_release_at_a_wrong_route_is_repeated() {
+    let mut replies =
+        [Reply::code(404, Code::NotFound), Reply::code(404, Code::NotFound)].into_iter();
+    let (fake, client) = fake(move |received| match received.path() {
+        "/v1/acquire-lock" => Reply::grant(received, 34, LONG_MS),
+        _ => replies.next().unwrap_or_else(|| Reply::json(200, &Released::now())),
+    })
+    .await;
+    let guard = client.acquire("r").await.expect("a grant");
+    guard.release().await.expect_err("the route is wrong");
+    assert!(client.close(Duration::from_secs(60)).await);
+    assert_eq!(count(&fake.received(), "/v1/release-lock"), 3);
+}
+
+#[tokio::test]
+async fn the_end_of_an_unknown_lease_is_not_repeated() {
+    let unknown = Problem::new(404, Code::NotFound, "why").with_field("lease_id");
+    let (fake, client) = fake(move |received| match received.path() {
+        "/v1/leases" => lease_opened(120_000, 120_000),
+        _ => Reply::problem(&unknown),
+    })
+    .await;
+    let lease = client.open_lease(Duration::from_secs(120)).await.expect("a lease");
+    lease.end().await.expect_err("the lease is unknown");
+    client.close(Duration::from_secs(60)).await;
+    assert_eq!(fake.received().iter().filter(|one| one.method == "DELETE").count(), 1);
+}
+
+#[tokio::test]
 async fn the_clean_up_of_a_request_that_its_caller_may_repeat_does_not_linger() {
     let fake = Fake::start(|received| match received.path() {
         "/v1/release-lock" => Reply::code(410, Code::GrantEnded),
