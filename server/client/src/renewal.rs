@@ -176,27 +176,25 @@ impl Renewer {
         outcome
     }
 
-    /// Sends the renewal once. A repeat avoids the batches if it can, because a gateway may fail every
-    /// batch in a way that looks like an outage.
-    fn request(
-        &self,
-        choice: Choice,
-        attempt_limit: Duration,
-        limit: Duration,
-        is_repeat: bool,
-    ) -> BoxFuture<'static, Outcome> {
+    /// The first request of an attempt. After a failure it avoids the batches if it can, because a
+    /// gateway may fail every batch in a way that looks like an outage.
+    fn request(&self, choice: Choice, limit: Duration) -> BoxFuture<'static, Outcome> {
         let (client, mut call) = (self.client.clone(), self.call.clone());
-        // Renewals need no order, so each request counts as a lock of its own.
-        let lock_call = LockCall { verb: Verb::Renew, lock: fastrand::u64(..), may_share: true };
-        let is_of_grant = self.token.is_some();
+        let (is_repeat, is_of_lease) = (self.failures > 0, self.token.is_none());
         Box::pin(async move {
-            let lone = is_repeat.then(|| client.inner.turns.lone_renewals.try_acquire().ok());
-            let lone = lone.flatten();
-            call.lock_call = (is_of_grant && lone.is_none()).then_some(lock_call);
+            let turns = &client.inner.turns;
+            let repeat = is_repeat.then(|| turns.repeated_renewals.try_acquire().ok()).flatten();
+            if repeat.is_some() || is_of_lease {
+                return client.once(&call, choice, limit, limit, &Done::read_renewal).await;
+            }
+            // Renewals need no order, so each request counts as a lock of its own.
+            let lock = fastrand::u64(..);
+            call.lock_call = Some(LockCall { verb: Verb::Renew, lock, may_share: true });
             match client.combine(&call, limit).await {
                 Travel::Shared(outcome) => outcome.and_then(Done::read_renewal),
                 Travel::Alone(_under_way) => {
-                    client.once(&call, choice, attempt_limit, limit, &Done::read_renewal).await
+                    let alone = client.once(&call, choice, limit, limit, &Done::read_renewal);
+                    turns.pace_renewal(alone).await
                 }
             }
         })
@@ -210,7 +208,7 @@ impl Renewer {
         unanswered: &mut Option<BoxFuture<'static, Outcome>>,
     ) -> Outcome {
         let limit = self.ttl.min(LATE_ANSWER_MAX);
-        let mut request = self.request(choice, limit, limit, self.failures > 0);
+        let mut request = self.request(choice, limit);
         if let Ok(outcome) = timeout_at(end, &mut request).await {
             return outcome;
         }
@@ -230,18 +228,14 @@ impl Renewer {
         let every = self.ttl.mul_f64(HEDGE_SHARE).max(HEDGE_MIN).min(client.brief(0));
         let end = Instant::now() + self.timeout.min(attempt_limit);
         let first = servers.choice();
+        let mut choice = first;
         let mut is_hedged = false;
         let mut running = FuturesUnordered::new();
         let request = self.first_request(first, end, unanswered);
         running.push(request.map(move |outcome| (first, outcome)).left_future());
         loop {
-            let choice = if is_hedged { servers.choice() } else { first };
-            let now = Instant::now();
-            if is_hedged && now < end {
-                let hedge = self.request(choice, attempt_limit, end - now, true);
-                running.push(hedge.map(move |outcome| (choice, outcome)).right_future());
-            }
-            while let Ok(Some((asked, outcome))) = timeout_at(now + every, running.next()).await {
+            let hedge_at = Instant::now() + every;
+            while let Ok(Some((asked, outcome))) = timeout_at(hedge_at, running.next()).await {
                 if is_hedged && outcome.is_ok() {
                     servers.end_hedge(first, asked);
                 }
@@ -249,8 +243,20 @@ impl Renewer {
                     return outcome;
                 }
             }
+            // The other locks' hedges find a server that answers, and the next attempt goes there.
+            let Ok(repeat) = client.inner.turns.repeated_renewals.try_acquire() else { continue };
             is_hedged = true;
             client.leave(choice, Fault::Unable);
+            choice = servers.choice();
+            let left = end.saturating_duration_since(Instant::now());
+            let hedge = async move {
+                let _repeat = repeat;
+                let call = &self.call;
+                (choice, client.once(call, choice, attempt_limit, left, &Done::read_renewal).await)
+            };
+            if !left.is_zero() {
+                running.push(hedge.right_future());
+            }
         }
     }
 

@@ -49,7 +49,8 @@ impl Place {
             absent => absent.insert(Sleepers::start()?),
         };
         if sleepers.set_for.is_none_or(|set_for| due < set_for) {
-            sleepers.set_timer(Some(due))?;
+            let first = sleepers.by_due.keys().next().map_or(due, |(first, _)| due.min(*first));
+            sleepers.set_timer(Some(first))?;
         }
         sleepers.last_number += 1;
         let key = (due, sleepers.last_number);

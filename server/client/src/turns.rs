@@ -1,4 +1,4 @@
-//! Bounds the connections of acquires that go alone.
+//! Bounds the connections of acquires and renewals that go alone.
 //!
 //! Such an acquire takes a turn for each attempt. A waiter takes none, because it could keep the turn
 //! for as long as its lock is held. But only the service knows whether a lock is held. So when turns
@@ -16,17 +16,20 @@ use leasehold_wire::api::batch::Verb;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+use std::pin::pin;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::{Semaphore, SemaphorePermit};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 const TURNS_MAX: usize = 64;
 /// An acquire takes its wait along only while at most so many turns are taken. So acquires that turn
 /// out to wait leave the other turns free.
 const WAITING_TURNS_MAX: usize = 32;
-/// So many renewals may avoid the batches after a failure.
-const LONE_RENEWALS_MAX: usize = 64;
+/// So many repeats of renewals may go alone, and so many first renewals.
+const CONNECTIONS_MAX: usize = 64;
+/// A first renewal counts only for this long, so that a frozen node cannot hold up all others.
+const RENEWAL_COUNTS_FOR: Duration = Duration::from_millis(400);
 /// How long the client remembers that a lock was found held, and for how many locks.
 const HELD_FOR: Duration = Duration::from_secs(1);
 const HELD_LOCKS_MAX: usize = 1_024;
@@ -50,8 +53,9 @@ impl LockCall {
 
 pub(crate) struct Turns {
     free: Semaphore,
-    /// Nobody waits for these: a renewal that gets none goes in a batch.
-    pub(crate) lone_renewals: Semaphore,
+    /// Nobody waits for these. Without one, a retry goes in a batch, and a hedge is not sent.
+    pub(crate) repeated_renewals: Semaphore,
+    first_renewals: Semaphore,
     /// When each lock was found held.
     held: Mutex<HashMap<u64, Instant>>,
 }
@@ -60,7 +64,8 @@ impl Default for Turns {
     fn default() -> Self {
         Self {
             free: Semaphore::new(TURNS_MAX),
-            lone_renewals: Semaphore::new(LONE_RENEWALS_MAX),
+            repeated_renewals: Semaphore::new(CONNECTIONS_MAX),
+            first_renewals: Semaphore::new(CONNECTIONS_MAX),
             held: Mutex::default(),
         }
     }
@@ -102,6 +107,17 @@ impl Turns {
         let turn = timeout_at(deadline, self.free.acquire()).await.ok()?.ok()?;
         // An acquire that had its turn earlier may have found the lock held.
         (!is_waiter()).then_some(turn)
+    }
+
+    /// Bounds the connections of renewals while a gateway or a policy keeps them out of batches.
+    pub(crate) async fn pace_renewal<T>(&self, request: impl Future<Output = T>) -> T {
+        let mut request = pin!(request);
+        let counted = self.first_renewals.acquire().await;
+        if let Ok(outcome) = timeout(RENEWAL_COUNTS_FOR, &mut request).await {
+            return outcome;
+        }
+        drop(counted);
+        request.await
     }
 
     fn are_scarce(&self) -> bool {

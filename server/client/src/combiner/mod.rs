@@ -89,7 +89,8 @@ impl Client {
             && call.body.len() <= OPERATION_BYTES_MAX
             && self.inner.transport.traceparent().is_none()
             && !self.inner.turns.was_found_held(lock_call.lock);
-        let attempt_limit = self.brief(0);
+        // A late answer still renews a lock.
+        let attempt_limit = if lock_call.verb == Verb::Renew { left } else { self.brief(0) };
         let (_, announced) = call.times(attempt_limit, left);
         let (mut under_way, entered) = combiner.enter(call, lock_call, may_share, announced);
         let told = match entered {

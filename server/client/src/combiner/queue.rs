@@ -23,8 +23,8 @@ const YOUNG_MAX: usize = 2;
 /// A request is young until it is answered or this old. So a stuck batch, a wait or a distant node
 /// holds back later calls for this long at most.
 pub(super) const LINGER: Duration = Duration::from_millis(3);
-/// The same for renewals. No caller waits for those, and a frozen node must not get a new connection
-/// every few milliseconds.
+/// The same for renewals, for each open batch. Their batches stay open for a late answer, so a frozen
+/// node must get fewer and fewer of them.
 const RENEWAL_LINGER: Duration = Duration::from_millis(20);
 const OPERATIONS_MIN: usize = 4;
 const OPERATIONS_MAX: usize = 128;
@@ -38,8 +38,9 @@ const PAUSE_FIRST: Duration = Duration::from_secs(5);
 /// How long all calls go alone after a batch was refused.
 const PAUSE_MAX: Duration = Duration::from_secs(600);
 
+#[derive(Default)]
 pub(crate) struct Combiner {
-    linger: Duration,
+    is_for_renewals: bool,
     state: Mutex<State>,
     /// Wakes a caller, which flushes the queue.
     pub(super) request_ended: Notify,
@@ -146,15 +147,9 @@ impl State {
     }
 }
 
-impl Default for Combiner {
-    fn default() -> Self {
-        Self { linger: LINGER, state: Mutex::default(), request_ended: Notify::new() }
-    }
-}
-
 impl Combiner {
     pub(crate) fn for_renewals() -> Self {
-        Self { linger: RENEWAL_LINGER, ..Self::default() }
+        Self { is_for_renewals: true, ..Self::default() }
     }
 
     /// Gives a call a seat, unless it is to go alone.
@@ -204,14 +199,16 @@ impl Combiner {
         let now = Instant::now();
         let mut batches = Vec::new();
         let mut state = self.state.lock();
-        state.young.retain(|(_, left_at)| now < *left_at + self.linger);
+        let open = state.open_batches.len().clamp(1, CONNECTIONS_MAX) as u32;
+        let linger = if self.is_for_renewals { open * RENEWAL_LINGER } else { LINGER };
+        state.young.retain(|(_, left_at)| now < *left_at + linger);
         let room_at = loop {
             if state.queue.is_empty() {
                 break None;
             }
             // A full batch gains nothing by waiting.
             if state.young.len() >= YOUNG_MAX && state.queue.len() < OPERATIONS_MAX {
-                break Some(state.young[0].1 + self.linger);
+                break Some(state.young[0].1 + linger);
             }
             let mut seats = state.next_request();
             if seats.is_empty() {

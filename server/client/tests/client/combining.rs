@@ -433,3 +433,35 @@ async fn renewals_get_past_a_gateway_that_fails_batches() {
         assert!(!shared(&fake).is_empty());
     }
 }
+
+#[tokio::test]
+async fn the_late_answer_to_a_batch_renews_its_locks() {
+    let (opener, gate) = watch::channel(false);
+    let handler = move |received: &Received| match received.path() {
+        BATCH => {
+            let (reply, mut gate) = (served(received), gate.clone());
+            Reply::Later(Box::pin(async move {
+                gate.wait_for(|is_open| *is_open).await.map_or(Reply::Silence, |_| reply)
+            }))
+        }
+        RENEW => Reply::Silence,
+        _ => Reply::grant(received, TOKEN, VALID_MS),
+    };
+    let fake = Fake::start(handler).await.expect("a port");
+    let grant = client_of(&fake).acquire("a").ttl(HOUR).grant().await.expect("a grant");
+    let hurried = builder(&fake).attempt_timeout(Duration::from_millis(50));
+    let client = hurried.build().expect("legal settings");
+    let renewer = |_| Renewer::for_grant(&client, &grant).expect("a renewer");
+    let mut renewers = Vec::from_iter((0..CALLS).map(renewer));
+    // By the end of the second attempts, the first batches are well past the limit of an attempt.
+    for _ in 0..2 {
+        let renewals = join_all(renewers.iter_mut().map(Renewer::renew)).await;
+        assert!(renewals.iter().all(|it| matches!(it, Renewal::Failed(_))));
+    }
+
+    opener.send_replace(true);
+    let last = renewers.last_mut().expect("there are some");
+    let renewed = async { while !matches!(last.renew().await, Renewal::Confirmed(_)) {} };
+    timeout(TIMEOUT, renewed).await.expect("the answer counts");
+    assert!(shared(&fake).len() < CALLS, "no later batch has renewed it");
+}
