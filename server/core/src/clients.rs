@@ -2,6 +2,7 @@
 
 use crate::cow_map::CowMap;
 use crate::name::Owner;
+use std::cmp::Ordering;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -47,12 +48,12 @@ impl Clients {
     }
 
     fn entry(&self, owner: &Owner) -> Option<&(Key, Client)> {
-        let wanted = (owner.client.checksum(), owner);
-        self.0.get_by(|(checksum, stored)| (*checksum, &**stored).cmp(&wanted))
+        self.0.get_by(compare_with(owner))
     }
 
     pub(crate) fn get_or_default(&mut self, owner: &Arc<Owner>) -> (&Arc<Owner>, &mut Client) {
-        let ((_, owner), client) = self.0.get_or_default(&key(owner.clone()));
+        let ((_, owner), client) =
+            self.0.get_or_default_by(compare_with(owner), || key(owner.clone()));
         (owner, client)
     }
 
@@ -62,6 +63,15 @@ impl Clients {
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&Arc<Owner>, &Client)> {
         self.0.iter().map(|((_, owner), client)| (owner, client))
+    }
+}
+
+/// Most searches are for the stored copy of an owner, whose address spares a comparison of the names.
+fn compare_with(owner: &Owner) -> impl Fn(&Key) -> Ordering {
+    let wanted = (owner.client.checksum(), owner);
+    move |(checksum, stored)| match std::ptr::eq(&**stored, owner) {
+        true => Ordering::Equal,
+        false => (*checksum, &**stored).cmp(&wanted),
     }
 }
 

@@ -90,8 +90,20 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
     where
         V: Default,
     {
-        let found = self.find(key);
-        let place = found.unwrap_or_else(|gap| self.insert_at(gap, key.clone(), V::default()));
+        self.get_or_default_by(|stored| stored.cmp(key), || key.clone())
+    }
+
+    /// The same, with a search like that of [`Self::get_by`].
+    pub(crate) fn get_or_default_by(
+        &mut self,
+        compare: impl Fn(&K) -> Ordering,
+        key: impl FnOnce() -> K,
+    ) -> (&K, &mut V)
+    where
+        V: Default,
+    {
+        let found = self.find_by(compare);
+        let place = found.unwrap_or_else(|gap| self.insert_at(gap, key(), V::default()));
         self.entry_mut(place)
     }
 
@@ -193,10 +205,12 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
     /// one.
     fn find_by(&self, compare: impl Fn(&K) -> Ordering) -> Result<Place, Place> {
         let Some(last) = self.chunks.last() else { return Err((0, 0)) };
-        // Skip the search if the key is above all others. That is common, because tokens, tickets
+        // Skip the search if no other key is higher. That is common, because tokens, tickets
         // and the rows of a snapshot are inserted in ascending order.
-        if last.last().is_some_and(|(highest, _)| compare(highest).is_lt()) {
-            return Err((self.bounds.len(), last.len()));
+        match last.last().map(|(highest, _)| compare(highest)) {
+            Some(Ordering::Less) => return Err((self.bounds.len(), last.len())),
+            Some(Ordering::Equal) => return Ok((self.bounds.len(), last.len() - 1)),
+            _ => {}
         }
         let chunk = self.count_leading(&self.bounds, |bound| compare(bound).is_le());
         let entries = &self.chunks[chunk];

@@ -7,7 +7,7 @@ use crate::name::ResourceName;
 use crate::outcome::{EventKind, Grant, GrantRecord, Outcome, Refusal};
 use crate::principals::Used;
 use crate::row::{EndedWhat, LostGrant};
-use crate::state::{Item, Lease};
+use crate::state::{Item, Lease, Request, RequestKey};
 use std::sync::Arc;
 
 impl Step<'_> {
@@ -115,7 +115,8 @@ impl Step<'_> {
         how: EndedHow,
     ) {
         let Some(id) = id else { return };
-        let Some(fingerprint) = self.forget_live(owner, id) else { return };
+        let request = self.state.requests.get(&RequestKey::new(owner.clone(), id.clone()));
+        let Some(&Request::Live { fingerprint, .. }) = request else { return };
         let what = EndedWhat::Request { owner: owner.clone(), id: id.clone(), fingerprint, token };
         self.remember_ended(how, what);
     }

@@ -5,6 +5,7 @@ use crate::clients::Client;
 use crate::command::{Acquire, Basis, Command, EndedHow, Mode};
 use crate::fnv::Fnv;
 use crate::ids::Token;
+use crate::limits::Limits;
 use crate::machine::Step;
 use crate::name::{Owner, RequestId};
 use crate::outcome::{Outcome, Refusal};
@@ -120,16 +121,13 @@ impl Step<'_> {
         }
     }
 
-    /// Forgets the id of a waiting or granted request. Returns the request's fingerprint, or `None`
-    /// if there was no such request.
-    pub(crate) fn forget_live(&mut self, owner: &Arc<Owner>, id: &RequestId) -> Option<u64> {
+    /// Forgets the id of a waiting or granted request, if there is one.
+    pub(crate) fn forget_live(&mut self, owner: &Arc<Owner>, id: &RequestId) {
         let key = RequestKey::new(owner.clone(), id.clone());
-        let Some(Request::Live { fingerprint, .. }) = self.state.requests.get(&key).copied() else {
-            return None;
-        };
-        self.state.requests.remove(&key);
-        self.state.change_client(owner, |client| client.requests -= 1);
-        Some(fingerprint)
+        let is_live = |request: &Request| matches!(request, Request::Live { .. });
+        if self.state.requests.remove_if(&key, is_live).is_some() {
+            self.state.change_client(owner, |client| client.requests -= 1);
+        }
     }
 
     /// Remembers an ended request or lease, and forgets the oldest ones if a limit is exceeded.
@@ -142,8 +140,11 @@ impl Step<'_> {
         match &what {
             EndedWhat::Request { owner, id, .. } => {
                 let key = RequestKey::new(owner.clone(), id.clone());
-                self.state.requests.insert(key, Request::Ended(seq));
-                self.state.change_client(owner, |client| client.ended.push_back(seq));
+                let before = self.state.requests.insert(key, Request::Ended(seq));
+                self.state.change_client(owner, |client| {
+                    client.requests -= u32::from(matches!(before, Some(Request::Live { .. })));
+                    client.ended.push_back(seq);
+                });
             }
             EndedWhat::Lease { id } => {
                 self.state.ended_leases.insert(*id, seq);
@@ -176,16 +177,15 @@ impl Step<'_> {
     /// Forgets the oldest record of `owner` and that of the cluster, each if it exceeds its limit.
     /// Of the owner's records, only those up to the number `unspared` can go.
     fn evict_oldest(&mut self, owner: Option<&Arc<Owner>>, unspared: u64) {
-        let limits = self.state.limits.clone();
+        let Limits { client_ended_max, ended_max, .. } = *self.state.limits;
         let of_client = owner.and_then(|owner| self.state.clients.get(owner));
-        let too_many =
-            of_client.filter(|client| client.ended.len() > limits.client_ended_max as usize);
+        let too_many = of_client.filter(|client| client.ended.len() > client_ended_max as usize);
         if let Some(oldest) = too_many.and_then(|client| client.ended.front().copied())
             && oldest <= unspared
         {
             self.forget_ended(oldest);
         }
-        if self.state.ended.len() as u64 > limits.ended_max
+        if self.state.ended.len() as u64 > ended_max
             && let Some(oldest) = self.state.ended.first().map(|(seq, _)| *seq)
         {
             self.forget_ended(oldest);
@@ -198,7 +198,8 @@ impl Step<'_> {
             EndedWhat::Request { owner, id, .. } => {
                 self.state.requests.remove(&RequestKey::new(owner.clone(), id.clone()));
                 self.state.change_client(owner, |Client { ended, .. }| {
-                    if let Ok(at) = ended.binary_search(&seq) {
+                    // It is nearly always the oldest.
+                    if let Some(at) = ended.iter().position(|other| *other == seq) {
                         ended.remove(at);
                     }
                 });

@@ -162,6 +162,7 @@ impl RequestKey {
 }
 
 impl Ord for RequestKey {
+    #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
         // The state stores each owner once, so equal owners are usually the same allocation, and we
         // can skip comparing their texts.
