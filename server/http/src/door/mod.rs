@@ -23,6 +23,7 @@ use leasehold_convert::ApiError;
 use leasehold_node::{Call, Failure};
 use leasehold_wire::api::{AuthMode, Code};
 use std::panic::AssertUnwindSafe;
+use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -111,7 +112,7 @@ pub(crate) async fn enter<'a, Page: Future<Output = Answered>>(
         _ => None,
     };
     let in_flight = app.bounds.on_body(route, head.uri.path(), needs_leader, forwarded);
-    let _in_flight = deadline::keep(request, in_flight).await?;
+    let _in_flight = deadline::keep(request, pin!(in_flight)).await?;
     let handled = async {
         match row.handler {
             Handler::Api(handler) => {
@@ -166,7 +167,7 @@ async fn handle(
             Relayed::Here { may_have_run: earlier } => may_have_run = earlier,
         }
     }
-    let answered = deadline::keep(request, handler.handle(app, request)).await;
+    let answered = deadline::keep(request, pin!(handler.handle(app, request))).await;
     answered.map_err(|error| {
         if may_have_run { forward::keep_outcome_unknown(request, error) } else { error }
     })

@@ -24,6 +24,7 @@ use leasehold_wire::api::parse::without_bom;
 use leasehold_wire::api::{self, BatchResult, Code, Invalid, Operation};
 use serde::Deserialize;
 use serde_json::value::RawValue;
+use std::pin::pin;
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
@@ -54,17 +55,22 @@ pub(super) async fn post(app: &App, batch: &Request<'_>, operations: &[&RawValue
         return Err(Failure::NoLeader.into());
     }
     let routes = Routes::new(app, batch.route);
-    app.node.expect_batch();
-    let started = operations.iter().map(|text| serve(app, batch, &routes, text.get()));
-    let mut ended = side_by_side(started).await;
+    // Boxed, because each move of such a future would copy kilobytes.
+    let started = operations.iter().map(|text| Box::pin(serve(app, batch, &routes, text.get())));
+    let mut ended = side_by_side(started, app.node.expect_batch()).await;
 
     // Nothing is awaited from here on, so a client that hangs up has got all grants or none.
     let results = ended.iter_mut().map(|part| part.conclude(app, batch.call)).collect();
     Ok(Answer::json(&api::BatchResults::new(results)).at(app.node.revision()))
 }
 
-/// Like `join_all`, but lets other tasks run while it starts the futures.
-async fn side_by_side<F: Future>(futures: impl ExactSizeIterator<Item = F>) -> Vec<F::Output> {
+/// Like `join_all`, but lets other tasks run while it starts the futures. It drops `starting` before any
+/// other task runs.
+async fn side_by_side<F: Future>(
+    futures: impl ExactSizeIterator<Item = F>,
+    starting: impl Sized,
+) -> Vec<F::Output> {
+    let mut starting = Some(starting);
     let mut outputs = Vec::with_capacity(futures.len());
     let mut running = FuturesOrdered::new();
     let mut turn_began = Instant::now();
@@ -72,10 +78,12 @@ async fn side_by_side<F: Future>(futures: impl ExactSizeIterator<Item = F>) -> V
         running.push_back(future);
         outputs.extend(running.next().now_or_never().flatten());
         if turn_began.elapsed() > TURN {
+            drop(starting.take());
             tokio::task::yield_now().await;
             turn_began = Instant::now();
         }
     }
+    drop(starting);
     while let Some(output) = running.next().await {
         outputs.push(output);
     }
@@ -119,7 +127,7 @@ impl Routes {
 
 /// An operation that has ended, and waits for the others.
 struct Part<'a> {
-    outcome: Result<Done, BatchResult<'static>>,
+    outcome: Result<Done, Box<BatchResult<'static>>>,
     /// Dropping them reports a hang-up.
     records: Option<(Span<'a>, Timer<'a>)>,
 }
@@ -142,7 +150,7 @@ async fn serve<'a>(app: &'a App, batch: &Request<'_>, routes: &'a Routes, text: 
     span.describe(&request);
 
     let outcome = run(app, &mut request, parsed).await;
-    let outcome = outcome.map_err(|error| refuse(app, &request, &asked, error));
+    let outcome = outcome.map_err(|error| Box::new(refuse(app, &request, &asked, error)));
     Part { outcome, records: Some((span, timer)) }
 }
 
@@ -168,7 +176,7 @@ async fn run(
         request.call.deadline = Some(request.call.received + request::timeout("timeout_ms", ms)?);
     }
     let request = &*request;
-    deadline::keep(request, run_verb(app, request, raw.shaped()?)).await
+    deadline::keep(request, pin!(run_verb(app, request, raw.shaped()?))).await
 }
 
 async fn run_verb(
@@ -226,7 +234,7 @@ impl Part<'_> {
     fn conclude(&mut self, app: &App, call: Call) -> BatchResult<'_> {
         let (result, token) = match &mut self.outcome {
             Ok(done) => done.hand_out(app, call),
-            Err(result) => (result.clone(), None),
+            Err(result) => (BatchResult::clone(result), None),
         };
         let Some((span, timer)) = self.records.take() else { return result };
         if result.status == BatchResult::CONTINUE_ALONE {

@@ -3,6 +3,7 @@
 use crate::request::{Request, TIMEOUT};
 use leasehold_convert::{ApiError, problem};
 use leasehold_node::Failure;
+use std::pin::Pin;
 use std::time::{Duration, Instant};
 
 /// Time for a more exact answer that is begun at the deadline, such as `wait_timeout`.
@@ -16,10 +17,12 @@ pub(crate) async fn overdue(deadline: Option<Instant>) {
     }
 }
 
-/// Drops `work` when it is overdue, exactly as a hang-up of the client does.
+/// Gives `work` up when it is overdue. The caller then drops it, exactly as a hang-up of the client does.
+///
+/// The caller pins the work, which may be large, because this future would otherwise hold it twice.
 pub(crate) async fn keep<T>(
     request: &Request<'_>,
-    work: impl Future<Output = Result<T, ApiError>>,
+    work: Pin<&mut impl Future<Output = Result<T, ApiError>>>,
 ) -> Result<T, ApiError> {
     tokio::select! {
         biased;

@@ -89,13 +89,14 @@ impl Node {
         let mut asked = Request::of(domain);
         let check = || {
             let table = self.table();
+            let is_known = table.remembers(&request);
             asked = Request {
-                exempt: is_repeat(&table, &request),
+                exempt: is_known && is_repeat(&table, &request),
                 can_only_queue: request.wait && table.is_held(&request.resource),
                 after_releases: sent.is_in_batch(),
                 ..gate_request(&table, domain, call)
             };
-            self.check_from_memory(table, call, &request, sent)
+            self.check_from_memory(table, call, &request, sent, is_known)
         };
         let counted = self.count_in(call, check).await;
         let counted = counted.map_err(|failure| self.add_retry(failure, &request, sent.wait()))?;
@@ -117,11 +118,12 @@ impl Node {
         call: Call,
         request: &Acquire,
         sent: Sent,
+        is_known: bool,
     ) -> Result<QuotaCheck, Failure> {
         let leader = &self.inner.leader;
         // An earlier operation of a batch may free the lock. A repeat may own it, or must learn that
         // its grant ended.
-        let may_refuse_from_memory = !sent.is_in_batch() && !table.remembers(request);
+        let may_refuse_from_memory = !sent.is_in_batch() && !is_known;
         if may_refuse_from_memory && let Some(refusal) = table.sure_refusal(request) {
             drop(table);
             return Err(self.explain(refusal));

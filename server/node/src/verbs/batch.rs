@@ -145,9 +145,11 @@ impl Node {
         Ok(AtRevision { value: results, revision })
     }
 
-    /// Lets the operations that this thread starts next share their log entry.
-    pub fn expect_batch(&self) {
-        self.batcher().expect_company();
+    /// Lets the operations that this thread starts next share their log entry, which leaves when the
+    /// result is dropped. Drop it before the next `await`, or other requests would wait for it too.
+    #[must_use]
+    pub fn expect_batch(&self) -> impl Sized + use<> {
+        self.batcher().expect_company()
     }
 
     /// The renewals that can go first, and those of the others that can go last.

@@ -31,20 +31,27 @@ impl Batcher {
         if !self.is_busy.load(Ordering::Relaxed) {
             return self.kick();
         }
+        if let Some(gathering) = self.begin_gathering() {
+            runtime::spawn(gathering.run());
+        }
+    }
+
+    /// Announces that this thread is about to queue several commands. They wait for each other, even
+    /// if the last batch had only one command, and are handed over as soon as the result is dropped.
+    pub(crate) fn expect_company(self: &Arc<Self>) -> impl Sized + use<> {
+        self.is_busy.store(true, Ordering::Relaxed);
+        self.begin_gathering()
+    }
+
+    /// `None` if this thread is gathering already.
+    fn begin_gathering(self: &Arc<Self>) -> Option<Gathering> {
         let thread = thread::current().id();
         let mut gathering = self.gathering.lock();
         if gathering.contains(&thread) {
-            return;
+            return None;
         }
         gathering.push(thread);
-        drop(gathering);
-        runtime::spawn(Gathering { batcher: self.clone(), thread }.run());
-    }
-
-    /// Announces that several commands are about to be queued. The first of them then waits for the
-    /// others, even if the last batch had only one command.
-    pub(crate) fn expect_company(&self) {
-        self.is_busy.store(true, Ordering::Relaxed);
+        Some(Gathering { batcher: self.clone(), thread })
     }
 
     /// Hands over the next batch after one has finished, unless a thread is still gathering
