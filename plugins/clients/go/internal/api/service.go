@@ -3,10 +3,8 @@ package api
 
 import (
 	"context"
-	"encoding/binary"
-	"encoding/hex"
+	"crypto/rand"
 	"math"
-	"math/rand/v2"
 	"time"
 
 	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/clock"
@@ -80,10 +78,23 @@ func (m Millis) Duration() time.Duration {
 	return time.Duration(min(max(m, 0), ToMillis(Forever))) * time.Millisecond
 }
 
-// NewID returns 128 bits of a generator that the runtime seeds from the system.
+// NewID returns 22 letters and digits, which have 130 random bits. A node stores an id of that
+// length without an allocation. An id that began with a hyphen would pass for a flag.
 func NewID() string {
-	var bits [16]byte
-	binary.BigEndian.PutUint64(bits[:8], rand.Uint64())
-	binary.BigEndian.PutUint64(bits[8:], rand.Uint64())
-	return hex.EncodeToString(bits[:])
+	const length = 22
+	const alphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789"
+	id := make([]byte, 0, length)
+	for len(id) < length {
+		var random [32]byte
+		if _, err := rand.Read(random[:]); err != nil {
+			panic(err) // From Go 1.24 on, package crypto/rand ends the program itself.
+		}
+		for _, bits := range random {
+			// Leaving two of 64 values out keeps all characters equally likely.
+			if index := int(bits % 64); index < len(alphabet) && len(id) < length {
+				id = append(id, alphabet[index])
+			}
+		}
+	}
+	return string(id)
 }

@@ -1,6 +1,5 @@
 // One request for a lock, from its first attempt to its grant or its clean-up.
 
-import { randomUUID } from "node:crypto";
 import { now, steadyNow } from "../clock.js";
 import { Denied, NotAcquired, Unavailable } from "../errors.js";
 import { type Logger, quote } from "../log.js";
@@ -17,6 +16,7 @@ import {
   releaseRequest,
   withdrawRequest,
 } from "./protocol.js";
+import { newRequestId } from "./request-id.js";
 import { type CallLimits, type Transport, withRoomForRetry } from "./transport.js";
 import { WAITING_TURNS_MAX } from "./turns.js";
 
@@ -41,7 +41,7 @@ export class Acquisition {
   readonly #request: LockRequest;
   readonly #clientId: string;
   readonly #waitEnds: number;
-  #requestId = randomUUID();
+  #requestId = newRequestId();
   #isLastPart = true;
   /** A waiter takes no turn, because it could keep the turn for as long as its lock is held. */
   #isWaiter = false;
@@ -187,7 +187,7 @@ export class Acquisition {
   async #prepareRepeat(refusal: NotAcquired, signal: AbortSignal): Promise<void> {
     switch (refusal.code) {
       case "grant_ended":
-        this.#requestId = randomUUID();
+        this.#requestId = newRequestId();
         this.#sendsInDoubt = 0;
         break;
       case "wait_timeout":
