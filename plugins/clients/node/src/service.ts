@@ -4,6 +4,8 @@ import type { Instant } from "./clock.js";
 import { LeaseholdError, NotAcquired, type Problem, Unavailable } from "./errors.js";
 import type { Guard } from "./guard.js";
 
+/** A node that works answers sooner, even through an election. */
+export const ATTEMPT_MAX_MS = 5000;
 /** The keeper and the combiner each keep at most so many requests open. */
 export const CONNECTIONS_MAX = 64;
 /** So long after a refused batch, the keeper and the combiner try again. */

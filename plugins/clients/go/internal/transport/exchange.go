@@ -42,6 +42,8 @@ type trip struct {
 	wasStale bool
 	// wasForwarded is set if the server does not lead.
 	wasForwarded bool
+	// leaderAge is the header in which the answer to a probe says when the leader last changed.
+	leaderAge string
 }
 
 // exchange sends the call once. It accepts only Leasehold's answer to this very request.
@@ -51,8 +53,8 @@ func (s *server) exchange(ctx context.Context, c *call, timeout time.Duration) (
 	defer hangUp(nil)
 	timer := afterTimeout(wait+timeout, func() { hangUp(errTimeout) })
 	defer timer.Stop()
-	if wait > 0 && s.prober != nil {
-		s.prober.add(c, hangUp)
+	if s.prober != nil && !c.isProbe {
+		s.prober.add(c, openAttempt{hangUp: hangUp, isWait: wait > 0})
 		defer s.prober.remove(c)
 	}
 
@@ -72,6 +74,10 @@ func (s *server) exchange(ctx context.Context, c *call, timeout time.Duration) (
 	header, err := s.roundTrip(request, c)
 	result := connection.trip()
 	result.wasForwarded = header.Get("Leasehold-Leader") != ""
+	result.leaderAge = header.Get("Leasehold-Leader-Age-Ms")
+	if s.prober != nil && header != nil {
+		s.prober.noteAnswer()
+	}
 	if err == nil {
 		return result, nil
 	}

@@ -18,6 +18,8 @@ var (
 		"check any proxy or cache between the client and the server")
 	// It is not context.DeadlineExceeded, which callers take for their own deadline.
 	errTimeout = errors.New("no answer from the server in time")
+	// It ends an attempt before its time-out, and has the same effect.
+	errLeaderChanged = errors.New("no answer from the server, and the leader has changed")
 	// It stands for a 407, with which a proxy passes nothing on.
 	errProxyLogin = errors.New("the proxy refuses the login with HTTP 407")
 	errNoTLS      = errors.New("the port does not speak TLS, so use http:// in place of https://")

@@ -23,6 +23,8 @@ type call struct {
 	mayBeUnknown bool
 	// isBatch is set for a batch of the keeper or the combiner.
 	isBatch bool
+	// isProbe is set for a request of a prober, which no prober watches.
+	isProbe bool
 	// overdue is nil except for a request of the keeper, which stays open after its time-out.
 	overdue *overdueWatch
 	// lock is set for an acquire and for a guard's release, and verb if the call may join a batch.

@@ -31,9 +31,6 @@ func newServer(base *url.URL, config Config) *server {
 	if config.Wrap != nil {
 		s.roundTripper = config.Wrap(s.connections)
 	}
-	if len(config.Servers) > 1 {
-		s.prober = newProber(s)
-	}
 	return s
 }
 

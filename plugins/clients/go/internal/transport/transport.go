@@ -86,6 +86,9 @@ func New(config Config) (*Transport, error) {
 		if server.roundTripper == nil {
 			return nil, errors.New("WrapTransport has returned nil")
 		}
+		if len(config.Servers) > 1 {
+			server.prober = newProber(t, server)
+		}
 		t.servers = append(t.servers, server)
 	}
 	if config.Combines {
@@ -217,6 +220,15 @@ func (t *Transport) preferred() *server {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.servers[t.current]
+}
+
+// moveTo prefers another server, unless the transport has left the first one already.
+func (t *Transport) moveTo(from, to *server) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.servers[t.current] == from {
+		t.current = slices.Index(t.servers, to)
+	}
 }
 
 // moveOn leaves a server that has failed or does not lead. It prefers the next server that has not

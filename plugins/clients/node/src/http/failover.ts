@@ -37,6 +37,11 @@ export class Failover {
     if (!isLeader) this.#moveOnFrom(server);
   }
 
+  /** Prefers another server, unless the client has left the first one already. */
+  moveTo(from: Server, to: Server): void {
+    if (this.#current === from) this.#current = to;
+  }
+
   /** Takes the next server that has not failed of late, or else the one whose failure is oldest. */
   #moveOnFrom(server: Server): void {
     if (this.#current !== server) return;

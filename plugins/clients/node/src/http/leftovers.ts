@@ -5,9 +5,9 @@
 import { withoutCaller } from "../context.js";
 import { messageOf } from "../errors.js";
 import { type Logger, quote } from "../log.js";
-import { isDefinite, showsNoGrant } from "../service.js";
+import { ATTEMPT_MAX_MS, isDefinite, showsNoGrant } from "../service.js";
 import { sleep } from "../timers.js";
-import { ATTEMPT_MAX_MS, type CallLimits, withRoomForRetry } from "./transport.js";
+import { type CallLimits, withRoomForRetry } from "./transport.js";
 
 /** It bounds the memory of a long outage. Further grants are left to their TTL. */
 export const LEFTOVERS_MAX = 10_000;

@@ -4,24 +4,13 @@ import http from "node:http";
 import https from "node:https";
 import type { SecureContextOptions } from "node:tls";
 import { urlToHttpOptions } from "node:url";
-import { withoutCaller } from "../context.js";
-import { startTimer } from "../timers.js";
 import { Addresses } from "./addresses.js";
 import { Exchange, type HttpRequest } from "./exchange.js";
-import { AttemptFailure } from "./failure.js";
 import type { HttpProxy } from "./settings.js";
 import { type DialOptions, TunnelAgent } from "./tunnel.js";
 
 /** Only idle connections are limited, so that waiters cannot take the last one from a renewal. */
 const IDLE_MAX = 64;
-/** A probe's pause and its time-out. Both fit into the 3 s that a place outlives its node. */
-const PROBE_MS = 1000;
-const PROBE: HttpRequest = {
-  path: "/livez",
-  waitMs: 0,
-  timeoutMs: PROBE_MS,
-  isUrgent: true,
-};
 
 export class Server {
   readonly url: string;
@@ -31,8 +20,6 @@ export class Server {
   readonly #proxyHeaders: http.OutgoingHttpHeaders | undefined;
   readonly #customHeaders: http.OutgoingHttpHeaders;
   readonly #addresses = new Addresses();
-  readonly #waits = new Set<Exchange>();
-  #isProbing = false;
   #drops = 0;
 
   constructor(
@@ -83,31 +70,6 @@ export class Server {
 
   closeIdleConnections(): void {
     for (const socket of Object.values(this.#agent.freeSockets).flat()) socket?.destroy();
-  }
-
-  /** A wait is silent, and so is a frozen server. One probe tells them apart for all waits. */
-  failIfFrozen(wait: Exchange): void {
-    const forget = () => this.#waits.delete(wait);
-    this.#waits.add(wait);
-    wait.response.then(forget, forget);
-    if (!this.#isProbing) withoutCaller(() => this.#scheduleProbe());
-  }
-
-  #scheduleProbe(): void {
-    this.#isProbing = this.#waits.size > 0;
-    if (this.#isProbing) startTimer(PROBE_MS, () => void this.#probe(), { isBackground: true });
-  }
-
-  async #probe(): Promise<void> {
-    try {
-      if (this.#waits.size > 0) await this.send(PROBE).response;
-    } catch (error) {
-      // A server that fails in another way ends its waits by itself.
-      if (error instanceof AttemptFailure && error.kind === "timeout") {
-        for (const wait of this.#waits) wait.fail(error);
-      }
-    }
-    this.#scheduleProbe();
   }
 }
 

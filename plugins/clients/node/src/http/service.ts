@@ -6,6 +6,7 @@ import { LeaseholdError, messageOf, Unavailable } from "../errors.js";
 import { type Logger, quote } from "../log.js";
 import { callTimeoutMs, type ClientOptions } from "../options.js";
 import {
+  ATTEMPT_MAX_MS,
   type AttemptLimits,
   type Grant,
   type GrantId,
@@ -32,7 +33,7 @@ import {
 } from "./protocol.js";
 import { Server } from "./server.js";
 import { given, readCredential, readHeaders, readProxy, readServers, readTls } from "./settings.js";
-import { ATTEMPT_MAX_MS, type CallLimits, Transport, withRoomForRetry } from "./transport.js";
+import { type CallLimits, Transport, withRoomForRetry } from "./transport.js";
 
 /** Each clean-up takes a connection. This is enough for a thousand waits that are cancelled together. */
 const CLEAN_UPS_MAX = 1024;

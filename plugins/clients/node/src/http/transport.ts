@@ -16,18 +16,23 @@ import { randomUUID } from "node:crypto";
 import { now, steadyNow } from "../clock.js";
 import { type Problem, Unavailable } from "../errors.js";
 import type { Logger } from "../log.js";
-import { type AttemptLimits, detailOf, lastingErrors, saysPolicyHasFailed } from "../service.js";
+import {
+  ATTEMPT_MAX_MS,
+  type AttemptLimits,
+  detailOf,
+  lastingErrors,
+  saysPolicyHasFailed,
+} from "../service.js";
 import { sleep } from "../timers.js";
 import type { Credential } from "./credential.js";
 import type { Exchange, HttpRequest } from "./exchange.js";
 import { Failover } from "./failover.js";
 import { AttemptFailure } from "./failure.js";
+import { Prober } from "./prober.js";
 import { type Answer, type ApiRequest, readAnswer, refusalError } from "./protocol.js";
 import type { Server } from "./server.js";
 import { Turns } from "./turns.js";
 
-/** A node that works answers sooner, even through an election. */
-export const ATTEMPT_MAX_MS = 5000;
 /** With several servers the time-out starts short, so that a frozen one leaves time for others. */
 const ATTEMPT_FIRST_MS = 1000;
 /** An attempt just before the deadline still has time for a round trip. */
@@ -78,6 +83,8 @@ export type Tried<T> = { server: Server; credential: string; answer: Answer<T> |
 export class Transport {
   readonly turns = new Turns();
   readonly #failover: Failover;
+  /** It is empty if there is no other server to turn to. */
+  readonly #probers = new Map<Server, Prober>();
   readonly #credential: Credential;
   readonly #log: Logger;
   /**
@@ -88,6 +95,9 @@ export class Transport {
 
   constructor(servers: readonly Server[], credential: Credential, log: Logger) {
     this.#failover = new Failover(servers, log);
+    for (const server of servers.length > 1 ? servers : []) {
+      this.#probers.set(server, new Prober(server, this.#failover, this.#probers));
+    }
     this.#credential = credential;
     this.#log = log;
   }
@@ -172,7 +182,7 @@ export class Transport {
     // An earlier start of the validity is safe, and a later one is not.
     const sent = now();
     const exchange = server.send(toHttp(request, call, ms, credential, correlationId));
-    if (request.waitMs && this.#failover.servers.length > 1) server.failIfFrozen(exchange);
+    this.#probers.get(server)?.watch(exchange, Boolean(request.waitMs));
     if (call.limits) this.#outlastTimeout(server, exchange, call.limits);
     try {
       const response = await exchange.response;
