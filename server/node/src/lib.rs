@@ -66,6 +66,7 @@ pub use metrics::{EndedWait, Ending, LogStage, Metrics};
 pub use node::Node;
 pub use previous_reader::{FindReaders, PreviousReader};
 pub use runtime::dates::{date_of, stamp_of};
+pub use runtime::polling::allow_polling;
 pub use runtime::record_clock::{ClockJump, JumpEffect};
 pub use stale::{LostLease, StaleObserver, StaleUse};
 pub use status::{NetworkStatus, NodeStatus, RaftState};

@@ -8,6 +8,7 @@ pub(crate) mod dates;
 pub(crate) mod for_raft;
 pub(crate) mod held;
 pub(crate) mod inline;
+pub(crate) mod polling;
 pub(crate) mod record_clock;
 
 use futures_util::future::BoxFuture;

@@ -6,11 +6,12 @@
 //! | [`log`] | output that never waits for its reader |
 //! | [`init`] | signals and orphans |
 //! | [`systemd`] | notifications, the watchdog, priorities in the journal |
-//! | [`descriptors`], [`memory`] | the limits of the process |
+//! | [`cores`], [`descriptors`], [`memory`] | the limits of the process |
 //! | [`owner`] | the owner and the mode of new files |
 //! | [`exit`] | exit codes |
 //! | `platform` | the calls that differ between Linux and other systems |
 
+pub mod cores;
 pub mod data_dir;
 pub mod descriptors;
 pub mod duration;

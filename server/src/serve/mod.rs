@@ -84,6 +84,9 @@ pub fn main_knowing(given: &ArgMatches, commands: u16, started: fn(Node)) -> Exi
     platform::warn_of_limits();
     leasehold_process::owner::keep_new_files_private(&settings.node.dir);
     leasehold_process::memory::avoid_huge_pages();
+    if leasehold_process::cores::are_several_without_limit() {
+        leasehold_node::allow_polling();
+    }
     settings.http.connections_max = connections_possible(settings.http.connections_max);
     match tokio::runtime::Builder::new_multi_thread().enable_all().thread_name("node").build() {
         Ok(runtime) => {

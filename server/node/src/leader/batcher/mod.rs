@@ -199,6 +199,7 @@ impl Batcher {
     pub(crate) fn kick(self: &Arc<Self>) {
         debug_assert!(runtime::held::is_none(), "a kick under the lock of table or hub");
         runtime::inline::scope(|| self.hand_over_ready());
+        runtime::polling::stay_awake();
     }
 
     /// Pauses hand-overs until the guard is dropped; `None` if they are already paused.

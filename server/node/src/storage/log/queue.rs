@@ -69,6 +69,12 @@ struct Backlog {
     fault: Option<StorageFault>,
 }
 
+impl Backlog {
+    fn is_idle(&self) -> bool {
+        self.urgent == 0 && !self.closed
+    }
+}
+
 impl Queue {
     pub(super) fn push(&self, op: Op) -> Result<(), StorageFault> {
         let mut state = self.state.lock();
@@ -98,7 +104,7 @@ impl Queue {
     /// The wait ends after `timeout` at the latest, if one is given.
     pub(super) fn take(&self, into: &mut VecDeque<Queued>, timeout: Option<Duration>) -> bool {
         let mut state = self.state.lock();
-        let is_idle = |state: &mut Backlog| state.urgent == 0 && !state.closed;
+        let is_idle = |state: &mut Backlog| state.is_idle();
         match timeout {
             Some(timeout) => _ = self.ready.wait_while_for(&mut state, is_idle, timeout),
             None => self.ready.wait_while(&mut state, is_idle),
@@ -106,6 +112,11 @@ impl Queue {
         state.urgent = 0;
         into.append(&mut state.ops);
         state.closed
+    }
+
+    /// Whether [`Queue::take`] would wait.
+    pub(super) fn is_idle(&self) -> bool {
+        self.state.lock().is_idle()
     }
 
     pub(super) fn len(&self) -> usize {

@@ -7,6 +7,7 @@ use super::queue::{Op, Queue, Queued};
 use super::record::{self, Record};
 use super::{FILE, LogSetup, View};
 use crate::runtime::inline;
+use crate::runtime::polling::Waits;
 use crate::storage::fatal::{Sentinel, StorageFault};
 use crate::storage::wal::{Frame, Wal};
 use std::collections::VecDeque;
@@ -39,9 +40,13 @@ impl Writer {
     }
 
     fn write_until_closed(&mut self) -> Result<(), StorageFault> {
+        let mut waits = Waits::default();
         loop {
             let timeout = self.idle_timeout();
-            let is_closed = self.queue.take(&mut self.backlog, timeout);
+            let last_sync = *self.view.last_sync.lock();
+            let is_idle = || timeout.is_none() && self.queue.is_idle();
+            let take = || self.queue.take(&mut self.backlog, timeout);
+            let is_closed = waits.wait(last_sync, is_idle, take);
             if is_closed && self.backlog.is_empty() && !self.wal.is_rewriting() {
                 break;
             }

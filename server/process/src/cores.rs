@@ -1,0 +1,13 @@
+//! The processor cores that the process may use.
+
+use nix::unistd::{SysconfVar, sysconf};
+use std::thread::available_parallelism;
+
+/// Whether the machine has several cores, and neither a quota nor an affinity keeps the process from
+/// using all of them.
+#[must_use]
+pub fn are_several_without_limit() -> bool {
+    let usable = available_parallelism().map_or(1, usize::from);
+    let online = sysconf(SysconfVar::_NPROCESSORS_ONLN).ok().flatten();
+    usable > 1 && online.is_some_and(|online| usize::try_from(online) == Ok(usable))
+}
