@@ -6,7 +6,7 @@ use crate::validity::{Lost, State, Validity};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::watch;
+use tokio::sync::Notify;
 
 /// The client's view of whether a grant or lease is valid. Cheap to clone. It does not keep the
 /// lock and may outlive it.
@@ -14,12 +14,12 @@ use tokio::sync::watch;
 pub struct Belief {
     validity: Arc<Mutex<Validity>>,
     /// Wakes waiters when `validity` changes.
-    changes: watch::Sender<()>,
+    changes: Arc<Notify>,
 }
 
 impl Belief {
     pub(crate) fn new(validity: Validity) -> Self {
-        Self { validity: Arc::new(Mutex::new(validity)), changes: watch::Sender::new(()) }
+        Self { validity: Arc::new(Mutex::new(validity)), changes: Arc::default() }
     }
 
     /// The current state. Reads the clock, so it does not depend on a background task.
@@ -87,14 +87,14 @@ impl Belief {
         let before = validity.until();
         validity.settle(now);
         if validity.until() != before {
-            self.changes.send_replace(());
+            self.changes.notify_waiters();
         }
         look(&validity, now)
     }
 
     pub(crate) fn change(&self, change: impl FnOnce(&mut Validity, BootInstant)) {
         change(&mut self.validity.lock(), BootInstant::now());
-        self.changes.send_replace(());
+        self.changes.notify_waiters();
     }
 
     /// Runs `look` after each change, and at the instant that its last `Err` named.
@@ -102,16 +102,16 @@ impl Belief {
         &self,
         look: impl Fn(&Validity, BootInstant) -> Result<T, Option<BootInstant>>,
     ) -> T {
-        let mut changes = self.changes.subscribe();
         loop {
+            // Before the look, so that no change is missed.
+            let changed = self.changes.notified();
             let again_at = match self.look(&look) {
                 Ok(value) => return value,
                 Err(Some(again_at)) => again_at,
                 Err(None) => return std::future::pending().await,
             };
             tokio::select! {
-                // The sender is in `self`, so this cannot fail.
-                _ = changes.changed() => {}
+                () = changed => {}
                 () = timer::sleep_until(again_at) => {}
             }
         }

@@ -114,7 +114,7 @@ impl Guard {
             grant,
             belief,
             client: client.clone(),
-            keeper: runtime.spawn(keeper.run()).abort_handle(),
+            keeper: runtime.spawn(Box::new(keeper).run_soon()).abort_handle(),
             pending: client.inner.shutdown.pending(),
             lease,
             runtime,

@@ -28,7 +28,19 @@ pub(crate) struct Keeper {
 }
 
 impl Keeper {
-    pub(crate) async fn run(mut self) {
+    /// Most locks are released within moments, and then need none of the keeper's state and timers. So
+    /// it begins with a pause on the runtime's timer, unless something is due soon. That timer stands
+    /// still in a suspend, but the guard reads the clocks itself.
+    pub(crate) async fn run_soon(self: Box<Self>) {
+        let pause = BootInstant::JUMP_CHECK;
+        let has_time = |renewer: &Renewer| renewer.due.remaining() > 2 * pause;
+        if !self.has_max_hold && self.renewer.as_ref().is_none_or(has_time) {
+            _ = tokio::time::timeout(pause, self.client.inner.shutdown.begun()).await;
+        }
+        Box::pin(self.run()).await;
+    }
+
+    async fn run(mut self) {
         let lost = self.hold().await;
         if lost != Lost::Released {
             tracing::warn!(resource = self.resource, token = self.token, %lost, "a lock is lost");

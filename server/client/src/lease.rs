@@ -91,7 +91,7 @@ impl Client {
             OpenLease { client_id: self.client_id().into(), ttl_ms: ms(ttl), metadata: None };
         let opened = self.open_lease_raw(&body).await?;
         let valid_for = Duration::from_millis(opened.valid_for_ms);
-        let mut renewer = Renewer::for_lease(self, &opened)?;
+        let mut renewer = Renewer::for_lease(self, &opened);
         let shared = Arc::new(Shared {
             id: opened.lease_id,
             belief: Belief::new(Validity::new(opened.sent, valid_for)),

@@ -24,7 +24,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use leasehold_wire::api::batch::Verb;
-use leasehold_wire::api::{Code, Grant, LeaseOpened, Problem};
+use leasehold_wire::api::{Code, Grant, HexId, LeaseOpened, Problem};
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
@@ -84,14 +84,35 @@ impl Renewal {
     }
 }
 
+/// What a renewer renews. Most grants end before their first renewal, so it makes its calls late.
+#[derive(Debug)]
+enum Renewed {
+    Grant { resource: String, token: u64 },
+    Lease(HexId),
+}
+
+impl Renewed {
+    fn call(&self, client: &Client) -> Call {
+        let call = match self {
+            Self::Grant { resource, token } => client.renew_call(resource, *token, None),
+            Self::Lease(id) => client.keep_alive_call(*id),
+        };
+        call.expect("texts and numbers are valid JSON")
+    }
+
+    fn grant(&self) -> Option<(&str, u64)> {
+        match self {
+            Self::Grant { resource, token } => Some((resource, *token)),
+            Self::Lease(_) => None,
+        }
+    }
+}
+
 /// Schedules and sends the renewals of one grant or lease.
 #[derive(Debug)]
 pub struct Renewer {
     client: Client,
-    call: Call,
-    /// `None` for a lease.
-    token: Option<u64>,
-    resource: Option<String>,
+    renewed: Renewed,
     ttl: Duration,
     failures: u32,
     /// The first requests of attempts that have timed out.
@@ -105,29 +126,21 @@ pub struct Renewer {
 impl Renewer {
     /// A renewer for one grant.
     pub fn for_grant(client: &Client, grant: &Answer<Grant<'_>>) -> Result<Self, Error> {
-        let call = client.renew_call(&grant.resource, grant.token, None)?;
-        let token = Some(grant.token);
-        let resource = Some(grant.resource.to_string());
-        Ok(Self { token, resource, ..Self::new(client, call, grant.ttl_ms, grant.valid_until()) })
+        let renewed = Renewed::Grant { resource: grant.resource.to_string(), token: grant.token };
+        Ok(Self::new(client, renewed, grant.ttl_ms, grant.valid_until()))
     }
 
-    pub(crate) fn for_lease(
-        client: &Client,
-        lease: &Answer<LeaseOpened<'_>>,
-    ) -> Result<Self, Error> {
-        let call = client.keep_alive_call(lease.lease_id)?;
-        Ok(Self::new(client, call, lease.ttl_ms, lease.valid_until()))
+    pub(crate) fn for_lease(client: &Client, lease: &Answer<LeaseOpened<'_>>) -> Self {
+        Self::new(client, Renewed::Lease(lease.lease_id), lease.ttl_ms, lease.valid_until())
     }
 
-    fn new(client: &Client, call: Call, ttl_ms: u64, until: BootInstant) -> Self {
+    fn new(client: &Client, renewed: Renewed, ttl_ms: u64, until: BootInstant) -> Self {
         let ttl = Duration::from_millis(ttl_ms);
         let timeout = ttl.mul_f64(TIMEOUT_SHARE).max(Duration::from_millis(100));
         let due = next_due(until, ttl);
         Self {
             client: client.clone(),
-            call,
-            token: None,
-            resource: None,
+            renewed,
             ttl,
             failures: 0,
             overdue: JoinSet::new(),
@@ -138,8 +151,9 @@ impl Renewer {
 
     /// Makes one attempt and schedules the next.
     pub async fn renew(&mut self) -> Renewal {
+        let token = self.renewed.grant().map(|(_, token)| token);
         match self.attempt().await {
-            Ok(reply) if reply.draining_grants.iter().any(|it| Some(it.token) == self.token) => {
+            Ok(reply) if reply.draining_grants.iter().any(|it| Some(it.token) == token) => {
                 Renewal::Draining
             }
             Ok(reply) => {
@@ -179,8 +193,8 @@ impl Renewer {
     /// The first request of an attempt. After a failure it avoids the batches if it can, because a
     /// gateway may fail every batch in a way that looks like an outage.
     fn request(&self, choice: Choice, limit: Duration) -> BoxFuture<'static, Outcome> {
-        let (client, mut call) = (self.client.clone(), self.call.clone());
-        let (is_repeat, is_of_lease) = (self.failures > 0, self.token.is_none());
+        let (client, mut call) = (self.client.clone(), self.renewed.call(&self.client));
+        let (is_repeat, is_of_lease) = (self.failures > 0, self.renewed.grant().is_none());
         Box::pin(async move {
             let turns = &client.inner.turns;
             let repeat = is_repeat.then(|| turns.repeated_renewals.try_acquire().ok()).flatten();
@@ -237,7 +251,7 @@ impl Renewer {
             let hedge_at = Instant::now() + every;
             while let Ok(Some((asked, outcome))) = timeout_at(hedge_at, running.next()).await {
                 if is_hedged && outcome.is_ok() {
-                    servers.end_hedge(first, asked);
+                    servers.switch_to(first, asked);
                 }
                 if running.is_empty() || outcome.as_ref().err().is_none_or(is_about_the_lock) {
                     return outcome;
@@ -251,7 +265,7 @@ impl Renewer {
             let left = end.saturating_duration_since(Instant::now());
             let hedge = async move {
                 let _repeat = repeat;
-                let call = &self.call;
+                let call = &self.renewed.call(client);
                 (choice, client.once(call, choice, attempt_limit, left, &Done::read_renewal).await)
             };
             if !left.is_zero() {
@@ -274,7 +288,7 @@ impl Renewer {
                 renewal = next => renewal,
             };
             if let (Renewal::Failed(error), 1) = (&renewal, self.failures) {
-                let resource = self.resource.as_deref();
+                let resource = self.renewed.grant().map(|(resource, _)| resource);
                 tracing::warn!(
                     resource,
                     %error,
@@ -291,7 +305,7 @@ impl Renewer {
 
     /// Claims a grant on a lease with one renewal. The lease's renewer learns of any loss.
     pub(crate) async fn claim(self) {
-        if let Err(error) = self.client.run::<Extension>(self.call).await {
+        if let Err(error) = self.client.run::<Extension>(self.renewed.call(&self.client)).await {
             tracing::debug!(%error, "a grant could not be claimed");
         }
     }

@@ -10,6 +10,7 @@ use leasehold_wire::api::BatchResult;
 use leasehold_wire::api::batch::Verb;
 use serde::Deserialize;
 use serde_json::value::RawValue;
+use std::io::Write as _;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tokio::sync::watch;
@@ -117,8 +118,7 @@ fn body_of(seats: &[Seat]) -> Vec<u8> {
             Verb::Renew => "renew",
             Verb::Release => "release",
         };
-        let start = format!(r#"{comma}{{"op":"{verb}","timeout_ms":{},"#, timeout_ms(seat.timeout));
-        body.extend_from_slice(start.as_bytes());
+        _ = write!(body, r#"{comma}{{"op":"{verb}","timeout_ms":{},"#, timeout_ms(seat.timeout));
         body.extend_from_slice(&seat.body[1..]);
     }
     body.extend_from_slice(b"]}");
