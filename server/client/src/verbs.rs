@@ -16,7 +16,7 @@ use hyper::Method;
 use leasehold_wire::api::batch::Verb;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 use tokio::time::Instant;
 
 impl Client {
@@ -167,12 +167,21 @@ impl Client {
     }
 }
 
-/// 128 random bits in hexadecimal, for [`crate::Acquire::request_id`]. Fails with
+/// A unique id of 23 letters and digits, for [`crate::Acquire::request_id`]. Fails with
 /// [`Error::Transport`] if the system has no randomness.
 pub fn new_request_id() -> Result<String, Error> {
+    const DIGITS: &[u8; 62] = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
+    let last_digits = |number: u64, count: u32| {
+        (0..count).rev().map(move |place| DIGITS[(number / 62_u64.pow(place) % 62) as usize])
+    };
     let mut bytes = [0; 16];
     getrandom::fill(&mut bytes).map_err(|error| {
         Error::transport(format!("cannot generate a random request id: {error}"))
     })?;
-    Ok(format!("{:032x}", u128::from_be_bytes(bytes)))
+    let random = u128::from_ne_bytes(bytes);
+    // A node keeps an id of this length without an allocation, in a sorted map. An id that begins with
+    // the time lands beside the last one, where that map is in the processor's cache.
+    let time = last_digits(ms(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default()), 4);
+    let unique = last_digits(random as u64, 10).chain(last_digits((random >> 64) as u64, 9));
+    Ok(time.chain(unique).map(char::from).collect())
 }

@@ -111,7 +111,7 @@ async fn every_acquire_of_a_batch_has_an_id_and_a_repeat_has_the_same() {
     let shaped = batch.operations.into_iter().map(|operation| operation.shaped().expect("legal"));
     let shaped: Vec<_> = shaped.collect();
     let wire::Operation::Acquire(acquire) = &shaped[0] else { panic!("{shaped:?}") };
-    assert_eq!(acquire.request_id.as_ref().map(|id| id.len()), Some(32));
+    assert_eq!(acquire.request_id.as_ref().map(|id| id.len()), Some(23));
     assert!(matches!(&shaped[1], wire::Operation::Release(release) if release.token == 3));
 }
 

@@ -25,7 +25,8 @@ fn hurried(server: &Fake) -> Client {
 
 fn assert_all_same(requests: &[Received]) {
     let id = requests[0].json()["request_id"].as_str().map(str::to_owned).expect("an id");
-    assert_eq!(id.len(), 32, "{id}");
+    assert_eq!(id.len(), 23, "{id}");
+    assert!(id.bytes().all(|byte| byte.is_ascii_alphanumeric()), "{id}");
     for request in requests {
         assert_eq!(request.body, requests[0].body);
         assert_eq!(request.target, requests[0].target);
