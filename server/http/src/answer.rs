@@ -21,6 +21,7 @@ pub(crate) const FENCING_TOKEN: HeaderName = HeaderName::from_static("fencing-to
 const REVISION: HeaderName = HeaderName::from_static("leasehold-revision");
 const AGE: HeaderName = HeaderName::from_static("leasehold-age-ms");
 const LEADER: HeaderName = HeaderName::from_static("leasehold-leader");
+const LEADER_AGE: HeaderName = HeaderName::from_static("leasehold-leader-age-ms");
 const TRACE: HeaderName = HeaderName::from_static("leasehold-trace-id");
 const WARNING: HeaderName = HeaderName::from_static("leasehold-warning");
 const BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
@@ -162,6 +163,11 @@ impl Answer {
     /// Sets `Leasehold-Leader`, unless a forwarded answer has it already.
     pub(crate) fn led_by(self, leader: Option<u64>) -> Self {
         if self.header(&LEADER).is_some() { self } else { self.with(LEADER, leader) }
+    }
+
+    /// Tells how long ago the leader has changed.
+    pub(crate) fn with_leader_age(self, age_ms: Option<u64>) -> Self {
+        self.with(LEADER_AGE, age_ms)
     }
 
     /// Adds one `Leasehold-Warning` for each warning, in printable ASCII, before those that it has.

@@ -158,6 +158,12 @@ impl Timing {
         Duration::from_millis(2 * self.heartbeat_ms)
     }
 
+    /// Whether a silent leader is replaced after about half a second. Over a long distance, such
+    /// silences are too common for that.
+    pub(crate) fn fails_over_quickly(&self) -> bool {
+        *self == Self::LAN
+    }
+
     /// The name of this profile in the settings.
     #[must_use]
     pub fn profile(self) -> Option<&'static str> {

@@ -147,7 +147,7 @@ pub(super) const GROUPS: &[Group] = &[
         text("listen", "ADDR", "127.0.0.1:7070",
             "Addresses of the HTTP API and the dashboard, separated by commas; port 0 picks a free port; beyond loopback, see --secrets-dir"),
         text("ops_listen", "ADDR", "",
-            "Serve health checks and metrics on this address instead of the API's"),
+            "Serve health checks and metrics on this address instead of the API's, which keeps /livez"),
         text("hosts", "NAMES", "",
             "Host names that browsers use to reach this node, separated by commas"),
         text("trusted_proxies", "ADDR,...", "",

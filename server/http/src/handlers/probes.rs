@@ -9,8 +9,13 @@ use leasehold_wire::api::Health;
 use prometheus::{Encoder as _, Registry, TextEncoder};
 
 /// Whether the process can serve. It cannot while one of its threads is stuck.
+///
+/// A client whose own node is silent asks this, to learn whether the leader has changed.
 pub(crate) async fn live(app: &App, _: &Request<'_>) -> Answered {
-    app.watchdog.stuck().map_or_else(|| Ok(healthy(app)), |name| Err(ApiError::stuck(name)))
+    match app.watchdog.stuck() {
+        Some(name) => Err(ApiError::stuck(name)),
+        None => Ok(healthy(app).with_leader_age(app.node.leader_age_ms())),
+    }
 }
 
 /// Whether a load balancer should send requests here.

@@ -146,7 +146,7 @@ fn good(route: &Route, schemas: &mut Schemas) -> Value {
         headers.insert("Leasehold-Age-Ms".to_owned(), header(false, "integer", description));
     }
     for (name, always, description) in &about.headers {
-        let kind = if *name == "Fencing-Token" { "integer" } else { "string" };
+        let kind = if *name == "ETag" { "string" } else { "integer" };
         headers.insert((*name).to_owned(), header(*always, kind, description));
     }
     if route.answers != AnsweredBy::Here {

@@ -84,7 +84,10 @@ pub(super) fn health() -> Vec<Row> {
         let description = "Checks that the node is alive. It fails, with the `reason` `stuck`, \
                            while an HTTP worker or a thread of the node's runtime has made no \
                            progress for 10 seconds.";
-        probe(line, name).mark(Mark::OnSurplus).about("Liveness", description).to(probes::live)
+        let age = "The milliseconds since the node saw the leader change to the present one. \
+                   Absent if it knows no leader, or has seen no change since it started.";
+        let route = probe(line, name).header("Leasehold-Leader-Age-Ms", false, age);
+        route.mark(Mark::OnSurplus).about("Liveness", description).to(probes::live)
     };
     vec![
         live("GET /livez", "livez"),

@@ -24,7 +24,8 @@ impl Serves {
     fn takes(self, route: &Route) -> bool {
         match self {
             Self::Everything => true,
-            Self::OnlyApi => !route.is_ops(),
+            // Clients probe `/livez`, and know only the API's address.
+            Self::OnlyApi => !route.is_ops() || route.path == "/livez",
             Self::OnlyOps => route.is_ops(),
             Self::Calls => !route.is_ops() && !route.is_dashboard() && route.gives != Gives::Events,
         }

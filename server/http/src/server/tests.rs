@@ -438,7 +438,8 @@ async fn health_can_have_an_address_of_its_own() {
     assert_eq!(connect(ops).await.exchange(&get("/livez")).await.status, 200);
     connect(ops).await.exchange(&get("/v1/locks")).await.is_problem(404, "not_found");
     for address in server.addresses() {
-        connect(*address).await.exchange(&get("/livez")).await.is_problem(404, "not_found");
+        connect(*address).await.exchange(&get("/readyz")).await.is_problem(404, "not_found");
+        assert_eq!(connect(*address).await.exchange(&get("/livez")).await.status, 200);
         assert_eq!(connect(*address).await.exchange(&get("/v1/locks")).await.status, 200);
     }
     server.stop(Duration::from_secs(5)).await;

@@ -23,6 +23,8 @@ use std::time::{Duration, Instant};
 /// How often a voter checks whether the leader has fallen silent. A refused connection wakes the
 /// check at once, but silence causes no event, and so needs polling.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
+/// The same under a profile that fails over quickly.
+const LOOK_EVERY_IF_QUICK: Duration = Duration::from_millis(25);
 
 pub(crate) struct Failover {
     replica: Arc<Replica>,
@@ -39,9 +41,11 @@ impl Failover {
     /// Watches the leader, and starts an election when a quorum agrees that the leader is gone.
     /// Runs until the future is dropped.
     pub(crate) async fn run(&self) {
+        let is_quick = self.replica.timing.fails_over_quickly();
+        let look_every = if is_quick { LOOK_EVERY_IF_QUICK } else { LOOK_EVERY };
         loop {
             let refused = self.replica.identity.pools.refused.notified();
-            runtime::timeout_at(runtime::now() + LOOK_EVERY, refused).await;
+            runtime::timeout_at(runtime::now() + look_every, refused).await;
             let Some(vote) = self.vote_of_gone_leader().filter(|_| self.may_stand()) else {
                 continue;
             };

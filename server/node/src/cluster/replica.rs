@@ -55,6 +55,8 @@ pub(crate) struct Replica {
     /// When this node last knew a leader, and that leader's id. The id is cleared once the loss of
     /// the leader has been logged.
     pub(crate) last_leader: Mutex<Option<(Instant, Option<u64>)>>,
+    /// The last leader that this node has known, and when it saw that leader replace another.
+    pub(crate) leader_change: Mutex<Option<(u64, Option<Instant>)>>,
 }
 
 impl Replica {
@@ -167,21 +169,26 @@ impl Replica {
     /// Whether the leader's process or machine seems to have stopped.
     ///
     /// That is so if the leader has closed its connection and its address refuses new ones, or if
-    /// it has neither sent heartbeats nor answered pings for `SILENCE_MAX`. The answer is a guess,
-    /// and turns false again with the leader's next message.
+    /// it sends no heartbeats, has left a ping overdue, and then answers no new connection either.
+    /// The answer is a guess, and turns false again with the leader's next message.
+    ///
+    /// The new connection tells a frozen leader from a firewall that has forgotten the open ones.
+    /// The ping tells it from a slow disk, which can delay Raft's messages, but never that answer.
     pub(crate) fn sees_gone(&self, leader: u64) -> bool {
-        /// How long a leader must be silent to count as gone: four times the time-out of a ping.
-        ///
-        /// Under the profile `wan`, Raft's own time-out is 5 s, and a lock with the default TTL
-        /// would be lost in that time. This limit can be shorter than Raft's, because a slow disk
-        /// can delay Raft's messages, but never the answer to a ping.
+        /// Both limits under the profile `wan`: four times the time-out of a ping. Raft's own
+        /// time-out is 5 s there, and a lock with the default TTL would be lost in that time.
         const SILENCE_MAX: Duration = Duration::from_millis(1_600);
 
         let pools = &self.identity.pools;
-        let is_long_ago = |at| runtime::since(at) >= SILENCE_MAX;
+        let (heartbeat_within, dial_within) = match self.timing.fails_over_quickly() {
+            true => (Duration::from_millis(self.timing.election_min_ms), pools.dial_within(leader)),
+            false => (SILENCE_MAX, SILENCE_MAX),
+        };
+        let is_older =
+            |at: Option<Instant>, limit| at.is_some_and(|at| runtime::since(at) >= limit);
         let has_ended = self.contact.is_disconnected() && pools.is_refusing(leader);
-        let is_silent = self.contact.last_heartbeat().is_some_and(is_long_ago)
-            && pools.lost_at(leader).is_some_and(is_long_ago);
+        let is_silent = is_older(self.contact.last_heartbeat(), heartbeat_within)
+            && is_older(pools.lost_at(leader), dial_within);
         has_ended || is_silent
     }
 
@@ -195,21 +202,24 @@ impl Replica {
 
     /// Returns when this node is no longer between leaders.
     pub(crate) async fn election_ends(&self) {
+        self.wait_while(|| self.is_between_leaders()).await;
+    }
+
+    /// Waits until a node other than `before` is known to lead.
+    pub(crate) async fn replaces(&self, before: u64) {
+        self.wait_while(|| self.leader().is_none_or(|leader| leader == before)).await;
+    }
+
+    /// Waits for as long as a condition on the leadership holds.
+    async fn wait_while(&self, holds: impl Fn() -> bool) {
         let mut metrics = self.raft.server_metrics();
         let mut leading = self.leading.clone();
-        while self.is_between_leaders() {
+        while holds() {
             tokio::select! {
                 Ok(()) = metrics.changed() => {}
                 Ok(()) = leading.changed() => {}
                 () = runtime::sleep(ASK_AGAIN) => {}
             }
-        }
-    }
-
-    /// Waits until a node other than `before` is known to lead.
-    pub(crate) async fn replaces(&self, before: u64) {
-        while self.leader().is_none_or(|leader| leader == before) {
-            runtime::sleep(ASK_AGAIN).await;
         }
     }
 
@@ -273,6 +283,10 @@ impl Replica {
                     tracing::info!(leader, after_ms, "the cluster has a leader");
                 }
                 *last = Some((runtime::now(), Some(leader)));
+                let mut change = self.leader_change.lock();
+                if change.is_none_or(|(known, _)| known != leader) {
+                    *change = Some((leader, change.map(|_| runtime::now())));
+                }
             }
             (None, Some((at, Some(last_leader)))) if is_long_gap && !self.refusing.is_set() => {
                 tracing::warn!(
@@ -283,6 +297,14 @@ impl Replica {
             }
             (None, _) => {}
         }
+    }
+
+    /// How long ago this node saw the present leader replace another. `None` if it knows no leader,
+    /// or has known only this one.
+    pub(crate) fn leader_age(&self) -> Option<Duration> {
+        self.note_leader();
+        let (leader, changed_at) = (*self.leader_change.lock())?;
+        changed_at.filter(|_| self.leader() == Some(leader)).map(runtime::since)
     }
 
     /// An upper bound on how far this node's state is behind the cluster's, in time. `None` until

@@ -302,6 +302,7 @@ impl Node {
             replica.identity.clone(),
             replica.raft.clone(),
             replica.network.clone(),
+            replica.timing,
         );
         let succession = cluster.succession.clone();
         let mut stop = cluster.stop_peers.subscribe();
@@ -467,6 +468,7 @@ async fn start_raft(
         refusing: Default::default(),
         stopped: Default::default(),
         last_leader: Default::default(),
+        leader_change: Default::default(),
     }))
 }
 

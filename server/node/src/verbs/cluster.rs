@@ -61,6 +61,12 @@ impl Node {
         self.inner.replica.leader()
     }
 
+    /// How many milliseconds ago this node saw that leader replace another, if it did.
+    #[must_use]
+    pub fn leader_age_ms(&self) -> Option<u64> {
+        self.inner.replica.leader_age().map(crate::runtime::ms)
+    }
+
     /// Waits until another node than `before` is elected; `None` if this node stops first.
     pub async fn successor_of(&self, before: u64) -> Option<u64> {
         self.inner.replica.successor_of(before).await

@@ -1,6 +1,6 @@
 //! Connections that end, are refused, are forgotten, or drop what is large.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use leasehold_harness::firewall::{Block, Connections, Port, Verdict};
 use leasehold_harness::{
@@ -17,6 +17,33 @@ fn a_killed_leader_is_replaced_without_a_time_out() {
     cluster.kill9(cluster.leader());
     assert_grants(&cluster);
     assert!(has_logged(&cluster, EARLY_ELECTION));
+}
+
+#[test]
+fn under_lan_a_frozen_leader_is_replaced_without_a_time_out_and_probes_are_told() {
+    let cluster = nodes().start(3);
+    wait_until_measured(&cluster);
+    let leader = cluster.leader();
+    let age_at = |id| {
+        let age = cluster.client(id).get("/livez").header("leasehold-leader-age-ms")?.parse();
+        Some(Duration::from_millis(age.expect("a number")))
+    };
+    let frozen_at = Instant::now();
+    cluster.node(leader).freeze();
+    for id in cluster.others(leader) {
+        eventually("it tells of the change", || {
+            age_at(id).is_some_and(|age| age < frozen_at.elapsed())
+        });
+    }
+    assert!(has_logged(&cluster, EARLY_ELECTION));
+}
+
+#[test]
+fn a_node_that_has_known_only_one_leader_tells_probes_of_no_change() {
+    let (cluster, _relays) = apart(0);
+    for id in cluster.ids() {
+        assert_eq!(cluster.client(id).get("/livez").header("leasehold-leader-age-ms"), None);
+    }
 }
 
 #[test]

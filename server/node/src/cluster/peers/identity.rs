@@ -308,6 +308,11 @@ impl Identity {
         self.raft.get().is_some_and(votes)
     }
 
+    /// Whether Raft takes that node for the leader.
+    pub(super) fn follows(&self, id: u64) -> bool {
+        self.raft.get().is_some_and(|raft| raft.borrow_watched().current_leader == Some(id))
+    }
+
     /// Whether the other voters could form a quorum without this node. If they cannot, as in a
     /// cluster of two, no other leader can be elected without this node knowing.
     fn is_dispensable(&self) -> bool {

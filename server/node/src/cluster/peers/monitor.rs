@@ -1,7 +1,7 @@
 //! Keeps the pool of each member filled, measures the round trip, and notices dead connections.
 //!
-//! The monitor pings each member four times a second, and so notices that a leader is gone before
-//! Raft's time-outs do.
+//! The monitor pings each member several times a second, and so notices that a leader is gone
+//! before Raft's time-outs do.
 
 use super::client::PeerClient;
 use super::connection::{Connection, PeerError};
@@ -9,6 +9,7 @@ use super::identity::Identity;
 use super::pool::{Pool, Reach};
 use crate::cluster::network_state::SharedNetworkState;
 use crate::codec::{self, Reply};
+use crate::config::Timing;
 use crate::quorum::Quorum;
 use crate::runtime::{self, Task};
 use crate::types::{Member, StoredMembership};
@@ -21,6 +22,8 @@ use std::time::Duration;
 /// The pause between two pings to a member. Together with [`OVERDUE`], it is short enough to find a
 /// connection that the network has silently dropped before an election begins.
 const PING_EVERY: Duration = Duration::from_millis(250);
+/// The same under a profile that fails over quickly. A leader's silence counts from the next ping.
+const PING_EVERY_IF_QUICK: Duration = Duration::from_millis(100);
 /// If a ping is unanswered for this long, the member counts as silent, and a new connection is
 /// dialled. The time allows for TCP to resend one lost packet.
 const OVERDUE: Duration = Duration::from_millis(400);
@@ -39,7 +42,9 @@ pub(crate) async fn monitor_members(
     us: Arc<Identity>,
     raft: crate::Raft,
     state: SharedNetworkState,
+    timing: Timing,
 ) {
+    let ping_every = if timing.fails_over_quickly() { PING_EVERY_IF_QUICK } else { PING_EVERY };
     let mut monitors: BTreeMap<(u64, u128), Task> = BTreeMap::new();
     loop {
         let members = raft.server_metrics().borrow_watched().membership_config.clone();
@@ -53,7 +58,7 @@ pub(crate) async fn monitor_members(
         monitors.retain(|(id, incarnation), _| is_wanted(*id, *incarnation));
         us.pools.members.lock().retain(|id, pool| is_wanted(*id, pool.incarnation));
         for (id, member) in members.nodes().filter(|(id, it)| is_wanted(**id, it.incarnation)) {
-            let start = || Monitor::start(&us, *id, member);
+            let start = || Monitor::start(&us, *id, member, ping_every);
             monitors.entry((*id, member.incarnation)).or_insert_with(start);
         }
         publish(&us, &members, &state);
@@ -92,14 +97,15 @@ struct Monitor {
     id: u64,
     member: Member,
     pool: Arc<Pool>,
+    ping_every: Duration,
 }
 
 impl Monitor {
-    fn start(us: &Arc<Identity>, id: u64, member: &Member) -> Task {
+    fn start(us: &Arc<Identity>, id: u64, member: &Member, ping_every: Duration) -> Task {
         let known = us.pools.of_member(id, member.incarnation);
         let pool = known.unwrap_or_else(|| Arc::new(Pool::new(member.incarnation)));
         us.pools.members.lock().insert(id, Arc::clone(&pool));
-        let monitor = Self { us: Arc::clone(us), id, member: member.clone(), pool };
+        let monitor = Self { us: Arc::clone(us), id, member: member.clone(), pool, ping_every };
         Task::spawn(async move {
             tokio::join!(monitor.keep_checking(), monitor.keep_filling(), monitor.keep_resolving());
         })
@@ -151,7 +157,8 @@ impl Monitor {
                 return Some(fresh);
             }
         }
-        let closed = runtime::timeout_at(runtime::now() + PING_EVERY, connection.receive()).await;
+        let next_ping = runtime::now() + self.ping_every;
+        let closed = runtime::timeout_at(next_ping, connection.receive()).await;
         closed.is_none().then_some(connection)
     }
 

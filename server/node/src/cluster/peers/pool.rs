@@ -24,7 +24,7 @@ const SAMPLES_MAX: usize = 16;
 /// the node is busy starting.
 const SAMPLES_MIN: usize = 4;
 /// A member's calls are taken to arrive if its last ping is more recent than this. Members ping
-/// four times a second.
+/// at least four times a second.
 const PINGED_WITHIN: Duration = Duration::from_secs(2);
 
 /// A pool for each other member.
@@ -63,6 +63,15 @@ impl Pools {
     /// never been reached.
     pub(crate) fn lost_at(&self, id: u64) -> Option<Instant> {
         self.of(id)?.state.lock().lost_at
+    }
+
+    /// How long a new connection to a member may take, judged by its last answered pings.
+    ///
+    /// TCP, TLS and the greeting need one round trip each. The rest is room for jitter, and for a
+    /// busy CPU at either end.
+    pub(crate) fn dial_within(&self, id: u64) -> Duration {
+        let shortest = |pool: Arc<Pool>| pool.state.lock().round_trips.iter().copied().min();
+        Duration::from_millis(100) + 5 * self.of(id).and_then(shortest).unwrap_or_default()
     }
 
     /// For how long this node has been unable to call a member, or `None` if it can call it.

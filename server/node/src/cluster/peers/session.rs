@@ -2,7 +2,8 @@
 //!
 //! Each end sends a frame at least every [`HEARTBEAT`], and ends the session after [`IDLE_TIMEOUT`]
 //! of silence. The leader then cancels the requests, so their waiters count as disconnected. The
-//! follower reports their outcome as unknown.
+//! follower reports their outcome as unknown. It gives up sooner on a silent leader that has been
+//! deposed, so that the requests can go on to the next one.
 //!
 //! Both ends bound requests in number and in bytes (`bodies`). An excess request is refused as
 //! `overloaded`, and the session continues.
@@ -26,6 +27,8 @@ use tokio::sync::{mpsc, oneshot};
 
 const HEARTBEAT: Duration = Duration::from_millis(250);
 const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
+/// After two missed heartbeats, a follower checks this often whether the leader has been deposed.
+const LOOK_EVERY: Duration = Duration::from_millis(10);
 const CONNECTED_WITHIN: Duration = Duration::from_secs(1);
 /// The most frames that may wait to be sent at one end of a session.
 const OUT_MAX: usize = 4_096;
@@ -124,7 +127,7 @@ impl Forwarder {
             *failed = Some(runtime::now());
             Failure::NoLeader
         })?;
-        let session = Arc::new(start(frames, leader));
+        let session = Arc::new(start(frames, Arc::clone(&self.us), leader));
         *self.session.lock() = Some(Arc::clone(&session));
         Ok(session)
     }
@@ -202,13 +205,14 @@ impl Drop for Pending {
     }
 }
 
-fn start(frames: Frames, leader: u64) -> Session {
+fn start(frames: Frames, us: Arc<Identity>, leader: u64) -> Session {
     let (out, messages) = mpsc::channel(OUT_MAX);
     let waiting = Arc::new(Mutex::new(Waiting::default()));
     let theirs = Arc::clone(&waiting);
     runtime::spawn(async move {
         let mut bodies = Bodies::new(None);
-        let running = run(frames, messages, |decoded, bytes| {
+        let is_deposed = move || !us.follows(leader);
+        let running = run(frames, messages, is_deposed, |decoded, bytes| {
             match bodies.take(decoded, bytes)? {
                 Some(Assembled::Answer(id, answer)) => {
                     let reply = theirs.lock().answers.remove(&id);
@@ -249,7 +253,8 @@ pub(super) async fn serve(
     let (out, messages) = mpsc::channel(OUT_MAX);
     let mut bodies = Bodies::new(Some(metrics.passed_on_bytes.clone()));
     let mut handlers = Handlers { answers, metrics, out, tasks: HashMap::new(), sweep_at: 64 };
-    run(frames, messages, |decoded, bytes| {
+    let is_deposed = || false;
+    run(frames, messages, is_deposed, |decoded, bytes| {
         match bodies.take(decoded, bytes)? {
             Some(Assembled::Request(id, request, reservation)) if handlers.has_room() => {
                 handlers.begin(id, request, reservation);
@@ -315,25 +320,32 @@ impl Handlers {
 }
 
 /// Runs one end of a session: sends `messages`, and passes each received frame to `take`. Returns
-/// after a disconnect, a time-out or an invalid frame, or when `take` returns false.
+/// after a disconnect, a time-out or an invalid frame, or when `take` returns false. `is_deposed`
+/// is about the other end.
 async fn run(
     frames: Frames,
     messages: mpsc::Receiver<Message>,
+    is_deposed: impl Fn() -> bool,
     take: impl FnMut(SessionMessage, u64) -> io::Result<bool>,
 ) -> io::Result<()> {
     let (sink, stream) = frames.split();
     tokio::select! {
-        ended = read_loop(stream, take) => ended,
+        ended = read_loop(stream, is_deposed, take) => ended,
         ended = write_loop(sink, messages) => ended,
     }
 }
 
 async fn read_loop(
     mut stream: impl Stream<Item = io::Result<BytesMut>> + Unpin,
+    is_deposed: impl Fn() -> bool,
     mut take: impl FnMut(SessionMessage, u64) -> io::Result<bool>,
 ) -> io::Result<()> {
     loop {
-        let received = runtime::timeout_at(runtime::now() + IDLE_TIMEOUT, stream.next()).await;
+        let heard = runtime::now();
+        let mut received = runtime::timeout_at(heard + 2 * HEARTBEAT, stream.next()).await;
+        while received.is_none() && runtime::since(heard) < IDLE_TIMEOUT && !is_deposed() {
+            received = runtime::timeout_at(runtime::now() + LOOK_EVERY, stream.next()).await;
+        }
         let bytes = match received {
             None => return Err(io::ErrorKind::TimedOut.into()),
             Some(None) => return Ok(()),
