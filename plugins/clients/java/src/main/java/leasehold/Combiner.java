@@ -34,7 +34,10 @@ final class Combiner {
   private static final int YOUNG_MAX = 2;
 
   private static final long LINGER_MS = 3;
-  private static final int OPERATIONS_MIN = 4;
+
+  /** Splitting fewer calls would lose time, because HttpClient needs so long for a request. */
+  private static final int OPERATIONS_MIN = 16;
+
   private static final int OPERATIONS_MAX = 128;
 
   /** A larger call goes alone. That keeps a full batch under 200 KiB, which gateways accept. */

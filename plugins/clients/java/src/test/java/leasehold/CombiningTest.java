@@ -118,7 +118,7 @@ class CombiningTest extends WithServer {
   }
 
   @ParameterizedTest
-  @CsvSource({"4,4", "6,2 4", "21,10 11", "300,128 128", "400,128 128 128"})
+  @CsvSource({"16,16", "18,2 16", "41,20 21", "300,128 128", "400,128 128 128"})
   void theFirstBurstIsSplitEvenlyAndAFullQueueLeavesAtOnce(int count, String sizes)
       throws Exception {
     askTogether(IntStream.range(0, count).mapToObj(n -> "n" + n).toArray(String[]::new));
