@@ -57,7 +57,8 @@ YOUNG_MAX = 2
 LINGER = 0.01
 # A call leaves the queue and goes alone if the thread of the calls is blocked for this long.
 BLOCKED_MAX = 0.1
-OPERATIONS_MIN = 4
+# A request takes the whole queue, up to this size. With halves the node could work meanwhile, but
+# the client needs several times as long as the node, and would only pay for more requests.
 OPERATIONS_MAX = 128
 # A larger call goes alone. That keeps a full batch under 200 KiB, which gateways accept.
 OPERATION_BYTES_MAX = 1536
@@ -125,7 +126,7 @@ class Combiner(Transport):
         self._flush_expected_by = -math.inf
         # Only the thread of the calls writes the rest.
         self._young = 0
-        self._open_batches: list[Sequence[Seat]] = []
+        self._open_batches = 0
         self._has_batch_succeeded = False
         self._paused_until = -math.inf
         self._next_pause = PAUSE_FIRST
@@ -242,15 +243,12 @@ class Combiner(Transport):
                 self._go_alone(seat)
             return
         while queued and self._has_room(len(queued)):
-            # With unequal halves, the client and the node would wait for each other.
-            half = math.ceil((len(queued) + sum(map(len, self._open_batches))) / 2)
-            size = min(max(half, OPERATIONS_MIN), OPERATIONS_MAX)
-            if len(self._open_batches) >= CONNECTIONS_MAX:
+            if self._open_batches >= CONNECTIONS_MAX:
                 queued = [seat for seat in queued if seat.is_release]
-            seats = [seat for seat in queued[:size] if self._queue.pop(seat, False)]
-            del queued[:size]
+            seats = [seat for seat in queued[:OPERATIONS_MAX] if self._queue.pop(seat, False)]
+            del queued[:OPERATIONS_MAX]
             if len(seats) > 1:
-                self._open_batches.append(seats)
+                self._open_batches += 1
                 self._process.calls.spawn_urgent(self._send_batch(seats))
                 self._count_as_young(until=seats[0].ready)
             elif seats:
@@ -278,7 +276,7 @@ class Combiner(Transport):
                 self._next_pause = min(2 * self._next_pause, PAUSE_MAX)
         finally:
             self._has_batch_succeeded |= bool(batch.results)
-            self._open_batches.remove(seats)
+            self._open_batches -= 1
             for index, seat in enumerate(seats):
                 seat.is_in_doubt = call.is_in_doubt
                 if batch.exchange and batch.results:

@@ -177,7 +177,10 @@ def test_single_calls_from_the_queue_count_as_young_too(rig: Rig) -> None:
     assert rig.batches() == [["a", "b"]]
 
 
-def test_calls_behind_two_open_batches_share_one_with_releases_first(rig: Rig) -> None:
+def test_calls_behind_two_open_batches_share_one_with_releases_first(
+    rig: Rig, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(_combiner, "OPERATIONS_MAX", 4)
     held = rig.hold("held")
     gates = [Gate(), Gate()]
     rig.server.script("combined", *gates)
@@ -230,13 +233,12 @@ def test_a_full_batch_leaves_without_room(rig: Rig, monkeypatch: pytest.MonkeyPa
     assert rig.sent("acquire") == ["e"]
 
 
-@pytest.mark.parametrize(("count", "sizes"), [(4, [4]), (6, [2, 4]), (11, [5, 6])])
-def test_a_new_client_splits_its_calls_evenly(
-    make_rig: Callable[..., Rig], server: Scripted, count: int, sizes: list[int]
+def test_a_new_client_sends_its_whole_queue_in_one_batch(
+    make_rig: Callable[..., Rig], server: Scripted
 ) -> None:
     rig = make_rig(server, is_proven=False)
-    assert outcomes(rig.batch(*map(str, range(count)))) == [Guard] * count
-    assert sorted(map(len, rig.batches())) == sizes
+    assert outcomes(rig.batch(*map(str, range(11)))) == [Guard] * 11
+    assert list(map(len, rig.batches())) == [11]
 
 
 def test_at_the_bound_of_open_batches_only_releases_leave(
@@ -464,8 +466,9 @@ def test_after_a_batch_with_results_only_a_refusal_pauses(
 
 
 def test_a_pause_empties_the_queue_and_batches_that_fail_in_it_do_not_lengthen_it(
-    make_rig: Callable[..., Rig], server: Scripted
+    make_rig: Callable[..., Rig], server: Scripted, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr(_combiner, "OPERATIONS_MAX", 4)
     rig = make_rig(server, is_proven=False)
     gate = Gate(reply(502, "a gateway's page"))
     server.script("combined", gate, gate)
