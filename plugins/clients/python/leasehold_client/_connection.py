@@ -92,11 +92,16 @@ def encode_request(
 
 def _parse_headers(lines: list[str]) -> dict[str, str]:
     """Joins the different values of a repeated header, so that none hides another."""
-    values: dict[str, set[str]] = {}
+    headers: dict[str, str] = {}
+    repeated: dict[str, set[str]] = {}
     for line in lines:
         name, _, value = line.partition(":")
-        values.setdefault(name.lower(), set()).add(value.strip())
-    return {name: ", ".join(sorted(each)) for name, each in values.items()}
+        name, value = name.lower(), value.strip()
+        if headers.setdefault(name, value) != value:
+            repeated.setdefault(name, {headers[name]}).add(value)
+    for name, values in repeated.items():
+        headers[name] = ", ".join(sorted(values))
+    return headers
 
 
 class Connection:

@@ -52,6 +52,8 @@ WAIT_MARGIN_MS = 250
 OTHER_SERVER = {"no_leader", "outcome_unknown", "shutting_down", "not_ready", "storage_full"}
 # How gateways refuse a route that is not on their list.
 UNLISTED_ROUTE = (403, 404, 405)
+# `json.dumps` would make a new one for each request.
+ENCODER = json.JSONEncoder(ensure_ascii=False)
 
 #: Takes the failure that an attempt's silence amounts to. Returns whether to wait on.
 OnSilence = Callable[[Unavailable], bool]
@@ -147,7 +149,7 @@ class Transport:
             sent = request
             try:
                 if turn and isinstance(request, Acquire):
-                    sent = cast(Request[T], (yield from self._take_turn(turn, request, call)))
+                    sent = cast("Request[T]", (yield from self._take_turn(turn, request, call)))
                 server = made.server if made else self._current
                 if made:
                     return self._replay(made, request, call)
@@ -317,7 +319,7 @@ class Transport:
             awaited_for = call.limit(math.inf) if call.keeps_waiting else timeout
             timeout_ms = announced_timeout_ms(body, awaited_for)
             headers = {**call.headers, **_headers(correlation_id, credential, timeout_ms)}
-            text = json.dumps(body, ensure_ascii=False) if body else ""
+            text = ENCODER.encode(body) if body else ""
             data = server.encode(request.method, request.target, headers, text.encode())
             # An earlier start of the validity is safe, and a later one is not.
             sent = now()
@@ -431,7 +433,7 @@ def _decode(exchange: Exchange) -> object:
     if echo not in (None, exchange.correlation_id):
         raise MisdirectedAnswer
     try:
-        return json.loads(exchange.response.body)
+        return json.loads(exchange.response.body.decode())
     except (ValueError, RecursionError):
         raise ForeignAnswer from None
 
