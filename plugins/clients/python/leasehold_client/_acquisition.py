@@ -2,7 +2,6 @@
 
 import contextlib
 import dataclasses
-import uuid
 
 from ._call import BATCH_WAIT_MAX, Call
 from ._clock import boot
@@ -11,7 +10,7 @@ from ._keeper import Hold, Keeper
 from ._leftovers import Leftover, says_no_grant
 from ._log import log
 from ._renewal import Renewal, is_short_after_wait, time_left
-from ._requests import Acquire, CancelWait, Grant, GrantId, Release, Withdraw
+from ._requests import Acquire, CancelWait, Grant, GrantId, Release, Withdraw, new_request_id
 from ._steps import Flag, Steps, Wait
 from ._transport import NoSuchRoute, Service
 
@@ -102,7 +101,7 @@ class Acquisition:
         """Returns when to ask again, or None if the refusal is final."""
         request = self._request
         if refusal.code == "grant_ended":
-            request.request_id = uuid.uuid4().hex
+            request.request_id = new_request_id()
             return boot() + self._jitter()
         is_cut_by_policy = "policy" in refusal.problem
         if refusal.code == "wait_timeout" and request.keeps_place and not is_cut_by_policy:

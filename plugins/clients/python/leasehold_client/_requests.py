@@ -1,8 +1,9 @@
 """The requests of the HTTP API. Each knows its body, and checks its answer."""
 
+import base64
 import math
+import os
 import re
-import uuid
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, field
@@ -23,6 +24,8 @@ PART_MAX = 25.0
 ELECTION_KEY = "leasehold.election"
 # The TTL covers `at_least`, and leaves time for the release.
 AT_LEAST_MARGIN = 1.04
+# So many letters and digits have 130 random bits, and a node stores them without an allocation.
+REQUEST_ID_LENGTH = 22
 
 
 class ForeignAnswer(Exception):
@@ -112,6 +115,13 @@ class Request(ABC, Generic[T]):
         return problem
 
 
+def new_request_id() -> str:
+    while True:
+        letters = base64.b64encode(os.urandom(24)).translate(None, b"+/")
+        if len(letters) >= REQUEST_ID_LENGTH:
+            return letters[:REQUEST_ID_LENGTH].decode()
+
+
 @dataclass
 class Acquire(Request[Grant]):
     path = "/v1/acquire-lock"
@@ -121,7 +131,7 @@ class Acquire(Request[Grant]):
     #: It is None for a request that does not join the queue.
     wait_ends: float | None
     holding: Sequence[GrantId] = ()
-    request_id: str = field(default_factory=lambda: uuid.uuid4().hex)
+    request_id: str = field(default_factory=new_request_id)
     #: Whether the last body asked only for a part of the wait.
     keeps_place: bool = False
 

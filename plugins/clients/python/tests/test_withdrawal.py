@@ -1,7 +1,10 @@
 """A clean-up withdraws its request, and takes other steps only where that route is missing."""
 
+import re
+
 import pytest
 from leasehold_client import Client, Unavailable
+from leasehold_client._requests import new_request_id
 from scripted import HOUR, PATIENCE, Rule, Scripted, altered, http, problem, reply
 
 
@@ -10,6 +13,12 @@ def fail_and_clean_up(server: Scripted, client: Client) -> None:
     with pytest.raises(Unavailable):
         client.lock("a", ttl=HOUR).acquire()
     assert client.shutdown(PATIENCE)
+
+
+def test_request_ids_are_22_letters_and_digits() -> None:
+    ids = {new_request_id() for _ in range(1000)}
+    assert len(ids) == 1000
+    assert all(re.fullmatch("[A-Za-z0-9]{22}", each) for each in ids)
 
 
 def test_one_call_withdraws_the_request_whatever_it_was(server: Scripted, client: Client) -> None:

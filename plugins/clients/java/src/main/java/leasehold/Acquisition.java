@@ -1,9 +1,10 @@
 package leasehold;
 
+import java.security.SecureRandom;
 import java.time.Duration;
+import java.util.Base64;
 import java.util.List;
 import java.util.Optional;
-import java.util.UUID;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executor;
@@ -22,6 +23,11 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
 
   /** Keeps callers that were turned away together from returning together. */
   private static final long JITTER_MS = 100;
+
+  /** So many letters and digits have 130 random bits, and cost a node no allocation. */
+  private static final int REQUEST_ID_LENGTH = 22;
+
+  private static final SecureRandom RANDOM = new SecureRandom();
 
   private static final String LATE_GRANT =
       "the lock was granted, but the response arrived after the grant's validity had run out";
@@ -51,7 +57,7 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
   /** Set by the transport for an attempt that must leave out the wait. */
   boolean owesWait;
 
-  private String requestId = UUID.randomUUID().toString();
+  private String requestId = newRequestId();
   private Request.Wait part = Request.Wait.NONE;
   private Runnable cancelStep = () -> {};
 
@@ -122,6 +128,16 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
     this.batch = batch;
   }
 
+  static String newRequestId() {
+    // Without padding, each character of Base64 is as likely as any other.
+    byte[] bytes = new byte[18];
+    RANDOM.nextBytes(bytes);
+    String letters = Base64.getEncoder().encodeToString(bytes).replace("+", "").replace("/", "");
+    return letters.length() < REQUEST_ID_LENGTH
+        ? newRequestId()
+        : letters.substring(0, REQUEST_ID_LENGTH);
+  }
+
   private Stream<Grant> stillHeld() {
     return options.holding().stream()
         .filter(guard -> guard.state() != Guard.State.LOST)
@@ -177,7 +193,7 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
         error instanceof NotAcquiredException refusal ? refusal.problem() : Problem.NONE;
     long waitLeftMs = waitEndsMs - Moment.steadyMs();
     if (problem.code().equals(Problem.GRANT_ENDED)) {
-      requestId = UUID.randomUUID().toString();
+      requestId = newRequestId();
       forgetDoubts();
       askAgain(Millis.random(JITTER_MS), LATE_GRANT);
     } else if (isShedForNow(problem) && waitLeftMs > 0) {

@@ -7,11 +7,18 @@ import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.util.Map;
+import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
 
 class WithdrawalTest extends WithServer {
+  @Test
+  void requestIdsAre22LettersAndDigits() {
+    var ids = Stream.generate(Acquisition::newRequestId).limit(1_000).distinct();
+    assertEquals(1_000, ids.filter(id -> id.matches("[A-Za-z0-9]{22}")).count());
+  }
+
   @Test
   void anUnknownRouteIsAvoidedOnceAndTriedAgainNextTime() throws Exception {
     abandonWait().refuse(404, "not_found");
