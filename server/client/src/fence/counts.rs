@@ -99,6 +99,10 @@ impl Counts {
         self.floor.store(floor, Relaxed);
     }
 
+    pub(super) fn floor(&self) -> u64 {
+        self.floor.load(Relaxed)
+    }
+
     /// The caller fills in the figures of the lanes.
     pub(super) fn stats(&self) -> Stats {
         let read = |counter: &AtomicU64| counter.load(Relaxed);

@@ -24,6 +24,11 @@ pub(super) trait Store: Send + Sync + 'static {
         None
     }
 
+    /// Rises whenever rows may change in another way than by a job's known outcome or by folding.
+    fn epoch(&self) -> u64 {
+        0
+    }
+
     /// Makes changes durable in call order, then calls [`Job::done`].
     fn submit(&self, job: Job);
 }
@@ -58,7 +63,7 @@ impl<S: Store> Engine<S> {
 
     pub(super) async fn highest(&self, resource: &str) -> Result<Option<u64>, Refused> {
         row::check_resource(resource)?;
-        let row = match self.lanes.peek(resource) {
+        let row = match self.lanes.peek(resource, self.store.epoch()) {
             Some(row) => row,
             None => self.store.load(resource).await.map_err(Refused::Storage)?,
         };
@@ -87,7 +92,7 @@ impl<S: Store> Engine<S> {
         aim: Aim,
     ) -> Result<(Pass, Option<u64>), Refused> {
         row::check(resource, token)?;
-        let user = self.lanes.enter(resource)?;
+        let user = self.lanes.enter(resource, self.store.epoch())?;
         if !user.is_loaded() {
             user.loaded(self.store.load(resource).await.map_err(Refused::Storage)?);
         }
@@ -146,5 +151,88 @@ impl<S: Store> Engine<S> {
             None => changed.await,
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::lanes::IDLE_MAX;
+    use super::*;
+    use futures_util::FutureExt;
+    use parking_lot::Mutex;
+    use std::collections::HashMap;
+    use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+    use tokio::sync::oneshot;
+
+    #[derive(Default)]
+    struct Rows {
+        rows: Mutex<HashMap<String, Row>>,
+        loads: AtomicUsize,
+        /// The next load reads its row, and then waits for this.
+        delay: Mutex<Option<oneshot::Receiver<()>>>,
+    }
+
+    impl Store for Rows {
+        async fn load(&self, resource: &str) -> Result<Row, StorageFault> {
+            self.loads.fetch_add(1, Relaxed);
+            let row = self.rows.lock().get(resource).copied().unwrap_or_default();
+            let delay = self.delay.lock().take();
+            if let Some(delay) = delay {
+                delay.await.expect("the test ends the delay");
+            }
+            Ok(row)
+        }
+
+        fn submit(&self, job: Job) {
+            let mut rows = self.rows.lock();
+            let row = rows.entry(job.resource().to_string()).or_default();
+            let before = *row;
+            *row = before.changed(job.change).expect("the lane refuses a stale token");
+            job.done(Ok(Ok((before, *row))));
+        }
+    }
+
+    fn engine() -> Engine<Rows> {
+        Engine::new(Options::new(), Arc::default(), Rows::default())
+    }
+
+    async fn push_out_idle_lanes(engine: &Engine<Rows>) {
+        for nth in 0..=IDLE_MAX {
+            engine.seal(&format!("other/{nth}"), 1).await.expect("not stale");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_row_is_loaded_once_until_other_lanes_push_it_out() {
+        let engine = engine();
+        for token in [5, 5, 7, 7] {
+            drop(engine.admit("a", token, Aim::Many).await.expect("not stale"));
+            assert_eq!(engine.highest("a").await.expect("read"), Some(token));
+        }
+        assert_eq!((engine.store.loads.load(Relaxed), engine.stats().resources_busy), (1, 0));
+
+        push_out_idle_lanes(&engine).await;
+        let loads = engine.store.loads.load(Relaxed);
+        let late = engine.admit("a", 5, Aim::Many).await;
+        assert!(matches!(late, Err(Refused::Stale { highest: 7, .. })), "{late:?}");
+        assert_eq!(engine.store.loads.load(Relaxed), loads + 1);
+        assert_eq!(engine.stats().resources_busy, 0);
+    }
+
+    #[tokio::test]
+    async fn a_slow_load_does_not_hide_a_token_that_was_recorded_meanwhile() {
+        let engine = engine();
+        engine.store.rows.lock().insert("a".into(), Row { token: 5, used: 0, cleared: 5 });
+        let (end_delay, delay) = oneshot::channel();
+        *engine.store.delay.lock() = Some(delay);
+        let mut slow = Box::pin(engine.admit("a", 5, Aim::Many));
+        assert!((&mut slow).now_or_never().is_none(), "it has read 5, and waits");
+
+        engine.seal("a", 7).await.expect("newer");
+        push_out_idle_lanes(&engine).await;
+        end_delay.send(()).expect("the load waits");
+        for late in [slow.await, engine.admit("a", 5, Aim::Many).await] {
+            assert!(matches!(late, Err(Refused::Stale { highest: 7, .. })), "{late:?}");
+        }
     }
 }

@@ -1,4 +1,4 @@
-//! One lane per busy resource: its passes and its waiting calls.
+//! One lane per busy or recently used resource: its row, its passes and its waiting calls.
 //!
 //! The steps of a newer token:
 //!
@@ -13,7 +13,9 @@
 //! - A token passes only while no older one is in flight and no newer one is recorded.
 //! - Decisions use the last durable row, under one lock. A new durable row is published under that
 //!   lock, even if its caller is gone.
-//! - A resource without a call, a pass or a pending change has no lane.
+//! - A lane without a call, a pass or a pending change is idle, and only an idle lane is removed. So
+//!   a slow load keeps its lane, and cannot hide a token that was recorded meanwhile.
+//! - The row of an idle lane is used again only if the storage cannot have changed it.
 
 use super::counts::{Counts, Permit, Queue};
 use super::options::Options;
@@ -28,6 +30,9 @@ use tokio::time::Instant;
 
 /// The suggested retry delay when the end of older writes is unknown.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
+/// So many idle lanes are kept, which spares their next call a read of the storage. Each takes at
+/// most 1 KiB.
+pub(super) const IDLE_MAX: usize = 4_096;
 
 /// All lanes of a fence.
 #[derive(Debug)]
@@ -40,6 +45,8 @@ pub(super) struct Lanes {
 #[derive(Debug, Default)]
 struct LaneTable {
     lanes: HashMap<Arc<str>, Lane>,
+    /// How many of them have no user.
+    idle: usize,
     /// Until then, writes of an earlier process may be in flight.
     hold_until: Option<Instant>,
     /// Passes of all lanes.
@@ -54,6 +61,8 @@ struct Lane {
     users: usize,
     /// The last durable row; `None` until loaded.
     row: Option<Row>,
+    /// The storage's epoch before the row was loaded.
+    epoch: u64,
     /// Passes, by token.
     in_flight: BTreeMap<u64, usize>,
     /// Tokens of changes that are not durable yet.
@@ -123,25 +132,30 @@ impl Lanes {
         &self.counts
     }
 
-    /// Enters the lane of a resource.
-    pub(super) fn enter(self: &Arc<Self>, resource: &str) -> Result<LaneUser, Refused> {
+    /// Enters the lane of a resource. `epoch` is the storage's present one.
+    pub(super) fn enter(self: &Arc<Self>, resource: &str, epoch: u64) -> Result<LaneUser, Refused> {
         let mut state = self.state.lock();
         if state.closed {
             return Err(closed());
         }
-        let resource = match state.lanes.get_key_value(resource) {
-            Some((resource, _)) => Arc::clone(resource),
-            None => Arc::from(resource),
+        let (resource, was_idle) = match state.lanes.get_key_value(resource) {
+            Some((resource, lane)) => (Arc::clone(resource), lane.users == 0),
+            None => (Arc::from(resource), false),
         };
+        state.idle -= usize::from(was_idle);
         let lane = state.lanes.entry(Arc::clone(&resource)).or_default();
+        if lane.users == 0 {
+            lane.row = lane.current_row(epoch, self.counts.floor());
+            lane.epoch = epoch;
+        }
         lane.users += 1;
         let changed = Arc::clone(&lane.changed);
         Ok(LaneUser { lanes: Arc::clone(self), resource, changed })
     }
 
-    /// T_max of a lane, where it is in memory.
-    pub(super) fn peek(&self, resource: &str) -> Option<Row> {
-        self.state.lock().lanes.get(resource)?.row
+    /// The row of a lane, where it is in memory. `epoch` is the storage's present one.
+    pub(super) fn peek(&self, resource: &str, epoch: u64) -> Option<Row> {
+        self.state.lock().lanes.get(resource)?.current_row(epoch, self.counts.floor())
     }
 
     /// Makes uncleared tokens wait for `span` from now.
@@ -164,10 +178,10 @@ impl Lanes {
         (state.passes, state.hold().is_some())
     }
 
-    /// The numbers of passes and of lanes.
+    /// The numbers of passes and of busy lanes.
     pub(super) fn busy(&self) -> (u64, u64) {
         let state = self.state.lock();
-        (state.passes, state.lanes.len() as u64)
+        (state.passes, (state.lanes.len() - state.idle) as u64)
     }
 
     /// What is left of the hold.
@@ -297,8 +311,12 @@ impl Drop for LaneUser {
         if let Some(lane) = state.lanes.get_mut(&self.resource) {
             lane.users -= 1;
             if lane.users == 0 {
-                state.lanes.remove(&self.resource);
+                state.idle += 1;
             }
+        }
+        if state.idle > IDLE_MAX {
+            state.lanes.retain(|_, lane| lane.users > 0);
+            state.idle = 0;
         }
     }
 }
@@ -310,6 +328,12 @@ enum Step {
 }
 
 impl Lane {
+    /// The row, unless the storage may have changed it while the lane was idle. A row that is not
+    /// above the floor may have been folded, and then its T_max rises with the floor.
+    fn current_row(&self, epoch: u64, floor: u64) -> Option<Row> {
+        self.row.filter(|row| self.users > 0 || (self.epoch == epoch && row.token > floor))
+    }
+
     fn step(&mut self, call: &Call, hold: Option<Instant>) -> Result<Step, Rejection> {
         let Call { token, aim, .. } = *call;
         let once = aim == Aim::Once && !call.used_up;

@@ -80,7 +80,7 @@ impl Options {
 pub struct Stats {
     /// Passes that are not dropped yet.
     pub in_flight: u64,
-    /// Resources with a pass or a call; every other resource takes no memory beside its T_max.
+    /// Resources with a pass or a call. The rows of up to 4,096 others stay in memory too.
     pub resources_busy: u64,
     /// The remaining hold on newer tokens, for writes that an earlier process may have admitted.
     pub held_for: Duration,

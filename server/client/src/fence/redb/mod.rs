@@ -240,6 +240,10 @@ impl Store for File {
         self.storage.sync_failed()
     }
 
+    fn epoch(&self) -> u64 {
+        self.storage.closings()
+    }
+
     fn submit(&self, job: Job) {
         self.send(Message::Change(job));
     }

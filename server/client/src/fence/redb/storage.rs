@@ -6,13 +6,14 @@ use ::redb::Database;
 use leasehold_util::error_chain;
 use parking_lot::Mutex;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 
 /// Shared by the writer and the readers.
 pub(super) struct Storage {
     state: Mutex<Handle>,
     opener: Opener,
     sync_failed: Arc<AtomicBool>,
+    closings: AtomicU64,
 }
 
 enum Handle {
@@ -30,7 +31,7 @@ impl Storage {
     ) -> Result<(Self, bool), OpenError> {
         let (db, clean) = opener()?;
         let state = Mutex::new(Handle::Open(Arc::new(db)));
-        Ok((Self { state, opener, sync_failed }, clean))
+        Ok((Self { state, opener, sync_failed, closings: AtomicU64::new(0) }, clean))
     }
 
     /// The database. Blocks while it is opened again.
@@ -66,15 +67,24 @@ impl Storage {
         self.sync_failed.load(SeqCst).then(|| StorageFault::plain(what))
     }
 
+    /// How often the database was given up or closed. A row that was read before may be outdated:
+    /// a failed commit may have reached the file, and another process may have opened the file.
+    pub(super) fn closings(&self) -> u64 {
+        self.closings.load(SeqCst)
+    }
+
     /// After an I/O error, redb needs the file reopened.
     pub(super) fn give_up(&self) {
         let mut state = self.state.lock();
+        self.closings.fetch_add(1, SeqCst);
         if matches!(*state, Handle::Open(_)) {
             *state = Handle::GivenUp;
         }
     }
 
     pub(super) fn close(&self) {
-        *self.state.lock() = Handle::Closed;
+        let mut state = self.state.lock();
+        self.closings.fetch_add(1, SeqCst);
+        *state = Handle::Closed;
     }
 }

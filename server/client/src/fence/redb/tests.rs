@@ -144,6 +144,38 @@ async fn a_full_disk_lets_no_new_token_through_and_is_got_over() {
 }
 
 #[tokio::test]
+async fn a_token_that_another_process_records_after_a_failure_is_not_missed() {
+    let disk = Disk::new();
+    let fence = disk.fence();
+    fence.seal(R, 34).await.expect("new");
+    disk.fill(true);
+    fence.seal("other", 35).await.expect_err("full");
+    disk.fill(false);
+
+    // The failure has closed the file, so it is free for another process.
+    let other = disk.fence();
+    other.seal(R, 36).await.expect("newer");
+    other.close().await.expect("nothing is in flight");
+    other.highest(R).await.expect_err("a closed fence knows no row");
+
+    assert_eq!(fence.highest(R).await.expect("read"), Some(36));
+    let late = fence.admit(R, 34, Usage::Many).await;
+    assert!(matches!(late, Err(Refused::Stale { highest: 36, .. })), "{late:?}");
+}
+
+#[tokio::test]
+async fn the_floor_holds_for_a_resource_that_was_folded_while_it_was_idle() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let options = Options::new().resources_max(1);
+    let fence = RedbFence::open(dir.path().join("fence"), options).expect("opens");
+    for (resource, token) in [("a", 3), ("b", 5), ("c", 9)] {
+        fence.seal(resource, token).await.expect("newer");
+    }
+    let late = fence.admit("a", 3, Usage::Many).await;
+    assert!(matches!(late, Err(Refused::Stale { highest: 5, .. })), "{late:?}");
+}
+
+#[tokio::test]
 async fn after_a_failed_sync_no_token_is_let_through_any_more() {
     let disk = Disk::new();
     let fence = disk.fence();
