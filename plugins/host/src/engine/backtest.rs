@@ -52,10 +52,11 @@ impl Trial {
         for mut record in records {
             hide_foreign_locks(&mut record, &may_see);
             let step = rewind(&mut record, binding, name);
-            let counted_by = step.as_ref().map(|step| step.count_by).unwrap_or_default();
+            let counted_by = step.as_ref().map(|step| step.binding.count_by).unwrap_or_default();
             let is_acquire = record.input.request.operation == PolicyOperation::Acquire;
             let before = match step.map(|step| step.said) {
-                Some(Said::Answer(outcome)) => Some(outcome),
+                Some(Said::Allow) => Some(PolicyOutcome::default()),
+                Some(Said::Answer(outcome)) => Some(*outcome),
                 Some(Said::Failed) => None,
                 None if is_acquire => Some(PolicyOutcome::default()),
                 Some(Said::NotAsked) | None => continue,
@@ -191,11 +192,11 @@ fn hide_foreign_locks(record: &mut Record, may_see: impl Fn(&str) -> bool) {
 /// Finds the step to compare with, and makes the input what it was at that step.
 fn rewind(record: &mut Record, binding: Option<&str>, policy: &str) -> Option<Step> {
     let steps = record.steps.drain(..).filter(|step| match binding {
-        Some(binding) => &*step.binding == binding,
+        Some(binding) => step.binding.name == binding,
         // Two bindings of `cel` have no rule in common.
-        None => &*step.policy == policy && policy != "cel",
+        None => &*step.binding.policy == policy && policy != "cel",
     });
-    let step = steps.min_by_key(|step| !step.enforced)?;
+    let step = steps.min_by_key(|step| !step.binding.enforced)?;
     record.input.request.priority = step.priority;
     (record.input.load.client_held, record.input.load.client_queued) = step.counts;
     Some(step)

@@ -223,7 +223,7 @@ impl Chain {
             let is_final = |attempt: &LastVerdicts| attempt.is_final(link);
             let said = match &mut result {
                 _ if !enforced && question.attempt.as_ref().is_some_and(is_final) => Said::NotAsked,
-                _ if !enforced => ask(&question).map_or(Said::Failed, Said::Answer),
+                _ if !enforced => ask(&question).map_or(Said::Failed, Said::from),
                 Ok(admitted) if occasion != Occasion::LongerTtl => {
                     let (answer, request) = (ask(&question), &mut question.input.request);
                     let passed = match &answer {
@@ -239,14 +239,12 @@ impl Chain {
                         Ok(ruling) => admitted.verdicts.push(ruling),
                         Err(problem) => result = Err(problem),
                     }
-                    answer.map_or(Said::Failed, Said::Answer)
+                    answer.map_or(Said::Failed, Said::from)
                 }
                 _ => Said::NotAsked,
             };
             if records {
-                let (binding, policy) = (Arc::clone(&link.name), Arc::clone(&link.policy));
-                let count_by = link.rule().count_by;
-                steps.push(Step { binding, policy, enforced, priority, counts, count_by, said });
+                steps.push(Step { binding: Arc::clone(&link.recorded), priority, counts, said });
             }
         }
         if records {

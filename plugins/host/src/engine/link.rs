@@ -7,7 +7,7 @@ use super::module::Module;
 use super::nature::Nature;
 use super::quarantine::{Quarantine, Stop};
 use super::question::{Occasion, Question, TTL_ABOVE_CAP, settle};
-use super::recording::{HOLDING_MAX, REDACTED, Recording, Redaction, hide_words};
+use super::recording::{HOLDING_MAX, REDACTED, RecordedBinding, Recording, Redaction, hide_words};
 use super::reports::Reports;
 use super::tally::Tally;
 use crate::catalog::Bound;
@@ -59,6 +59,7 @@ pub(super) struct Link {
     pub name: Arc<str>,
     pub policy: Arc<str>,
     pub bound: Arc<Bound>,
+    pub recorded: Arc<RecordedBinding>,
     pub module: Arc<Module>,
     pub reads: LoadParts,
     pub nature: Nature,
@@ -91,6 +92,12 @@ impl Link {
         };
         Self {
             name: bound.binding.name.as_str().into(),
+            recorded: Arc::new(RecordedBinding {
+                name: bound.binding.name.clone(),
+                policy: Arc::clone(&policy),
+                enforced: rule.mode == BindingMode::Enforce,
+                count_by: rule.count_by,
+            }),
             reads: LoadParts::read_by(&module.sha256, &rule.settings),
             nature: Nature::of(&module.sha256, &rule.settings),
             quarantine: Quarantine::default(),

@@ -126,23 +126,37 @@ pub(super) fn hide_words(outcome: &mut PolicyOutcome) {
 
 #[derive(Debug, Clone)]
 pub(super) enum Said {
-    Answer(PolicyOutcome),
+    /// The default outcome, which most bindings give to most requests.
+    Allow,
+    Answer(Box<PolicyOutcome>),
     Failed,
     /// An earlier binding had refused the request.
     NotAsked,
 }
 
-/// What one binding said.
-#[derive(Debug, Clone)]
-pub(super) struct Step {
-    pub binding: Arc<str>,
+impl From<PolicyOutcome> for Said {
+    fn from(outcome: PolicyOutcome) -> Self {
+        if outcome == PolicyOutcome::default() { Self::Allow } else { Self::Answer(outcome.into()) }
+    }
+}
+
+/// What all steps of one revision of a binding have in common.
+#[derive(Debug)]
+pub(super) struct RecordedBinding {
+    pub name: String,
     pub policy: Arc<str>,
     pub enforced: bool,
+    pub count_by: CountBy,
+}
+
+/// What one binding said. Keep it small: each of the records has up to 16 steps.
+#[derive(Debug, Clone)]
+pub(super) struct Step {
+    pub binding: Arc<RecordedBinding>,
     /// The priority that the request had at this step.
     pub priority: u8,
     /// The `client_held` and `client_queued` that it was told.
     pub counts: (u32, u32),
-    pub count_by: CountBy,
     pub said: Said,
 }
 
