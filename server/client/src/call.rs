@@ -55,7 +55,9 @@ pub(crate) struct Call {
     /// Path and query, encoded.
     target: String,
     pub(crate) body: Bytes,
-    headers: HeaderMap,
+    media_type: Option<&'static str>,
+    /// The header that makes it conditional.
+    condition: Option<(&'static str, HeaderValue)>,
     repeat: Repeat,
     /// When the wait in the queue ends.
     wait_ends: Option<Instant>,
@@ -105,7 +107,8 @@ impl Call {
             method,
             target,
             body: Bytes::new(),
-            headers: HeaderMap::new(),
+            media_type: None,
+            condition: None,
             repeat,
             wait_ends: None,
             request_id: None,
@@ -142,7 +145,7 @@ impl Call {
 
     pub(crate) fn body(mut self, media_type: &'static str, body: Vec<u8>) -> Self {
         self.body = body.into();
-        self.headers.insert(CONTENT_TYPE, HeaderValue::from_static(media_type));
+        self.media_type = Some(media_type);
         self
     }
 
@@ -162,7 +165,7 @@ impl Call {
                 format!("the version contains characters that the `{name}` header cannot carry"),
             )
         })?;
-        self.headers.insert(name, value);
+        self.condition = Some((name, value));
         Ok(self)
     }
 
@@ -201,9 +204,12 @@ impl Call {
         let mut request = transport::request(base, &self.target)?;
         *request.body_mut() = Full::new(self.body.clone());
         *request.method_mut() = self.method.clone();
-        *request.headers_mut() = self.headers.clone();
-        let announced = HeaderValue::from(timeout_ms(announced));
-        request.headers_mut().insert("leasehold-timeout-ms", announced);
+        let headers = request.headers_mut();
+        headers.extend(self.media_type.map(|it| (CONTENT_TYPE, HeaderValue::from_static(it))));
+        if let Some((name, value)) = &self.condition {
+            headers.insert(*name, value.clone());
+        }
+        headers.insert("leasehold-timeout-ms", HeaderValue::from(timeout_ms(announced)));
         Ok(request)
     }
 }
@@ -262,7 +268,8 @@ impl Client {
             let (choice, outcome) = match travel {
                 Travel::Shared(outcome) => (self.inner.servers.choice(), outcome.and_then(read)),
                 Travel::Alone(_under_way) => {
-                    self.go_alone(call, attempt_limit, deadline, read).await
+                    // Boxed, because its size would be copied with every call that shares a request.
+                    Box::pin(self.go_alone(call, attempt_limit, deadline, read)).await
                 }
             };
             let failure = match outcome {
@@ -411,9 +418,11 @@ impl Client {
             self.inner.servers.end_outage();
             std::future::pending().await
         };
+        let sending = std::pin::pin!(self.inner.transport.send(request));
+        let may_move = call.repeat != Repeat::IfNothingWasDone;
         let answered = tokio::select! {
             never = in_line, if call.wait_ends.is_some() => never,
-            answered = timeout(within, self.inner.transport.send(request)) => answered,
+            answered = self.await_answer(sending, choice, within, may_move) => answered,
             silent = self.silence(choice, attempt_limit), if call.wait_ends.is_some() || !call.work.is_zero() => {
                 return Err(silent);
             }

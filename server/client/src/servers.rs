@@ -7,7 +7,7 @@ use hyper::Uri;
 use parking_lot::Mutex;
 use std::net::SocketAddr;
 use std::time::Duration;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 /// How long a silent server is avoided if others respond, unless it answers a probe.
@@ -26,8 +26,17 @@ pub(crate) struct Servers {
     known: Mutex<Known>,
     /// One liveness probe per server at a time.
     asking: Vec<tokio::sync::Mutex<()>>,
+    watches: Vec<LeaderWatch>,
     /// Whether attempts have only failed for [`OUTAGE_MIN`].
     pub(crate) outage: watch::Sender<bool>,
+}
+
+/// Lets one attempt at a server look out for a new leader on behalf of all.
+#[derive(Debug, Default)]
+pub(crate) struct LeaderWatch {
+    pub(crate) turn: tokio::sync::Mutex<()>,
+    /// Ends the repeatable attempts that are open at the server.
+    pub(crate) was_left: Notify,
 }
 
 #[derive(Debug)]
@@ -89,6 +98,7 @@ impl Servers {
         let bases = urls.iter().map(|url| base(url)).collect::<Result<Vec<_>, _>>()?;
         let marks = vec![Mark::default(); bases.len()];
         let asking = bases.iter().map(|_| tokio::sync::Mutex::default()).collect();
+        let watches = bases.iter().map(|_| LeaderWatch::default()).collect();
         let known = Mutex::new(Known {
             switches: 0,
             current: 0,
@@ -96,7 +106,7 @@ impl Servers {
             is_address_plausible: false,
             marks,
         });
-        Ok(Self { bases, known, asking, outage: watch::Sender::new(false) })
+        Ok(Self { bases, known, asking, watches, outage: watch::Sender::new(false) })
     }
 
     pub(crate) fn count(&self) -> usize {
@@ -131,8 +141,8 @@ impl Servers {
         self.known.lock().failing_since.get_or_insert(since);
     }
 
-    /// Stays with the server that has answered a hedged request, and avoids one that it overtook.
-    pub(crate) fn end_hedge(&self, first: Choice, winner: Choice) {
+    /// Stays with the server that has answered in the place of `first`, and avoids one that it overtook.
+    pub(crate) fn switch_to(&self, first: Choice, winner: Choice) {
         let mut known = self.known.lock();
         if winner.server != first.server {
             known.marks[first.server].failed = Some((Instant::now(), Fault::Silent));
@@ -201,12 +211,22 @@ impl Servers {
         self.known.lock().marks[choice.server].is_silent_since(since)
     }
 
-    /// The servers other than this one that have given no sign of life since a recent time-out.
-    pub(crate) fn frozen_besides(&self, choice: Choice) -> Vec<Choice> {
-        let known = self.known.lock();
+    /// The servers other than this one.
+    pub(crate) fn besides(&self, choice: Choice) -> Vec<Choice> {
+        let number = self.known.lock().switches;
         let others = (0..self.count()).filter(|server| *server != choice.server);
-        let frozen = others.filter(|server| known.marks[*server].seems_frozen());
-        frozen.map(|server| Choice { number: known.switches, server }).collect()
+        others.map(|server| Choice { number, server }).collect()
+    }
+
+    /// Those of them that have given no sign of life since a recent time-out.
+    pub(crate) fn frozen_besides(&self, choice: Choice) -> Vec<Choice> {
+        let mut others = self.besides(choice);
+        others.retain(|other| self.known.lock().marks[other.server].seems_frozen());
+        others
+    }
+
+    pub(crate) fn watch(&self, choice: Choice) -> &LeaderWatch {
+        &self.watches[choice.server]
     }
 
     /// The server's probe lock.

@@ -86,7 +86,60 @@ async fn many_waits_at_one_server_ask_after_it_together() {
     let waits = (0..20).map(|n| wait(format!("r/{n}")));
     let granted = timeout(PATIENCE, futures_util::future::join_all(waits)).await;
     assert!(granted.expect("in time").iter().all(Result::is_ok));
-    assert_eq!(requests_to(&frozen, "/livez").len(), 1);
+    // One probe comes before the questions for a new leader, and one has the time-out.
+    assert!(requests_to(&frozen, "/livez").len() <= 2);
+}
+
+/// Grants every acquire, and tells a probe that the leader has changed `age_ms` ago.
+async fn with_leader_aged(age_ms: u64) -> Fake {
+    fake(move |received| match received.path() {
+        "/livez" => Reply::json(200, &()).with("Leasehold-Leader-Age-Ms", age_ms.to_string()),
+        _ => Reply::grant(received, 7, 60_000),
+    })
+    .await
+}
+
+/// No attempt or probe of this client times out during a test.
+fn patient_client_of(servers: [&Fake; 3]) -> Client {
+    let client = Client::builder().servers(servers.map(Fake::url)).attempt_timeout(FOREVER);
+    client.budget(FOREVER).build().expect("legal settings")
+}
+
+#[tokio::test]
+async fn calls_and_waits_leave_a_frozen_server_for_the_one_that_knows_a_new_leader() {
+    let (frozen, also_frozen) = (frozen().await, frozen().await);
+    let informed = with_leader_aged(0).await;
+    let client = patient_client_of([&frozen, &also_frozen, &informed]);
+    let acquire = |name: &str| client.acquire(name).request_id(name);
+    let both = async { tokio::join!(acquire("a").grant(), acquire("b").wait(FOREVER).grant()) };
+    let (tried, waited) = timeout(PATIENCE, both).await.expect("before any time-out");
+    assert!(tried.is_ok() && waited.is_ok(), "{tried:?} {waited:?}");
+    assert_eq!(acquires(&informed).len(), 2);
+    assert_eq!((requests_to(&frozen, "/livez").len(), also_frozen.received().len()), (1, 1));
+}
+
+#[tokio::test]
+async fn a_call_is_not_sent_again_while_the_leader_is_unchanged() {
+    let (frozen, old_release) = (frozen().await, granting().await);
+    let unchanged = with_leader_aged(3_600_000).await;
+    let client = patient_client_of([&frozen, &old_release, &unchanged]);
+    tokio::select! {
+        granted = client.acquire("r").grant() => panic!("it has moved: {granted:?}"),
+        _ = unchanged.until(|received| received.len() >= 3) => {}
+    }
+    assert_eq!(acquires(&frozen).len(), 1);
+}
+
+#[tokio::test]
+async fn what_must_not_be_repeated_stays_although_the_leader_has_changed() {
+    let (frozen, informed) = (frozen().await, with_leader_aged(0).await);
+    let client = patient_client_of([&frozen, &informed, &informed]);
+    tokio::select! {
+        biased;
+        opened = client.open_lease(Duration::from_secs(9)) => panic!("it ended: {:?}", opened.err()),
+        granted = client.acquire("r").grant() => drop(granted.expect("it moves")),
+    }
+    assert_eq!(requests_to(&frozen, "/v1/leases").len(), 1);
 }
 
 #[tokio::test]
