@@ -91,9 +91,7 @@ final class Attempt<T> {
       exchange.allowOvertime(limitMs, this::onSilence);
     }
     var response = exchange.start(request.waitMs() + timeoutMs);
-    if (isWait) {
-      server.probeDuring(exchange, response);
-    }
+    server.watch(exchange, response);
     Futures.always(result, () -> response.cancel(false));
     Futures.step(result, response, this::onResponse, this::onNoResponse);
   }

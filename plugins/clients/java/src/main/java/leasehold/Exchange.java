@@ -61,6 +61,10 @@ final class Exchange {
     return response;
   }
 
+  boolean isWait() {
+    return message.isWait();
+  }
+
   void timeOut() {
     onSilence.accept(silence());
   }

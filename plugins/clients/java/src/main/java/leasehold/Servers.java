@@ -16,10 +16,16 @@ final class Servers {
   /** How long the search for the leader passes over a server that has failed. */
   private static final long AVOID_FOR_MS = 30_000;
 
-  /**
-   * A probe's pause and its time-out. Both fit into the 3 s that a place in line outlives its node.
-   */
+  /** A server is probed after this silence, which is shorter than the election of a new leader. */
+  private static final long QUIET_AFTER_MS = 350;
+
+  /** A probe's time-out. It and the silence fit into the 3 s that a place outlives its node. */
   private static final long PROBE_MS = 1_000;
+
+  /** While a probe is unanswered, another server is asked this often who leads. */
+  private static final long ASK_EVERY_MS = 100;
+
+  private static final long NEVER = Long.MIN_VALUE;
 
   private static final Message PROBE =
       new Message("/livez", Map.of(), new byte[0], false, () -> true);
@@ -27,10 +33,15 @@ final class Servers {
   /** A server, and what the client knows of its health. */
   final class Server {
     final Route route;
-    private final Set<Exchange> waits = new LinkedHashSet<>();
+    private final Set<Exchange> attempts = new LinkedHashSet<>();
     private final Alarm nextProbe = new Alarm(network.loop());
     private long failedAtMs = Moment.steadyMs() - AVOID_FOR_MS;
     private boolean isFailing;
+    private long heardAtMs = NEVER;
+    private long openSinceMs;
+
+    /** The last question that this server was asked while another one was quiet. */
+    private CompletableFuture<Response> question = CompletableFuture.completedFuture(null);
 
     private Server(Endpoint endpoint) {
       route = new Route(network, endpoint);
@@ -57,32 +68,77 @@ final class Servers {
       }
     }
 
-    /** A wait is silent, and so is a frozen server. One probe tells them apart for all waits. */
-    void probeDuring(Exchange wait, CompletableFuture<?> end) {
-      waits.add(wait);
-      Futures.always(end, () -> waits.remove(wait));
-      if (nextProbe.isClear() && count() > 1) {
-        nextProbe.set(PROBE_MS, this::probe);
-      }
-    }
-
-    private void probe() {
-      if (waits.isEmpty()) {
-        nextProbe.clear();
+    /** Has the server probed if it stays quiet during this attempt. One alarm serves all. */
+    void watch(Exchange attempt, CompletableFuture<Response> end) {
+      if (count() == 1) {
         return;
       }
-      // The time-out and the pause, in case a full heap swallows the outcome.
-      nextProbe.set(2 * PROBE_MS, this::probe);
-      new Exchange(network, route, Caller.NOBODY, PROBE)
-          .start(PROBE_MS)
-          .whenComplete((response, error) -> onProbed(error));
+      if (attempts.isEmpty()) {
+        openSinceMs = Moment.steadyMs();
+      }
+      attempts.add(attempt);
+      Futures.always(end, () -> attempts.remove(attempt));
+      end.thenRun(this::onHeard);
+      if (nextProbe.isClear()) {
+        nextProbe.set(QUIET_AFTER_MS, this::probeIfQuiet);
+      }
     }
 
+    private void onHeard() {
+      heardAtMs = Moment.steadyMs();
+    }
+
+    /** See "A frozen leader" in docs/client-design.md. */
+    private void probeIfQuiet() {
+      long leftMs = Math.max(heardAtMs, openSinceMs) + QUIET_AFTER_MS - Moment.steadyMs();
+      if (attempts.isEmpty()) {
+        nextProbe.clear();
+      } else if (leftMs > 0) {
+        nextProbe.set(leftMs, this::probeIfQuiet);
+      } else {
+        // The time-out and the pause, in case a full heap swallows the outcome.
+        nextProbe.set(probeMs + QUIET_AFTER_MS, this::probeIfQuiet);
+        CompletableFuture<Response> probe = getLivez();
+        probe.whenComplete((response, error) -> onProbed(error));
+        askOthersDuring(probe, 0);
+      }
+    }
+
+    private CompletableFuture<Response> getLivez() {
+      var response = new Exchange(network, route, Caller.NOBODY, PROBE).start(probeMs);
+      response.thenRun(this::onHeard);
+      return response;
+    }
+
+    /** A wait is silent, and so is a frozen server. Other attempts have their own time-outs. */
     private void onProbed(Throwable error) {
-      nextProbe.set(PROBE_MS, this::probe);
+      nextProbe.set(QUIET_AFTER_MS, this::probeIfQuiet);
       // While the common pool is full, a wait may not learn by itself that its server has died.
       if (error instanceof SocketTimeoutException || error instanceof ConnectException) {
-        List.copyOf(waits).forEach(Exchange::timeOut);
+        List.copyOf(attempts).stream().filter(Exchange::isWait).forEach(Exchange::timeOut);
+      }
+    }
+
+    private void askOthersDuring(CompletableFuture<?> probe, int turn) {
+      Runnable askNext =
+          () -> {
+            Server other = all.get((all.indexOf(this) + 1 + turn % (count() - 1)) % count());
+            if (other.question.isDone() && !attempts.isEmpty()) {
+              other.question = other.getLivez();
+              other.question.thenAccept(answer -> leaveIfLeaderChanged(other, answer));
+            }
+            askOthersDuring(probe, turn + 1);
+          };
+      network.loop().unlessDone(probe, ASK_EVERY_MS, askNext);
+    }
+
+    private void leaveIfLeaderChanged(Server other, Response answer) {
+      String ageMs = answer.header("Leasehold-Leader-Age-Ms").orElse("");
+      long silenceMs = Moment.steadyMs() - (heardAtMs == NEVER ? openSinceMs : heardAtMs);
+      if (ageMs.matches("\\d{1,15}")
+          && Long.parseLong(ageMs) < Math.min(silenceMs, Service.ATTEMPT_MAX_MS)) {
+        current = current == this ? other : current;
+        List.copyOf(attempts).forEach(Exchange::timeOut);
       }
     }
   }
@@ -91,6 +147,9 @@ final class Servers {
   private final List<Server> all;
   private Server current;
   private boolean isAddressPlausible;
+
+  /** Tests change it. */
+  long probeMs = PROBE_MS;
 
   Servers(Network network, List<Endpoint> endpoints) {
     this.network = network;

@@ -57,9 +57,10 @@ final class Transport implements Service {
 
   private static final int HELD_LOCKS_MAX = 1_024;
 
+  final Servers servers;
+
   private final Network network;
   private final EventLoop loop;
-  private final Servers servers;
 
   /** Null if combining is off. */
   private final Combiner combiner;

@@ -11,6 +11,7 @@ import java.io.InputStream;
 import java.net.InetAddress;
 import java.net.ServerSocket;
 import java.net.Socket;
+import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
@@ -92,6 +93,7 @@ final class ScriptedServer implements AutoCloseable {
 
   private final ServerSocket listener = new ServerSocket(0, 0, InetAddress.getByName("127.0.0.1"));
   private final BlockingQueue<Call> calls = new LinkedBlockingQueue<>();
+  private final BlockingQueue<Call> probes = new LinkedBlockingQueue<>();
   private final List<Socket> sockets = new CopyOnWriteArrayList<>();
   private final ExecutorService threads =
       Executors.newCachedThreadPool(Workers.daemons("scripted-server"));
@@ -132,7 +134,21 @@ final class ScriptedServer implements AutoCloseable {
   }
 
   Call next() throws InterruptedException {
-    Call call = calls.poll(30, TimeUnit.SECONDS);
+    return nextOf(calls);
+  }
+
+  /** Requests for /livez are kept apart, because any pause of a test can cause one. */
+  Call nextProbe() throws InterruptedException {
+    return nextOf(probes);
+  }
+
+  /** Returns how many probes have come and were not taken yet. */
+  int takeProbes() {
+    return probes.drainTo(new ArrayList<>());
+  }
+
+  private static Call nextOf(BlockingQueue<Call> queue) throws InterruptedException {
+    Call call = queue.poll(30, TimeUnit.SECONDS);
     assertNotNull(call, "no request came");
     return call;
   }
@@ -193,7 +209,8 @@ final class ScriptedServer implements AutoCloseable {
         headers.put(pair[0], pair[1]);
       }
       byte[] body = input.readNBytes(Integer.parseInt(headers.getOrDefault("Content-Length", "0")));
-      calls.add(new Call(socket, first, headers, Json.parse(new String(body, UTF_8))));
+      Call call = new Call(socket, first, headers, Json.parse(new String(body, UTF_8)));
+      (call.path().endsWith("/livez") ? probes : calls).add(call);
     }
   }
 
