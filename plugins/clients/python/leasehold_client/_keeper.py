@@ -32,8 +32,9 @@ from ._log import log
 from ._process import CleanUps, Process
 from ._renewal import Phase, Renewal, State
 from ._requests import Batch, Grant, GrantId, Operation, Outcome, Release, Renew, Request, Validity
+from ._server import ATTEMPT_MAX
 from ._steps import Flag, Steps, Wait
-from ._transport import ATTEMPT_MAX, CONNECTIONS_MAX, PAUSE_MAX, NoSuchRoute, Service
+from ._transport import CONNECTIONS_MAX, PAUSE_MAX, NoSuchRoute, Service
 
 # Timers stand still in a suspend, and ignore a jump of the wall clock. Only a look notices either.
 SLEEP_MAX = 1.0

@@ -14,8 +14,8 @@ from ._errors import ENDED, NOT_FREE, LeaseholdError, is_definite
 from ._headers import ExtraHeaders
 from ._log import log
 from ._process import Process
+from ._server import ATTEMPT_MAX
 from ._steps import Flag, Steps, Wait
-from ._transport import ATTEMPT_MAX
 
 # It bounds the memory of a long outage. Further grants are left to their TTL.
 LEFTOVERS_MAX = 10_000

@@ -1,9 +1,12 @@
 """One server's URL: its connections, and whether it is well."""
 
+import itertools
 import math
+import re
 import ssl
 import threading
 from collections import deque
+from collections.abc import Callable, Sequence
 
 from ._call import Call
 from ._clock import boot
@@ -21,8 +24,19 @@ IDLE_MAX = 64
 CONNECT_MAX = 2.0
 # However many addresses a name has, each gets the time for a distant round trip.
 ADDRESS_MIN = 0.25
-# A probe's pause and its time-out. Both fit into the 3 s that a place in line outlives its node.
+# The default time-out of a call has room for three attempts.
+ATTEMPT_MAX = 5.0
+# A server is probed after this silence, which is shorter than the election of a new leader.
+QUIET_AFTER = 0.35
+# A probe's time-out. With the silence, it fits into the 3 s that a place in line outlives its node.
 PROBE = 1.0
+# While a probe is unanswered, another server is asked this often whether the leader has changed.
+ASK_EVERY = 0.1
+LEADER_AGE = "leasehold-leader-age-ms"
+NUMBER = re.compile("[0-9]{1,15}")
+
+#: Makes the client leave the first server for the second.
+Move = Callable[["Server", "Server"], None]
 
 
 class TunnelRefused(NetworkError):
@@ -42,6 +56,8 @@ class Server:
     ) -> None:
         self.url = url
         self.failed_at = -math.inf
+        #: When it has last answered a call or a probe.
+        self.heard_at = -math.inf
         self._is_failing = False
         self._tls = tls if url.is_tls else None
         self._proxy = proxy
@@ -49,7 +65,10 @@ class Server:
         self._process = process
         self._resolver = Resolver(proxy.url if proxy else url, process)
         self._idle: deque[Connection] = deque()
-        self._waits: set[Call] = set()
+        # The calls that have an attempt open here, and for each whether it waits for a lock.
+        self._attempts: dict[Call, bool] = {}
+        self._open_since = -math.inf
+        self._is_asked = False
         self._is_probed = False
         self._probe_mutex = threading.RLock()
 
@@ -139,39 +158,76 @@ class Server:
             self._is_failing = False
             log.info("the server %s is back", self.url)
 
-    def watch(self, wait: Call) -> None:
-        """A wait is silent, and so is a frozen server. One probe tells them apart for all."""
+    def watch(self, call: Call, waits: bool, servers: Sequence["Server"], move: Move) -> None:
+        """Has the server probed if it stays quiet during this attempt. One prober serves all."""
         with self._probe_mutex:
-            self._waits.add(wait)
-            if not self._is_probed:
-                self._process.calls.spawn(self._probe_during_waits())
+            if not self._attempts:
+                self._open_since = boot()
+            self._attempts[call] = waits
+            # A timer that outlasts a short call could make uWSGI's next fork hang.
+            if not self._is_probed and (waits or not self._process.is_uwsgi_master):
+                others = [server for server in servers if server is not self]
+                self._process.calls.spawn_urgent(self._probe_while_quiet(others, move))
                 self._is_probed = True
 
-    def unwatch(self, wait: Call) -> None:
-        self._waits.discard(wait)
+    def unwatch(self, call: Call) -> None:
+        self._attempts.pop(call, None)
 
-    def _probe_during_waits(self) -> Steps[None]:
+    def _probe_while_quiet(self, others: Sequence["Server"], move: Move) -> Steps[None]:
+        """See "A frozen leader" in docs/client-design.md."""
+        probed_at = -math.inf
         while True:
-            yield Wait(boot() + PROBE)
             with self._probe_mutex:
-                if not self._waits:
+                # A prober that ended at once would be started again for each short call.
+                if not self._attempts and boot() >= self._open_since + QUIET_AFTER:
                     self._is_probed = False
                     return
-            if (yield from self._is_frozen()):
-                for wait in self._waits.copy():
-                    wait.hang_up()
+            quiet_at = max(self.heard_at, self._open_since, probed_at) + QUIET_AFTER
+            if boot() < quiet_at:
+                yield Wait(quiet_at)
+                continue
+            in_turn = itertools.cycle(others)
+            ask_at = boot() + ASK_EVERY
+            # Cutting the probe's waits short costs a healthy waiter no further task or wake-up.
+            for wait in self._probe():
+                if boot() >= ask_at:
+                    ask_at = boot() + ASK_EVERY
+                    self._process.calls.spawn_urgent(self._ask_who_leads(next(in_turn), move))
+                yield wait._replace(deadline=min(wait.deadline, ask_at))
+            probed_at = boot()
 
-    def _is_frozen(self) -> Steps[bool]:
+    def _probe(self) -> Steps[None]:
+        """A wait is silent, and so is a frozen server. Other attempts have their own time-outs."""
+        if isinstance((yield from self._get_livez()), TimedOut):
+            for call, waits in self._attempts.copy().items():
+                if waits:
+                    call.hang_up()
+
+    def _ask_who_leads(self, other: "Server", move: Move) -> Steps[None]:
+        if other._is_asked or not self._attempts:
+            return
+        other._is_asked = True
+        answer = yield from other._get_livez()
+        other._is_asked = False
+        age = answer.headers.get(LEADER_AGE, "") if isinstance(answer, Response) else ""
+        silence = boot() - (self.heard_at if self.heard_at > -math.inf else self._open_since)
+        if NUMBER.fullmatch(age) and int(age) / 1000 < min(silence, ATTEMPT_MAX):
+            move(self, other)
+            for call in self._attempts.copy():
+                call.hang_up()
+
+    def _get_livez(self) -> Steps[Response | NetworkError]:
         # A gateway would refuse a probe without its key, and that answer would be a sign of life.
         probe = self.encode("GET", "/livez", dict(self._headers.for_caller_or_none()))
         connection = self.take_idle()
         try:
             connection = connection or (yield from self.dial(Call(), PROBE))
-            yield from connection.exchange(probe, PROBE)
+            response = yield from connection.exchange(probe, PROBE)
         except NetworkError as error:
             if connection:
                 connection.close()
             self.close_idle()
-            return isinstance(error, TimedOut)
+            return error
+        self.heard_at = boot()
         self.give_back(connection)
-        return False
+        return response

@@ -24,7 +24,7 @@ from ._headers import ExtraHeaders
 from ._log import log
 from ._process import Process
 from ._requests import Acquire, ForeignAnswer, MisdirectedAnswer, Request, read_problem
-from ._server import Server, TunnelRefused
+from ._server import ATTEMPT_MAX, Server, TunnelRefused
 from ._settings import Settings
 from ._steps import Flag, Steps
 from ._turns import Turns
@@ -33,8 +33,6 @@ T = TypeVar("T")
 
 # With several servers, the first attempts are short, so that a frozen one leaves time for the rest.
 ATTEMPT_FIRST = 1.0
-# The default time-out of a call has room for three attempts.
-ATTEMPT_MAX = 5.0
 # The backoff doubles with each round of the servers, up to about the length of an election.
 BACKOFF = 0.03
 DOUBLINGS_MAX = 4
@@ -253,6 +251,8 @@ class Transport:
         call.check()
         connection = server.take_idle(request.waits)
         try:
+            if len(self._servers) > 1:
+                server.watch(call, request.waits, self._servers, self._move)
             if connection:
                 try:
                     return (yield from self._ask(server, connection, request, call, timeout))
@@ -273,6 +273,8 @@ class Transport:
         except ServerFailure as error:
             self._fail_over(server, call, error, connection)
             raise
+        finally:
+            server.unwatch(call)
 
     def _ask(
         self,
@@ -309,8 +311,6 @@ class Transport:
             # The check gives up the GIL, so it is left out where the echo does its job.
             if connection.lacks_echo:
                 connection.check_quiet()
-            if request.waits and len(self._servers) > 1:
-                server.watch(call)
             correlation_id = self._process.correlation_id()
             credential = self._credential.get()
             body = request.body()
@@ -329,8 +329,8 @@ class Transport:
             connection.close()
             raise
         finally:
-            server.unwatch(call)
             call.detach()
+        server.heard_at = boot()
         connection.lacks_echo = "leasehold-correlation-id" not in response.headers
         return Exchange(correlation_id, credential, sent, response)
 
@@ -384,6 +384,10 @@ class Transport:
             return
         server.note_failure(why, connection)
         self._move_on_from(server)
+
+    def _move(self, quiet: Server, other: Server) -> None:
+        if self._current is quiet:
+            self._current = other
 
     def _move_on_from(self, server: Server) -> None:
         """Goes to the next server that has not failed lately, or else to the first that did."""

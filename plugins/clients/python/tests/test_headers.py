@@ -36,7 +36,7 @@ def test_a_mapping_goes_with_every_request(server: Scripted) -> None:
 def test_the_probe_of_a_wait_has_the_headers_but_not_its_trace(
     server: Scripted, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("leasehold_client._server.PROBE", 0.2)
+    monkeypatch.setattr("leasehold_client._server.QUIET_AFTER", 0.05)
 
     async def main() -> None:
         trace.set("caller")
