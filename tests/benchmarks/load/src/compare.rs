@@ -8,7 +8,9 @@ mod distance;
 mod failover;
 mod field;
 mod floor;
+#[cfg(feature = "etcd")]
 mod memory;
+#[cfg(feature = "etcd")]
 mod renewals;
 mod summary;
 mod three;
@@ -42,7 +44,8 @@ enum Part {
     Hot,
     /// `batch-etcd`, `batch-redis`, `batch-txn`, `batch-pipeline`
     Batch,
-    /// `three-spread`, `three-leader`, `three-uncombined`, `three-http`, `three-followers`
+    /// `three-spread`, `three-leader`, `three-zookeeper`, `three-uncombined`, `three-http`,
+    /// `three-followers`
     Three,
     /// `30ms@16`, `30ms-uncombined@16`, `30ms-http@16` and so on, by round trip and workers
     Distance,
@@ -50,6 +53,13 @@ enum Part {
     Failover,
     /// `memory`, `memory-own-leases`
     Memory,
+}
+
+impl Part {
+    /// Whether it measures nothing without etcd.
+    fn needs_etcd(self) -> bool {
+        matches!(self, Self::Renewals | Self::Distance | Self::Failover | Self::Memory)
+    }
 }
 
 #[derive(Debug, clap::Args)]
@@ -71,6 +81,14 @@ pub(crate) struct Args {
     /// Measure only these parts.
     #[arg(long, value_enum, value_delimiter = ',')]
     only: Vec<Part>,
+    /// Measure only these peers in the parts `cycles`, `hot`, `batch` and `three`. The parts `renewals`,
+    /// `distance`, `failover` and `memory` run only if etcd is among them.
+    #[arg(long, value_enum, value_delimiter = ',')]
+    peers: Vec<Target>,
+    /// The workers release a lock at once, instead of yielding while they hold it. Waiters on one lock
+    /// always yield.
+    #[arg(long)]
+    no_yield: bool,
     /// All data goes below this directory, so that all sync to the same disk.
     #[arg(long, default_value = "target/load")]
     dir: PathBuf,
@@ -95,8 +113,56 @@ pub(crate) struct Args {
 
 impl Args {
     fn runs(&self, part: Part) -> bool {
-        self.only.is_empty() || self.only.contains(&part)
+        is_chosen(&self.only, part) && (!part.needs_etcd() || self.measures(Target::Etcd))
     }
+
+    fn measures(&self, peer: Target) -> bool {
+        is_chosen(&self.peers, peer) && self.why_missing(peer).is_none()
+    }
+
+    fn why_missing(&self, peer: Target) -> Option<String> {
+        let program = match peer.server() {
+            Target::Etcd if !cfg!(feature = "etcd") => return Some(crate::WITHOUT_ETCD.to_owned()),
+            Target::Etcd => &self.etcd_bin,
+            Target::Redis => &self.redis_bin,
+            Target::Zookeeper => &self.zookeeper_jar,
+            _ => return None,
+        };
+        (!program.is_file()).then(|| format!("{} is not a file", program.display()))
+    }
+
+    /// Prints what is compared and what is not, so that a reader can judge whether it is fair.
+    fn describe(&self) -> anyhow::Result<()> {
+        let etcd = self.measures(Target::Etcd).then_some(&self.etcd_bin);
+        for binary in [&self.leasehold_bin].into_iter().chain(etcd) {
+            println!("{}: all settings as they come", peers::version(binary)?);
+        }
+        for &peer in Target::value_variants() {
+            if let Some(reason) = self.why_missing(peer).filter(|_| is_chosen(&self.peers, peer)) {
+                println!("{} is NOT MEASURED: {reason}", peer.name());
+            }
+        }
+        for &part in Part::value_variants() {
+            if is_chosen(&self.only, part) && !self.runs(part) {
+                println!(
+                    "the part {} is NOT MEASURED: it needs etcd",
+                    format!("{part:?}").to_lowercase()
+                );
+            }
+        }
+        let holding = if self.no_yield {
+            "release their lock at once"
+        } else {
+            "yield while they hold their lock"
+        };
+        println!("the workers {holding}");
+        Ok(())
+    }
+}
+
+/// An empty choice stands for all.
+fn is_chosen<T: PartialEq>(choice: &[T], one: T) -> bool {
+    choice.is_empty() || choice.contains(&one)
 }
 
 pub(crate) async fn run(args: &Args) -> anyhow::Result<()> {
@@ -104,16 +170,14 @@ pub(crate) async fn run(args: &Args) -> anyhow::Result<()> {
     ensure!(!time.is_zero(), "--seconds {}: write a number above 0", args.seconds);
     ensure!(args.rounds > 0, "--rounds 0: write at least 1");
     ensure!(!args.connections.contains(&0), "--connections 0: write at least 1");
-    for binary in [&args.leasehold_bin, &args.etcd_bin] {
-        ensure!(binary.is_file(), "{} is not a file: see docs/benchmarks.md", binary.display());
-        println!("{}: all settings as they come", peers::version(binary)?);
-    }
+    let binary = &args.leasehold_bin;
+    ensure!(binary.is_file(), "{} is not a file: see docs/benchmarks.md", binary.display());
+    args.describe()?;
     std::fs::create_dir_all(&args.dir)?;
 
     let mut ratios = Vec::new();
-    let needs_one_node =
-        |part: &Part| !matches!(part, Part::Three | Part::Distance | Part::Failover | Part::Memory);
-    if args.only.is_empty() || args.only.iter().any(needs_one_node) {
+    let on_one_node = [Part::Renewals, Part::Floor, Part::Cycles, Part::Hot, Part::Batch];
+    if on_one_node.into_iter().any(|part| args.runs(part)) {
         ratios.extend(one_node(args, time).await?);
         println!();
     }
@@ -128,6 +192,7 @@ pub(crate) async fn run(args: &Args) -> anyhow::Result<()> {
     if args.runs(Part::Failover) {
         ratios.extend(failover::ratios(args).await?);
     }
+    #[cfg(feature = "etcd")]
     if args.runs(Part::Memory) {
         ratios.extend(memory::ratios(args).await?);
     }
@@ -142,6 +207,7 @@ async fn one_node(args: &Args, time: Duration) -> anyhow::Result<Vec<Ratio>> {
     let field = Field::start(args, time).await?;
     let mut ratios = Vec::new();
     // First, because the history of the other parts is written late and would count as idle writes.
+    #[cfg(feature = "etcd")]
     if args.runs(Part::Renewals) {
         ratios.extend(renewals::ratios(&field).await?);
     }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use futures_util::future::try_join_all;
 use leasehold_harness::Server;
+use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
@@ -29,11 +30,16 @@ const DRAIN: Duration = Duration::from_secs(30);
 /// Linux reports CPU time in ticks.
 const TICK: Duration = Duration::from_millis(10);
 
+/// Enough that a steady load does not wait for a free worker, unless the server stalls.
+const STEADY_WORKERS: usize = 16;
+
 /// What the workers do.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Load {
     /// Each has a lock of its own.
     Cycles { workers: usize },
+    /// The same, but cycles begin at even intervals.
+    Steady { per_second: u32 },
     /// Each has its share of the names, and takes one at a time. Only the Rust client does this.
     Scattered { workers: usize, names: usize },
     /// Each takes several locks a request. A cycle is one lock.
@@ -49,13 +55,14 @@ impl Load {
             | Self::Scattered { workers, .. }
             | Self::Batches { workers, .. }
             | Self::Hot { workers } => workers,
+            Self::Steady { .. } => STEADY_WORKERS,
         }
     }
 
     fn locks_a_request(self) -> usize {
         match self {
             Self::Batches { locks, .. } => locks,
-            Self::Cycles { .. } | Self::Scattered { .. } | Self::Hot { .. } => 1,
+            _ => 1,
         }
     }
 
@@ -75,11 +82,19 @@ pub(crate) struct Service {
     /// The processes whose CPU time counts.
     pub(crate) pids: Vec<u32>,
     pub(crate) style: Style,
+    /// Whether the workers let other tasks run while they hold their lock, as an application does that
+    /// awaits anything. Otherwise a lock is released before the Rust client begins to keep it alive,
+    /// which hides that cost. Waiters on one lock always yield, for the referee.
+    pub(crate) yields: bool,
 }
 
 impl Service {
     pub(crate) fn new(target: Target, addrs: Vec<SocketAddr>, pids: Vec<u32>) -> Self {
-        Self { target, addrs, pids, style: target.usual_style() }
+        Self { target, addrs, pids, style: target.usual_style(), yields: false }
+    }
+
+    pub(crate) fn yielding(self, yields: bool) -> Self {
+        Self { yields, ..self }
     }
 
     /// A node, by plain HTTP.
@@ -132,12 +147,32 @@ impl Service {
             !matches!(self.target, Target::RedisPlain | Target::Durable | Target::Constant);
         let shared = Arc::<Referee>::default();
         let referee = |_: usize| if contended { Arc::clone(&shared) } else { Arc::default() };
+        let turns = match load {
+            Load::Steady { per_second } => Some(metronome(per_second)),
+            _ => None,
+        };
         let checked = |session| {
             let referees = has_tokens.then(|| (0..locks).map(referee).collect());
-            Checked { session, referees, contended }
+            Checked { session, referees, contended, yields: self.yields, turns: turns.clone() }
         };
         Ok(sessions.into_iter().map(checked).collect())
     }
+}
+
+/// Adds a permit at even intervals, until the semaphore is dropped. It takes a thread, because tokio's
+/// timer would bunch the permits at whole milliseconds.
+fn metronome(per_second: u32) -> Arc<Semaphore> {
+    let turns = Arc::new(Semaphore::new(0));
+    let weak = Arc::downgrade(&turns);
+    std::thread::spawn(move || {
+        let mut next = Instant::now();
+        while let Some(turns) = weak.upgrade() {
+            turns.add_permits(1);
+            next += Duration::from_secs(1) / per_second;
+            std::thread::sleep(next.saturating_duration_since(Instant::now()));
+        }
+    });
+    turns
 }
 
 /// A unique name, so that leftovers of one run cannot block the next.
@@ -148,6 +183,11 @@ fn fresh() -> String {
 
 /// One worker that repeats an operation.
 pub(crate) trait Writer: Send + 'static {
+    /// Waits until the next operation is due. This is no part of its latency.
+    fn await_turn(&mut self) -> impl Future<Output = anyhow::Result<()>> + Send {
+        async { Ok(()) }
+    }
+
     /// Runs the operation once and waits for its acknowledgement.
     fn write(&mut self) -> impl Future<Output = anyhow::Result<()>> + Send;
 
@@ -163,9 +203,19 @@ struct Checked {
     /// One for each lock of a request. A target without tokens has none.
     referees: Option<Vec<Arc<Referee>>>,
     contended: bool,
+    yields: bool,
+    /// In a steady load, each cycle uses up a permit.
+    turns: Option<Arc<Semaphore>>,
 }
 
 impl Writer for Checked {
+    async fn await_turn(&mut self) -> anyhow::Result<()> {
+        if let Some(turns) = &self.turns {
+            turns.acquire().await?.forget();
+        }
+        Ok(())
+    }
+
     async fn write(&mut self) -> anyhow::Result<()> {
         let tokens = self.session.lock().await?;
         if let Some(referees) = &self.referees {
@@ -176,6 +226,9 @@ impl Writer for Checked {
                     referee.hold().await;
                 }
             }
+        }
+        if self.yields && !self.contended {
+            tokio::task::yield_now().await;
         }
         self.session.unlock(&tokens).await
     }
@@ -225,6 +278,7 @@ async fn cycle(
 ) -> anyhow::Result<Vec<Duration>> {
     let mut cycles = Vec::new();
     loop {
+        writer.await_turn().await?;
         let start = Instant::now();
         writer.write().await?;
         let end = Instant::now();

@@ -3,8 +3,10 @@
 use std::fmt;
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
+
 /// The result of one run.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Figures {
     pub(crate) per_second: f64,
     pub(crate) mean: Duration,
@@ -16,7 +18,7 @@ pub(crate) struct Figures {
 }
 
 /// Microseconds of CPU time a cycle. The client's counts because it shares the cores.
-#[derive(Debug, Clone, Copy, PartialEq)]
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 struct Cpu {
     server: f64,
     client: f64,

@@ -10,15 +10,20 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use futures_util::future::try_join_all;
-use leasehold_harness::Server;
+use leasehold_harness::{Server, Value, json};
 use tempfile::TempDir;
 
+use crate::connection::Connection;
 use crate::figures::Spread;
 use crate::leasehold::Leasehold;
 use crate::requirement::{self, Ratio, Requirement};
 
 /// The cycles of the short and of the long run.
 const CYCLES: [usize; 2] = [1_024, 5_120];
+/// The calls in a combined request. The Rust client sends about so many for 64 workers.
+const COMBINED_CALLS: usize = 32;
+/// So long that nothing ends under Callgrind.
+const TIME_MS: u64 = 60_000;
 /// Rust's allocations all go through these.
 const ALLOCATORS: [&str; 3] = ["mi_malloc_aligned", "mi_zalloc_aligned", "mi_realloc_aligned"];
 /// Callgrind counts each byte of `rep stosb` and `rep movsb` as an instruction, which overrates a
@@ -39,7 +44,12 @@ pub(crate) struct Args {
     /// All data goes below this directory. In memory, the disk does not decide the size of a commit.
     #[arg(long, default_value = "/dev/shm")]
     dir: PathBuf,
-    #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u16).range(1..=1_024))]
+    /// Send combined calls, as the clients do: independent batches of 32, with request ids and waits.
+    #[arg(long)]
+    combined: bool,
+    /// With `--combined` the default is 2.
+    #[arg(long, default_value_t = 16, default_value_if("combined", "true", "2"))]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..=1_024))]
     connections: u16,
     /// Keeps the profile of the long run in this file, for `callgrind_annotate`.
     #[arg(long)]
@@ -49,6 +59,12 @@ pub(crate) struct Args {
     at_most: Vec<Requirement>,
 }
 
+impl Args {
+    fn calls_a_request(&self) -> usize {
+        if self.combined { COMBINED_CALLS } else { 1 }
+    }
+}
+
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 struct Counts {
     instructions: f64,
@@ -56,7 +72,11 @@ struct Counts {
 }
 
 pub(crate) async fn run(args: &Args) -> anyhow::Result<()> {
-    println!("acquire + release, {} connections, for each cycle", args.connections);
+    let calls = if args.combined { "combined" } else { "single" };
+    println!(
+        "acquire + release, {calls} calls on {} connections, for each cycle",
+        args.connections
+    );
     let now = per_cycle(args, &args.leasehold_bin, args.profile.as_deref()).await?;
     println!("now     {:>8.0} instructions {:>6.1} allocations", now.instructions, now.allocations);
     if let Some(binary) = &args.before {
@@ -72,23 +92,24 @@ pub(crate) async fn run(args: &Args) -> anyhow::Result<()> {
 
 async fn per_cycle(args: &Args, binary: &Path, keep: Option<&Path>) -> anyhow::Result<Counts> {
     ensure!(binary.is_file(), "{} is not a file", binary.display());
-    let connections = usize::from(args.connections);
-    let [few, many] = CYCLES.map(|cycles| cycles / connections);
+    let at_once = usize::from(args.connections) * args.calls_a_request();
+    let few = CYCLES[0].div_ceil(at_once);
+    let many = few + (CYCLES[1] - CYCLES[0]).div_ceil(at_once);
     let short = read(&profile(args, binary, few).await?)?;
     let text = profile(args, binary, many).await?;
     if let Some(path) = keep {
         std::fs::write(path, &text).with_context(|| format!("writing {}", path.display()))?;
     }
     let long = read(&text)?;
-    let cycles = ((many - few) * connections) as f64;
+    let cycles = ((many - few) * at_once) as f64;
     Ok(Counts {
         instructions: (long.instructions - short.instructions) / cycles,
         allocations: (long.allocations - short.allocations) / cycles,
     })
 }
 
-/// Returns Callgrind's output for a server on which each connection has done `cycles`.
-async fn profile(args: &Args, binary: &Path, cycles: usize) -> anyhow::Result<String> {
+/// Returns Callgrind's output for a server on which each connection has acquired and released `times`.
+async fn profile(args: &Args, binary: &Path, times: usize) -> anyhow::Result<String> {
     let version = std::process::Command::new("valgrind").arg("--version").output();
     version.context("cannot run valgrind; on Debian: apt-get install valgrind")?;
     let home = TempDir::new()?;
@@ -102,21 +123,67 @@ async fn profile(args: &Args, binary: &Path, cycles: usize) -> anyhow::Result<St
         .flag("--http-workers", 2)
         .through(valgrind.map(String::from).into())
         .start();
-    let clients = (0..args.connections).map(|nth| cycle(server.addr(), nth.into(), cycles));
-    try_join_all(clients).await?;
+    let clients = 0..usize::from(args.connections);
+    if args.combined {
+        try_join_all(clients.map(|nth| cycle_combined(server.addr(), nth, times))).await?;
+    } else {
+        try_join_all(clients.map(|nth| cycle(server.addr(), nth, times))).await?;
+    }
     server.begin_stop();
     let status = server.finish_stop(STOP_WITHIN);
     ensure!(status.success(), "the server ended with {status}: {}", server.read_log());
     Ok(std::fs::read_to_string(output)?)
 }
 
-async fn cycle(addr: SocketAddr, client: usize, cycles: usize) -> anyhow::Result<()> {
+async fn cycle(addr: SocketAddr, client: usize, times: usize) -> anyhow::Result<()> {
     let mut session = Leasehold::open(addr, vec![format!("bench/run/{client}")], client).await?;
-    for _ in 0..cycles {
+    for _ in 0..times {
         let tokens = session.lock().await?;
         session.unlock(&tokens).await?;
     }
     Ok(())
+}
+
+/// The batches are made here, because the size of a real client's batches depends on timing.
+async fn cycle_combined(addr: SocketAddr, flight: usize, times: usize) -> anyhow::Result<()> {
+    let mut connection = Connection::open(addr).await?;
+    let names: Vec<_> =
+        (0..COMBINED_CALLS).map(|nth| format!("bench/run/{flight}-{nth}")).collect();
+    for _ in 0..times {
+        let mut acquires = Vec::new();
+        for name in &names {
+            acquires.push(json!({
+                "op": "acquire",
+                "timeout_ms": TIME_MS,
+                "resource": name,
+                "client_id": "combiner",
+                "ttl_ms": TIME_MS,
+                "wait_ms": TIME_MS / 2,
+                "request_id": leasehold_client::new_request_id()?,
+            }));
+        }
+        let granted = send_combined(&mut connection, acquires).await?;
+        let release = |(name, result): (&String, Value)| {
+            let token = &result["grant"]["token"];
+            json!({"op": "release", "timeout_ms": TIME_MS, "resource": name, "token": token})
+        };
+        send_combined(&mut connection, names.iter().zip(granted).map(release).collect()).await?;
+    }
+    Ok(())
+}
+
+/// Returns the results. A refused call would be cheaper than a served one, so it is an error.
+async fn send_combined(
+    connection: &mut Connection,
+    calls: Vec<Value>,
+) -> anyhow::Result<Vec<Value>> {
+    let batch = json!({"independent": true, "operations": calls});
+    let mut answer: Value = connection.call("/v1/batch", &batch).await?;
+    let results: Vec<Value> = serde_json::from_value(answer["results"].take())?;
+    for result in &results {
+        ensure!(result["status"] == 200, "a combined call was not served: {result}");
+    }
+    Ok(results)
 }
 
 /// Reads Callgrind's format. It names a function once, as `fn=(7) name`, and then by `(7)` alone.

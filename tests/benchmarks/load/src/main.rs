@@ -1,17 +1,16 @@
 //! The load generator. It compares by ratios measured on one machine in one run.
 
 #![allow(clippy::print_stdout)]
-// Without `compare` its helpers are unused. The full tier lints the build that has it.
+// Some helpers serve only etcd. CI lints the build that has its client.
 #![cfg_attr(not(feature = "etcd"), allow(dead_code))]
 
 mod access;
-#[cfg(feature = "etcd")]
 mod compare;
 mod connection;
 mod constant;
 mod dashboard;
 mod drive;
-#[cfg(feature = "etcd")]
+#[cfg_attr(not(feature = "etcd"), path = "etcd/absent.rs")]
 mod etcd;
 mod failover;
 mod figures;
@@ -45,7 +44,7 @@ use std::time::Duration;
 
 use clap::{Parser, Subcommand};
 
-use crate::drive::Service;
+use crate::drive::{Load, Service};
 use crate::requirement::Requirement;
 use crate::session::Target;
 
@@ -53,12 +52,11 @@ use crate::session::Target;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-#[cfg(not(feature = "etcd"))]
 const WITHOUT_ETCD: &str =
     "this build lacks etcd's client: install protoc, and build with `--features etcd`";
 
 #[derive(Debug, Parser)]
-#[command(about = "Measures lock services")]
+#[command(version, about = "Measures lock services")]
 struct Args {
     #[command(subcommand)]
     command: Command,
@@ -80,14 +78,7 @@ enum Command {
         sync_in: Option<PathBuf>,
     },
     /// Compare with etcd, ZooKeeper, Redis and the limits of the machine, on one node and three.
-    #[cfg(feature = "etcd")]
     Compare(compare::Args),
-    /// Not in this build: it needs `--features etcd`.
-    #[cfg(not(feature = "etcd"))]
-    Compare {
-        #[arg(hide = true, allow_hyphen_values = true)]
-        ignored: Vec<String>,
-    },
     /// Measure the time from a kill -9 of the leader to the next grant.
     Failover(failover::Args),
     /// Measure acquires and renewals while many leases expire at once.
@@ -112,7 +103,7 @@ enum Command {
     Access(access::Args),
     /// Overload nodes with a slowed disk or network in an open loop.
     Overload(overload::Args),
-    /// Compare two builds of the server in alternated pairs.
+    /// Compare two builds of the server, or of server and client, in alternated pairs.
     Versus(versus::Args),
     /// Count the instructions and allocations of a cycle with Callgrind.
     Instructions(instructions::Args),
@@ -123,8 +114,9 @@ struct Drive {
     /// What listens at the address.
     #[arg(long, value_enum)]
     target: Target,
-    #[arg(long)]
-    addr: SocketAddr,
+    /// One node, or all of a cluster.
+    #[arg(long, required = true, value_delimiter = ',')]
+    addr: Vec<SocketAddr>,
     /// The server's processes, to print their CPU time.
     #[arg(long, value_delimiter = ',')]
     pid: Vec<u32>,
@@ -132,11 +124,22 @@ struct Drive {
     connections: usize,
     #[arg(long, default_value_t = drive::SECONDS)]
     seconds: f64,
+    /// The workers yield while they hold their lock. Waiters on one lock always do.
+    #[arg(long = "yield")]
+    yields: bool,
+    /// Print the figures as JSON.
+    #[arg(long)]
+    json: bool,
 }
 
 impl Drive {
-    fn service(&self) -> Service {
-        Service::new(self.target, vec![self.addr], self.pid.clone())
+    async fn run(&self, load: Load) -> anyhow::Result<()> {
+        let service = Service::new(self.target, self.addr.clone(), self.pid.clone());
+        let time = Duration::try_from_secs_f64(self.seconds)?;
+        let figures = service.yielding(self.yields).measure(load, time).await?;
+        let line = if self.json { serde_json::to_string(&figures)? } else { figures.to_string() };
+        println!("{line}");
+        Ok(())
     }
 }
 
@@ -206,18 +209,9 @@ fn main() -> anyhow::Result<()> {
 
 async fn run(command: Command) -> anyhow::Result<()> {
     match command {
-        Command::Cycles(d) => {
-            let time = Duration::from_secs_f64(d.seconds);
-            println!("{}", d.service().cycles(d.connections, time).await?);
-        }
-        Command::Hot(d) => {
-            let time = Duration::from_secs_f64(d.seconds);
-            println!("{}", d.service().hot(d.connections, time).await?);
-        }
-        #[cfg(feature = "etcd")]
+        Command::Cycles(args) => args.run(Load::Cycles { workers: args.connections }).await?,
+        Command::Hot(args) => args.run(Load::Hot { workers: args.connections }).await?,
         Command::Compare(args) => compare::run(&args).await?,
-        #[cfg(not(feature = "etcd"))]
-        Command::Compare { .. } => anyhow::bail!(WITHOUT_ETCD),
         Command::Million(args) => million::run(&args).await?,
         Command::Guard(args) => guard::run(&args).await?,
         Command::Proxy(args) => proxy::run(&args).await?,

@@ -119,6 +119,7 @@ impl Peer {
     ) -> anyhow::Result<Vec<Self>> {
         let mut settings = "tickTime=2000\ninitLimit=10\nsyncLimit=5\ndataDir=./data\n".to_owned();
         settings += "maxClientCnxns=0\nadmin.enableServer=false\nclientPortAddress=127.0.0.1\n";
+        settings += &format!("forceSync=yes\nmaxSessionTimeout={SESSION_MS}\n");
         for (id, ports) in (1..).zip(free_ports(2 * size).chunks(2)) {
             settings += &format!("server.{id}={}:{}\n", ports[0], ports[1].port());
         }

@@ -17,6 +17,7 @@ use crate::zookeeper::{Pipeline, ZooKeeper};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub(crate) enum Target {
     /// Leasehold by plain HTTP, without request ids.
+    #[value(alias = "http")]
     Leasehold,
     /// Leasehold by the Rust client with its defaults.
     Client,

@@ -65,7 +65,7 @@ pub(crate) fn styles(workers: usize, recipes: &[Recipe]) -> Vec<Style> {
 /// The sound ways to lock that a trial chooses from.
 fn recipes(target: Target, load: Load) -> &'static [Recipe] {
     match (target, load) {
-        (Target::Etcd, Load::Cycles { .. } | Load::Scattered { .. }) => {
+        (Target::Etcd, Load::Cycles { .. } | Load::Steady { .. } | Load::Scattered { .. }) => {
             &[Recipe::LockService, Recipe::Transaction]
         }
         // The lock service takes one lock a request, and a transaction cannot wait.

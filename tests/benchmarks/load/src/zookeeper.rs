@@ -3,6 +3,9 @@
 
 mod pipeline;
 
+use std::net::SocketAddr;
+use std::time::Duration;
+
 use anyhow::{Context as _, ensure};
 use bytes::{Buf as _, BufMut as _, Bytes};
 use tokio::sync::oneshot;
@@ -11,6 +14,8 @@ pub(crate) use self::pipeline::Pipeline;
 
 /// Longer than a whole comparison, so no ping is needed and no expiry disturbs a later run.
 pub(crate) const SESSION_MS: i32 = 3_600_000;
+
+const NUDGE_EVERY: Duration = Duration::from_millis(100);
 
 const CREATE: i32 = 1;
 const DELETE: i32 = 2;
@@ -117,6 +122,26 @@ impl ZooKeeper {
         put_text(&mut create, "anyone");
         create.put_i32(mode);
         self.pipeline.call(create, None).await
+    }
+}
+
+/// Sends a server of an ensemble a read now and then, for ever.
+///
+/// ZooKeeper 3.8.0 can leave a committed write unanswered until the server's next request. A real client's
+/// pings would end that stall. Ours sends none, and all its workers may be waiting.
+pub(crate) async fn keep_awake(addr: SocketAddr) -> anyhow::Result<()> {
+    // Opening a session is a write too, and the next attempt is the next request.
+    let pipeline = loop {
+        if let Ok(opened) = tokio::time::timeout(10 * NUDGE_EVERY, Pipeline::open(addr)).await {
+            break opened?;
+        }
+    };
+    loop {
+        let mut read = request(GET_DATA, "/");
+        read.put_u8(0); // Without a watch.
+        // The read may be the request that stalls.
+        let _ = tokio::time::timeout(NUDGE_EVERY, pipeline.call(read, None)).await;
+        tokio::time::sleep(NUDGE_EVERY).await;
     }
 }
 

@@ -34,7 +34,7 @@ pub(super) async fn ratios(args: &Args, ms: u64, time: Duration) -> anyhow::Resu
             Target::Leasehold => ours.node(ours.leader()).addr(),
             _ => etcd::leader(&their_addrs).await?,
         };
-        anyhow::Ok(Service::new(target, vec![leader], Vec::new()))
+        anyhow::Ok(Service::new(target, vec![leader], Vec::new()).yielding(!args.no_yield))
     };
     let mut ratios = Vec::new();
     for workers in WORKERS {

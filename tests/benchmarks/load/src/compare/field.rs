@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use clap::ValueEnum as _;
 use leasehold_harness::Server;
 
 use super::{Args, Part, WORKERS};
@@ -22,6 +23,9 @@ pub(super) struct Field {
     /// The length of one run.
     pub(super) time: Duration,
     rounds: usize,
+    yields: bool,
+    /// The peers that were chosen and are installed.
+    measured: Vec<Target>,
     peers: BTreeMap<Target, Peer>,
 }
 
@@ -30,20 +34,17 @@ impl Field {
     pub(super) async fn start(args: &Args, time: Duration) -> anyhow::Result<Self> {
         println!("each service syncs to {} before it answers", args.dir.display());
         let leasehold = Server::builder(&args.leasehold_bin).inside(&args.dir).start();
-        let etcd = Peer::etcd(&args.etcd_bin, &args.dir, 1)?.remove(0);
         let mut peers = BTreeMap::from([
-            (Target::Etcd, etcd),
             (Target::Durable, Peer::constant(Some(&args.dir))?),
             (Target::Constant, Peer::constant(None)?),
         ]);
-        if args.redis_bin.is_file() {
-            peers.insert(Target::Redis, Peer::redis(&args.redis_bin, &args.dir)?);
-        } else {
-            println!("Redis is NOT MEASURED: {} is not a file", args.redis_bin.display());
+        if args.measures(Target::Etcd) {
+            peers.insert(Target::Etcd, Peer::etcd(&args.etcd_bin, &args.dir, 1)?.remove(0));
         }
-        if !args.zookeeper_jar.is_file() {
-            println!("ZooKeeper is NOT MEASURED: {} is not a file", args.zookeeper_jar.display());
-        } else if args.runs(Part::Cycles) || args.runs(Part::Hot) {
+        if args.measures(Target::Redis) || args.measures(Target::RedisPlain) {
+            peers.insert(Target::Redis, Peer::redis(&args.redis_bin, &args.dir)?);
+        }
+        if args.measures(Target::Zookeeper) && (args.runs(Part::Cycles) || args.runs(Part::Hot)) {
             let peer = Peer::zookeeper(&args.zookeeper_jar, &args.dir)?;
             println!("its JVM warms up for {} s", args.jvm_warm_up);
             let quarter = Duration::from_secs(args.jvm_warm_up.into()) / 4;
@@ -54,18 +55,17 @@ impl Field {
             }
             peers.insert(Target::Zookeeper, peer);
         }
-        Ok(Self { leasehold, time, rounds: args.rounds, peers })
-    }
-
-    fn has(&self, target: Target) -> bool {
-        target.server() == Target::Leasehold || self.peers.contains_key(&target.server())
+        let measured =
+            Target::value_variants().iter().copied().filter(|it| args.measures(*it)).collect();
+        Ok(Self { leasehold, time, rounds: args.rounds, yields: !args.no_yield, measured, peers })
     }
 
     pub(super) fn service(&self, target: Target) -> Service {
-        match target.server() {
+        let service = match target.server() {
             Target::Leasehold => Service::by(target, &self.leasehold),
             peer => self.peers[&peer].service(target),
-        }
+        };
+        service.yielding(self.yields)
     }
 
     /// Measures `ours` against those of the peers that run, each at its best. A peer comes with
@@ -80,7 +80,7 @@ impl Field {
         self.announce(title);
         let mut contenders = vec![(ours.name(), self.service(ours), load)];
         for (name, target, load) in peers {
-            if self.has(*target) {
+            if self.measured.contains(target) {
                 let service = trial::fastest(self.service(*target), *load, self.time).await?;
                 contenders.push((name.as_str(), service, *load));
             }
