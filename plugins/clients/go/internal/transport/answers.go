@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"encoding/json"
 	"net/http"
-	"slices"
 	"strings"
 	"time"
 
@@ -15,16 +14,28 @@ import (
 
 var errForeignOK = &foreignError{status: http.StatusOK}
 
-func decodeGrant(data []byte, request *api.Acquire) (api.Grant, error) {
-	var answer struct {
-		api.Grant
-		ClientID string      `json:"client_id"`
-		ValidFor *api.Millis `json:"valid_for_ms"`
+// lockAnswer has the fields of the answers to an acquire, a renewal and a release. With one type
+// for all three, a batch is decoded in one pass.
+type lockAnswer struct {
+	api.Grant
+	ClientID string      `json:"client_id"`
+	ValidFor *api.Millis `json:"valid_for_ms"`
+	Released *bool       `json:"released"`
+}
+
+// decodeLockAnswer is the decode of a call that has a check.
+func (c *call) decodeLockAnswer(data []byte) error {
+	var answer lockAnswer
+	if json.Unmarshal(data, &answer) != nil {
+		return errForeignOK
 	}
-	err := json.Unmarshal(data, &answer)
+	return c.check(&answer)
+}
+
+func readGrant(answer *lockAnswer, request *api.Acquire) (api.Grant, error) {
 	hasNames := answer.Resource != "" && answer.ClientID != "" && answer.Mode != ""
 	hasNumbers := answer.Token > 0 && answer.TTL > 0 && answer.ValidFor != nil
-	if err != nil || !hasNames || !hasNumbers {
+	if !hasNames || !hasNumbers {
 		return api.Grant{}, errForeignOK
 	}
 	if answer.Resource != request.Resource ||
@@ -112,27 +123,20 @@ func decodeCancelled(data []byte) (bool, error) {
 	return *answer.Cancelled, nil
 }
 
-func decodeReleased(data []byte) (bool, error) {
-	var answer struct {
-		Released *bool `json:"released"`
-	}
-	if err := json.Unmarshal(data, &answer); err != nil || answer.Released == nil {
+func readReleased(answer *lockAnswer) (bool, error) {
+	if answer.Released == nil {
 		return false, errForeignOK
 	}
 	return *answer.Released, nil
 }
 
-// decodeKept reads the answer to a renewal or a release of the keeper.
-func decodeKept(data []byte, operation api.Operation, result *api.Result) error {
+// readKept reads the answer to a renewal or a release of the keeper.
+func readKept(answer *lockAnswer, operation api.Operation, result *api.Result) error {
 	if operation.Verb == api.Release {
-		_, err := decodeReleased(data)
+		_, err := readReleased(answer)
 		return err
 	}
-	var answer struct {
-		api.GrantID
-		ValidFor *api.Millis `json:"valid_for_ms"`
-	}
-	if err := json.Unmarshal(data, &answer); err != nil || answer.ValidFor == nil {
+	if answer.ValidFor == nil {
 		return errForeignOK
 	}
 	// The answer to an acquire has a validity too, and must not pass for a renewal.
@@ -147,8 +151,8 @@ func decodeKept(data []byte, operation api.Operation, result *api.Result) error 
 func decodeResults(data []byte, operations []api.Operation, results []api.Result) error {
 	answers, err := decodeBatch(data, len(operations))
 	for i, answer := range answers {
-		decode := func(body []byte) error { return decodeKept(body, operations[i], &results[i]) }
-		failure := answer.read(decode)
+		check := func(body *lockAnswer) error { return readKept(body, operations[i], &results[i]) }
+		failure := answer.read(check)
 		if results[i].Problem, _ = api.AsProblem(failure); failure != nil && results[i].Problem == nil {
 			return errForeignOK
 		}
@@ -158,9 +162,10 @@ func decodeResults(data []byte, operations []api.Operation, results []api.Result
 
 // result is the service's answer to one operation. Only an independent batch gives it a Status.
 type result struct {
-	Status                            int
-	Held                              bool
-	Grant, Renewed, Released, Problem json.RawMessage
+	Status                   int
+	Held                     bool
+	Grant, Renewed, Released *lockAnswer
+	Problem                  json.RawMessage
 }
 
 // decodeBatch takes an answer that lacks a result for some operation for a refusal of the batch.
@@ -173,11 +178,11 @@ func decodeBatch(data []byte, operations int) ([]result, error) {
 }
 
 // read treats the result like the answer to a request of its own.
-func (r result) read(decode func([]byte) error) error {
+func (r result) read(check func(*lockAnswer) error) error {
 	if r.Problem != nil {
 		return decodeFailure(r.Problem, r.Status)
 	}
-	return decode(slices.Concat(r.Grant, r.Renewed, r.Released))
+	return check(cmp.Or(r.Grant, r.Renewed, r.Released, &lockAnswer{}))
 }
 
 // decodeFailure returns what an answer with another status than 200 stands for.

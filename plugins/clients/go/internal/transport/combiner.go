@@ -349,7 +349,7 @@ func (s *seat) readResult() (isFinal bool, err error) {
 		c.delivery.InDoubt = false
 		return false, nil
 	}
-	err = s.result.read(c.decode)
+	err = s.result.read(c.check)
 	_, isProblem := api.AsProblem(err)
 	if err != nil && !isProblem {
 		c.delivery.InDoubt = true

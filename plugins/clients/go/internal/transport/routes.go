@@ -17,7 +17,9 @@ type call struct {
 	// Without JSON the call is a GET.
 	body func(omitWait bool) (data []byte, wait time.Duration)
 	// decode checks and keeps an answer with the status 200.
-	decode   func(data []byte) error
+	decode func(data []byte) error
+	// check does the same for the result in a batch. It is set for an acquire, a renewal or a release.
+	check    func(*lockAnswer) error
 	deadline time.Time
 	// mayBeUnknown is set if the client has a fallback for gateways that lack the route.
 	mayBeUnknown bool
@@ -66,6 +68,19 @@ func ask[T any](
 	return answer, err
 }
 
+// askLock is like ask, for a call whose answer may come in a batch.
+func askLock[T any](
+	ctx context.Context, t *Transport, c *call, read func(*lockAnswer) (T, error),
+) (T, error) {
+	var value T
+	c.decode, c.check = c.decodeLockAnswer, func(answer *lockAnswer) (err error) {
+		value, err = read(answer)
+		return err
+	}
+	err := t.retry(ctx, c)
+	return value, err
+}
+
 // Acquire implements [api.Service].
 func (t *Transport) Acquire(
 	ctx context.Context, request func() api.Acquire, deadline time.Time,
@@ -83,8 +98,8 @@ func (t *Transport) Acquire(
 	if sent.IsPlain {
 		c.verb = api.Take
 	}
-	decode := func(data []byte) (api.Grant, error) { return decodeGrant(data, &sent) }
-	grant, err := ask(ctx, t, &c, decode)
+	read := func(answer *lockAnswer) (api.Grant, error) { return readGrant(answer, &sent) }
+	grant, err := askLock(ctx, t, &c, read)
 	c.delivery.IsWaiter = c.isWaiter
 	return grant, c.delivery, err
 }
@@ -115,7 +130,7 @@ func namesOf(request api.Acquire) map[string]string {
 func (t *Transport) Release(ctx context.Context, grant api.GrantID, deadline time.Time) error {
 	c := newCall("/v1/release-lock", encode(grant), deadline)
 	c.lock, c.verb = grant.Resource, api.Release
-	_, err := ask(ctx, t, c, decodeReleased)
+	_, err := askLock(ctx, t, c, readReleased)
 	return err
 }
 
@@ -123,7 +138,7 @@ func (t *Transport) Release(ctx context.Context, grant api.GrantID, deadline tim
 func (t *Transport) ReleaseByToken(
 	ctx context.Context, grant api.GrantID, deadline time.Time,
 ) (bool, error) {
-	return ask(ctx, t, newCall("/v1/release-lock", encode(grant), deadline), decodeReleased)
+	return askLock(ctx, t, newCall("/v1/release-lock", encode(grant), deadline), readReleased)
 }
 
 // Holders implements [api.Service].
@@ -156,7 +171,8 @@ func (t *Transport) Keep(
 	} else {
 		only := operations[0]
 		c.path, c.body = "/v1/"+string(only.Verb)+"-lock", fixedBody(encode(only.GrantID))
-		c.decode = func(data []byte) error { return decodeKept(data, only, &results[0]) }
+		c.decode = c.decodeLockAnswer
+		c.check = func(answer *lockAnswer) error { return readKept(answer, only, &results[0]) }
 	}
 	c.overdue = &overdueWatch{timeout: limits.Timeout, report: func(soFar trip) {
 		failure := &api.NoAnswerError{Server: c.server.url, Cause: errTimeout}
