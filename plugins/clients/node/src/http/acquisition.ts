@@ -65,17 +65,22 @@ export class Acquisition {
 
   async run(combiner: Combiner, timeoutMs: number, signal: AbortSignal): Promise<Grant> {
     const deadline = this.#waitEnds + timeoutMs;
-    const request = () => acquireRequest(this.#nextPart());
-    const hooks = { onSend: () => this.#countSends(1), onNotForwarded: () => this.#countSends(-1) };
-    const inTurn = (attempt: () => Promise<Grant>) =>
-      this.#inTurn(attempt, combiner, deadline, signal);
-    const onAbandoned = (batchEnded: Promise<void>) => (this.#batchEnded = batchEnded);
     const { resource, permits, holding } = this.#request;
-    const call = { op: "acquire", resource, request, deadline, signal, onAbandoned } as const;
     let mayShare = permits === undefined && holding.length === 0;
     do {
       try {
-        const grant = await combiner.call({ ...call, ...hooks, inTurn, mayShare });
+        const grant = await combiner.call<Grant>({
+          op: "acquire",
+          resource,
+          mayShare,
+          deadline,
+          signal,
+          request: () => acquireRequest(this.#nextPart()),
+          inTurn: (attempt) => this.#inTurn(attempt, combiner, deadline, signal),
+          onSend: () => this.#countSends(1),
+          onNotForwarded: () => this.#countSends(-1),
+          onAbandoned: (batchEnded) => (this.#batchEnded = batchEnded),
+        });
         // If the wait or the network has used up the validity, a repeat renews the grant.
         const at = now();
         if (validityLeftMs(grant.validity, at) > 0 && !isShortAfterWait(grant, at)) return grant;
@@ -221,13 +226,13 @@ export class Acquisition {
     if (waitMs === 0 || this.#omitsWait) return body;
     const waitLeftMs = this.#waitEnds - steadyNow();
     this.#isLastPart = waitLeftMs <= PART_MAX_MS;
-    return {
-      ...body,
+    // In Node.js 20, a spread that adds fields takes microseconds.
+    return Object.assign(body, {
       wait_ms: Math.max(1, Math.round(Math.min(waitLeftMs, PART_MAX_MS))),
       keep_place: !this.#isLastPart,
       // The service would take an earlier part for the whole wait.
       shed_early: shedEarly && this.#isLastPart ? true : undefined,
-    };
+    });
   }
 
   #bodyWithoutWait(): AcquireBody {

@@ -126,7 +126,7 @@ export class Combiner {
     if (!isWanted || !call.mayShare || this.wasFoundHeld(call.resource)) return undefined;
     const request = call.request();
     const timeout_ms = request.waitMs ? request.waitMs + AFTER_WAIT_MS : call.attemptMaxMs;
-    const text = JSON.stringify({ op: call.op, ...request.body, timeout_ms });
+    const text = JSON.stringify(Object.assign({ op: call.op, timeout_ms }, request.body));
     if (Buffer.byteLength(text) > OPERATION_BYTES_MAX) return undefined;
     return { call, request, text, resume() {}, followers: [] };
   }
@@ -260,7 +260,7 @@ export class Combiner {
   }
 
   #deliver(seats: Seat[], tried: Tried<Result[]>): void {
-    const { answer } = tried;
+    const { server, credential, answer } = tried;
     if (answer instanceof AttemptFailure || !answer.isOk) {
       // A gateway may fail every batch in a way that looks like an outage.
       if (!this.#hasBatchSucceeded && steadyNow() >= this.#pausedUntil) {
@@ -279,7 +279,7 @@ export class Combiner {
       const result = answer.value[index]!;
       if (result === "held") this.markHeld(call.resource);
       if (result === "held" || result === "alone") call.onNotForwarded?.();
-      else if (result !== "unreadable") resume({ ...tried, answer: result });
+      else if (result !== "unreadable") resume({ server, credential, answer: result });
     }
   }
 

@@ -76,10 +76,12 @@ export class HttpService implements Service {
   }
 
   async release(grant: Grant): Promise<void> {
-    const limits = withRoomForRetry(Math.min(grant.ttlMs, ATTEMPT_MAX_MS));
-    const call = { op: "release", resource: grant.resource, mayShare: true } as const;
+    const { resource, ttlMs } = grant;
+    const { deadline, attemptMaxMs } = withRoomForRetry(Math.min(ttlMs, ATTEMPT_MAX_MS));
     const request = () => releaseRequest(grant);
-    await this.#combiner.call({ ...call, request, ...limits }).catch(throwReleaseFailure);
+    await this.#combiner
+      .call({ op: "release", resource, mayShare: true, request, deadline, attemptMaxMs })
+      .catch(throwReleaseFailure);
   }
 
   releaseByToken(grant: GrantId, signal: AbortSignal): Promise<boolean> {
