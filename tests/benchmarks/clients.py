@@ -2,6 +2,8 @@
 """Compares each client's cycles a second with those of a release, on a quiet machine.
 
 A cycle is an acquire and a release. Both versions are built alike, and take turns on one node.
+With --released-binary, the release's client has a node of that release instead, so the ratio is
+what an application gains by upgrading both.
 """
 
 import argparse
@@ -53,6 +55,8 @@ async def build_python(source: Path) -> list[str]:
 BUILDS = {"go": build_go, "java": build_java, "node": build_node, "python": build_python}
 # The caller builds Rust's driver, so that Cargo can use its cache.
 LANGUAGES = [*BUILDS, "rust"]
+# The other drivers ignore a wait in the order `cycles`.
+WAITING_LANGUAGES = {"go", "node"}
 
 
 def copy_work_tree(home: Path) -> Path:
@@ -86,30 +90,33 @@ async def start_driver(
     return driver
 
 
-async def rate(driver: Driver, workers: int, cycles: float) -> float:
+async def rate(driver: Driver, workers: int, cycles: float, wait_ms: int = 0) -> float:
     each = max(1, round(cycles / workers))
     began = time.monotonic()
-    await driver.ask("cycles", resource="versus", ttl_ms=10_000, workers=workers, cycles=each)
+    await driver.ask(
+        "cycles", resource="versus", ttl_ms=10_000, wait_ms=wait_ms, workers=workers, cycles=each
+    )
     return workers * each / (time.monotonic() - began)
 
 
-async def warm_up(driver: Driver, workers: int, seconds: float) -> float:
+async def warm_up(driver: Driver, workers: int, seconds: float, wait_ms: int = 0) -> float:
     """Returns how many cycles take about that long."""
     cycles: float = WARM_UP_CYCLES
     for _ in range(1 + WARM_UP_RUNS):
-        cycles = seconds * await rate(driver, workers, cycles)
+        cycles = seconds * await rate(driver, workers, cycles, wait_ms)
     return cycles
 
 
 async def measure(
     old: Driver, new: Driver, workers: int, options: argparse.Namespace
 ) -> tuple[list[float], list[float]]:
-    cycles = min([await warm_up(it, workers, options.seconds) for it in (old, new)])
+    seconds, wait_ms = options.seconds, options.wait_ms
+    cycles = min([await warm_up(it, workers, seconds, wait_ms) for it in (old, new)])
     rates: dict[Driver, list[float]] = {old: [], new: []}
     for pair in range(options.pairs):
         # Alternating the order cancels a drift of the machine or the node.
         for driver in (new, old) if pair % 2 else (old, new):
-            rates[driver].append(await rate(driver, workers, cycles))
+            rates[driver].append(await rate(driver, workers, cycles, wait_ms))
     return rates[old], rates[new]
 
 
@@ -129,16 +136,21 @@ def report(case: str, old_rates: list[float], new_rates: list[float], at_least: 
 async def compare(
     language: str, sources: tuple[Path, Path], home: Path, options: argparse.Namespace
 ) -> bool:
+    if language == "node" and options.wait_ms:
+        # The release's driver may ignore the wait.
+        shutil.copy(sources[1] / "node/driver.js", sources[0] / "node")
     if language == "rust":
         old_command, new_command = ([driver] for driver in options.rust)
     else:
         old_command, new_command = [await BUILDS[language](it / language) for it in sources]
     async with contextlib.AsyncExitStack() as exits:
-        node = await start_node(options.binary, home, exits)
-        old = await start_driver(old_command, node, home / "old.log", exits)
+        old_node = node = await start_node(options.binary, home, exits)
+        if options.released_binary:
+            old_node = await start_node(options.released_binary, home, exits)
+        old = await start_driver(old_command, old_node, home / "old.log", exits)
         new = await start_driver(new_command, node, home / "new.log", exits)
         passed = []
-        for workers in WORKER_COUNTS:
+        for workers in options.workers or WORKER_COUNTS:
             old_rates, new_rates = await measure(old, new, workers, options)
             passed.append(report(f"{language}@{workers}", old_rates, new_rates, options.at_least))
     return all(passed)
@@ -154,14 +166,21 @@ if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--binary", required=True, help="an optimised server")
     parser.add_argument("--release", required=True, help="the commit to compare with")
+    parser.add_argument("--released-binary", help="an optimised server for the release's client")
     parser.add_argument("--rust", nargs=2, metavar=("OLD", "NEW"), help="Rust's optimised drivers")
     parser.add_argument("--only", action="append", choices=LANGUAGES, help="one language")
+    parser.add_argument("--workers", action="append", type=int, help="one number of workers")
+    parser.add_argument("--wait-ms", type=int, default=0, help="the wait of each acquire")
     parser.add_argument("--pairs", type=int, default=5, help="how often each version runs")
     parser.add_argument("--seconds", type=float, default=1.5, help="the length of one run")
     parser.add_argument("--at-least", type=float, default=0, help="the lowest median ratio")
     arguments = parser.parse_args()
     if arguments.pairs < 1 or not arguments.seconds > 0:
         parser.error(f"--pairs {arguments.pairs} and --seconds {arguments.seconds} must be above 0")
+    if any(workers < 1 for workers in arguments.workers or ()):
+        parser.error(f"--workers must be at least 1, and is {min(arguments.workers)}")
+    if arguments.wait_ms and not set(arguments.only or BUILDS) <= WAITING_LANGUAGES:
+        parser.error("--wait-ms needs --only go or --only node")
     if "rust" in (arguments.only or ()) and not arguments.rust:
         parser.error("--only rust needs --rust OLD NEW")
     with tempfile.TemporaryDirectory() as directory:

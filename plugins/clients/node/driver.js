@@ -129,9 +129,11 @@ const operations = {
   clock({ id }) {
     say(id, "clock", { boot_ms: now().boot });
   },
-  async cycles({ id, resource, workers, cycles }) {
+  async cycles({ id, resource, workers, cycles, wait_ms: waitMs }) {
     const work = async (_, worker) => {
-      for (let n = 0; n < cycles; n++) await client.request(`${resource}/${worker}`, {}, () => {});
+      for (let n = 0; n < cycles; n++) {
+        await client.request(`${resource}/${worker}`, { waitMs }, () => {});
+      }
     };
     await Promise.all(Array.from({ length: workers }, work));
     say(id, "cycled");
