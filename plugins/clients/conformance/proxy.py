@@ -20,6 +20,7 @@ from relay import relay_to
 from stage import Json, Node, header, read_message
 
 CORRELATION = "leasehold-correlation-id"
+LEADER_AGE = "leasehold-leader-age-ms"
 # The status of an operation that was not begun, and that the client must send again alone.
 CONTINUE_ALONE = 307
 # The field of a result that has the body of a success, by the operation's verb.
@@ -160,7 +161,7 @@ class Proxy:
         with contextlib.closing(writer):
             writer.write(head.encode() + data)
             reply, text = await read_message(reader)
-        kept = {name: header(reply, name) for name in ("leasehold-leader", CORRELATION)}
+        kept = {name: header(reply, name) for name in ("leasehold-leader", LEADER_AGE, CORRELATION)}
         return json.loads(text), {
             "status": int(reply.split()[1]),
             "head": "".join(f"{name}: {value}\r\n" for name, value in kept.items() if value),

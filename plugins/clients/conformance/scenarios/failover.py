@@ -4,8 +4,10 @@ import asyncio
 import contextlib
 import os
 import signal
+from collections.abc import Awaitable, Callable
 from pathlib import Path
 
+from proxy import LEADER_AGE, Call, Proxy, swallow
 from scene import (
     HOUR_MS,
     Scene,
@@ -13,7 +15,66 @@ from scene import (
     scenario,
     with_a_cluster,
 )
-from stage import until
+from stage import Json, until
+
+# On a busy machine, a time-out can come before the client's questions.
+TRIES = 4
+
+
+def tell_probes_of_a_leader(proxy: Proxy, age_ms: int) -> None:
+    """The proxy adds the header, so a node of any release will do."""
+
+    async def rule(call: Call) -> Json:
+        return await call.forward() | {"head": f"{LEADER_AGE}: {age_ms}\r\n"}
+
+    proxy.gateway = lambda call: rule if call.verb == "livez" else None
+
+
+async def in_some_try(s: Scene, holds: Callable[[Scene, int], Awaitable[bool]]) -> None:
+    for wait_ms in (0, HOUR_MS):
+        for _ in range(TRIES):
+            if await holds(s, wait_ms):
+                break
+        else:
+            raise AssertionError(f"in none of {TRIES} tries with a wait of {wait_ms} ms")
+
+
+async def moves_to_the_informed_server(s: Scene, wait_ms: int) -> bool:
+    frozen, next_in_turn, informed = [await s.proxy() for _ in range(3)]
+    tell_probes_of_a_leader(informed, age_ms=0)
+    frozen.otherwise = swallow
+    client = await s.driver(frozen, next_in_turn, informed)
+    await client.ask("acquire", **s.ask(wait_ms=wait_ms))
+    await client.ask("release")
+    # After a time-out, the client would have gone to the next server in turn.
+    return bool(informed.seen("acquire")) and not next_in_turn.seen("acquire")
+
+
+@scenario
+async def a_call_leaves_a_silent_server_once_the_leader_has_changed(s: Scene) -> None:
+    await in_some_try(s, moves_to_the_informed_server)
+
+
+async def stays_at_the_silent_server(s: Scene, wait_ms: int) -> bool:
+    slow, *others = [await s.proxy() for _ in range(3)]
+    # The last server has seen no change, like a node of 0.7.0.
+    tell_probes_of_a_leader(others[0], age_ms=HOUR_MS)
+
+    async def after_both_questions(call: Call) -> Json:
+        await until("it asks the others", lambda: all(it.answered("livez") for it in others))
+        return await call.forward()
+
+    slow.otherwise = after_both_questions
+    client = await s.driver(slow, *others)
+    await client.ask("acquire", **s.ask(wait_ms=wait_ms))
+    has_stayed = len(slow.seen("acquire")) == 1 and not any(it.seen("acquire") for it in others)
+    await client.ask("release")
+    return has_stayed
+
+
+@scenario
+async def no_call_is_sent_twice_while_the_leader_is_unchanged(s: Scene) -> None:
+    await in_some_try(s, stays_at_the_silent_server)
 
 
 @scenario
