@@ -28,6 +28,9 @@ const NO_NOTE: &str = "a restore from a pipe neither reads nor writes the file t
     --fence-url URL, or --token-floor N above every token issued before or since this restore; \
     otherwise tokens may be issued twice";
 
+/// redb's default is a gigabyte, and a restore must fit the memory limit of the smallest node.
+const CACHE_BYTES: usize = 8 << 20;
+
 /// How a restore chooses the token floor. New tokens are above the floor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FloorChoice {
@@ -250,7 +253,7 @@ pub(super) fn unfinished(dir: &Path, file: &str) -> PathBuf {
 /// Opens the new directory's history. The node trims it later, by its own settings.
 pub(super) fn open_history(path: &Path) -> Result<History, RestoreFailed> {
     let open = || -> Result<Database, redb::Error> {
-        let db = Database::create(path)?;
+        let db = Database::builder().set_cache_size(CACHE_BYTES).create(path)?;
         history::tables::create(&db)?;
         // A copy names the old incarnation.
         let txn = db.begin_write()?;
@@ -326,7 +329,8 @@ impl NewDirectory<'_> {
 
         let path = unfinished(self.dir, state::FILE);
         directory::create_database(&path, slots::create).map_err(|cause| database(&path, cause))?;
-        let db = Database::open(&path).map_err(|cause| database(&path, cause.into()))?;
+        let opened = Database::builder().set_cache_size(CACHE_BYTES).open(&path);
+        let db = opened.map_err(|cause| database(&path, cause.into()))?;
         let member = Member { incarnation, ..Member::default() };
         let members =
             Membership::new(vec![[self.node].into()], BTreeMap::from([(self.node, member)]))
