@@ -410,10 +410,13 @@ BEGIN
     -- holder that waited must fail with 40001; after a mere lock it would read old data.
     --
     -- One update is enough, because the row then stays locked. Each further one would leave a row
-    -- version that all later calls must walk past. So the local setting `leasehold.guarded` lists the
-    -- *passes* of this transaction, between tabs, and a call that finds its own pass returns at once.
-    -- A pass is the transaction's id, the token and the resource, on three lines. The triggers keep
-    -- their last pass in `leasehold.passed` or `leasehold.passed_once`.
+    -- version that all later calls must walk past. So it leaves the row alone if this transaction has
+    -- written it with this token. A row written under a savepoint has another id, and is updated again.
+    --
+    -- This function always checks the row. That is too slow for `passes` and the triggers, which look
+    -- for a *pass* in a local setting first: the transaction's id, the token and the resource, on three
+    -- lines. `leasehold.guarded` lists the newest passes for `passes`, each followed by a tab. The
+    -- triggers keep their last pass in `leasehold.passed` or `leasehold.passed_once`.
     --
     -- Invariant: a pass exists only while its transaction has the row locked with that token. A
     -- rollback, also to a savepoint or by an exception, takes back the row and the settings together.
@@ -427,10 +430,8 @@ BEGIN
     #variable_conflict use_column
     DECLARE
         before bigint;
-        idle_max pg_catalog.text;
-        -- Otherwise these would take the collation of the argument, which may ignore case.
-        guarded pg_catalog.text COLLATE pg_catalog."C" := pg_catalog.current_setting('leasehold.guarded', true);
-        ended pg_catalog.text COLLATE pg_catalog."C";
+        writer pg_catalog.xid;
+        idle_max pg_catalog.text := pg_catalog.current_setting('idle_in_transaction_session_timeout');
         setting pg_catalog.text;
     BEGIN
         IF (guard.token OPERATOR(pg_catalog.>) 0 AND guard.token OPERATOR(pg_catalog.<=) 9007199254740991
@@ -441,20 +442,9 @@ BEGIN
         IF pg_catalog.current_setting('synchronous_commit') OPERATOR(pg_catalog.=) 'off' THEN
             PERFORM pg_catalog.set_config('synchronous_commit', 'on', true);
         END IF;
-        IF guarded OPERATOR(pg_catalog.<>) '' THEN
-            IF pg_catalog.strpos(guarded, pg_catalog.format(E'\t%s\n%s\n%s\t',
-                pg_catalog.pg_current_xact_id_if_assigned(), guard.token, guard.resource COLLATE pg_catalog."C")
-            ) OPERATOR(pg_catalog.>) 0 THEN
-                RETURN guard.token;
-            -- Searching a long list would cost more than it saves.
-            ELSIF pg_catalog.octet_length(guarded) OPERATOR(pg_catalog.>) 4096 THEN
-                guarded := '';
-            END IF;
-        END IF;
         -- A client that freezes with the row locked would block every later holder, so the server ends
         -- its session: when it sends no statement, or stops reading a result. A server that lacks the
         -- socket option would log each attempt to set it. An assignment is cheaper than PERFORM.
-        idle_max := pg_catalog.current_setting('idle_in_transaction_session_timeout');
         IF idle_max OPERATOR(pg_catalog.=) '0' THEN
             idle_max := pg_catalog.set_config('idle_in_transaction_session_timeout', '30s', true);
         END IF;
@@ -462,32 +452,41 @@ BEGIN
             AND pg_catalog.version() OPERATOR(pg_catalog.~~) '%linux%' THEN
             idle_max := pg_catalog.set_config('tcp_user_timeout', idle_max, true);
         END IF;
+        -- A stale token updates the row too, so that this statement tells all cases apart. The refusal
+        -- takes that update back.
         INSERT INTO leasehold.fence AS f (resource, token, changed_at)
             VALUES (guard.resource, guard.token, pg_catalog.now())
             ON CONFLICT (resource) DO UPDATE
-            SET previous = f.token, token = EXCLUDED.token, changed_at = EXCLUDED.changed_at
-            WHERE f.token OPERATOR(pg_catalog.<=) EXCLUDED.token
-            RETURNING f.previous INTO before;
-        IF before OPERATOR(pg_catalog.=) guard.token THEN
-            -- The most common case comes first, since each condition costs time.
-            NULL;
+            SET previous = f.token, token = GREATEST(f.token, EXCLUDED.token), changed_at = EXCLUDED.changed_at
+            WHERE f.xmin OPERATOR(pg_catalog.<>) pg_catalog.xid(pg_catalog.pg_current_xact_id())
+                OR f.token OPERATOR(pg_catalog.<>) EXCLUDED.token
+            RETURNING f.previous, f.xmin INTO before, writer;
+        IF before OPERATOR(pg_catalog.=) guard.token
+            AND writer OPERATOR(pg_catalog.=) pg_catalog.xid(pg_catalog.pg_current_xact_id()) THEN
+            -- The most common case comes first, since each condition costs time. It leaves the pass to
+            -- a second call, so that the write of one row does not pay for it.
+            RETURN before;
         ELSIF NOT FOUND THEN
-            PERFORM leasehold.refuse_token(guard.resource, guard.token, false);
+            before := guard.token;
         ELSIF before IS NULL THEN
             -- Only a new name needs validation.
             PERFORM leasehold.check_request(guard.resource, guard.token, 'exclusive'::pg_catalog.text);
-        ELSE
-            -- The passes of other resources stay: a strict table would refuse their tokens as used.
-            ended := pg_catalog.format(E'%s\n%s\n%s', pg_catalog.pg_current_xact_id(), before, guard.resource);
-            guarded := pg_catalog.replace(guarded, pg_catalog.concat(E'\t', ended, E'\t'), '');
+        ELSIF before OPERATOR(pg_catalog.>) guard.token THEN
+            PERFORM leasehold.refuse_token(guard.resource, guard.token, false);
+        ELSIF before OPERATOR(pg_catalog.<) guard.token THEN
+            setting := pg_catalog.set_config('leasehold.guarded', '', true);
+            -- The triggers' passes for other resources stay: a strict table would refuse their tokens as used.
             FOREACH setting IN ARRAY ARRAY['leasehold.passed', 'leasehold.passed_once'] LOOP
-                IF pg_catalog.current_setting(setting, true) OPERATOR(pg_catalog.=) ended THEN
+                IF pg_catalog.current_setting(setting, true) COLLATE pg_catalog."C" OPERATOR(pg_catalog.=)
+                    pg_catalog.format(E'%s\n%s\n%s', pg_catalog.pg_current_xact_id(), before, guard.resource) THEN
                     PERFORM pg_catalog.set_config(setting, '', true);
                 END IF;
             END LOOP;
         END IF;
-        guarded := pg_catalog.set_config('leasehold.guarded', pg_catalog.format(E'%s\t%s\n%s\n%s\t',
-            guarded, pg_catalog.pg_current_xact_id(), guard.token, guard.resource), true);
+        -- Searching a longer list would cost more than it saves. A pass that is cut off lacks its tab.
+        setting := pg_catalog.set_config('leasehold.guarded', pg_catalog.format(E'%s\n%s\n%s\t%s',
+            pg_catalog.pg_current_xact_id(), guard.token, guard.resource,
+            pg_catalog.left(pg_catalog.current_setting('leasehold.guarded', true), 4096)), true);
         RETURN before;
     END
     $body$;
@@ -521,10 +520,22 @@ BEGIN
     $body$;
 
     -- The guard as a condition: true, or a refusal. Needs an earlier seal, because the statement's
-    -- snapshot precedes the guard's wait. Plain SQL without settings, so the planner inlines it.
+    -- snapshot precedes the guard's wait.
+    --
+    -- It runs for each row, so it is one expression, with the caller's rights and no pinned search_path.
+    -- Inlined SQL would be faster for many rows, but planning it would slow down the write of one.
     CREATE OR REPLACE FUNCTION leasehold.passes(resource text, token bigint) RETURNS boolean
-    LANGUAGE sql VOLATILE AS
-    'SELECT (leasehold.guard(resource, token) OPERATOR(pg_catalog.>) 0) IS NOT FALSE';
+    LANGUAGE plpgsql AS $body$
+    BEGIN
+        RETURN CASE
+            -- The collation of the argument may ignore case.
+            WHEN pg_catalog.strpos(pg_catalog.current_setting('leasehold.guarded', true), pg_catalog.concat(
+                pg_catalog.pg_current_xact_id(), E'\n', token, E'\n', resource COLLATE pg_catalog."C", E'\t'
+            )) OPERATOR(pg_catalog.>) 0 THEN true
+            ELSE (leasehold.guard(resource, token) OPERATOR(pg_catalog.>) 0) IS NOT FALSE
+        END;
+    END
+    $body$;
 
     -- Records a token before its holder reads, and returns the previous highest token. Does not
     -- count as a use in strict mode.

@@ -50,7 +50,7 @@ async fn nothing_that_a_caller_puts_into_its_path_is_called_by_the_kit() {
     assert_eq!(refused_as(&app, "SELECT leasehold.guard('a', 9007199254740992)").await, "LH004");
 }
 
-/// `passes` is inlined, so its names resolve on the caller's search path.
+/// `passes` pins no search path, so its names resolve on the caller's search path.
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
 async fn a_guard_in_the_write_needs_usage_alone_and_falls_into_no_trap() {

@@ -23,6 +23,7 @@ const RAISES: [&str; 5] = [
     "SELECT leasehold.guard(:resource, :token, true)",
     "DO $$BEGIN PERFORM leasehold.seal(:resource, :token); EXCEPTION WHEN OTHERS THEN RAISE; END$$",
 ];
+const LEVELS: [&str; 3] = ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"];
 
 async fn with_tables() -> (Postgres, Client) {
     let (server, admin) = installed().await;
@@ -63,10 +64,13 @@ async fn whatever_raises_the_token_ends_every_way_to_write_with_the_older_one() 
             format!("SAVEPOINT s; {raise} RELEASE s;"),
             format!("SELECT leasehold.seal('b', 1); {raise} SELECT leasehold.seal('b', 2);"),
         ] {
-            run(&admin, &format!("BEGIN; {old} {old} {between}")).await;
-            let error = admin.batch_execute(&old).await.expect_err(&format!("{between} {old}"));
-            assert_eq!(state(&error), "LH001", "{between} {old}");
-            run(&admin, "ROLLBACK").await;
+            for level in LEVELS {
+                let earlier = format!("BEGIN ISOLATION LEVEL {level}; {old} {old} {between}");
+                run(&admin, &earlier).await;
+                let error = admin.batch_execute(&old).await.expect_err(&format!("{earlier} {old}"));
+                assert_eq!(state(&error), "LH001", "{earlier} {old}");
+                run(&admin, "ROLLBACK").await;
+            }
         }
     }
 }
@@ -105,6 +109,10 @@ async fn a_check_ends_with_its_savepoint_its_exception_block_and_its_transaction
         "BEGIN; :write SELECT set_config(name, current_setting(name, true), false) FROM unnest(
             ARRAY['leasehold.guarded', 'leasehold.passed', 'leasehold.passed_once']) AS name;
         COMMIT; BEGIN; SELECT pg_current_xact_id()",
+        // The same, where the next transaction has no id yet.
+        "BEGIN; :write SELECT set_config(name, current_setting(name, true), false) FROM unnest(
+            ARRAY['leasehold.guarded', 'leasehold.passed', 'leasehold.passed_once']) AS name;
+        COMMIT; BEGIN",
     ];
     for (row, end) in ends.into_iter().enumerate() {
         for (column, write) in WRITES.into_iter().enumerate() {
@@ -146,28 +154,79 @@ async fn a_check_counts_only_for_the_very_same_name_and_token() {
     }
 }
 
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn a_guard_and_a_seal_believe_no_setting() {
+    let (_server, admin) = with_tables().await;
+    for write in RAISES.into_iter().chain([WRITES[0], WRITES[2], WRITES[5]]) {
+        let (old, new) = (by("a", 33, WRITES[1]), by("a", 34, RAISES[0]));
+        run(&admin, &format!("BEGIN; {old}")).await;
+        let saved = admin.query_one("SHOW leasehold.guarded", &[]).await.expect("it is set");
+        let saved: &str = saved.get(0);
+        run(&admin, &format!("{new} SET LOCAL leasehold.guarded = '{saved}'")).await;
+        assert_eq!(refused_then_over(&admin, &by("a", 33, write)).await, "LH001", "{write}");
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn a_cleared_or_garbled_setting_changes_no_verdict() {
+    let (_server, admin) = with_tables().await;
+    let (old, new) = (by("a", 33, WRITES[1]), by("a", 34, WRITES[1]));
+    for change in
+        ["RESET ALL", "SET leasehold.guarded = 'on'", r"SET leasehold.guarded = E'\n\n\t'"]
+    {
+        run(&admin, &format!("BEGIN; {old} {change}; {old} {new} {change}; {new}")).await;
+        assert_eq!(refused_then_over(&admin, &old).await, "LH001", "{change}");
+    }
+    for missing in ["'a', NULL", "NULL, 34"] {
+        let write = format!("BEGIN; {new} SELECT leasehold.passes({missing})");
+        assert_eq!(refused_then_over(&admin, &write).await, "LH003", "{missing}");
+    }
+}
+
+/// The newer holder's snapshot lacks the older one's write, so it must not go on.
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn a_write_of_many_rows_fails_a_newer_holder_with_an_older_snapshot() {
+    let (server, admin) = with_tables().await;
+    let other = session(&server).await;
+    for level in ["REPEATABLE READ", "SERIALIZABLE"] {
+        let (old, new) = (by(level, 33, WRITES[1]), by(level, 34, RAISES[0]));
+        run(&admin, &format!("BEGIN; {old} COMMIT")).await;
+        run(&other, &format!("BEGIN ISOLATION LEVEL {level}; TABLE plain")).await;
+        run(&admin, &format!("BEGIN ISOLATION LEVEL {level}; {old} {old} COMMIT")).await;
+        assert_eq!(refused_then_over(&other, &new).await, "40001", "{level}");
+    }
+}
+
 /// Each further update would make all later calls slower.
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
 async fn many_rows_update_the_fence_once_for_each_resource() {
     let (_server, admin) = installed().await;
+    let seal = "SELECT leasehold.seal('invoice/' || n, 34) FROM generate_series(0, 499) AS n";
+    run(&admin, seal).await;
     let writes =
         "SELECT n_tup_ins + n_tup_upd FROM pg_stat_xact_user_tables WHERE relname = 'fence'";
-    for resources in [1, 2, 50, 2_000] {
-        run(&admin, "BEGIN").await;
-        let before = number(&admin, writes).await.expect("a count");
-        let rows = format!(
-            "SELECT count(*) FROM generate_series(1, 2000) AS n
-            WHERE leasehold.passes('invoice/' || n % {resources}, 34)"
-        );
-        assert_eq!(number(&admin, &rows).await, Some(2_000));
-        assert_eq!(number(&admin, writes).await, Some(before + resources));
-        assert_eq!(number(&admin, "SELECT leasehold.guard('invoice/0', 34)").await, Some(34));
-        let kept = "SELECT length(current_setting('leasehold.guarded'))::bigint";
-        assert!(number(&admin, kept).await < Some(5_000));
-        assert_eq!(
-            refused_then_over(&admin, "SELECT leasehold.passes('invoice/0', 33)").await,
-            "LH001"
-        );
+    // The setting has no room for 500 resources, and the last case adds new ones.
+    let cases = [1, 2, 50, 500, 2_000].map(|resources| ("", resources));
+    let under_a_savepoint = [1, 50].map(|resources| ("SAVEPOINT s", resources));
+    for level in LEVELS {
+        for (savepoint, resources) in cases.into_iter().chain(under_a_savepoint) {
+            run(&admin, &format!("BEGIN ISOLATION LEVEL {level}; {savepoint}")).await;
+            let before = number(&admin, writes).await.expect("a count");
+            let rows = format!(
+                "SELECT count(*) FROM generate_series(1, 2000) AS n
+                WHERE leasehold.passes('invoice/' || n % {resources}, 34)"
+            );
+            assert_eq!(number(&admin, &rows).await, Some(2_000));
+            assert_eq!(number(&admin, writes).await, Some(before + resources), "{savepoint}");
+            assert_eq!(number(&admin, "SELECT leasehold.guard('invoice/0', 34)").await, Some(34));
+            let kept = "SELECT length(current_setting('leasehold.guarded'))::bigint";
+            assert!(number(&admin, kept).await < Some(5_000));
+            let stale = "SELECT leasehold.passes('invoice/0', 33)";
+            assert_eq!(refused_then_over(&admin, stale).await, "LH001");
+        }
     }
 }
