@@ -199,7 +199,7 @@ run_long_tests() {
         # Every binary that has no part of its own, so that a new one is not left out.
         long-tests) long_tests "not binary(/^(e2e|faults|cluster|fencing)$/)" ;;
         long-node) long_tests "binary(e2e) | binary(faults)" ;;
-        long-cluster) long_tests "binary(cluster) - test(/^(proof|rollback|rivals)::/)" ;;
+        long-cluster) long_tests "binary(cluster) - test(/^(proof|rollback|rivals|steady)::/)" ;;
         long-fencing) long_tests "binary(fencing)" ;;
         long-kills) long_kills ;;
         faults-killed) long_faults "test(::killed::)" ;;
