@@ -151,6 +151,7 @@ benchmarks() {
     benchmark metrics "${binary[@]}" --scrape-ms-at-most 1.5 --throughput-at-least 0.8
     benchmark access "${binary[@]}" --require secured@1=0.7 --require secured@64=0.7 --require denials=0.9
     benchmark guard --rounds 5 --require passes@1=0.6 --require passes@16=0.5
+    suite passes "" python3 -B tests/benchmarks/passes.py --binary target/dist/leasehold --one-at-most 1.5 --ten-at-most 2.5
     benchmark proxy "${binary[@]}" --rounds 5 --require proxy@1=0.4
 }
 
@@ -199,7 +200,7 @@ run_long_tests() {
         # Every binary that has no part of its own, so that a new one is not left out.
         long-tests) long_tests "not binary(/^(e2e|faults|cluster|fencing)$/)" ;;
         long-node) long_tests "binary(e2e) | binary(faults)" ;;
-        long-cluster) long_tests "binary(cluster) - test(/^(proof|rollback|rivals|steady)::/)" ;;
+        long-cluster) long_tests "binary(cluster) - test(/^(proof|rollback|rivals)::/)" ;;
         long-fencing) long_tests "binary(fencing)" ;;
         long-kills) long_kills ;;
         faults-killed) long_faults "test(::killed::)" ;;
