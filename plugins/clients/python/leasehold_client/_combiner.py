@@ -12,7 +12,6 @@ ends them for the others. There is no mutex, because a signal handler may releas
 point. Instead, each shared collection is changed by single operations, which are atomic.
 """
 
-import contextlib
 import json
 import math
 from collections.abc import Sequence
@@ -174,10 +173,14 @@ class Combiner(Transport):
         timeout_ms = announced_timeout_ms(body, seat.call.limit(self._attempt_timeout(1)))
         verb = "release" if seat.is_release else "acquire"
         operation = {"op": verb, "timeout_ms": timeout_ms, **body}
-        with contextlib.suppress(TypeError, ValueError):
-            if len(STRICT_JSON.encode(operation).encode()) <= OPERATION_BYTES_MAX:
-                return operation
-        return None
+        # A release has only a token, and a name that the service has accepted.
+        if seat.is_release:
+            return operation
+        try:
+            size = len(STRICT_JSON.encode(operation).encode())
+        except (TypeError, ValueError):
+            return None
+        return operation if size <= OPERATION_BYTES_MAX else None
 
     def _enter(self, seat: Seat) -> Steps[None]:
         """Queues the call, and returns when its batch has ended or it may go alone."""
@@ -227,13 +230,13 @@ class Combiner(Transport):
         self._flush()
 
     def _count_as_young(self, until: Flag) -> None:
-        def age() -> Steps[None]:
-            yield Wait(boot() + LINGER, (until,))
-            self._young -= 1
-            self._flush()
-
         self._young += 1
-        self._process.calls.spawn_urgent(age())
+        self._process.calls.spawn_urgent(self._age(until))
+
+    def _age(self, until: Flag) -> Steps[None]:
+        yield Wait(boot() + LINGER, (until,))
+        self._young -= 1
+        self._flush()
 
     def _flush(self) -> None:
         # Releases come first, because others may be waiting for their locks.

@@ -4,7 +4,6 @@ Such code is a generator that yields a `Wait` wherever it would block. `run_bloc
 on the caller's thread, and a `Worker` drives any number on a thread of its own.
 """
 
-import contextlib
 import os
 import select
 import socket
@@ -52,8 +51,11 @@ class Bell:
         self._silence.acquire()
 
     def ring(self) -> None:
-        with contextlib.suppress(RuntimeError):
+        # Each combined call rings here, and `contextlib.suppress` would cost three more calls.
+        try:
             self._silence.release()
+        except RuntimeError:
+            return
 
     def has_rung(self) -> bool:
         return not self._silence.locked()
