@@ -7,7 +7,7 @@ SCHEDULED_PARTS=(long-tests long-node long-cluster long-fencing long-kills
     long-openapi long-browser long-clients shedlock long-monitoring kubernetes systemd memory postgres stores
     bite portable rustdoc advisories packages)
 # These assert speeds, so they need a quiet machine.
-MEASURING_PARTS=(comparisons distance benchmarks client-speed semaphores overload endurance brownout)
+MEASURING_PARTS=(comparisons distance benchmarks versus-release client-speed semaphores overload endurance brownout steady)
 FULL_PARTS=("${SCHEDULED_PARTS[@]}" "${MEASURING_PARTS[@]}")
 
 # Release 0.7.0.
@@ -67,6 +67,7 @@ conformance_on_released_node() {
 
 # No client may be slower than in the last release. The threshold leaves a tenth for noise.
 # And a held lock may not cost more because the client holds many others.
+# And each client must soon leave a frozen node.
 client_speed() {
     local source=target/released/$LAST_RELEASE driver=target/release/examples/driver status=0
     local build_driver=(cargo build --release --locked -q -p leasehold-client --example driver)
@@ -78,6 +79,10 @@ client_speed() {
     python3 -B tests/benchmarks/clients.py --binary target/dist/leasehold --release "$LAST_RELEASE" \
         --rust "$source/$driver" "$driver" --at-least 0.9 || status=1
     python3 -B tests/benchmarks/held_locks.py --binary target/dist/leasehold --rust "$driver" --at-most 1.5 || status=1
+    # The last two limits are the clients' time-outs, with a little room.
+    python3 -B tests/benchmarks/frozen_node.py --binary target/dist/leasehold --rust "$driver" \
+        --at-most cluster=0.65 --at-most call=0.8 --at-most wait=0.8 \
+        --at-most follower=1.35 --at-most balancer=5.3 || status=1
     return "$status"
 }
 
@@ -132,7 +137,7 @@ distance() {
         --require 80ms@16=0.97 --require 80ms@64=0.97 \
         --require failover-etcd=10 --require failover-zookeeper=4 --require frozen-etcd=0.7
     benchmark failover "${binary[@]}" --at-most 0.16
-    benchmark failover "${binary[@]}" --freeze --at-most 2.4
+    benchmark failover "${binary[@]}" --freeze --at-most 0.8
     benchmark failover "${binary[@]}" --freeze --round-trip-ms 80 --raft-profile wan --at-most 4
 }
 
@@ -145,6 +150,7 @@ benchmarks() {
         --require built-in@64=0.83 --require rules@64=0.75 --require uploaded@64=0.78 \
         --require built-in@256=0.8 --require rules@256=0.75 --require uploaded@256=0.78
     benchmark instructions "${binary[@]}" --at-most instructions=108000 --at-most allocations=54
+    benchmark instructions "${binary[@]}" --combined
     benchmark dashboard "${binary[@]}" --pages-at-most 1.8 --throughput-at-least 0.8
     suite generated-week "" generate_week
     benchmark week "${binary[@]}" --journal target/week/journal.redb --at-most 3
@@ -153,6 +159,28 @@ benchmarks() {
     benchmark guard --rounds 5 --require passes@1=0.6 --require passes@16=0.5
     suite passes "" python3 -B tests/benchmarks/passes.py --binary target/dist/leasehold --one-at-most 1.5 --ten-at-most 2.5
     benchmark proxy "${binary[@]}" --rounds 5 --require proxy@1=0.4
+}
+
+# The release's client is measured by today's load generator, so the generator must compile with it.
+build_release_for_benchmarks() {
+    local source=target/released/$LAST_RELEASE
+    mkdir -p "$source"
+    git archive "$LAST_RELEASE" | tar -x -C "$source" &&
+        cp -r tests/benchmarks/load "$source/tests/benchmarks" &&
+        cp -r tests/support/harness "$source/tests/support" &&
+        (cd "$source" && BUILD_COMMIT=$LAST_RELEASE cargo build --profile dist -q -p leasehold &&
+            cargo build --release -q -p leasehold-load)
+}
+
+versus_release() {
+    local built=target/released/$LAST_RELEASE/target
+    local versus=(target/release/leasehold-load versus --rounds 9 --seconds 2
+        --before "$built/dist/leasehold" --after target/dist/leasehold)
+    local clients=("${versus[@]}" --only client --before-load "$built/release/leasehold-load")
+    suite release-yield "" "${clients[@]}"
+    suite release-no-yield "" "${clients[@]}" --no-yield
+    suite polling "" "${versus[@]}" --only steady,busy,slow-disk
+    suite polling-limited CAP_SYS_ADMIN tests/support/runner/as-root "${versus[@]}" --only limited
 }
 
 # The figures of docs/overload.md, less the noise.
@@ -200,7 +228,7 @@ run_long_tests() {
         # Every binary that has no part of its own, so that a new one is not left out.
         long-tests) long_tests "not binary(/^(e2e|faults|cluster|fencing)$/)" ;;
         long-node) long_tests "binary(e2e) | binary(faults)" ;;
-        long-cluster) long_tests "binary(cluster) - test(/^(proof|rollback|rivals)::/)" ;;
+        long-cluster) long_tests "binary(cluster) - test(/^(proof|rollback|rivals|steady)::/)" ;;
         long-fencing) long_tests "binary(fencing)" ;;
         long-kills) long_kills ;;
         faults-killed) long_faults "test(::killed::)" ;;
@@ -214,6 +242,7 @@ run_long_tests() {
         proof-controls) experiment "test(proof::) - test(with_the_fence)" ;;
         chaos) chaos ;;
         swarm) swarm ;;
+        steady) experiment "test(/^steady::/)" ;;
         *) false ;;
     esac
 }
@@ -268,12 +297,19 @@ run_full_part() {
             suite dist "" build_for_benchmarks
             "$1"
             ;;
+        versus-release)
+            can_run "the part $1" "$(needs_of "$1")" || return 0
+            suite dist "" build_for_benchmarks
+            suite released-dist "" build_release_for_benchmarks
+            versus_release
+            ;;
         brownout)
             can_run "the part $1" "Python tools, $(needs_of "$1")" || return 0
             suite dist "" cargo build --profile dist --locked -q -p leasehold
             brownout
             ;;
         chaos | swarm) suite "$1" "nextest, CAP_SYS_ADMIN, TUN, nftables" run_long_tests "$1" ;;
+        steady) suite "$1" "nextest, CAP_SYS_ADMIN, TUN" run_long_tests "$1" ;;
         proof | proof-controls | faults-leader | faults-network)
             suite "$1" "nextest, CAP_SYS_ADMIN" run_long_tests "$1"
             ;;
