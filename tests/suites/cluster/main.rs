@@ -26,6 +26,7 @@ mod rollback;
 mod silence;
 mod stale_holders;
 mod starts;
+mod steady;
 mod storm;
 mod tails;
 mod telemetry;
