@@ -174,11 +174,13 @@ impl HolderLimit {
     /// Whether holders that were quick have stopped releasing. Without this test, a frozen resource
     /// would take all threads of its callers before any hold reaches the target.
     fn has_stalled(&self) -> bool {
-        let granted = self.sum(1..=3).granted;
-        granted >= GRANTS_MIN
-            && self.slots[3].held >= 2
-            && 4 * self.sum(0..=3).released < granted
-            && 2 * self.sum(4..=7).quick >= granted
+        // At a low rate, it takes more than three slots to see enough grants.
+        let enough = (3..=6).find(|oldest| self.sum(1..=*oldest).granted >= GRANTS_MIN);
+        let Some(oldest) = enough else { return false };
+        let granted = self.sum(1..=oldest).granted;
+        self.sum(3..=oldest).held >= 2
+            && 4 * self.sum(0..=oldest).released < granted
+            && 2 * self.sum(oldest + 1..=2 * oldest + 1).quick >= granted
     }
 
     fn limit(&self) -> u64 {

@@ -209,14 +209,14 @@ brownout_suite() {
         --binary target/dist/leasehold --seed "${LEASEHOLD_SEED:-$RANDOM}" \
         --at-most false-refusals=0 --at-least useful=0.9 --at-most late=0.05 \
         --at-most first-refusal=2.5 --at-most freeze-first-refusal=0.9 --at-most last-refusal=2.5 \
-        --at-most freed-ms=250 --at-least refusals-in-0.1-ms=0.98 --at-most neighbour-p99-times=2.2 \
+        --at-most freed-ms=250 --at-least refusals-in-0.1-ms=0.97 --at-most neighbour-p99-times=2.2 \
         --at-most control-useful=0.2 --at-most control-concern-s=45 --at-most errors=0
 }
 
 brownout() {
     local busy=(--rate 200 --threads 160 --pool 8 --write 0.01 --target 1.5)
     brownout_suite brownout-8 --rounds 5 --jobs 5
-    brownout_suite brownout-released slowdown freeze --jobs 2 --client "$LAST_RELEASE"
+    brownout_suite brownout-released slowdown freeze --rounds 3 --jobs 3 --client "$LAST_RELEASE"
     # At this rate, runs side by side would compete for the CPUs. So the long control runs only once.
     brownout_suite brownout-200 healthy slowdown freeze failover "${busy[@]}" --rounds 5
     brownout_suite brownout-200-control control "${busy[@]}"

@@ -128,6 +128,15 @@ fn a_freeze_is_noticed_within_the_target_and_leaves_no_backlog() {
 }
 
 #[test]
+fn at_a_low_rate_nearly_every_freeze_is_noticed_within_the_target() {
+    let [fleet, ..] = fleets();
+    let first = |seed| refusals(&run(fleet, &fault(f64::INFINITY), seed), fleet).0;
+    let in_time = (0..200).filter(|seed| first(*seed) <= 0.9).count();
+    println!("{in_time} of 200 freezes are noticed in time at {}", name(fleet));
+    assert!(in_time >= 180, "{in_time}");
+}
+
+#[test]
 fn a_new_leader_admits_no_second_backlog() {
     for fleet in both_kinds() {
         let story = Story { failover_at: Some(SETTLED.start), ..fault(100.0) };
