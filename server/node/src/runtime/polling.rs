@@ -63,6 +63,10 @@ impl Waits {
     ) -> T {
         let began = now();
         while IS_LIVELY.load(Relaxed) && is_idle() && since(began) < POLL_FOR && give_way() {}
+        if is_idle() {
+            // The sleep may be long, and a worker that serves only renewals must not poll meanwhile.
+            IS_LIVELY.store(false, Relaxed);
+        }
         let work = sleep();
         IS_LIVELY
             .store(self.is_lively(since(began), last_sync) && IS_ALLOWED.load(Relaxed), Relaxed);
