@@ -25,9 +25,10 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use leasehold_wire::api::batch::Verb;
 use leasehold_wire::api::{Code, Grant, HexId, LeaseOpened, Problem};
+use std::pin::pin;
 use std::time::Duration;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 pub use crate::answer::Extension;
 
@@ -192,23 +193,29 @@ impl Renewer {
 
     /// The first request of an attempt. After a failure it avoids the batches if it can, because a
     /// gateway may fail every batch in a way that looks like an outage.
-    fn request(&self, choice: Choice, limit: Duration) -> BoxFuture<'static, Outcome> {
+    fn request(&self, limit: Duration) -> BoxFuture<'static, Outcome> {
         let (client, mut call) = (self.client.clone(), self.renewed.call(&self.client));
         let (is_repeat, is_of_lease) = (self.failures > 0, self.renewed.grant().is_none());
+        // Renewals need no order, so each request counts as a lock of its own.
+        let lock = fastrand::u64(..);
+        call.lock_call = Some(LockCall { verb: Verb::Renew, lock, may_share: true });
         Box::pin(async move {
             let turns = &client.inner.turns;
-            let repeat = is_repeat.then(|| turns.repeated_renewals.try_acquire().ok()).flatten();
-            if repeat.is_some() || is_of_lease {
-                return client.once(&call, choice, limit, limit, &Done::read_renewal).await;
+            // It chooses its server late, since the client may leave a frozen node while it waits.
+            let alone = async {
+                let choice = client.inner.servers.choice();
+                client.once(&call, choice, limit, limit, &Done::read_renewal).await
+            };
+            if is_of_lease {
+                return alone.await;
             }
-            // Renewals need no order, so each request counts as a lock of its own.
-            let lock = fastrand::u64(..);
-            call.lock_call = Some(LockCall { verb: Verb::Renew, lock, may_share: true });
+            if is_repeat && let Ok(permit) = turns.repeated_renewals.try_acquire() {
+                return count_for_a_while(permit, alone).await;
+            }
             match client.combine(&call, limit).await {
                 Travel::Shared(outcome) => outcome.and_then(Done::read_renewal),
                 Travel::Alone(_under_way) => {
-                    let alone = client.once(&call, choice, limit, limit, &Done::read_renewal);
-                    turns.pace_renewal(alone).await
+                    count_for_a_while(turns.first_renewals.acquire().await, alone).await
                 }
             }
         })
@@ -222,7 +229,7 @@ impl Renewer {
         unanswered: &mut Option<BoxFuture<'static, Outcome>>,
     ) -> Outcome {
         let limit = self.ttl.min(LATE_ANSWER_MAX);
-        let mut request = self.request(choice, limit);
+        let mut request = self.request(limit);
         if let Ok(outcome) = timeout_at(end, &mut request).await {
             return outcome;
         }
@@ -240,7 +247,8 @@ impl Renewer {
         let (client, servers) = (&self.client, &self.client.inner.servers);
         let attempt_limit = client.inner.times.attempt;
         let every = self.ttl.mul_f64(HEDGE_SHARE).max(HEDGE_MIN).min(client.brief(0));
-        let end = Instant::now() + self.timeout.min(attempt_limit);
+        let begun = Instant::now();
+        let end = begun + self.timeout.min(attempt_limit);
         let first = servers.choice();
         let mut choice = first;
         let mut is_hedged = false;
@@ -250,7 +258,8 @@ impl Renewer {
         loop {
             let hedge_at = Instant::now() + every;
             while let Ok(Some((asked, outcome))) = timeout_at(hedge_at, running.next()).await {
-                if is_hedged && outcome.is_ok() {
+                // The first request may have waited, and then gone to another server than `first`.
+                if is_hedged && outcome.is_ok() && servers.last_heard(asked) > Some(begun) {
                     servers.switch_to(first, asked);
                 }
                 if running.is_empty() || outcome.as_ref().err().is_none_or(is_about_the_lock) {
@@ -309,6 +318,16 @@ impl Renewer {
             tracing::debug!(%error, "a grant could not be claimed");
         }
     }
+}
+
+/// Holds a permit for the start of a request only, so that a frozen node cannot use up all permits.
+async fn count_for_a_while(permit: impl Sized, request: impl Future<Output = Outcome>) -> Outcome {
+    let mut request = pin!(request);
+    if let Ok(outcome) = timeout(HEDGE_MIN, &mut request).await {
+        return outcome;
+    }
+    drop(permit);
+    request.await
 }
 
 async fn first_success(requests: &mut JoinSet<Outcome>) -> Option<Answer<Extension>> {

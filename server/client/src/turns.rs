@@ -16,11 +16,10 @@ use leasehold_wire::api::batch::Verb;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
-use std::pin::pin;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::{Semaphore, SemaphorePermit};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 const TURNS_MAX: usize = 64;
 /// An acquire takes its wait along only while at most so many turns are taken. So acquires that turn
@@ -28,8 +27,6 @@ const TURNS_MAX: usize = 64;
 const WAITING_TURNS_MAX: usize = 32;
 /// So many repeats of renewals may go alone, and so many first renewals.
 const CONNECTIONS_MAX: usize = 64;
-/// A first renewal counts only for this long, so that a frozen node cannot hold up all others.
-const RENEWAL_COUNTS_FOR: Duration = Duration::from_millis(400);
 /// How long the client remembers that a lock was found held, and for how many locks.
 const HELD_FOR: Duration = Duration::from_secs(1);
 const HELD_LOCKS_MAX: usize = 1_024;
@@ -55,7 +52,8 @@ pub(crate) struct Turns {
     free: Semaphore,
     /// Nobody waits for these. Without one, a retry goes in a batch, and a hedge is not sent.
     pub(crate) repeated_renewals: Semaphore,
-    first_renewals: Semaphore,
+    /// For renewals that a gateway or a policy keeps out of batches.
+    pub(crate) first_renewals: Semaphore,
     /// When each lock was found held.
     held: Mutex<HashMap<u64, Instant>>,
 }
@@ -107,17 +105,6 @@ impl Turns {
         let turn = timeout_at(deadline, self.free.acquire()).await.ok()?.ok()?;
         // An acquire that had its turn earlier may have found the lock held.
         (!is_waiter()).then_some(turn)
-    }
-
-    /// Bounds the connections of renewals while a gateway or a policy keeps them out of batches.
-    pub(crate) async fn pace_renewal<T>(&self, request: impl Future<Output = T>) -> T {
-        let mut request = pin!(request);
-        let counted = self.first_renewals.acquire().await;
-        if let Ok(outcome) = timeout(RENEWAL_COUNTS_FOR, &mut request).await {
-            return outcome;
-        }
-        drop(counted);
-        request.await
     }
 
     fn are_scarce(&self) -> bool {
