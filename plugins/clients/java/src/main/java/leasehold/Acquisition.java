@@ -24,8 +24,11 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
   /** Keeps callers that were turned away together from returning together. */
   private static final long JITTER_MS = 100;
 
-  /** So many letters and digits have 130 random bits, and cost a node no allocation. */
-  private static final int REQUEST_ID_LENGTH = 22;
+  /** A node stores an id of this length without an allocation. */
+  private static final int REQUEST_ID_LENGTH = 23;
+
+  private static final String DIGITS =
+      "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
 
   private static final SecureRandom RANDOM = new SecureRandom();
 
@@ -128,14 +131,18 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
     this.batch = batch;
   }
 
+  /** Begins with the time, so that consecutive ids lie together in the node's sorted map. */
   static String newRequestId() {
+    var id = new StringBuilder();
+    long nowMs = System.currentTimeMillis();
+    for (int unit = 62 * 62 * 62; unit > 0; unit /= 62) {
+      id.append(DIGITS.charAt(Math.floorMod(nowMs / unit, 62)));
+    }
     // Without padding, each character of Base64 is as likely as any other.
     byte[] bytes = new byte[18];
     RANDOM.nextBytes(bytes);
-    String letters = Base64.getEncoder().encodeToString(bytes).replace("+", "").replace("/", "");
-    return letters.length() < REQUEST_ID_LENGTH
-        ? newRequestId()
-        : letters.substring(0, REQUEST_ID_LENGTH);
+    id.append(Base64.getEncoder().encodeToString(bytes).replace("+", "").replace("/", ""));
+    return id.length() < REQUEST_ID_LENGTH ? newRequestId() : id.substring(0, REQUEST_ID_LENGTH);
   }
 
   private Stream<Grant> stillHeld() {

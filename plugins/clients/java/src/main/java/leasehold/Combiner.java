@@ -34,10 +34,6 @@ final class Combiner {
   private static final int YOUNG_MAX = 2;
 
   private static final long LINGER_MS = 3;
-
-  /** Splitting fewer calls would lose time, because HttpClient needs so long for a request. */
-  private static final int OPERATIONS_MIN = 16;
-
   private static final int OPERATIONS_MAX = 128;
 
   /** A larger call goes alone. That keeps a full batch under 200 KiB, which gateways accept. */
@@ -134,8 +130,8 @@ final class Combiner {
   /** Each future completes when its request is no longer young. */
   private final Set<CompletableFuture<Void>> young = new HashSet<>();
 
-  /** The answer to each open batch, and the number of its calls. */
-  private final Map<CompletableFuture<?>, Integer> openBatches = new HashMap<>();
+  /** The answer to each open batch. */
+  private final Set<CompletableFuture<?>> openBatches = new HashSet<>();
 
   /** The calls under way by lock, the oldest first, and for each whether it has been queued. */
   private final Map<String, Map<Seat<?>, Boolean>> busy = new HashMap<>();
@@ -206,7 +202,7 @@ final class Combiner {
 
   private void flush() {
     young.removeIf(CompletableFuture::isDone);
-    openBatches.keySet().removeIf(CompletableFuture::isDone);
+    openBatches.removeIf(CompletableFuture::isDone);
     while (!queue.isEmpty() && (young.size() < YOUNG_MAX || queue.size() >= OPERATIONS_MAX)) {
       List<Seat<?>> seats = nextSeats();
       if (seats.isEmpty()) {
@@ -219,12 +215,13 @@ final class Combiner {
     }
   }
 
-  /** Takes half of the calls. With unequal halves, client and node would wait for each other. */
+  /** Takes the whole queue. Halves would lose time, because each request costs HttpClient much. */
   private List<Seat<?>> nextSeats() {
-    int calls = queue.size() + openBatches.values().stream().mapToInt(size -> size).sum();
-    int size = Math.max(OPERATIONS_MIN, Math.min((calls + 1) / 2, OPERATIONS_MAX));
     boolean hasConnection = openBatches.size() < limits.connectionsMax();
-    return queue.stream().takeWhile(seat -> hasConnection || seat.isRelease()).limit(size).toList();
+    return queue.stream()
+        .takeWhile(seat -> hasConnection || seat.isRelease())
+        .limit(OPERATIONS_MAX)
+        .toList();
   }
 
   /** Makes one request of the calls, and returns its end. */
@@ -245,7 +242,7 @@ final class Combiner {
     var request = new Request.Independent(seats.stream().map(Seat::operation).toList());
     var attempt = transport.newAttempt(request, timeoutMs);
     var batch = attempt.start();
-    openBatches.put(batch, seats.size());
+    openBatches.add(batch);
     for (Seat<?> seat : seats) {
       seat.source.onJoinedBatch(batch);
       // A stuck batch must leave a release the time for a second attempt. A repeat does no harm.

@@ -118,8 +118,8 @@ class CombiningTest extends WithServer {
   }
 
   @ParameterizedTest
-  @CsvSource({"16,16", "18,2 16", "41,20 21", "300,128 128", "400,128 128 128"})
-  void theFirstBurstIsSplitEvenlyAndAFullQueueLeavesAtOnce(int count, String sizes)
+  @CsvSource({"4,4", "41,41", "130,2 128", "300,128 128", "400,128 128 128"})
+  void aBatchTakesTheWholeQueueAndAFullQueueLeavesAtOnce(int count, String sizes)
       throws Exception {
     askTogether(IntStream.range(0, count).mapToObj(n -> "n" + n).toArray(String[]::new));
     List<Integer> expected = Stream.of(sizes.split(" ")).map(Integer::valueOf).toList();

@@ -14,9 +14,19 @@ import org.junit.jupiter.params.provider.ValueSource;
 
 class WithdrawalTest extends WithServer {
   @Test
-  void requestIdsAre22LettersAndDigits() {
+  void requestIdsAre23LettersAndDigits() {
     var ids = Stream.generate(Acquisition::newRequestId).limit(1_000).distinct();
-    assertEquals(1_000, ids.filter(id -> id.matches("[A-Za-z0-9]{22}")).count());
+    assertEquals(1_000, ids.filter(id -> id.matches("[A-Za-z0-9]{23}")).count());
+  }
+
+  @Test
+  void aRequestIdBeginsWithTheTime() {
+    String digits = "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
+    long before = System.currentTimeMillis();
+    String id = Acquisition.newRequestId();
+    long after = System.currentTimeMillis();
+    int ms = id.chars().limit(4).reduce(0, (sum, digit) -> sum * 62 + digits.indexOf(digit));
+    assertTrue((after - ms) % (62 * 62 * 62 * 62) <= after - before, id);
   }
 
   @Test
