@@ -4,6 +4,7 @@ import base64
 import math
 import os
 import re
+import time
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, field
@@ -24,8 +25,9 @@ PART_MAX = 25.0
 ELECTION_KEY = "leasehold.election"
 # The TTL covers `at_least`, and leaves time for the release.
 AT_LEAST_MARGIN = 1.04
-# So many letters and digits have 130 random bits, and a node stores them without an allocation.
-REQUEST_ID_LENGTH = 22
+# A node stores an id of this length without an allocation.
+REQUEST_ID_LENGTH = 23
+DIGITS = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
 
 
 class ForeignAnswer(Exception):
@@ -116,10 +118,12 @@ class Request(ABC, Generic[T]):
 
 
 def new_request_id() -> str:
-    while True:
-        letters = base64.b64encode(os.urandom(24)).translate(None, b"+/")
-        if len(letters) >= REQUEST_ID_LENGTH:
-            return letters[:REQUEST_ID_LENGTH].decode()
+    """Begins with the time, so that consecutive ids lie together in the node's sorted map."""
+    now_ms = int(time.time() * 1000)
+    letters = bytes([DIGITS[now_ms // unit % 62] for unit in (62**3, 62**2, 62, 1)])
+    while len(letters) < REQUEST_ID_LENGTH:
+        letters += base64.b64encode(os.urandom(24)).translate(None, b"+/")
+    return letters[:REQUEST_ID_LENGTH].decode()
 
 
 @dataclass

@@ -1,6 +1,7 @@
 """A clean-up withdraws its request, and takes other steps only where that route is missing."""
 
 import re
+from unittest.mock import patch
 
 import pytest
 from leasehold_client import Client, Unavailable
@@ -15,10 +16,15 @@ def fail_and_clean_up(server: Scripted, client: Client) -> None:
     assert client.shutdown(PATIENCE)
 
 
-def test_request_ids_are_22_letters_and_digits() -> None:
+def test_request_ids_are_23_letters_and_digits() -> None:
     ids = {new_request_id() for _ in range(1000)}
     assert len(ids) == 1000
-    assert all(re.fullmatch("[A-Za-z0-9]{22}", each) for each in ids)
+    assert all(re.fullmatch("[A-Za-z0-9]{23}", each) for each in ids)
+
+
+def test_a_request_id_begins_with_the_time() -> None:
+    with patch("time.time", return_value=1_800_000_000.0):
+        assert new_request_id()[:4] == "OYqW"
 
 
 def test_one_call_withdraws_the_request_whatever_it_was(server: Scripted, client: Client) -> None:

@@ -78,12 +78,17 @@ func (m Millis) Duration() time.Duration {
 	return time.Duration(min(max(m, 0), ToMillis(Forever))) * time.Millisecond
 }
 
-// NewID returns 22 letters and digits, which have 130 random bits. A node stores an id of that
-// length without an allocation. An id that began with a hyphen would pass for a flag.
+// NewID returns 23 letters and digits, which a node stores without an allocation. The first four
+// are the time, so that consecutive ids lie together in the node's sorted map. The others are
+// random. An id that began with a hyphen would pass for a flag.
 func NewID() string {
-	const length = 22
-	const alphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789"
+	const length = 23
+	const alphabet = "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
 	id := make([]byte, 0, length)
+	nowMs := uint64(time.Now().UnixMilli())
+	for _, unit := range []uint64{62 * 62 * 62, 62 * 62, 62, 1} {
+		id = append(id, alphabet[nowMs/unit%62])
+	}
 	for len(id) < length {
 		var random [32]byte
 		if _, err := rand.Read(random[:]); err != nil {

@@ -1,21 +1,25 @@
-// Request ids of 22 letters and digits, which have 130 random bits.
+// Request ids of 23 letters and digits, which a node stores without an allocation.
 //
-// A node stores an id of that length without an allocation. An id that began with a hyphen would
-// pass for a flag on a command line.
+// The first four are the time, so that consecutive ids lie together in the node's sorted map. The
+// others are random. An id that began with a hyphen would pass for a flag on a command line.
 
 import { randomBytes } from "node:crypto";
 
-const ID_LENGTH = 22;
+const DIGITS = "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
+const TIME_UNITS_MS = [62 ** 3, 62 ** 2, 62, 1];
+const RANDOM_LENGTH = 19;
 /** One call to the system's generator serves over a hundred ids. */
 const BYTES_AT_ONCE = 3072;
 
 let unused = "";
 
 export function newRequestId(): string {
-  while (unused.length < ID_LENGTH) {
+  while (unused.length < RANDOM_LENGTH) {
     unused = randomBytes(BYTES_AT_ONCE).toString("base64").replace(/[+/]/g, "");
   }
-  const id = unused.slice(0, ID_LENGTH);
-  unused = unused.slice(ID_LENGTH);
+  const nowMs = Date.now();
+  const time = TIME_UNITS_MS.map((unit) => DIGITS.at(Math.floor(nowMs / unit) % 62)).join("");
+  const id = time + unused.slice(0, RANDOM_LENGTH);
+  unused = unused.slice(RANDOM_LENGTH);
   return id;
 }
