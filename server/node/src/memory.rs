@@ -30,7 +30,7 @@ const CONNECTION_BYTES: u64 = 32 << 10;
 const WAIT_BYTES: u64 = 16 << 10;
 
 /// A healthy node uses up to so much more than the estimate, mostly for memory that its last snapshot
-/// has freed. The first line of the manual's formula includes it.
+/// has freed. The first line of the manual's formula includes it, or 12 MiB of it for a small node.
 const SLACK_BYTES: u64 = 44 << 20;
 
 /// This part of the limit stays free, for what cannot be refused.

@@ -1,13 +1,23 @@
 //! The memory of the machine and the limit of the process's control group, and how much is in use.
 
 use std::cmp::Reverse;
+use std::ffi::{CString, OsStr, OsString};
 use std::fs::read_to_string;
+use std::os::unix::ffi::OsStringExt as _;
 use std::path::{Path, PathBuf};
 
 /// Version 1 writes "no limit" as a number above this.
 const UNLIMITED: u64 = 1 << 62;
 /// What the kernel keeps for an idle socket.
 const SOCKET_BYTES: u64 = 4 << 10;
+/// By default, mimalloc keeps partly used pages for each thread, and freed memory for a second. With
+/// 30,000 locks and backups, that takes over 20 MiB more than with these variables.
+const THRIFTY_ALLOCATOR: [(&str, &str); 4] = [
+    ("MIMALLOC_PURGE_DELAY", "0"),
+    ("MIMALLOC_PAGE_FULL_RETAIN", "0"),
+    ("MIMALLOC_PAGE_RECLAIM_ON_FREE", "-1"),
+    ("MIMALLOC_GENERIC_COLLECT", "500"),
+];
 
 /// Where a version of control groups keeps its figures.
 #[derive(Debug)]
@@ -103,6 +113,27 @@ fn kib_in_status(file: &Path) -> Option<u64> {
 /// The allocator asks for huge pages, of which each thread then fills several: 30 MiB in all.
 pub fn avoid_huge_pages() {
     crate::platform::avoid_huge_pages();
+}
+
+/// Replaces this process with the same program and an allocator that keeps less memory. The allocator
+/// reads its variables before `main`, and only unsafe code could change them later. Returns if they
+/// are all set already, or on failure. `loader_words` go before the program's arguments.
+///
+/// Call it before anything is read that cannot be read twice, such as settings from a pipe.
+pub fn restart_with_thrifty_allocator(loader_words: Vec<OsString>) {
+    let missing = THRIFTY_ALLOCATOR.iter().filter(|(name, _)| std::env::var_os(name).is_none());
+    let missing: Vec<_> = missing.map(|(name, value)| (name.into(), value.into())).collect();
+    let Ok(program) = std::env::current_exe() else { return };
+    if missing.is_empty() {
+        return;
+    }
+    let c_string = |text: OsString| CString::new(text.into_vec()).expect("it was a C string");
+    let mut words: Vec<_> = std::env::args_os().map(c_string).collect();
+    words.splice(1..1, loader_words.into_iter().map(c_string));
+    let variables = std::env::vars_os().chain(missing);
+    let variables = variables.map(|(name, value)| c_string([name, value].join(OsStr::new("="))));
+    // After a failure, `Command::exec` would leave SIGPIPE fatal.
+    let _ = nix::unistd::execve(&c_string(program.into()), &words, &variables.collect::<Vec<_>>());
 }
 
 /// Adds up the numbers that follow these names; `None` if the file has none of them.

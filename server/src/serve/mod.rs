@@ -6,6 +6,8 @@ mod listen;
 mod open;
 mod report;
 
+pub use crate::settings::fit_allocator_to_limit;
+
 use crate::args::ServeArgs;
 use crate::otlp::Exporter;
 use crate::settings::{Raw, Settings};

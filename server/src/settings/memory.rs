@@ -5,6 +5,8 @@ use leasehold_process::memory::{self, Group};
 
 /// A busy node needs most of this without any lock.
 pub(super) const LIMIT_BYTES_MIN: u64 = 64 << 20;
+/// Up to this limit, the allocator's reserves would take a large part of the room for locks.
+const SMALL_LIMIT_BYTES_MAX: u64 = 256 << 20;
 /// So connections take at most half of the limit, and 1 GiB has the full number of them.
 const LIMIT_BYTES_PER_CONNECTION: u64 = 64 << 10;
 
@@ -42,6 +44,15 @@ impl MemoryMeter for MemoryLimit {
             // Under gVisor a group has a limit, but does not tell its use.
             _ => memory::used_by_process(sockets),
         }
+    }
+}
+
+/// Under a small limit, starts the program anew with an allocator that keeps less memory. That must
+/// happen before the settings are read, so `memory_max_bytes` has no part in it.
+pub fn fit_allocator_to_limit() {
+    let limit = MemoryLimit::detect().and_then(|it| it.limit());
+    if limit.is_some_and(|bytes| bytes <= SMALL_LIMIT_BYTES_MAX) {
+        memory::restart_with_thrifty_allocator(leasehold_util::loader::words());
     }
 }
 

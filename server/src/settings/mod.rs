@@ -26,5 +26,6 @@ mod reference;
 mod tests;
 
 pub(crate) use keys::flags;
+pub use memory::fit_allocator_to_limit;
 pub(crate) use raw::Raw;
 pub(crate) use resolve::{Floor, Settings};

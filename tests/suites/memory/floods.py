@@ -43,7 +43,8 @@ PATIENCE_SECONDS = 60
 
 def room_by_formula(limit: int) -> int:
     caches = min(limit // 16, 44 * MIB)
-    return limit * 15 // 16 - 84 * MIB - 2 * caches - OWN_BYTES
+    base = 52 * MIB if limit <= 256 * MIB else 84 * MIB
+    return limit * 15 // 16 - base - 2 * caches - OWN_BYTES
 
 
 def new_acquire(client: str | None) -> Json:

@@ -37,13 +37,17 @@ class Connection:
             raise ConnectionResetError("the node has closed the connection") from cut
 
 
+def inside(group: Path) -> list[str]:
+    """The start of a command line that runs the rest in the control group."""
+    # The log's pages would count against the limit, so it holds only errors.
+    script = 'echo $$ >"$0"; export LEASEHOLD_LOG=error; exec "$@"'
+    return ["sh", "-ec", script, str(group / "cgroup.procs")]
+
+
 class Node(LocalNode):
     def __init__(self, binary: Path, data: Path, group: Path, *flags: str) -> None:
         self.port = free_port()
-        # The log's pages would count against the limit, so it holds only errors.
-        script = 'echo $$ >"$0"; export LEASEHOLD_LOG=error; exec "$@"'
-        enter = ["sh", "-ec", script, str(group / "cgroup.procs")]
-        super().__init__(str(binary.resolve()), data, *flags, port=self.port, through=enter)
+        super().__init__(str(binary.resolve()), data, *flags, port=self.port, through=inside(group))
 
     @asynccontextmanager
     async def connect(self) -> AsyncIterator[Connection]:

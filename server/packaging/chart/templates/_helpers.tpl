@@ -82,8 +82,9 @@ is missing or in another unit.
 {{- $unit := regexFind "[A-Za-z]*$" $limit }}
 {{- $unitBytes := get (dict "" 1 "M" 1e6 "G" 1e9 "Mi" 1048576 "Gi" 1073741824) $unit }}
 {{- $mib := div (mulf (trimSuffix $unit $limit) $unitBytes | int64) 1048576 }}
-{{- $baseMib := 86 }}
-{{- $grantsPerMib := 430 }}
+{{- $isSmall := le $mib 256 }}
+{{- $baseMib := ternary 64 86 $isSmall }}
+{{- $grantsPerMib := ternary 416 430 $isSmall }}
 {{- $serverDefault := 2000000 }}
 {{- $grants := mul (sub $mib $baseMib) $grantsPerMib }}
 {{- if and (gt $grants 0) (lt $grants $serverDefault) }}{{ $grants }}{{ end }}
