@@ -1,6 +1,7 @@
 //! Rolls back one, two or all nodes, in each order of starting, and demands rising tokens.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
 
 use leasehold_harness::process::client_of;
 use leasehold_harness::{Files, Roaming, ask, json, leasehold_bin, with, within};
@@ -9,6 +10,8 @@ use crate::naming::{Naming, ORDERS, Site, sample};
 use crate::{PATIENCE, nodes};
 
 const BARRED: Option<i32> = Some(80);
+/// Longer than a leader's lease, which an early election does not wait for.
+const LEADER_FROZEN_MIN: Duration = Duration::from_millis(1_500);
 
 /// What the third node does while the others issue the tokens that they will forget.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,8 +74,14 @@ pub(super) fn run(case: Case) {
         trial.site.cluster.node(roles[2]).freeze();
         trial.awake.remove(&roles[2]);
     }
+    let frozen_at = Instant::now();
     for _ in 0..3 {
         trial.grant();
+    }
+    if case.third == Third::FrozenAsLeader {
+        // A leader that thaws within its lease still appends acquires. After a rollback, those are the
+        // uncommitted acquires that `docs/guarantees.md` names. A frozen process shows no event.
+        std::thread::sleep(LEADER_FROZEN_MIN.saturating_sub(frozen_at.elapsed()));
     }
     trial.stop_awake();
     for id in &roles[..case.rolled_back] {
