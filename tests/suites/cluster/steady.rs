@@ -2,6 +2,8 @@
 //!
 //! These tests need a quiet machine. `LEASEHOLD_STEADY_SECONDS` sets the length of each.
 
+#![allow(clippy::print_stdout, reason = "the runs report their cycles")]
+
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

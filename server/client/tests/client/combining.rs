@@ -422,7 +422,8 @@ async fn a_thousand_renewals_share_a_few_requests() {
 
 #[tokio::test]
 async fn renewals_get_past_a_gateway_that_fails_batches() {
-    let gateways: [(fn(&Received) -> Reply, usize); 3] = [
+    type Gateway = fn(&Received) -> Reply;
+    let gateways: [(Gateway, usize); 3] = [
         (|_| Reply::json(413, &"too large"), 1),
         (|_| Reply::Silence, 1),
         (|_| Reply::json(503, &"no upstream"), 2),

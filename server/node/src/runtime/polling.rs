@@ -62,7 +62,9 @@ impl Waits {
         sleep: impl FnOnce() -> T,
     ) -> T {
         let began = now();
-        while IS_LIVELY.load(Relaxed) && is_idle() && since(began) < POLL_FOR && give_way() {}
+        while IS_LIVELY.load(Relaxed) && is_idle() && since(began) < POLL_FOR && give_way() {
+            std::hint::spin_loop();
+        }
         if is_idle() {
             // The sleep may be long, and a worker that serves only renewals must not poll meanwhile.
             IS_LIVELY.store(false, Relaxed);
