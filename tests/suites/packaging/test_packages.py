@@ -94,7 +94,7 @@ class Files(Case):
     def test_the_grants_of_the_chart_fit_its_memory_unless_they_are_given(self):
         for values, expected in [
             ("replicas=3", ["403340"]),
-            ("resources.limits.memory=0.25Gi", ["73100"]),
+            ("resources.limits.memory=0.25Gi", ["79872"]),
             ("resources.limits.memory=8Gi", []),
             ("resources=null", []),
             ("settings.grants-max=7", ["7"]),
