@@ -194,8 +194,10 @@ impl Renewer {
     /// The first request of an attempt. After a failure it avoids the batches if it can, because a
     /// gateway may fail every batch in a way that looks like an outage.
     fn request(&self, limit: Duration) -> BoxFuture<'static, Outcome> {
-        let (client, mut call) = (self.client.clone(), self.renewed.call(&self.client));
-        let (is_repeat, is_of_lease) = (self.failures > 0, self.renewed.grant().is_none());
+        let client = self.client.clone();
+        let is_repeat = self.failures > 0;
+        let is_of_lease = self.renewed.grant().is_none();
+        let mut call = self.renewed.call(&client);
         // Renewals need no order, so each request counts as a lock of its own.
         let lock = fastrand::u64(..);
         call.lock_call = Some(LockCall { verb: Verb::Renew, lock, may_share: true });

@@ -44,8 +44,11 @@ impl OpenBatch {
             .body("application/json", body_of(&seats));
         let status = Arc::clone(batch.last_status.insert(Arc::default()));
         let choice = client.inner.servers.choice();
-        let longest = seats.iter().map(|seat| seat.timeout).max();
-        let limit = longest.filter(|_| self.verb == Verb::Renew).unwrap_or(client.brief(0));
+        let limit = match self.verb {
+            // A late answer still renews the locks.
+            Verb::Renew => seats.iter().map(|seat| seat.timeout).max().unwrap_or_default(),
+            _ => client.brief(0),
+        };
         let begun = Instant::now();
         let answered = client.attempt(&batch, choice, limit, limit).await;
         let answered = answered.map_err(|failure| client.blame_dns(choice, failure));
