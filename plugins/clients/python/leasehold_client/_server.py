@@ -56,8 +56,6 @@ class Server:
     ) -> None:
         self.url = url
         self.failed_at = -math.inf
-        #: When it has last answered a call or a probe.
-        self.heard_at = -math.inf
         self._is_failing = False
         self._tls = tls if url.is_tls else None
         self._proxy = proxy
@@ -67,7 +65,9 @@ class Server:
         self._idle: deque[Connection] = deque()
         # The calls that have an attempt open here, and for each whether it waits for a lock.
         self._attempts: dict[Call, bool] = {}
-        self._open_since = -math.inf
+        # When it has last answered a call or a probe.
+        self._heard_at: float | None = None
+        self._silent_since = -math.inf
         self._is_asked = False
         self._is_probed = False
         self._probe_mutex = threading.RLock()
@@ -162,7 +162,7 @@ class Server:
         """Has the server probed if it stays quiet during this attempt. One prober serves all."""
         with self._probe_mutex:
             if not self._attempts:
-                self._open_since = boot()
+                self._silent_since = boot()
             self._attempts[call] = waits
             # A timer that outlasts a short call could make uWSGI's next fork hang.
             if not self._is_probed and (waits or not self._process.is_uwsgi_master):
@@ -173,18 +173,21 @@ class Server:
     def unwatch(self, call: Call) -> None:
         self._attempts.pop(call, None)
 
+    def note_answer(self) -> None:
+        self._heard_at = self._silent_since = boot()
+
+    def _is_quiet(self) -> bool:
+        return bool(self._attempts) and boot() >= self._silent_since + QUIET_AFTER
+
     def _probe_while_quiet(self, others: Sequence["Server"], move: Move) -> Steps[None]:
         """See "A frozen leader" in docs/client-design.md."""
-        probed_at = -math.inf
         while True:
+            yield Wait(self._silent_since + QUIET_AFTER)
             with self._probe_mutex:
-                # A prober that ended at once would be started again for each short call.
-                if not self._attempts and boot() >= self._open_since + QUIET_AFTER:
+                if not self._attempts:
                     self._is_probed = False
                     return
-            quiet_at = max(self.heard_at, self._open_since, probed_at) + QUIET_AFTER
-            if boot() < quiet_at:
-                yield Wait(quiet_at)
+            if not self._is_quiet():
                 continue
             in_turn = itertools.cycle(others)
             ask_at = boot() + ASK_EVERY
@@ -194,7 +197,6 @@ class Server:
                     ask_at = boot() + ASK_EVERY
                     self._process.calls.spawn_urgent(self._ask_who_leads(next(in_turn), move))
                 yield wait._replace(deadline=min(wait.deadline, ask_at))
-            probed_at = boot()
 
     def _probe(self) -> Steps[None]:
         """A wait is silent, and so is a frozen server. Other attempts have their own time-outs."""
@@ -202,16 +204,19 @@ class Server:
             for call, waits in self._attempts.copy().items():
                 if waits:
                     call.hang_up()
+        else:
+            # A server that fails in another way ends its attempts by itself.
+            self._silent_since = boot()
 
     def _ask_who_leads(self, other: "Server", move: Move) -> Steps[None]:
-        if other._is_asked or not self._attempts:
+        if other._is_asked or not self._is_quiet():
             return
         other._is_asked = True
         answer = yield from other._get_livez()
         other._is_asked = False
         age = answer.headers.get(LEADER_AGE, "") if isinstance(answer, Response) else ""
-        silence = boot() - (self.heard_at if self.heard_at > -math.inf else self._open_since)
-        if NUMBER.fullmatch(age) and int(age) / 1000 < min(silence, ATTEMPT_MAX):
+        unheard_for = min(boot() - (self._heard_at or self._silent_since), ATTEMPT_MAX)
+        if self._is_quiet() and NUMBER.fullmatch(age) and int(age) / 1000 < unheard_for:
             move(self, other)
             for call in self._attempts.copy():
                 call.hang_up()
@@ -228,6 +233,6 @@ class Server:
                 connection.close()
             self.close_idle()
             return error
-        self.heard_at = boot()
+        self.note_answer()
         self.give_back(connection)
         return response

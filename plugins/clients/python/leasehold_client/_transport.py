@@ -330,7 +330,7 @@ class Transport:
             raise
         finally:
             call.detach()
-        server.heard_at = boot()
+        server.note_answer()
         connection.lacks_echo = "leasehold-correlation-id" not in response.headers
         return Exchange(correlation_id, credential, sent, response)
 

@@ -1,5 +1,6 @@
 """A client leaves a quiet server once another one says that the leader has changed."""
 
+import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 
@@ -103,6 +104,41 @@ def test_the_time_out_of_a_probe_ends_no_attempt_without_a_wait(
     slow.open()
     acquired.result(PATIENCE)
     assert cluster.acquires() == [1, 0, 0]
+
+
+def test_a_server_that_has_answered_since_the_question_is_not_left(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(_server, "QUIET_AFTER", 1.0)
+    slow, question = Gate(), Gate(leader_age(0))
+    cluster.freeze("acquire", slow)
+    cluster.second.script("livez", question)
+    acquired = cluster.acquire()
+    cluster.second.wait_for("livez")
+    cluster.client.lock("b", ttl=HOUR).acquire()
+    question.open()
+    time.sleep(0.1)
+    slow.open()
+    acquired.result(PATIENCE)
+    assert cluster.acquires() == [2, 0, 0]
+
+
+def test_a_probe_that_has_timed_out_is_repeated_at_once(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    quiet_after = 1.0
+    monkeypatch.setattr(_server, "QUIET_AFTER", quiet_after)
+    monkeypatch.setattr(_server, "PROBE", 0.05)
+    slow = Gate()
+    cluster.freeze("acquire", slow)
+    acquired = cluster.acquire()
+    cluster.first.wait_for("livez")
+    began = time.monotonic()
+    cluster.first.wait_for("livez", 4)
+    took = time.monotonic() - began
+    slow.open()
+    acquired.result(PATIENCE)
+    assert took < 2 * quiet_after
 
 
 def test_a_healthy_waiter_asks_no_other_server(cluster: Cluster) -> None:

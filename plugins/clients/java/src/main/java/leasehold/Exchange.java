@@ -49,7 +49,7 @@ final class Exchange {
   /** Its time-outs are then only reported, and it runs on until this limit. */
   void allowOvertime(long limitMs, Consumer<Throwable> onSilence) {
     this.onSilence = onSilence;
-    network.loop().unlessDone(response, limitMs, () -> response.completeExceptionally(silence()));
+    network.loop().unlessDone(response, limitMs, this::hangUp);
   }
 
   /** Sends the request. Any failure closes the connection, and so does a cancellation. */
@@ -65,7 +65,12 @@ final class Exchange {
     return message.isWait();
   }
 
-  void timeOut() {
+  /** Ends the exchange as timed out, even if it may run overtime. */
+  void hangUp() {
+    response.completeExceptionally(silence());
+  }
+
+  private void timeOut() {
     onSilence.accept(silence());
   }
 

@@ -38,7 +38,7 @@ final class Servers {
     private long failedAtMs = Moment.steadyMs() - AVOID_FOR_MS;
     private boolean isFailing;
     private long heardAtMs = NEVER;
-    private long openSinceMs;
+    private long silentSinceMs;
 
     /** The last question that this server was asked while another one was quiet. */
     private CompletableFuture<Response> question = CompletableFuture.completedFuture(null);
@@ -74,30 +74,38 @@ final class Servers {
         return;
       }
       if (attempts.isEmpty()) {
-        openSinceMs = Moment.steadyMs();
+        silentSinceMs = Moment.steadyMs();
       }
       attempts.add(attempt);
       Futures.always(end, () -> attempts.remove(attempt));
       end.thenRun(this::onHeard);
       if (nextProbe.isClear()) {
-        nextProbe.set(QUIET_AFTER_MS, this::probeIfQuiet);
+        nextProbe.set(quietAfterMs, this::probeIfQuiet);
       }
     }
 
     private void onHeard() {
       heardAtMs = Moment.steadyMs();
+      silentSinceMs = heardAtMs;
+    }
+
+    private long untilQuietMs() {
+      return silentSinceMs + quietAfterMs - Moment.steadyMs();
+    }
+
+    private boolean isQuiet() {
+      return !attempts.isEmpty() && untilQuietMs() <= 0;
     }
 
     /** See "A frozen leader" in docs/client-design.md. */
     private void probeIfQuiet() {
-      long leftMs = Math.max(heardAtMs, openSinceMs) + QUIET_AFTER_MS - Moment.steadyMs();
       if (attempts.isEmpty()) {
         nextProbe.clear();
-      } else if (leftMs > 0) {
-        nextProbe.set(leftMs, this::probeIfQuiet);
+      } else if (!isQuiet()) {
+        nextProbe.set(untilQuietMs(), this::probeIfQuiet);
       } else {
         // The time-out and the pause, in case a full heap swallows the outcome.
-        nextProbe.set(probeMs + QUIET_AFTER_MS, this::probeIfQuiet);
+        nextProbe.set(probeMs + quietAfterMs, this::probeIfQuiet);
         CompletableFuture<Response> probe = getLivez();
         probe.whenComplete((response, error) -> onProbed(error));
         askOthersDuring(probe, 0);
@@ -112,10 +120,14 @@ final class Servers {
 
     /** A wait is silent, and so is a frozen server. Other attempts have their own time-outs. */
     private void onProbed(Throwable error) {
-      nextProbe.set(QUIET_AFTER_MS, this::probeIfQuiet);
+      if (!(error instanceof SocketTimeoutException)) {
+        // Any other failure comes at once, so the next probe must wait.
+        silentSinceMs = Moment.steadyMs();
+      }
+      nextProbe.set(Math.max(untilQuietMs(), 0), this::probeIfQuiet);
       // While the common pool is full, a wait may not learn by itself that its server has died.
       if (error instanceof SocketTimeoutException || error instanceof ConnectException) {
-        List.copyOf(attempts).stream().filter(Exchange::isWait).forEach(Exchange::timeOut);
+        List.copyOf(attempts).stream().filter(Exchange::isWait).forEach(Exchange::hangUp);
       }
     }
 
@@ -123,7 +135,7 @@ final class Servers {
       Runnable askNext =
           () -> {
             Server other = all.get((all.indexOf(this) + 1 + turn % (count() - 1)) % count());
-            if (other.question.isDone() && !attempts.isEmpty()) {
+            if (other.question.isDone() && isQuiet()) {
               other.question = other.getLivez();
               other.question.thenAccept(answer -> leaveIfLeaderChanged(other, answer));
             }
@@ -134,11 +146,12 @@ final class Servers {
 
     private void leaveIfLeaderChanged(Server other, Response answer) {
       String ageMs = answer.header("Leasehold-Leader-Age-Ms").orElse("");
-      long silenceMs = Moment.steadyMs() - (heardAtMs == NEVER ? openSinceMs : heardAtMs);
-      if (ageMs.matches("\\d{1,15}")
+      long silenceMs = Moment.steadyMs() - (heardAtMs == NEVER ? silentSinceMs : heardAtMs);
+      if (isQuiet()
+          && ageMs.matches("\\d{1,15}")
           && Long.parseLong(ageMs) < Math.min(silenceMs, Service.ATTEMPT_MAX_MS)) {
         current = current == this ? other : current;
-        List.copyOf(attempts).forEach(Exchange::timeOut);
+        List.copyOf(attempts).forEach(Exchange::hangUp);
       }
     }
   }
@@ -148,8 +161,10 @@ final class Servers {
   private Server current;
   private boolean isAddressPlausible;
 
-  /** Tests change it. */
+  /** Tests change these two. */
   long probeMs = PROBE_MS;
+
+  long quietAfterMs = QUIET_AFTER_MS;
 
   Servers(Network network, List<Endpoint> endpoints) {
     this.network = network;

@@ -3,6 +3,7 @@ package leasehold;
 import static java.time.Duration.ofHours;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertTimeoutPreemptively;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.io.IOException;
@@ -64,8 +65,10 @@ class FrozenLeaderTest extends WithServer {
     var guard = acquire(0);
     server.next().grantAndExpectRenewal();
     guard.get();
-    assertEquals("/v1/renew-lock", server.next().path());
+    Call stuck = server.next();
+    assertEquals("/v1/renew-lock", stuck.path());
     third.nextProbe().answer(200, Map.of(), AGE + 0);
+    assertTimeoutPreemptively(Duration.ofSeconds(5), () -> server.awaitHangUp(stuck));
     third.next().confirmRenewal();
     assertFalse(second.hasCall());
   }
@@ -92,6 +95,37 @@ class FrozenLeaderTest extends WithServer {
     slow.grant();
     guard.get();
     assertNoFurtherCall();
+  }
+
+  @Test
+  void aServerThatHasAnsweredSinceTheQuestionIsNotLeft() throws Exception {
+    servers.quietAfterMs = 1_000;
+    var guard = acquire(1);
+    Call wait = server.next();
+    Call question = second.nextProbe();
+    var other = locks.lock("b").acquireAsync();
+    server.next().grant();
+    other.get();
+    question.answer(200, Map.of(), AGE + 0);
+    Thread.sleep(100);
+    assertNoFurtherCall();
+    wait.grant();
+    guard.get();
+  }
+
+  @Test
+  void aProbeThatHasTimedOutIsRepeatedAtOnce() throws Exception {
+    servers.quietAfterMs = 1_000;
+    servers.probeMs = 100;
+    var guard = acquire(0);
+    server.next().grantAndExpectRenewal();
+    guard.get();
+    server.nextProbe();
+    long beganMs = Moment.steadyMs();
+    for (int probe = 0; probe < 3; probe++) {
+      server.nextProbe();
+    }
+    assertTrue(Moment.steadyMs() - beganMs < 2 * servers.quietAfterMs);
   }
 
   @Test
