@@ -396,7 +396,7 @@ BEGIN
                 'In strict mode a token passes once. Acquire the lock anew for the next write.',
                 resource, token, seen.token);
         END IF;
-        -- Reached only if the table was written directly.
+        -- Reached only if the table was written directly, or a foreign trigger suppressed the write.
         RAISE EXCEPTION 'could not serialize access to the fence of "%"', resource
             USING ERRCODE = 'serialization_failure', HINT = 'Run the transaction again.';
     END
@@ -422,7 +422,8 @@ BEGIN
     -- rollback, also to a savepoint or by an exception, takes back the row and the settings together.
     -- Only this function raises a token, and it then ends the older token's pass in all three settings.
     --
-    -- INSERT always uses the index. Under SERIALIZABLE, a scan would conflict with all resources.
+    -- INSERT always uses the index. Under SERIALIZABLE, a scan would conflict with all resources, and
+    -- even a SELECT by key would conflict with new ones.
     --
     -- A pinned search_path would cost a tenth of the call, so every name and operator is spelled out.
     CREATE OR REPLACE FUNCTION leasehold.guard(resource text, token bigint) RETURNS bigint
@@ -430,8 +431,7 @@ BEGIN
     #variable_conflict use_column
     DECLARE
         before bigint;
-        writer pg_catalog.xid;
-        idle_max pg_catalog.text := pg_catalog.current_setting('idle_in_transaction_session_timeout');
+        recorded bigint;
         setting pg_catalog.text;
     BEGIN
         IF (guard.token OPERATOR(pg_catalog.>) 0 AND guard.token OPERATOR(pg_catalog.<=) 9007199254740991
@@ -445,35 +445,55 @@ BEGIN
         -- A client that freezes with the row locked would block every later holder, so the server ends
         -- its session: when it sends no statement, or stops reading a result. A server that lacks the
         -- socket option would log each attempt to set it. An assignment is cheaper than PERFORM.
-        IF idle_max OPERATOR(pg_catalog.=) '0' THEN
-            idle_max := pg_catalog.set_config('idle_in_transaction_session_timeout', '30s', true);
-        END IF;
-        IF pg_catalog.current_setting('tcp_user_timeout') OPERATOR(pg_catalog.=) '0'
-            AND pg_catalog.version() OPERATOR(pg_catalog.~~) '%linux%' THEN
-            idle_max := pg_catalog.set_config('tcp_user_timeout', idle_max, true);
-        END IF;
-        -- A stale token updates the row too, so that this statement tells all cases apart. The refusal
-        -- takes that update back.
+        setting := CASE WHEN pg_catalog.current_setting('idle_in_transaction_session_timeout') OPERATOR(pg_catalog.=) '0'
+            THEN pg_catalog.set_config('idle_in_transaction_session_timeout', '30s', true)
+            ELSE pg_catalog.current_setting('idle_in_transaction_session_timeout') END;
+        setting := CASE WHEN pg_catalog.current_setting('tcp_user_timeout') OPERATOR(pg_catalog.=) '0'
+            AND pg_catalog.version() COLLATE pg_catalog."C" OPERATOR(pg_catalog.~~) '%linux%'
+            THEN pg_catalog.set_config('tcp_user_timeout', setting, true) END;
+        -- This statement serves a transaction's first call. It skips a row with this transaction's start
+        -- time, which is probably its own. The exact test costs more, and is left to the second statement.
         INSERT INTO leasehold.fence AS f (resource, token, changed_at)
             VALUES (guard.resource, guard.token, pg_catalog.now())
             ON CONFLICT (resource) DO UPDATE
-            SET previous = f.token, token = GREATEST(f.token, EXCLUDED.token), changed_at = EXCLUDED.changed_at
-            WHERE f.xmin OPERATOR(pg_catalog.<>) pg_catalog.xid(pg_catalog.pg_current_xact_id())
-                OR f.token OPERATOR(pg_catalog.<>) EXCLUDED.token
-            RETURNING f.previous, f.xmin INTO before, writer;
-        IF before OPERATOR(pg_catalog.=) guard.token
-            AND writer OPERATOR(pg_catalog.=) pg_catalog.xid(pg_catalog.pg_current_xact_id()) THEN
+            SET previous = f.token, token = EXCLUDED.token, changed_at = EXCLUDED.changed_at
+            WHERE f.token OPERATOR(pg_catalog.<=) EXCLUDED.token AND f.changed_at OPERATOR(pg_catalog.<>) EXCLUDED.changed_at
+            RETURNING f.previous, f.token INTO before, recorded;
+        IF before OPERATOR(pg_catalog.=) guard.token THEN
             -- The most common case comes first, since each condition costs time. It leaves the pass to
             -- a second call, so that the write of one row does not pay for it.
             RETURN before;
         ELSIF NOT FOUND THEN
-            before := guard.token;
+            -- A foreign trigger can suppress a write, so it proves nothing that no row was written. Only
+            -- the WHERE clause sees the locked row, and it reports in a setting if that needs no update.
+            -- An equal token gets the clock's time, so that no trigger drops the update as redundant.
+            setting := pg_catalog.set_config('leasehold.row_is_ours', 'no', true);
+            INSERT INTO leasehold.fence AS f (resource, token, changed_at)
+                VALUES (guard.resource, guard.token, pg_catalog.now())
+                ON CONFLICT (resource) DO UPDATE
+                SET previous = f.token, token = EXCLUDED.token, changed_at = CASE
+                    WHEN f.token OPERATOR(pg_catalog.=) EXCLUDED.token THEN pg_catalog.clock_timestamp()
+                    ELSE EXCLUDED.changed_at END
+                WHERE CASE
+                    WHEN f.token OPERATOR(pg_catalog.=) EXCLUDED.token
+                        AND f.xmin OPERATOR(pg_catalog.=) pg_catalog.xid(pg_catalog.pg_current_xact_id())
+                    THEN pg_catalog.set_config('leasehold.row_is_ours', 'yes', true) IS NULL
+                    ELSE f.token OPERATOR(pg_catalog.<=) EXCLUDED.token END
+                RETURNING f.previous, f.token INTO before, recorded;
+            IF NOT FOUND AND pg_catalog.current_setting('leasehold.row_is_ours') OPERATOR(pg_catalog.=) 'yes' THEN
+                before := guard.token;
+                recorded := guard.token;
+            END IF;
+        END IF;
+        IF (recorded OPERATOR(pg_catalog.=) guard.token) IS NOT TRUE THEN
+            PERFORM leasehold.refuse_token(guard.resource, guard.token, false);
         ELSIF before IS NULL THEN
             -- Only a new name needs validation.
             PERFORM leasehold.check_request(guard.resource, guard.token, 'exclusive'::pg_catalog.text);
-        ELSIF before OPERATOR(pg_catalog.>) guard.token THEN
-            PERFORM leasehold.refuse_token(guard.resource, guard.token, false);
-        ELSIF before OPERATOR(pg_catalog.<) guard.token THEN
+        ELSIF before OPERATOR(pg_catalog.<) guard.token AND pg_catalog.concat(
+            pg_catalog.current_setting('leasehold.guarded', true), pg_catalog.current_setting('leasehold.passed', true),
+            pg_catalog.current_setting('leasehold.passed_once', true)) OPERATOR(pg_catalog.<>) ''
+        THEN
             setting := pg_catalog.set_config('leasehold.guarded', '', true);
             -- The triggers' passes for other resources stay: a strict table would refuse their tokens as used.
             FOREACH setting IN ARRAY ARRAY['leasehold.passed', 'leasehold.passed_once'] LOOP
@@ -498,6 +518,7 @@ BEGIN
     #variable_conflict use_column
     DECLARE
         before bigint;
+        recorded bigint;
     BEGIN
         PERFORM leasehold.check_request(guard.resource, guard.token, guard.mode);
         IF guard.strict IS NULL THEN
@@ -511,8 +532,9 @@ BEGIN
         -- The row exists by now. This is an INSERT only so that it uses the index, as above.
         INSERT INTO leasehold.fence AS f (resource, token, used) VALUES (guard.resource, guard.token, guard.token)
             ON CONFLICT (resource) DO UPDATE SET used = EXCLUDED.token
-            WHERE f.token = EXCLUDED.token AND (f.used >= EXCLUDED.token) IS NOT TRUE;
-        IF NOT FOUND THEN
+            WHERE f.token = EXCLUDED.token AND (f.used >= EXCLUDED.token) IS NOT TRUE
+            RETURNING f.used INTO recorded;
+        IF recorded IS DISTINCT FROM guard.token THEN
             PERFORM leasehold.refuse_token(guard.resource, guard.token, true);
         END IF;
         RETURN before;

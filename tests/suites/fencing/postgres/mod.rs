@@ -3,7 +3,7 @@
 //! `refusals` uses one session, `races` and `isolation` several. `triggers` and `reach` test
 //! trigger mode, `shortcut` repeated checks in one transaction, and `pattern` the guide's plain
 //! UPDATE. `foreign`, `gone` and `roles` test the scripts' defences case by case; `conformance` adds
-//! only what the commands do themselves.
+//! only what the commands do themselves. `suppressed` tests a fence whose writes a trigger drops.
 
 mod crash;
 pub(crate) mod fixture;
@@ -17,6 +17,7 @@ mod reach;
 mod refusals;
 pub(crate) mod roles;
 mod shortcut;
+mod suppressed;
 mod triggers;
 mod upgrade;
 mod waits;
