@@ -29,6 +29,12 @@ REFUSING_ALERT = re.compile(r"ALERT_\w*(CERTIFICATE|UNKNOWN_CA)")
 # How the versions of OpenSSL word an answer to their greeting that is not TLS.
 NOT_TLS = re.compile("wrong.version.number|packet.length.too.long|record.layer.failure", re.I)
 LENGTH = re.compile("[0-9]{1,15}")
+# The head of a success as a node writes it: with a length, and leaving the connection open.
+USUAL_HEAD = re.compile(
+    rb"HTTP/1\.1 200 OK\r\n"
+    rb"(?:content-length: ([0-9]{1,15})\r\n|(?!connection|content-length|transfer)[a-z-]+: .*\n)+"
+    rb"\r\n"
+)
 CHUNK_SIZE = re.compile(rb"([0-9a-fA-F]{1,15})[ \t]*(?:;|$)")
 
 
@@ -201,6 +207,19 @@ class Connection:
 
     def exchange(self, request: bytes, timeout: float) -> Steps[Response]:
         yield from self._send(request, timeout)
+        return (yield from self._read_response())
+
+    def ping(self, request: bytes, timeout: float) -> Steps[Response]:
+        """Like `exchange`, but saves time by leaving out the headers and body of a usual answer."""
+        yield from self._send(request, timeout)
+        yield from self._receive_more()
+        head = USUAL_HEAD.match(self._buffer)
+        if head and head[1] and head.end() + int(head[1]) == len(self._buffer):
+            self._buffer.clear()
+            return Response(200, {})
+        return (yield from self._read_response())
+
+    def _read_response(self) -> Steps[Response]:
         head = yield from self._read_head()
         body = yield from self._read_body(head)
         # Surplus bytes would pass for the answer to the next request.

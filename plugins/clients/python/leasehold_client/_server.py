@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 from ._call import Call
 from ._clock import boot
 from ._connection import Address, Connection, NetworkError, Response, TimedOut, encode_request
-from ._headers import ExtraHeaders
+from ._headers import ExtraHeaders, Headers
 from ._log import log
 from ._process import Process
 from ._resolver import Resolver
@@ -68,6 +68,8 @@ class Server:
         # When it has last answered a call or a probe.
         self._heard_at: float | None = None
         self._silent_since = -math.inf
+        # Probes are all that an idle waiter does, so their request is encoded only once.
+        self._usual_probe = self.encode("GET", "/livez", headers.fixed)
         self._is_asked = False
         self._is_probed = False
         self._probe_mutex = threading.RLock()
@@ -75,7 +77,7 @@ class Server:
     def __str__(self) -> str:
         return f"{self.url} through the proxy {self._proxy.url}" if self._proxy else str(self.url)
 
-    def encode(self, method: str, path: str, headers: dict[str, str], body: bytes = b"") -> bytes:
+    def encode(self, method: str, path: str, headers: Headers, body: bytes = b"") -> bytes:
         headers = {"Host": self.url.host_header, "User-Agent": "leasehold-python", **headers}
         if self._proxy and not self._tls:
             return encode_request(method, f"{self.url}{path}", headers | self._proxy.headers, body)
@@ -196,11 +198,11 @@ class Server:
                 if boot() >= ask_at:
                     ask_at = boot() + ASK_EVERY
                     self._process.calls.spawn_urgent(self._ask_who_leads(next(in_turn), move))
-                yield wait._replace(deadline=min(wait.deadline, ask_at))
+                yield Wait(min(wait.deadline, ask_at), wait.flags, wait.sock, wait.for_writing)
 
     def _probe(self) -> Steps[None]:
         """A wait is silent, and so is a frozen server. Other attempts have their own time-outs."""
-        if isinstance((yield from self._get_livez()), TimedOut):
+        if isinstance((yield from self._get_livez(Connection.ping)), TimedOut):
             for call, waits in self._attempts.copy().items():
                 if waits:
                     call.hang_up()
@@ -212,7 +214,7 @@ class Server:
         if other._is_asked or not self._is_quiet():
             return
         other._is_asked = True
-        answer = yield from other._get_livez()
+        answer = yield from other._get_livez(Connection.exchange)
         other._is_asked = False
         age = answer.headers.get(LEADER_AGE, "") if isinstance(answer, Response) else ""
         unheard_for = min(boot() - (self._heard_at or self._silent_since), ATTEMPT_MAX)
@@ -221,13 +223,18 @@ class Server:
             for call in self._attempts.copy():
                 call.hang_up()
 
-    def _get_livez(self) -> Steps[Response | NetworkError]:
+    def _get_livez(
+        self, send: Callable[[Connection, bytes, float], Steps[Response]]
+    ) -> Steps[Response | NetworkError]:
         # A gateway would refuse a probe without its key, and that answer would be a sign of life.
-        probe = self.encode("GET", "/livez", dict(self._headers.for_caller_or_none()))
+        headers = self._headers.for_caller_or_none()
+        probe = self._usual_probe
+        if headers != self._headers.fixed:
+            probe = self.encode("GET", "/livez", headers)
         connection = self.take_idle()
         try:
             connection = connection or (yield from self.dial(Call(), PROBE))
-            response = yield from connection.exchange(probe, PROBE)
+            response = yield from send(connection, probe, PROBE)
         except NetworkError as error:
             if connection:
                 connection.close()

@@ -141,6 +141,29 @@ def test_a_probe_that_has_timed_out_is_repeated_at_once(
     assert took < 2 * quiet_after
 
 
+@pytest.mark.parametrize(
+    ("rest", "connections"),
+    [
+        (b"content-length: 2\r\ndate: today\r\n\r\nok", 1),
+        (b"Content-Length: 2\r\n\r\nok", 1),
+        (b"transfer-encoding: chunked\r\n\r\n2\r\nok\r\n0\r\n\r\n", 1),
+        (b"content-length: 2\r\nconnection: close\r\n\r\nok", 2),
+        (b"content-length: 2\r\n\r\nok and more", 2),
+    ],
+)
+def test_a_probe_keeps_its_connection_only_after_a_clean_answer(
+    cluster: Cluster, rest: bytes, connections: int
+) -> None:
+    held = Gate()
+    cluster.first.script("acquire", held)
+    cluster.first.script("livez", *[lambda _: b"HTTP/1.1 200 OK\r\n" + rest] * MANY)
+    acquired = cluster.acquire(HOUR)
+    cluster.first.wait_for("livez", 2)
+    held.open()
+    acquired.result(PATIENCE)
+    assert len({probe.port for probe in cluster.first.seen["livez"][:2]}) == connections
+
+
 def test_a_healthy_waiter_asks_no_other_server(cluster: Cluster) -> None:
     def is_alone_for_three_probes() -> bool:
         questions = len(cluster.second.seen["livez"])
