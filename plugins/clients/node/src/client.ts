@@ -43,6 +43,9 @@ const RELEASED_BY_TOKEN = {
   detail: "the grant was released by its token",
 };
 
+/** It bounds the memory that a burst of acquires leaves behind. */
+const SPARE_CONTROLLERS_MAX = 256;
+
 /** Make one for a process. */
 export class Client implements AsyncDisposable {
   readonly #keeper: Keeper;
@@ -50,6 +53,11 @@ export class Client implements AsyncDisposable {
   /** A shutdown aborts all calls, and waits for the acquires among them. */
   readonly #calls = new Set<AbortController>();
   readonly #acquires = new Set<Promise<Grant>>();
+  /**
+   * Those of granted acquires, for the next ones. Node.js is slow to make a signal and to collect
+   * it. So a service must have removed its listeners when it returns a grant.
+   */
+  readonly #spareControllers: AbortController[] = [];
   #closing: Promise<boolean> | undefined;
 
   constructor(options?: ClientOptions);
@@ -123,7 +131,11 @@ export class Client implements AsyncDisposable {
   acquire(resource: string, options?: LockOptions): Promise<Guard>;
   async acquire(resource: string, options: LockOptions = {}): Promise<Guard> {
     const request = lockRequest(resource, options);
-    const hold = await this.#untilClosed(options.signal, (signal) => this.#take(request, signal));
+    const spares = this.#spareControllers;
+    const cancel = spares.pop() ?? new AbortController();
+    const take = (signal: AbortSignal) => this.#take(request, signal);
+    const hold = await this.#untilClosed(options.signal, take, cancel);
+    if (!cancel.signal.aborted && spares.length < SPARE_CONTROLLERS_MAX) spares.push(cancel);
     return new LockGuard(hold, this.#keeper);
   }
 
@@ -242,10 +254,10 @@ export class Client implements AsyncDisposable {
   async #untilClosed<T>(
     signal: AbortSignal | undefined,
     call: (signal: AbortSignal) => Promise<T>,
+    cancel = new AbortController(),
   ): Promise<T> {
     signal?.throwIfAborted();
     if (this.#closing) throw closedError();
-    const cancel = new AbortController();
     const forwardAbort = () => cancel.abort(signal?.reason);
     signal?.addEventListener("abort", forwardAbort);
     this.#calls.add(cancel);

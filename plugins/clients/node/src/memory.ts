@@ -124,6 +124,7 @@ export class MemoryService implements Service {
     return new Promise((resolve, reject) => {
       const leaveQueue = () => {
         stopTimer();
+        signal.removeEventListener("abort", onAbort);
         lock.queue.delete(waiter);
       };
       const giveUp = (error: unknown) => {
@@ -132,6 +133,7 @@ export class MemoryService implements Service {
         admitWaiters(lock);
         reject(error);
       };
+      const onAbort = () => giveUp(signal.reason);
       const waiter: Waiter = {
         request,
         admit: () => {
@@ -140,7 +142,7 @@ export class MemoryService implements Service {
         },
       };
       const stopTimer = startTimer(request.waitMs, () => giveUp(notFree(request, this.clientId)));
-      signal.addEventListener("abort", () => giveUp(signal.reason));
+      signal.addEventListener("abort", onAbort);
       lock.queue.add(waiter);
     });
   }

@@ -23,6 +23,19 @@ test("waiters get the lock one at a time, in order, with rising tokens", async (
   assert.deepEqual(locks.held, []);
 });
 
+test("an abort ends only its own acquire, also after earlier ones were granted", async () => {
+  const locks = new FakeClient();
+  const [earlier, later] = [new AbortController(), new AbortController()];
+  await locks.acquire("r", { signal: earlier.signal });
+  const aborted = locks.acquire("r", { ...WAIT, signal: later.signal });
+  const patient = locks.acquire("r", { waitMs: 20 });
+  earlier.abort(new Error("earlier"));
+  later.abort(new Error("later"));
+  await assert.rejects(aborted, { message: "later" });
+  await locks.acquire("other");
+  await assert.rejects(patient, { code: "wait_timeout" });
+});
+
 test("clock tokens start at the time, and rise across fakes", async () => {
   const fakes = [new FakeClient({ clockTokens: true }), new FakeClient({ clockTokens: true })];
   let highest = Date.now() * 1000 - 1;
