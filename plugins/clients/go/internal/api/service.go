@@ -3,8 +3,8 @@ package api
 
 import (
 	"context"
-	"crypto/rand"
 	"math"
+	"math/rand/v2"
 	"time"
 
 	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/clock"
@@ -90,16 +90,8 @@ func NewID() string {
 		id = append(id, alphabet[nowMs/unit%62])
 	}
 	for len(id) < length {
-		var random [32]byte
-		if _, err := rand.Read(random[:]); err != nil {
-			panic(err) // From Go 1.24 on, package crypto/rand ends the program itself.
-		}
-		for _, bits := range random {
-			// Leaving two of 64 values out keeps all characters equally likely.
-			if index := int(bits % 64); index < len(alphabet) && len(id) < length {
-				id = append(id, alphabet[index])
-			}
-		}
+		// The runtime seeds this generator, ChaCha8, from the system.
+		id = append(id, alphabet[rand.IntN(len(alphabet))])
 	}
 	return string(id)
 }
