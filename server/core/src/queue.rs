@@ -71,6 +71,8 @@ impl Step<'_> {
 
     /// The ticket whose turn is next, and whether the holders admit it.
     fn first_in_queue(&self, resource: &ResourceName) -> Option<(Arc<Ticket>, bool)> {
+        // Few locks have a queue, so the first search is short and usually spares the second.
+        self.state.index.contended.get(resource)?;
         let lock = self.state.locks.get(resource)?;
         let (_, id) = self.state.next_in_turn(lock)?;
         let ticket = self.state.tickets.get(&id)?;

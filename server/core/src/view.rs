@@ -204,6 +204,12 @@ impl LockTable {
         self.state.queue_len(resource)
     }
 
+    /// Whether a resource has waiters. It searches only the locks that have some.
+    #[must_use]
+    pub fn has_waiters(&self, resource: &ResourceName) -> bool {
+        self.state.index.contended.contains(resource)
+    }
+
     /// The most waiters that a resource's queue may have: the limit of its domain, or else that of
     /// the service.
     #[must_use]

@@ -15,7 +15,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 /// A valid acquire.
-struct Validated {
+pub(super) struct Validated {
     command: Box<Acquire>,
     wait: Wait,
     /// The parts of the request that have no effect, or a smaller one than was asked for.
@@ -23,20 +23,24 @@ struct Validated {
 }
 
 pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
-    let shape: api::Acquire<'_> = api::parse(&request.body)?;
-    let key = head::idempotency_key(request.head, shape.request_id.as_deref());
-    let (granted, warnings) = run(app, request, shape, key).await?;
+    let validated = {
+        let shape: api::Acquire<'_> = api::parse(&request.body)?;
+        let key = head::idempotency_key(request.head, shape.request_id.as_deref());
+        check(app, request, shape, key)?
+    };
+    let (granted, warnings) = run(app, request, validated).await?;
     app.statistics.granted(&granted, request.call.received.elapsed());
     answer::with_warnings(Ok(render(&granted)), warnings)
 }
 
-/// Returns the grant and the warnings. The caller counts the grant, once it is handed out.
-pub(super) async fn run(
+/// Authorizes, sheds and validates. This is separate from [`run`], so that the future of `run` does not
+/// hold the large `shape`.
+pub(super) fn check(
     app: &App,
     request: &Request<'_>,
     shape: api::Acquire<'_>,
     key: Result<Option<Cow<'_, str>>, Invalid>,
-) -> Result<(Granted, Vec<String>), ApiError> {
+) -> Result<Validated, ApiError> {
     let note_names = || {
         let subject = Subject::parse(&shape.resource, &shape.client_id);
         request.note(Asked::One(subject, Patience::default()));
@@ -44,9 +48,16 @@ pub(super) async fn run(
     check_scope(&request.caller, &shape).inspect_err(|_denied| note_names())?;
     let key = key?;
     shed_if_overloaded(app, request, &shape, key.as_deref()).inspect_err(|_shed| note_names())?;
-    let Validated { command, wait, warnings } = validate(app, request, shape, key.as_deref())?;
-    let asked = request.note(asked(&command));
+    validate(app, request, shape, key.as_deref())
+}
 
+/// Returns the grant and the warnings. The caller counts the grant, once it is handed out.
+pub(super) async fn run(
+    app: &App,
+    request: &Request<'_>,
+    Validated { command, wait, warnings }: Validated,
+) -> Result<(Granted, Vec<String>), ApiError> {
+    let asked = request.note(asked(&command));
     match acquire_while_permitted(app, request, command, wait).await {
         Ok(granted) => Ok((granted, warnings)),
         Err(mut error) => {
@@ -113,24 +124,27 @@ async fn acquire_while_permitted(
     command: Box<Acquire>,
     wait: Wait,
 ) -> Result<Granted, ApiError> {
-    let resource = command.resource.clone();
-    let acquiring = app.evaluator.acquire(app.teams.call(request), command, wait);
     let may_queue = wait.ms > 0 && !request.call.shares_answer;
     let may_lose_permission = may_queue && request.caller.is_revocable();
     if !may_lose_permission {
-        return acquiring.await;
+        return app.evaluator.acquire(app.teams.call(request), command, wait).await;
     }
-    // Its JWT may expire meanwhile. That ends no wait, because the grant is its principal's.
-    let caller = request.caller.clone().without_expiry();
-    let permit = |now: &Caller| {
-        now.may(request.route.permission)?;
-        now.may_change(resource.as_str())
-    };
-    tokio::select! {
-        biased;
-        acquired = acquiring => acquired,
-        why = Box::pin(Arc::clone(&app.access).ended(caller, permit)) => Err(why.into()),
-    }
+    // Boxed, because its size would be copied with every acquire.
+    Box::pin(async {
+        let resource = command.resource.clone();
+        // Its JWT may expire meanwhile. That ends no wait, because the grant is its principal's.
+        let caller = request.caller.clone().without_expiry();
+        let permit = |now: &Caller| {
+            now.may(request.route.permission)?;
+            now.may_change(resource.as_str())
+        };
+        tokio::select! {
+            biased;
+            acquired = app.evaluator.acquire(app.teams.call(request), command, wait) => acquired,
+            why = Arc::clone(&app.access).ended(caller, permit) => Err(why.into()),
+        }
+    })
+    .await
 }
 
 fn count_refusal(app: &App, asked: &Asked, error: &ApiError) {

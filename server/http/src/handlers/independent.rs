@@ -18,6 +18,7 @@ use crate::trace_context::TraceId;
 use futures_util::stream::FuturesOrdered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use leasehold_convert::{ApiError, from_wire, to_wire};
+use leasehold_core::command::GrantRef;
 use leasehold_node::{Call, Failure, Operated};
 use leasehold_wire::api::batch::{RawOperation, Verb};
 use leasehold_wire::api::parse::without_bom;
@@ -42,7 +43,7 @@ pub(super) fn operations_of(body: &[u8]) -> Option<Vec<&RawValue>> {
     }
     // Serde would also take a list for a struct.
     let object = Some(without_bom(body).trim_ascii_start()).filter(|it| it.starts_with(b"{"))?;
-    let envelope: Envelope<'_> = serde_json::from_slice(object).ok()?;
+    let envelope: Envelope<'_> = serde_json::from_str(str::from_utf8(object).ok()?).ok()?;
     envelope.independent.then_some(envelope.operations)
 }
 
@@ -138,20 +139,35 @@ struct Done {
     warnings: Vec<String>,
 }
 
-async fn serve<'a>(app: &'a App, batch: &Request<'_>, routes: &'a Routes, text: &str) -> Part<'a> {
-    let parsed = api::parse::<RawOperation<'_>>(text.as_bytes());
-    let verb = parsed.as_ref().map_or_else(|_| verb_of(text), |raw| Some(raw.op));
-    let (route, metrics) = routes.of(verb);
-    let timer = metrics.timer(batch.call.received);
-    let mut span = app.spans.begin(batch.call.received, batch.head, Some(route), batch.via);
-    let asked = OnceLock::new();
-    let body = batch.body.slice_ref(text.as_bytes());
-    let mut request = batch.part(route, body, span.context, &asked);
-    span.describe(&request);
+/// An operation after the checks that need no waiting.
+enum Checked<'a> {
+    Acquire(acquire::Validated),
+    Release(GrantRef),
+    /// It is validated and authorized only when it runs.
+    Renew(api::Renew<'a>),
+}
 
-    let outcome = run(app, &mut request, parsed).await;
+async fn serve<'a>(app: &'a App, batch: &Request<'_>, routes: &'a Routes, text: &str) -> Part<'a> {
+    let asked = OnceLock::new();
+    // The block keeps the large parsed operation out of the future.
+    let (request, checked, records) = {
+        let parsed = api::parse::<RawOperation<'_>>(text.as_bytes());
+        let verb = parsed.as_ref().map_or_else(|_| verb_of(text), |raw| Some(raw.op));
+        let (route, metrics) = routes.of(verb);
+        let timer = metrics.timer(batch.call.received);
+        let mut span = app.spans.begin(batch.call.received, batch.head, Some(route), batch.via);
+        let body = batch.body.slice_ref(text.as_bytes());
+        let mut request = batch.part(route, body, span.context, &asked);
+        span.describe(&request);
+        let checked = check(app, &mut request, parsed);
+        (request, checked, Some((span, timer)))
+    };
+    let outcome = match checked {
+        Ok(checked) => deadline::keep(&request, pin!(run(app, &request, checked))).await,
+        Err(error) => Err(error),
+    };
     let outcome = outcome.map_err(|error| Box::new(refuse(app, &request, &asked, error)));
-    Part { outcome, records: Some((span, timer)) }
+    Part { outcome, records }
 }
 
 /// The rest of the operation may be invalid.
@@ -163,11 +179,11 @@ fn verb_of(text: &str) -> Option<Verb> {
     serde_json::from_str::<Named>(text).ok().map(|named| named.op)
 }
 
-async fn run(
+fn check<'a>(
     app: &App,
     request: &mut Request<'_>,
-    parsed: Result<RawOperation<'_>, Invalid>,
-) -> Result<Done, ApiError> {
+    parsed: Result<RawOperation<'a>, Invalid>,
+) -> Result<Checked<'a>, ApiError> {
     if request.body.len() > app.settings.body_max {
         return Err(body::too_large(app.settings.body_max));
     }
@@ -175,31 +191,32 @@ async fn run(
     if let Some(ms) = raw.timeout_ms {
         request.call.deadline = Some(request.call.received + request::timeout("timeout_ms", ms)?);
     }
-    let request = &*request;
-    deadline::keep(request, pin!(run_verb(app, request, raw.shaped()?))).await
+    match raw.shaped()? {
+        Operation::Acquire(shape) => {
+            acquire::check(app, request, shape, Ok(None)).map(Checked::Acquire)
+        }
+        Operation::Release(shape) => release::check(request, &shape).map(Checked::Release),
+        Operation::Renew(shape) => Ok(Checked::Renew(shape)),
+        _ => Err(Invalid::field("op", "is not known", "acquire, renew or release").into()),
+    }
 }
 
-async fn run_verb(
-    app: &App,
-    request: &Request<'_>,
-    operation: Operation<'_>,
-) -> Result<Done, ApiError> {
+async fn run(app: &App, request: &Request<'_>, checked: Checked<'_>) -> Result<Done, ApiError> {
     let done = |revision, operated| Done { operated, revision, warnings: Vec::new() };
-    match operation {
-        Operation::Acquire(shape) => {
-            let (granted, warnings) = acquire::run(app, request, shape, Ok(None)).await?;
+    match checked {
+        Checked::Acquire(validated) => {
+            let (granted, warnings) = acquire::run(app, request, validated).await?;
             Ok(Done { warnings, ..done(granted.revision, Operated::Granted(granted)) })
         }
-        Operation::Release(shape) => {
-            let released = release::run(app, request, &shape).await?;
+        Checked::Release(grant) => {
+            let released = release::run(app, request, grant).await?;
             Ok(done(released.revision, Operated::Released(released.value)))
         }
-        Operation::Renew(shape) => {
+        Checked::Renew(shape) => {
             // Boxed, because its size would be copied with every operation.
             let renewed = Box::pin(renew::run(app, request, &shape)).await?;
             Ok(done(renewed.revision, Operated::Renewed(renewed)))
         }
-        _ => Err(Invalid::field("op", "is not known", "acquire, renew or release").into()),
     }
 }
 

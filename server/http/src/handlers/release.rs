@@ -5,24 +5,30 @@ use crate::app::App;
 use crate::request::Request;
 use crate::request::asked::Asked;
 use leasehold_convert::{ApiError, from_wire, to_wire};
+use leasehold_core::command::GrantRef;
 use leasehold_node::{AtRevision, Released};
 use leasehold_statistics::Measure;
 use leasehold_wire::api;
 
 pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
-    let released = run(app, request, &api::parse(&request.body)?).await?;
+    let grant = check(request, &api::parse(&request.body)?)?;
+    let released = run(app, request, grant).await?;
     Ok(Answer::json(&to_wire::released(&released.value)).at(released.revision))
+}
+
+pub(super) fn check(request: &Request<'_>, shape: &api::Release<'_>) -> Result<GrantRef, ApiError> {
+    let grant = from_wire::release(shape, request.caller.sender())?;
+    request.note(Asked::one(Some(&grant.resource), grant.caller.client.as_ref()));
+    request.caller.may_change(grant.resource.as_str())?;
+    Ok(grant)
 }
 
 pub(super) async fn run(
     app: &App,
     request: &Request<'_>,
-    shape: &api::Release<'_>,
+    grant: GrantRef,
 ) -> Result<AtRevision<Released>, ApiError> {
-    let grant = from_wire::release(shape, request.caller.sender())?;
     let resource = grant.resource.clone();
-    request.note(Asked::one(Some(&resource), grant.caller.client.as_ref()));
-    request.caller.may_change(resource.as_str())?;
     let released = app.node.release(request.call, grant).await?;
     let timing = (Measure::Release, request.call.received.elapsed());
     app.statistics.served(Some(resource.domain()), &[timing]);

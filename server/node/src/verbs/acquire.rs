@@ -121,7 +121,7 @@ impl Node {
     ) -> Result<Granted, Failure> {
         self.inner.replica.check_open()?;
         self.check_storage_for(&request)?;
-        // The rare paths are boxed: their size would be copied with every request.
+        // This path and the wait are boxed: their size would be copied with every request.
         if !request.holding.is_empty() {
             Box::pin(self.check_holding(&request)).await?;
         }
@@ -138,7 +138,8 @@ impl Node {
             Ok(pending) => {
                 let until = call.received + Duration::from_millis(wait.ms);
                 let until = call.deadline.map_or(until, |deadline| deadline.min(until));
-                self.wait_in_queue(pending, WaitTerms { call, until, keep_place }, reviewer).await
+                let terms = WaitTerms { call, until, keep_place };
+                Box::pin(self.wait_in_queue(pending, terms, reviewer)).await
             }
             Err(failure) => Err(failure),
         };

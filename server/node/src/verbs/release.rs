@@ -34,7 +34,8 @@ impl Node {
     ) -> Result<Released, Failure> {
         match entry.outcome {
             Outcome::Released => Ok(Released::Now),
-            Outcome::Refused(Refusal::NotLive) => match self.explain_gone(request).await? {
+            Outcome::Refused(Refusal::NotLive) => match Box::pin(self.explain_gone(request)).await?
+            {
                 Failure::Gone(Gone::Known(record)) if record.how == EndedHow::Released => {
                     Ok(Released::Before)
                 }

@@ -161,7 +161,7 @@ pub fn without_bom(body: &[u8]) -> &[u8] {
 /// Whether the body may be a list or have a list of lists. Serde takes a list for a struct, as its
 /// values in the order of its fields. A false alarm from within a string only costs time.
 fn may_have_list_for_object(text: &str) -> bool {
-    let mut before = text.match_indices('[').map(|(at, _)| text[..at].trim_end());
+    let mut before = memchr::memchr_iter(b'[', text.as_bytes()).map(|at| text[..at].trim_end());
     before.any(|before| before.is_empty() || before.ends_with(['[', ',']))
 }
 

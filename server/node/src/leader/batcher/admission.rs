@@ -124,7 +124,7 @@ impl Batcher {
     ) -> Result<Committed, Failure> {
         let (reply, resolution) = oneshot::channel();
         let is_handover = match &command {
-            Command::Release(grant) => self.shared.table.read().queue_len(&grant.resource) > 0,
+            Command::Release(grant) => self.shared.table.read().has_waiters(&grant.resource),
             _ => false,
         };
         self.push(class, Proposal::new(command, ReplyTo::Once(reply)))?;
