@@ -290,6 +290,7 @@ impl Builder {
             combiner,
             renewal_combiner,
             turns: Turns::default(),
+            starter: None.into(),
             times: self.times,
             shutdown: Shutdown::default(),
             leftovers: Leftovers::default(),

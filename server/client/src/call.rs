@@ -26,8 +26,8 @@ use hyper::header::{ACCEPT, CONTENT_TYPE, HeaderMap, HeaderValue};
 use hyper::{Method, Request};
 use hyper_util::client::legacy::connect::{CaptureConnection, capture_connection};
 use leasehold_wire::api::{Acquire, Grant};
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use std::fmt::Display;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
@@ -140,7 +140,10 @@ impl Call {
     }
 
     pub(crate) fn json<B: Serialize + ?Sized>(self, body: &B) -> Result<Self, Error> {
-        Ok(self.body("application/json", serde_json::to_vec(body).map_err(Error::transport)?))
+        // Large enough for an acquire.
+        let mut text = Vec::with_capacity(256);
+        serde_json::to_writer(&mut text, body).map_err(Error::transport)?;
+        Ok(self.body("application/json", text))
     }
 
     pub(crate) fn body(mut self, media_type: &'static str, body: Vec<u8>) -> Self {
@@ -226,12 +229,19 @@ impl Done {
         self.body.into()
     }
 
-    pub(crate) fn read<T: DeserializeOwned>(self) -> Result<Answer<T>, Failure> {
-        let value = serde_json::from_slice(&self.body).map_err(|error| {
+    pub(crate) fn parse<'a, T: Deserialize<'a>>(&'a self) -> Result<T, Failure> {
+        let malformed = |error: &dyn Display| {
             Failure::Malformed(format!(
                 "the answer is not from Leasehold, or its JSON cannot be parsed: {error}"
             ))
-        })?;
+        };
+        // One check of the whole text is quicker than serde's of each string.
+        let text = str::from_utf8(&self.body).map_err(|error| malformed(&error))?;
+        serde_json::from_str(text).map_err(|error| malformed(&error))
+    }
+
+    pub(crate) fn read<T: DeserializeOwned>(self) -> Result<Answer<T>, Failure> {
+        let value = self.parse()?;
         Ok(Answer { value, sent: self.sent, revision: self.revision, age_ms: self.age_ms })
     }
 
@@ -260,11 +270,11 @@ impl Client {
         let mut retries = Retries::new(self, call.repeat, call.request_id.as_deref(), deadline);
         loop {
             let begun = Instant::now();
-            let left = || deadline.saturating_duration_since(Instant::now());
+            let left = deadline.saturating_duration_since(begun);
             let attempt_limit = self.attempt_limit(call, retries.failures);
             let is_first = retries.failures == 0;
             let travel =
-                if is_first { self.combine(call, left()).await } else { Travel::Alone(None) };
+                if is_first { self.combine(call, left).await } else { Travel::Alone(None) };
             let (choice, outcome) = match travel {
                 Travel::Shared(outcome) => (self.inner.servers.choice(), outcome.and_then(read)),
                 Travel::Alone(_under_way) => {

@@ -1,11 +1,13 @@
 //! The handle, and what all its calls share.
 
 use crate::combiner::Combiner;
+use crate::keeper::Starter;
 use crate::leftovers::Leftovers;
 use crate::servers::Servers;
 use crate::shutdown::Shutdown;
 use crate::transport::Transport;
 use crate::turns::Turns;
+use parking_lot::Mutex;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -49,6 +51,7 @@ pub(crate) struct Inner {
     /// Renewals have a combiner of their own, so that they never queue behind acquires.
     pub(crate) renewal_combiner: Option<Combiner>,
     pub(crate) turns: Turns,
+    pub(crate) starter: Mutex<Option<Starter>>,
     pub(crate) times: Times,
     pub(crate) shutdown: Shutdown,
     pub(crate) leftovers: Leftovers,

@@ -5,7 +5,7 @@ use crate::client::Client;
 use crate::clock::BootInstant;
 use crate::encode::fencing_resource;
 use crate::error::Error;
-use crate::keeper::Keeper;
+use crate::keeper::{Keeper, KeeperHandle};
 use crate::lease;
 use crate::renewal::{Linger, Renewer};
 use crate::semaphore::Granted;
@@ -15,7 +15,6 @@ use crate::wire::{Grant, Mode, Released};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::Handle;
-use tokio::task::AbortHandle;
 
 /// A lock that this client holds, renewed in the background until it is released or dropped.
 ///
@@ -56,7 +55,7 @@ pub struct Guard {
     grant: Grant<'static>,
     belief: Belief,
     client: Client,
-    keeper: AbortHandle,
+    keeper: Arc<KeeperHandle>,
     pending: Pending,
     /// Of a grant on a lease that was opened before.
     lease: Option<Arc<lease::Shared>>,
@@ -114,7 +113,7 @@ impl Guard {
             grant,
             belief,
             client: client.clone(),
-            keeper: runtime.spawn(Box::new(keeper).run_soon()).abort_handle(),
+            keeper: keeper.start_soon(client, &runtime),
             pending: client.inner.shutdown.pending(),
             lease,
             runtime,
@@ -239,7 +238,7 @@ impl Guard {
     /// Marks it as lost and stops renewing.
     fn detach(&self) {
         self.belief.end(Lost::Released);
-        self.keeper.abort();
+        self.keeper.stop();
         if let Some(lease) = &self.lease {
             lease.remove_grant(self.grant.token);
         }

@@ -9,10 +9,18 @@ use crate::client::Client;
 use crate::clock::BootInstant;
 use crate::renewal::Renewer;
 use crate::validity::Lost;
+use parking_lot::Mutex;
+use std::fmt;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
+use tokio::runtime::{self, Handle};
+use tokio::sync::mpsc;
+use tokio::task::AbortHandle;
 
 /// How long work has to stop after its longest hold, before the lock passes on.
 const GRACE: Duration = Duration::from_secs(1);
+/// A keeper that starts this late notices a jump of the clock no later than a running keeper does.
+const START_PAUSE: Duration = BootInstant::JUMP_CHECK;
 
 /// The guard aborts it when the lock is released.
 pub(crate) struct Keeper {
@@ -27,17 +35,76 @@ pub(crate) struct Keeper {
     pub(crate) kept_until: Option<BootInstant>,
 }
 
-impl Keeper {
-    /// Most locks are released within moments, and then need none of the keeper's state and timers. So
-    /// it begins with a pause on the runtime's timer, unless something is due soon. That timer stands
-    /// still in a suspend, but the guard reads the clocks itself.
-    pub(crate) async fn run_soon(self: Box<Self>) {
-        let pause = BootInstant::JUMP_CHECK;
-        let has_time = |renewer: &Renewer| renewer.due.remaining() > 2 * pause;
-        if !self.has_max_hold && self.renewer.as_ref().is_none_or(has_time) {
-            _ = tokio::time::timeout(pause, self.client.inner.shutdown.begun()).await;
+/// A guard's handle on its keeper.
+pub(crate) struct KeeperHandle(Mutex<Stage>);
+
+enum Stage {
+    Unstarted(Box<Keeper>),
+    Running(AbortHandle),
+    Stopped,
+}
+
+/// The newest task that is about to start keepers: its runtime, and the way to hand it another keeper.
+pub(crate) type Starter = (runtime::Id, mpsc::UnboundedSender<Weak<KeeperHandle>>);
+
+impl KeeperHandle {
+    fn start(&self) {
+        let mut stage = self.0.lock();
+        *stage = match std::mem::replace(&mut *stage, Stage::Stopped) {
+            Stage::Unstarted(keeper) => Stage::Running(tokio::spawn(keeper.run()).abort_handle()),
+            other => other,
+        };
+    }
+
+    pub(crate) fn stop(&self) {
+        let stage = std::mem::replace(&mut *self.0.lock(), Stage::Stopped);
+        if let Stage::Running(task) = stage {
+            task.abort();
         }
-        Box::pin(self.run()).await;
+    }
+}
+
+impl fmt::Debug for KeeperHandle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("KeeperHandle")
+    }
+}
+
+/// Pauses, and then starts the keepers of the locks that are still held. The runtime's timer stands
+/// still in a suspend, but a guard reads the clocks itself.
+async fn start_after_pause(client: Client, first: Weak<KeeperHandle>) {
+    let (sender, mut keepers) = mpsc::unbounded_channel();
+    _ = sender.send(first);
+    // Other keepers may join only once this task runs. Until then it can be stuck behind the first
+    // lock's holder, if that blocks its thread.
+    *client.inner.starter.lock() = Some((Handle::current().id(), sender));
+    _ = tokio::time::timeout(START_PAUSE, client.inner.shutdown.begun()).await;
+    keepers.close();
+    while let Some(keeper) = keepers.recv().await {
+        keeper.upgrade().inspect(|keeper| keeper.start());
+    }
+}
+
+impl Keeper {
+    /// Most locks are released within moments, and then need no task and no timer. So a keeper starts
+    /// after a pause, which it shares with the other new keepers of its runtime, unless something is
+    /// due soon.
+    pub(crate) fn start_soon(self, client: &Client, runtime: &Handle) -> Arc<KeeperHandle> {
+        let is_due = |renewer: &Renewer| renewer.due.remaining() <= 2 * START_PAUSE;
+        let is_urgent = self.has_max_hold || self.renewer.as_ref().is_some_and(is_due);
+        let handle = Arc::new(KeeperHandle(Mutex::new(Stage::Unstarted(Box::new(self)))));
+        if is_urgent {
+            handle.start();
+            return handle;
+        }
+        let join = |(id, keepers): &Starter| {
+            *id == runtime.id() && keepers.send(Arc::downgrade(&handle)).is_ok()
+        };
+        let has_joined = client.inner.starter.lock().as_ref().is_some_and(join);
+        if !has_joined {
+            runtime.spawn(start_after_pause(client.clone(), Arc::downgrade(&handle)));
+        }
+        handle
     }
 
     async fn run(mut self) {
@@ -92,5 +159,75 @@ impl Keeper {
             end.reached().await;
         }
         self.client.release_unseen(&self.resource, self.token).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::validity::Validity;
+    use tokio::runtime::{Builder, Runtime};
+
+    fn runtime() -> Runtime {
+        Builder::new_current_thread().enable_time().build().expect("a runtime")
+    }
+
+    /// The keeper of a lock on a lease, which sends nothing.
+    fn keep(client: &Client, runtime: &Handle) -> Arc<KeeperHandle> {
+        let keeper = Keeper {
+            client: client.clone(),
+            resource: "a".to_owned(),
+            token: 34,
+            belief: Belief::new(Validity::new(BootInstant::now(), Duration::from_secs(600))),
+            renewer: None,
+            has_max_hold: false,
+            kept_until: None,
+        };
+        keeper.start_soon(client, runtime)
+    }
+
+    fn has_started(keeper: &KeeperHandle) -> bool {
+        matches!(*keeper.0.lock(), Stage::Running(_))
+    }
+
+    fn run_until_started(runtime: &Runtime, keeper: &KeeperHandle) {
+        let started = async {
+            while !has_started(keeper) {
+                tokio::task::yield_now().await;
+            }
+        };
+        let in_time = async { tokio::time::timeout(Duration::from_secs(30), started).await };
+        runtime.block_on(in_time).expect("the keeper starts");
+    }
+
+    #[test]
+    fn a_keeper_starts_on_its_own_runtime_unless_its_lock_is_released_first() {
+        let client = crate::testing::Fake::new().client();
+        let (still, running) = (runtime(), runtime());
+        let _opens_a_pause = keep(&client, still.handle());
+        still.block_on(tokio::task::yield_now());
+        let [released, held] = [(); 2].map(|()| keep(&client, running.handle()));
+        released.stop();
+        run_until_started(&running, &held);
+        assert!(!has_started(&released));
+
+        // The pause of these keepers has ended, so the next keeper needs a new one.
+        run_until_started(&running, &keep(&client, running.handle()));
+    }
+
+    #[test]
+    fn a_holder_that_blocks_its_thread_holds_up_no_other_keeper() {
+        let client = crate::testing::Fake::new().client();
+        let runtime = Builder::new_multi_thread().worker_threads(2).enable_time().build();
+        let runtime = runtime.expect("a runtime");
+        let (has_lock, blocks) = std::sync::mpsc::channel();
+        let (_unblocks_on_drop, blocked) = std::sync::mpsc::channel::<()>();
+        let of_holder = client.clone();
+        runtime.spawn(async move {
+            _ = has_lock.send(keep(&of_holder, &Handle::current()));
+            _ = blocked.recv();
+        });
+        let _first = blocks.recv().expect("the holder runs");
+        run_until_started(&runtime, &keep(&client, runtime.handle()));
     }
 }

@@ -22,7 +22,7 @@ use crate::verbs::new_request_id;
 use leasehold_wire::api::batch::Verb;
 use leasehold_wire::api::{self, Code, Grant, Holding, Metadata, Mode};
 use std::future::IntoFuture;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -223,7 +223,7 @@ impl Acquire {
     /// [`Error::Held`] without a wait, [`Error::WaitTimeout`] after one; [`Error::WouldDeadlock`],
     /// [`Error::Denied`], [`Error::Shed`], [`Error::Invalid`] when the service refuses;
     /// [`Error::Unavailable`] and [`Error::OutcomeUnknown`] when the budget is over.
-    pub async fn guard(self) -> Result<Guard, Error> {
+    pub async fn guard(mut self) -> Result<Guard, Error> {
         let client = self.client.clone();
         // Bridges the moment between the end of the request and the start of the guard.
         let _pending = client.inner.shutdown.pending();
@@ -233,7 +233,7 @@ impl Acquire {
             Basis::Ttl(_) | Basis::LeaseId(_) => None,
             Basis::Lease(lease) => Some(Arc::clone(lease)),
         };
-        let granted = self.grant().await?;
+        let granted = self.ask_unless_closed().await?;
         Guard::new(&client, granted, lease, claimed, max_hold, at_least)
     }
 
@@ -279,16 +279,25 @@ impl Acquire {
     /// Acquires the lock. The caller uses [`Client::renew`] and [`Client::release`]. Fails like
     /// [`Acquire::guard`].
     pub async fn grant(mut self) -> Result<Answer<Grant<'static>>, Error> {
+        self.ask_unless_closed().await
+    }
+
+    async fn ask_unless_closed(&mut self) -> Result<Granted, Error> {
         if let Some(permits) = self.permits {
             semaphore::check(permits, self.wanted_mode())?;
         }
         self.holding.extend(nesting::held_by(&self.client));
-        let mut outcome = tokio::select! {
-            biased;
-            _ = self.client.inner.shutdown.begun() => {
-                Err(Error::Unavailable { detail: "the client is closed".to_owned(), problem: None })
+        // Pinned in place, or `select!` would copy the large future.
+        let mut outcome = {
+            let asking = pin!(self.ask_until_granted());
+            tokio::select! {
+                biased;
+                _ = self.client.inner.shutdown.begun() => Err(Error::Unavailable {
+                    detail: "the client is closed".to_owned(),
+                    problem: None,
+                }),
+                outcome = asking => outcome,
             }
-            outcome = self.ask_until_granted() => outcome,
         };
         let own = self.holding.iter().find(|(resource, _)| *resource == self.resource);
         if let (Err(error), Some((_, token))) = (&mut outcome, own) {

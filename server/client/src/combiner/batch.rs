@@ -10,7 +10,6 @@ use leasehold_wire::api::BatchResult;
 use leasehold_wire::api::batch::Verb;
 use serde::Deserialize;
 use serde_json::value::RawValue;
-use std::io::Write as _;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tokio::sync::watch;
@@ -54,7 +53,7 @@ impl OpenBatch {
         let answered = answered.map_err(|failure| client.blame_dns(choice, failure));
 
         let results = answered.as_ref().ok().and_then(|done| {
-            let results = serde_json::from_slice::<Results<'_>>(&done.body).ok()?.results;
+            let results = done.parse::<Results<'_>>().ok()?.results;
             (results.len() == seats.len()).then_some((done, results))
         });
         let end = match results {
@@ -114,16 +113,18 @@ impl Client {
 /// Puts the verb and the time-out into each call's own body.
 fn body_of(seats: &[Seat]) -> Vec<u8> {
     let mut body = br#"{"independent":true,"operations":["#.to_vec();
-    for (index, seat) in seats.iter().enumerate() {
-        let comma = if index == 0 { "" } else { "," };
-        let verb = match seat.lock_call.verb {
-            Verb::Acquire => "acquire",
-            Verb::Renew => "renew",
-            Verb::Release => "release",
-        };
-        _ = write!(body, r#"{comma}{{"op":"{verb}","timeout_ms":{},"#, timeout_ms(seat.timeout));
+    for seat in seats {
+        body.extend_from_slice(match seat.lock_call.verb {
+            Verb::Acquire => br#"{"op":"acquire","timeout_ms":"#,
+            Verb::Renew => br#"{"op":"renew","timeout_ms":"#,
+            Verb::Release => br#"{"op":"release","timeout_ms":"#,
+        });
+        _ = serde_json::to_writer(&mut body, &timeout_ms(seat.timeout));
+        body.push(b',');
         body.extend_from_slice(&seat.body[1..]);
+        body.push(b',');
     }
+    body.pop();
     body.extend_from_slice(b"]}");
     body
 }

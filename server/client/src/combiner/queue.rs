@@ -129,8 +129,8 @@ impl State {
         at.map(|at| self.queue.remove(at)).is_some()
     }
 
-    fn is_paused(&self, now: Instant) -> bool {
-        self.paused_until.is_some_and(|until| now < until)
+    fn is_paused(&self) -> bool {
+        self.paused_until.is_some_and(|until| Instant::now() < until)
     }
 
     /// Takes the calls of the next request out of the queue.
@@ -165,7 +165,7 @@ impl Combiner {
             UnderWay { combiner: self, lock, has_had_seat: false, was_told: false, request: None };
         let state = &mut *self.state.lock();
         let has_company = state.busy.len() + 1 >= COMPANY_MIN;
-        let may_share = may_share && has_company && !state.is_paused(Instant::now());
+        let may_share = may_share && has_company && !state.is_paused();
         let busy = state.busy.entry(lock).or_default();
         busy.calls += 1;
         if busy.calls > 1 {
@@ -196,9 +196,11 @@ impl Combiner {
 
     /// Sends the queue as far as there is room. Returns when there may be room for the rest.
     pub(super) fn flush(&self, client: &Client) -> Option<Instant> {
+        let mut state = self.state.lock();
+        // Most callers find that the first one has sent their call.
+        state.queue.first()?;
         let now = Instant::now();
         let mut batches = Vec::new();
-        let mut state = self.state.lock();
         let open = state.open_batches.len().clamp(1, CONNECTIONS_MAX) as u32;
         let linger = if self.is_for_renewals { open * RENEWAL_LINGER } else { LINGER };
         state.young.retain(|(_, left_at)| now < *left_at + linger);
@@ -251,19 +253,18 @@ impl Combiner {
 
     /// Lets all calls go alone for a while, if the end of a batch suggests that batches do not pass.
     pub(super) fn pause(&self, end: &BatchEnd) {
-        let now = Instant::now();
         let mut state = self.state.lock();
         state.pause = match end {
             BatchEnd::Results => {
                 state.has_batch_succeeded = true;
                 return;
             }
-            BatchEnd::Failed if state.has_batch_succeeded || state.is_paused(now) => return,
+            BatchEnd::Failed if state.has_batch_succeeded || state.is_paused() => return,
             BatchEnd::Failed => (2 * state.pause).clamp(PAUSE_FIRST, PAUSE_MAX),
             BatchEnd::Refused => PAUSE_MAX,
         };
         state.has_batch_succeeded = false;
-        state.paused_until = Some(now + state.pause);
+        state.paused_until = Some(Instant::now() + state.pause);
         state.queue.clear();
     }
 }
