@@ -8,6 +8,7 @@ use rustix::io::{Errno, retry_on_intr};
 use std::fs::File;
 use std::io;
 use std::ops::Range;
+use std::os::fd::AsFd;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
@@ -56,4 +57,9 @@ pub(crate) fn can_stop_copy_on_write(dir: &Path, file: Option<&File>) -> bool {
 
 pub(crate) fn stop_copy_on_write(empty: &File) -> io::Result<()> {
     Ok(ioctl_setflags(empty, IFlags::NOCOW)?)
+}
+
+/// Makes the kernel close a connection whose data or probes stay unacknowledged for this long.
+pub(crate) fn set_user_timeout(socket: impl AsFd, timeout_ms: u32) -> io::Result<()> {
+    Ok(rustix::net::sockopt::set_tcp_user_timeout(socket, timeout_ms)?)
 }

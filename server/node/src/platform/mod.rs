@@ -1,4 +1,4 @@
-//! What differs between systems: calls to the file system, and the id of a boot.
+//! What differs between systems: calls to the file system, an option of TCP, and the id of a boot.
 //!
 //! Syncs are not here. On macOS, `fsync` leaves the data in the drive's cache, but `sync_data` and
 //! `sync_all` of [`std::fs::File`] use `F_FULLFSYNC`. So every sync must be one of those two.
@@ -10,9 +10,11 @@ mod portable;
 
 #[cfg(all(target_os = "linux", not(leasehold_portable)))]
 pub(crate) use linux::{
-    boot_id, can_stop_copy_on_write, inode, next_data, preallocate, stop_copy_on_write,
+    boot_id, can_stop_copy_on_write, inode, next_data, preallocate, set_user_timeout,
+    stop_copy_on_write,
 };
 #[cfg(any(not(target_os = "linux"), leasehold_portable))]
 pub(crate) use portable::{
-    boot_id, can_stop_copy_on_write, inode, next_data, preallocate, stop_copy_on_write,
+    boot_id, can_stop_copy_on_write, inode, next_data, preallocate, set_user_timeout,
+    stop_copy_on_write,
 };

@@ -4,6 +4,7 @@ use rustix::io::Errno;
 use std::fs::File;
 use std::io;
 use std::ops::Range;
+use std::os::fd::AsFd;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
@@ -36,4 +37,9 @@ pub(crate) fn can_stop_copy_on_write(_dir: &Path, _file: Option<&File>) -> bool 
 
 pub(crate) fn stop_copy_on_write(_empty: &File) -> io::Result<()> {
     Err(io::ErrorKind::Unsupported.into())
+}
+
+/// Only Linux has this option. Elsewhere the kernel's own limit on retransmissions applies.
+pub(crate) fn set_user_timeout(_socket: impl AsFd, _timeout_ms: u32) -> io::Result<()> {
+    Ok(())
 }

@@ -5,6 +5,7 @@
 
 use super::{HANDSHAKE_WITHIN, framed};
 use crate::keys::{ClusterKeys, JOIN};
+use crate::platform;
 use crate::runtime;
 use bytes::Bytes;
 use futures_util::{SinkExt as _, StreamExt as _};
@@ -23,9 +24,13 @@ use tokio_rustls::TlsConnector;
 
 pub(crate) type Keys = Option<Arc<Reloaded<ClusterKeys>>>;
 
-/// The idle time before TCP keepalive probes, and the interval between them. Within a minute, they
-/// free the connection slot of a caller that has vanished without closing.
+/// The idle time before TCP keepalive probes, and the interval between them. They free the connection
+/// slot of a caller that has vanished without closing.
 const KEEPALIVE: Duration = Duration::from_secs(5);
+/// How long a probe or a reply may stay unacknowledged. The kernel sends no probes while it repeats a
+/// reply, which it would do for a quarter of an hour. Behind a firewall that often forgets connections,
+/// the slots would run out in that time, and the node would refuse its own members.
+const UNACKNOWLEDGED_MS_MAX: u32 = 20_000;
 
 const OTHER_KEY: &str =
     "cluster key mismatch: the first key in one node's --cluster-key-file is not in the other's";
@@ -80,6 +85,8 @@ impl Link {
         sockopt::set_socket_keepalive(&socket, true)?;
         sockopt::set_tcp_keepidle(&socket, KEEPALIVE)?;
         sockopt::set_tcp_keepintvl(&socket, KEEPALIVE)?;
+        // A sandbox that lacks the option must not cost the node all its peers.
+        _ = platform::set_user_timeout(&socket, UNACKNOWLEDGED_MS_MAX);
         let Some(current) = keys else { return Ok(socket.into()) };
         let (checked, now) = (Some(current.version()), current.get());
         let stream = Stream::accept(socket, Arc::clone(&now.server)).await.map_err(explain)?;
