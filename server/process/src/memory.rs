@@ -124,10 +124,14 @@ pub fn restart_with_thrifty_allocator(loader_words: Vec<OsString>) {
     let missing = THRIFTY_ALLOCATOR.iter().filter(|(name, _)| std::env::var_os(name).is_none());
     let missing: Vec<_> = missing.map(|(name, value)| (name.into(), value.into())).collect();
     let Ok(program) = std::env::current_exe() else { return };
+    let c_string = |text: OsString| CString::new(text.into_vec()).expect("it was a C string");
     if missing.is_empty() {
+        // The restart has named the process after `program`, with links resolved. `pkill` needs the
+        // name by which it was called.
+        let called = PathBuf::from(std::env::args_os().next().unwrap_or_default());
+        called.file_name().inspect(|name| crate::platform::name_process(&c_string(name.into())));
         return;
     }
-    let c_string = |text: OsString| CString::new(text.into_vec()).expect("it was a C string");
     let mut words: Vec<_> = std::env::args_os().map(c_string).collect();
     words.splice(1..1, loader_words.into_iter().map(c_string));
     let variables = std::env::vars_os().chain(missing);

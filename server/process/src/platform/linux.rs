@@ -1,6 +1,7 @@
 //! The calls of Linux.
 
 use rustix::process::Rlimit;
+use std::ffi::CStr;
 use std::io;
 use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::net::SocketAddr;
@@ -12,6 +13,11 @@ pub(crate) fn abstract_address(name: &[u8]) -> io::Result<SocketAddr> {
 pub(crate) fn avoid_huge_pages() {
     // A kernel that refuses has none.
     let _ = nix::sys::prctl::set_thp_disable(true);
+}
+
+pub(crate) fn name_process(name: &CStr) {
+    // It fails only for a bad pointer.
+    let _ = nix::sys::prctl::set_name(name);
 }
 
 pub(crate) fn leave_supplementary_groups() -> nix::Result<()> {

@@ -1,6 +1,7 @@
 //! What every Unix offers.
 
 use rustix::process::Rlimit;
+use std::ffi::CStr;
 use std::io;
 use std::os::unix::net::SocketAddr;
 
@@ -17,6 +18,9 @@ pub(crate) fn abstract_address(_name: &[u8]) -> io::Result<SocketAddr> {
 
 /// macOS has no transparent huge pages.
 pub(crate) fn avoid_huge_pages() {}
+
+/// Only on Linux does a node start anew, and so lose its name.
+pub(crate) fn name_process(_name: &CStr) {}
 
 /// On macOS a directory service decides on the groups.
 pub(crate) fn leave_supplementary_groups() -> nix::Result<()> {
