@@ -120,12 +120,12 @@ binary=(--leasehold-bin target/dist/leasehold)
 # A threshold is the figure of docs/benchmarks.md less the noise, so that a failure means a regression.
 comparisons() {
     benchmark compare "${binary[@]}" --only renewals,floor,cycles,hot,batch,three,memory \
-        --require etcd@1=1.1 --require redis@1=0.5 --at-most floor=2.9 \
-        --require etcd@64=2 --require zookeeper@64=0.85 --require redis@64=0.35 \
+        --require etcd@1=1.3 --require zookeeper@1=0.95 --require redis@1=0.6 --at-most floor=2.9 \
+        --require etcd@64=2.8 --require zookeeper@64=1.2 --require redis@64=0.45 \
         --require uncombined@1=0.9 --require uncombined@64=1.4 --require uncombined@256=2 \
-        --require etcd@256=2.3 --require zookeeper@256=1.1 \
-        --require constant@64=0.45 --require hot=2.5 --require hot-zookeeper=1.2 \
-        --require three-spread=2.8 --require three-leader=2.5 \
+        --require etcd@256=2.7 --require zookeeper@256=1.2 --require redis@256=0.4 \
+        --require constant@64=0.45 --require hot=2.8 --require hot-zookeeper=1.35 \
+        --require three-spread=2.8 --require three-leader=2.5 --require three-zookeeper=1.4 \
         --require batch-etcd=8 --require batch-redis=1.3 --require batch-txn=0.9 \
         --require batch-pipeline=0.25 --require memory=0.55 --require memory-own-leases=1.3 \
         --require renewals=0.28 --require renewals-many=3 --at-most idle-writes=0
@@ -150,7 +150,7 @@ benchmarks() {
         --require built-in@64=0.83 --require rules@64=0.75 --require uploaded@64=0.78 \
         --require built-in@256=0.8 --require rules@256=0.75 --require uploaded@256=0.78
     benchmark instructions "${binary[@]}" --at-most instructions=108000 --at-most allocations=54
-    benchmark instructions "${binary[@]}" --combined
+    benchmark instructions "${binary[@]}" --combined --at-most instructions=82000 --at-most allocations=30
     benchmark dashboard "${binary[@]}" --pages-at-most 1.8 --throughput-at-least 0.8
     suite generated-week "" generate_week
     benchmark week "${binary[@]}" --journal target/week/journal.redb --at-most 3
@@ -177,10 +177,15 @@ versus_release() {
     local versus=(target/release/leasehold-load versus --rounds 9 --seconds 2
         --before "$built/dist/leasehold" --after target/dist/leasehold)
     local clients=("${versus[@]}" --only client --before-load "$built/release/leasehold-load")
-    suite release-yield "" "${clients[@]}"
-    suite release-no-yield "" "${clients[@]}" --no-yield
-    suite polling "" "${versus[@]}" --only steady,busy,slow-disk
-    suite polling-limited CAP_SYS_ADMIN tests/support/runner/as-root "${versus[@]}" --only limited
+    suite release-yield "" "${clients[@]}" \
+        --require client@1=1.05 --require client@64=1.5 --require client@256=1.5 --require client-policy@64=1.2
+    suite release-no-yield "" "${clients[@]}" --no-yield \
+        --require client@64=1.25 --require client@256=1.1 --require client-three@64=1 --require client-policy@64=1.15
+    suite polling "" "${versus[@]}" --only steady,busy,slow-disk \
+        --at-most steady-cpu@500=1.2 --at-most steady-cpu@2000=2.2 \
+        --require busy@1=0.9 --require busy@64=0.9 --require slow-disk@1=0.95 --require slow-disk@64=0.95
+    suite polling-limited CAP_SYS_ADMIN tests/support/runner/as-root "${versus[@]}" --only limited \
+        --require limited@1=0.9 --require limited@64=0.9
 }
 
 # The figures of docs/overload.md, less the noise.
