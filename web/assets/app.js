@@ -23,6 +23,12 @@
     }
   });
 
+  // A double click would send a form twice, and the browser would show only the second answer.
+  document.addEventListener("click", (event) => {
+    const isButton = /** @type {Element} */ (event.target).matches("form[method=post] button");
+    if (isButton && event.detail > 1) event.preventDefault();
+  });
+
   document.addEventListener("keydown", (event) => {
     const typing = /** @type {Element} */ (event.target).matches("input, textarea, select");
     if (event.key !== "/" || typing || event.ctrlKey || event.metaKey || event.altKey) return;

@@ -7,11 +7,10 @@ use crate::link::Link;
 use crate::message::{Api, Request};
 use bytes::Bytes;
 use futures_util::FutureExt as _;
-use leasehold_wire::api::retention::INCOMPLETE;
 use leasehold_wire::api::{Code, Page, Problem, Stats};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::fmt::Display;
 
 const READ_MS: u64 = 2_000;
@@ -45,8 +44,8 @@ pub(crate) struct Client<'a> {
     api: Block<&'a dyn Api>,
     hurried: Cell<bool>,
     pub(crate) stale: Cell<bool>,
-    /// The API has warned that grants may be missing from a list.
-    pub(crate) incomplete: Cell<bool>,
+    /// What the API has warned of in its answers.
+    pub(crate) warnings: RefCell<Vec<String>>,
     /// The `Set-Cookie` of a call.
     pub(crate) cookie: Cell<Option<String>>,
 }
@@ -57,7 +56,7 @@ impl<'a> Client<'a> {
             api,
             hurried: Cell::new(false),
             stale: Cell::new(false),
-            incomplete: Cell::new(false),
+            warnings: RefCell::default(),
             cookie: Cell::new(None),
         }
     }
@@ -81,10 +80,8 @@ impl<'a> Client<'a> {
         if let Some(cookie) = crate::message::find(&response.headers, "set-cookie") {
             self.cookie.set(Some(cookie.to_owned()));
         }
-        let mut warnings = response.headers.iter().filter(|(name, _)| name == "leasehold-warning");
-        if warnings.any(|(_, text)| text.contains(INCOMPLETE)) {
-            self.incomplete.set(true);
-        }
+        let warnings = response.headers.into_iter().filter(|(name, _)| name == "leasehold-warning");
+        self.warnings.borrow_mut().extend(warnings.map(|(_, text)| text));
         let body = Body { status: response.status, bytes: response.body, writes };
         match body.status {
             200..300 => Ok(body),

@@ -9,8 +9,10 @@ use crate::notice::{self, Notice};
 use crate::zone::Zone;
 use crate::{assets, csv};
 use askama::Template;
+use leasehold_wire::api::retention::INCOMPLETE;
 use leasehold_wire::api::{Caller, Code, Stats, Time};
-use std::cell::OnceCell;
+use std::cell::{OnceCell, RefCell};
+use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::ops::Deref;
 
@@ -36,6 +38,8 @@ pub(crate) struct Context<'a> {
     pub(crate) request: &'a Request,
     pub(crate) live: bool,
     pub(crate) failure: OnceCell<Failure>,
+    /// The labels of the fields that the page has shown so far, by the fields' names.
+    pub(crate) labels: RefCell<BTreeMap<String, String>>,
 }
 
 impl Deref for Context<'_> {
@@ -78,6 +82,25 @@ impl Context<'_> {
     /// Why the action failed.
     pub(crate) fn failure(&self) -> Option<&Failure> {
         self.failure.get()
+    }
+
+    /// Returns the label of a field, and keeps it for [`Self::explain`].
+    pub(crate) fn label(&self, name: &str, label: impl Display) -> String {
+        self.labels.borrow_mut().insert(name.to_owned(), label.to_string());
+        label.to_string()
+    }
+
+    /// The sentence of a failure. If a field is wrong, the sentence calls fields by their labels.
+    pub(crate) fn explain(&self, failure: &Failure) -> String {
+        let mut sentence = failure.sentence();
+        let Some(wrong) = &failure.field else { return sentence };
+        for (name, label) in self.labels.borrow().iter() {
+            // The sentence may quote what was typed, and that can be the name of a field.
+            if self.value(wrong) != name {
+                sentence = sentence.replace(&format!("`{name}`"), &format!("“{label}”"));
+            }
+        }
+        sentence
     }
 
     pub(crate) fn is_post(&self) -> bool {
@@ -190,7 +213,12 @@ impl Context<'_> {
     }
 
     pub(crate) fn page(&self, page: impl Template) -> Reply {
-        let html = page.render().map_err(|e| Failure::new(500, Code::Internal, e.to_string()))?;
+        let render = || page.render().map_err(|e| Failure::new(500, Code::Internal, e.to_string()));
+        if self.failure().is_some_and(|failure| failure.field.is_some()) {
+            // The error stands above the fields, so a first pass must collect their labels.
+            render()?;
+        }
+        let html = render()?;
         let status = self.failure().map_or(200, |failure| failure.status);
         Ok(Response::new(status, "text/html; charset=utf-8", html))
     }
@@ -206,7 +234,8 @@ impl Context<'_> {
         rows: impl IntoIterator<Item = [String; N]>,
     ) -> Reply {
         // CSV has no place for a note, and the name stays with the file.
-        let prefix = if self.client.incomplete.get() { "incomplete-" } else { "" };
+        let is_incomplete = self.client.warnings.borrow().iter().any(|it| it.contains(INCOMPLETE));
+        let prefix = if is_incomplete { "incomplete-" } else { "" };
         Ok(Response::new(200, "text/csv; charset=utf-8", csv::write(head, rows))
             .with("content-disposition", format!("attachment; filename=\"{prefix}{}\"", self.name)))
     }

@@ -54,7 +54,7 @@ use crate::message::{Api, Request, Response};
 use crate::zone::Zone;
 use futures_util::future::LocalBoxFuture;
 use prelude::*;
-use std::cell::OnceCell;
+use std::cell::{OnceCell, RefCell};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
@@ -208,6 +208,7 @@ fn context<'a>(
         request,
         live: route.is_some_and(|route| route.kind == Kind::View) && request.method != "POST",
         failure: OnceCell::new(),
+        labels: RefCell::default(),
     }
 }
 
