@@ -132,13 +132,23 @@ impl<T, K> Page<T, K> {
         Self { items: Vec::new(), limit, scanned: 0, scan_max, last: None }
     }
 
-    fn is_full(&self) -> bool {
-        self.items.len() >= self.limit || self.scanned >= self.scan_max
+    fn is_spent(&self) -> bool {
+        self.scanned >= self.scan_max
     }
 
-    fn advance(&mut self, key: K, scanned: usize) {
+    /// Moves the cursor to `key`, and adds the item that was found there. Returns false if the page
+    /// must end before `key`.
+    ///
+    /// A full page goes on until it meets another item. Otherwise the last page of a filtered list
+    /// would have a cursor that leads to nothing.
+    fn advance(&mut self, key: K, found: Option<T>) -> bool {
+        if found.is_some() && self.items.len() >= self.limit {
+            return false;
+        }
+        self.items.extend(found);
         self.last = Some(key);
-        self.scanned += scanned;
+        self.scanned += 1;
+        true
     }
 
     fn cut(self) -> Slice<T, K> {
@@ -151,12 +161,23 @@ impl<T, K> Page<T, K> {
 }
 
 impl LockTable {
-    /// Lists locks by name, or one client's locks in [`Piece`] order. A lock on which the client
-    /// has several items appears once per page, but may appear on several pages.
+    /// Lists locks by name, or one client's locks in the [`Piece`] order of its first item on each.
+    /// If that client holds a lock, its grant is among the holders that are shown.
     #[must_use]
     pub fn locks(&self, filter: &LockFilter, limit: usize) -> Slice<LockView, LocksAfter> {
-        let view = |name, lock| Some(self.view_of(name, lock, HOLDERS_SHOWN, 0));
-        self.scan_locks(filter, Page::new(limit), view)
+        let view = |name, lock| self.view_of(name, lock, HOLDERS_SHOWN, 0);
+        let Some(client) = &filter.client else {
+            return self.locks_by_name(filter, Page::new(limit), |name, it| Some(view(name, it)));
+        };
+        self.locks_of(client, filter, Page::new(limit), |name, lock, item| {
+            let mut view = view(name, lock);
+            if let Item::Grant(token) = item
+                && let Some(last) = view.holders.last_mut().filter(|last| last.token < token)
+            {
+                *last = Arc::clone(self.grant(token)?);
+            }
+            Some(view)
+        })
     }
 
     /// Scans the locks that match `filter`, and adds the result of `pick` for each to `page`, until
@@ -168,7 +189,7 @@ impl LockTable {
         pick: impl Fn(&'a ResourceName, &'a Lock) -> Option<T>,
     ) -> Slice<T, LocksAfter> {
         match &filter.client {
-            Some(client) => self.locks_of(client, filter, page, pick),
+            Some(client) => self.locks_of(client, filter, page, |name, lock, _| pick(name, lock)),
             None => self.locks_by_name(filter, page, pick),
         }
     }
@@ -197,33 +218,67 @@ impl LockTable {
         client: &ClientId,
         filter: &LockFilter,
         mut page: Page<T, LocksAfter>,
-        pick: impl Fn(&'a ResourceName, &'a Lock) -> Option<T>,
+        pick: impl Fn(&'a ResourceName, &'a Lock, Item) -> Option<T>,
     ) -> Slice<T, LocksAfter> {
         let after = match filter.after {
             Some(LocksAfter::Piece(piece)) => Some(piece),
             _ => None,
         };
-        let mut seen = BTreeSet::new();
         for piece in self.state.index.items_of(client, after) {
-            if page.is_full() {
+            if page.is_spent() {
                 return page.cut();
             }
-            page.advance(LocksAfter::Piece(piece), 1);
-            let Some((name, lock)) = self.lock_of(piece) else { continue };
-            if seen.insert(name) && filter.matches(self, name, lock) {
-                page.items.extend(pick(name, lock));
+            let found = self.lock_of(piece.item()).filter(|(name, lock)| {
+                filter.matches(self, name, lock)
+                    && self.is_first_item(client, piece, name, lock, &mut page.scanned)
+            });
+            let found = found.and_then(|(name, lock)| pick(name, lock, piece.item()));
+            if !page.advance(LocksAfter::Piece(piece), found) {
+                return page.cut();
             }
         }
         page.end()
     }
 
-    fn lock_of(&self, piece: Piece) -> Option<(&ResourceName, &Lock)> {
-        let (name, _) = self.item_of(piece)?;
+    /// Whether `piece` is the client's oldest grant on a lock, or its oldest ticket if it has no
+    /// grant there. A list shows the lock only at that item, so that no later page repeats the lock.
+    ///
+    /// An older item is both among the lock's items and among the client's. Either may be very many,
+    /// so we read both side by side until one ends. If both exceed `SCAN_MAX`, the lock may be
+    /// listed again, which is better than missing it.
+    fn is_first_item(
+        &self,
+        client: &ClientId,
+        piece: Piece,
+        name: &ResourceName,
+        lock: &Lock,
+        scanned: &mut usize,
+    ) -> bool {
+        if lock.holders.len() + lock.queue_len() == 1 {
+            return true;
+        }
+        let rank = |item| (matches!(item, Item::Ticket(_)), item);
+        let is_older = |item| {
+            rank(item) < rank(piece.item())
+                && self.item_of(item).is_some_and(|(on, of)| on == name && of.client == *client)
+        };
+        let tickets = lock.queue.iter().flat_map(|queue| queue.all.keys());
+        let of_lock = lock.holders.iter().map(Item::Grant);
+        let of_lock = of_lock.chain(tickets.map(|(_, id)| Item::Ticket(*id)));
+        let index = &self.state.index;
+        let of_client = index.items_of_downwards(client, Some(piece));
+        let of_client = of_client.chain(index.items_of(client, Some(piece))).map(Piece::item);
+        let mut pairs = of_lock.zip(of_client).take(SCAN_MAX).inspect(|_| *scanned += 1);
+        !pairs.any(|(one, other)| is_older(one) || is_older(other))
+    }
+
+    fn lock_of(&self, item: Item) -> Option<(&ResourceName, &Lock)> {
+        let (name, _) = self.item_of(item)?;
         Some((name, self.state.locks.get(name)?))
     }
 
-    fn item_of(&self, piece: Piece) -> Option<(&ResourceName, &Owner)> {
-        match piece.item() {
+    fn item_of(&self, item: Item) -> Option<(&ResourceName, &Owner)> {
+        match item {
             Item::Ticket(id) => self.state.tickets.get(&id).map(|it| (&it.resource, &*it.owner)),
             Item::Grant(token) => {
                 self.state.grants.get(&token).map(|it| (&it.resource, &*it.owner))
@@ -248,10 +303,8 @@ impl LockTable {
     #[must_use]
     pub fn is_lease_beyond(&self, id: LeaseId, scope: &Scope, checked: Token) -> bool {
         let Some(lease) = self.state.leases.get(&id) else { return false };
-        let is_beyond = |item: Item| {
-            let found = self.item_of(Piece::new(item, lease.single()));
-            found.is_some_and(|(name, _)| !scope.covers(name.as_str()))
-        };
+        let is_beyond =
+            |item: Item| self.item_of(item).is_some_and(|(name, _)| !scope.covers(name.as_str()));
         if let Content::Single(item) = lease.content {
             return is_beyond(item);
         }
@@ -266,7 +319,7 @@ impl LockTable {
     #[must_use]
     pub fn is_owner_within(&self, owner: &Owner, scope: &Scope) -> bool {
         let pieces = self.state.index.items_of(&owner.client, None).take(OWNER_ITEMS_MAX);
-        let items = pieces.filter_map(|piece| self.item_of(piece));
+        let items = pieces.filter_map(|piece| self.item_of(piece.item()));
         are_within(items.filter(|(_, of)| *of == owner).map(|(name, _)| name), scope)
     }
 
@@ -307,7 +360,7 @@ impl LockTable {
         let from = after.map_or(Bound::Included(prefix.as_str()), Bound::Excluded);
         let mut names = self.names(filter.contended, from);
         while let Some((name, lock)) = names.next().filter(|(name, _)| name.starts_with(&prefix)) {
-            if page.is_full() {
+            if page.is_spent() {
                 return page.cut();
             }
             if !filter.scope.covers(name.as_str()) {
@@ -329,9 +382,9 @@ impl LockTable {
                 page.last = ResourceName::parse(&all).ok().map(LocksAfter::Name).or(page.last);
                 continue;
             }
-            page.advance(LocksAfter::Name(name.clone()), 1);
-            if filter.matches(self, name, lock) {
-                page.items.extend(pick(name, lock));
+            let found = filter.matches(self, name, lock).then(|| pick(name, lock)).flatten();
+            if !page.advance(LocksAfter::Name(name.clone()), found) {
+                return page.cut();
             }
         }
         page.end()
@@ -361,11 +414,9 @@ impl LockTable {
     ) -> Slice<LeaseView, LeasesAfter> {
         let mut page = Page::new(limit);
         for (key, id) in self.lease_ids(client, after) {
-            if page.is_full() {
+            if page.is_spent() || !page.advance(key, self.lease_view(id, 0)) {
                 return page.cut();
             }
-            page.advance(key, 1);
-            page.items.extend(self.lease_view(id, 0));
         }
         page.end()
     }
@@ -434,11 +485,9 @@ impl LockTable {
     ) -> Slice<ClientView, Owner> {
         let mut page = Page::new(limit);
         for owner in self.state.index.owners_from(client, after) {
-            if page.is_full() {
+            if page.is_spent() || !page.advance((**owner).clone(), self.client_view(owner)) {
                 return page.cut();
             }
-            page.advance((**owner).clone(), 1);
-            page.items.extend(self.client_view(owner));
         }
         page.end()
     }
