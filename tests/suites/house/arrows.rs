@@ -96,10 +96,10 @@ fn the_pure_packages_depend_on_nothing_that_has_effects() {
         BTreeSet::from(["serde", "smol_str"].map(str::to_owned)),
         "the core needs only serde and a string type"
     );
-    let wire = BTreeSet::from(["jiff", "schemars", "serde", "serde_json"].map(str::to_owned));
+    let wire = ["jiff", "memchr", "schemars", "serde", "serde_json"].map(str::to_owned).into();
     assert!(
         arrows["server/wire"].is_subset(&wire),
-        "the wire needs serde, a calendar, and what describes its shapes"
+        "the wire needs serde, a search for bytes, a calendar, and what describes its shapes"
     );
     // Of tokio it uses only `join!`.
     let web = "askama bytes futures-util leasehold-builtin-policies leasehold-times leasehold-util leasehold-wire multer percent-encoding serde serde_json tokio";
