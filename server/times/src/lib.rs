@@ -1,7 +1,9 @@
-//! Times in the past, as people type them in the dashboard and on the command line.
+//! Times and durations, as people type them in the dashboard and on the command line.
 
+mod duration;
 mod zone;
 
+pub use duration::duration;
 pub use zone::Zone;
 
 use leasehold_wire::api::Time;
@@ -30,12 +32,14 @@ pub fn read(text: &str, now: Time, zone: &Zone) -> Option<Time> {
     let (days_back, clock) = match text.split_once(' ') {
         Some(("TODAY", clock)) => (Some(0), clock),
         Some(("YESTERDAY", clock)) => (Some(1), clock),
+        Some(("TOMORROW", clock)) => (Some(-1), clock),
         _ => (None, &*text),
     };
     let (clock, zone) = read_clock(clock, zone)?;
     let now = zone.local(now).0;
     let today = now - now % DAY_MS + Time::read(&format!("1970-01-01 {clock}Z"))?.0;
-    zone.instant(Time(today.checked_sub(days_back.unwrap_or((today > now).into()) * DAY_MS)?))
+    let days_back: i64 = days_back.unwrap_or((today > now).into());
+    zone.instant(Time(today.checked_add_signed(-days_back * DAY_MS.cast_signed())?))
 }
 
 /// Reads the end of a period. A bare clock time means its first occurrence after `start`.
