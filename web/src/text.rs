@@ -60,7 +60,7 @@ fn reveal(text: &str, markup: bool) -> String {
 }
 
 /// Controls, white space, the blank of Braille, and Unicode's default ignorable code points.
-fn is_invisible(c: char) -> bool {
+pub(crate) fn is_invisible(c: char) -> bool {
     c.is_control()
         || c.is_whitespace()
         || matches!(u32::from(c),

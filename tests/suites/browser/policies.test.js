@@ -1,8 +1,12 @@
 // A policy from its upload to its deletion, and what can go wrong on the way.
 
 import assert from "node:assert/strict";
-import { readFile } from "node:fs/promises";
+import { execFile } from "node:child_process";
+import { readFile, writeFile } from "node:fs/promises";
+import { dirname, join } from "node:path";
 import { after, test } from "node:test";
+import { promisify } from "node:util";
+import { BINARY } from "./harness/cluster.js";
 import {
   assertAccessible,
   enter,
@@ -13,6 +17,7 @@ import {
   type,
   until,
 } from "./harness/index.js";
+import { temporaryDirectory } from "./harness/process.js";
 
 /** @typedef {import("playwright-core").Page} Page */
 
@@ -59,6 +64,17 @@ async function enforce(name, ...flags) {
   await node.command("policy", "bind", name, ...rule, ...flags);
 }
 
+/** Saves the test form's case, and runs the page's commands on it. @param {Page} page */
+async function runPrintedCase(page) {
+  await page.getByText("As a test case").click();
+  const cwd = temporaryDirectory();
+  await writeFile(join(cwd, "cases.json"), await page.innerText("#case"));
+  const PATH = `${dirname(BINARY)}:${process.env.PATH}`;
+  const env = { ...process.env, PATH, LEASEHOLD_SERVER: node.url };
+  const commands = await page.innerText("#case-command");
+  return (await promisify(execFile)("sh", ["-ec", commands], { cwd, env })).stdout;
+}
+
 for (const js of [true, false]) {
   test(`a policy goes from upload to deletion ${js ? "with" : "without"} JavaScript`, async (t) => {
     const name = `ttl-${js}`;
@@ -87,6 +103,7 @@ for (const js of [true, false]) {
     await submit(page, "Run test", { Lock: ODD, TTL: "2h" });
     await shows(page, "TTL at most 1 min");
     if (js) await assertAccessible(page);
+    else assert.match(await runPrintedCase(page), /1 passed, 0 failed/);
 
     await page.goto(node.ui("backtest", { binding: name }));
     await submit(page, "Run back-test", { "Minimum TTL": "" });
@@ -146,13 +163,13 @@ test("a refused upload shows the check that failed", async (t) => {
   assert.equal((await node.call("GET", "/v1/policies/broken")).status, 404);
 });
 
-test("an edit keeps odd settings and what was typed, and shows a concurrent change", async (t) => {
+test("an edit keeps odd settings and what was typed, and a concurrent change", async (t) => {
   const clients = [ODD, "a,b"];
   await enforce("allow-list", `--set=clients=${JSON.stringify(clients)}`, "--on-failure=open");
   const stored = () => node.get("/v1/bindings/allow-list");
   const page = await open(t, node.ui("bind", { binding: "allow-list" }));
   await submit(page, "Save binding", { Principals: "[ops", Reason: "add ops" });
-  await shows(page, /principals must be a list.*\[ops/);
+  await shows(page, /“Principals” must be a list.*\[ops/);
 
   await node.command("policy", "shadow", "allow-list");
   await submit(page, "Save binding", { Principals: "ops, sre" });
@@ -163,7 +180,7 @@ test("an edit keeps odd settings and what was typed, and shows a concurrent chan
   await submit(page, "Save binding");
   const { settings, mode, on_failure } = await stored();
   assert.deepEqual(settings, { clients, principals: ["ops", "sre"] });
-  assert.deepEqual([mode, on_failure], ["enforce", "open"]);
+  assert.deepEqual([mode, on_failure], ["shadow", "open"]);
 
   await page.goto(node.ui("bind", { policy: "allow-list", name: "allow-list", pattern: "**" }));
   await submit(page, "Save binding", { Reason: "the name is taken" });
@@ -223,6 +240,7 @@ test("a denial opens in the test form with all that its policy saw", async (t) =
   await shows(page, /Denied\s+rule_1:/);
   await submit(page, "Run test", { Metadata: "note=d" });
   await shows(page, "Allowed");
+  assert.match(await runPrintedCase(page), /ok +acquire of odd\/1 by author/);
 
   await page.goto(node.ui("test", { binding: "odd", denial: "0" }));
   await shows(page, "This denial is gone");
@@ -233,9 +251,10 @@ test("a binding moves to another version, and drops no setting unseen", async (t
   await node.command("policy", "push", "hours", guest("ttl-limits"));
   const page = await open(t, node.ui("bind", { binding: "hours" }), { js: false });
   await shows(page, "Settings of hours@1");
-  await follow(page, "Version 2");
+  await submit(page, "Version 2", { Allowed: "", Reason: "upgrade" });
   await shows(page, "This version does not describe it");
-  await submit(page, "Save binding", { Allowed: "", Reason: "upgrade" });
+  // Enter saves, although the tabs come before that button.
+  await field(page, "Reason").press("Enter");
   await shows(page, "Policy hours@1 → hours@2");
   await follow(page, "Switch to shadow");
   await submit(page, "Switch to shadow", { Reason: "observe" });
@@ -279,6 +298,20 @@ test("rules go from a mistake to enforcement on a phone", async (t) => {
   assert.equal(await acquire("pay/2"), 403);
   await shows(page, "Roll back to 1");
   await assertNothingCut();
+});
+
+test("a check of rules has renewals only if the binding would", async (t) => {
+  await node.command("policy", "bind", "renew", "--pattern=renew/**", "--rule=true", "--on-renew");
+  const { resource, token } = await node.acquire("renew/1", "worker");
+  await node.post("/v1/renew-lock", { resource, token });
+  const page = await open(t, node.ui("rules", { binding: "renew" }));
+  await submit(page, "Check rules", { "Rule 1": "operation == 'acquire'" });
+  await shows(page, "Of 2 recorded requests, these rules would deny 1");
+  await field(page, "Applies to").selectOption("Acquires");
+  await submit(page, "Check rules");
+  await shows(page, "Of 1 recorded request, these rules would deny 0");
+  await submit(page, "Check rules", { "Rule 1": "held < duration('1h')" });
+  await shows(page, "choose “Acquires and renewals” under “Applies to”");
 });
 
 test("a back-test names the holder that is above a cap", async (t) => {

@@ -287,7 +287,7 @@ fn error_page(cx: &Context<'_>, failure: Failure) -> Response {
     // The server refuses a file that is too large before the form's handler runs.
     let is_bad_file = cx.name == "upload" && failure.code == api::Code::InvalidPolicy;
     let page = if is_bad_file {
-        policies::upload_page(cx, None)
+        policies::upload_page(cx)
     } else {
         cx.page(ErrorPage { cx, failure })
     };

@@ -55,8 +55,8 @@ fn an_edit_keeps_what_the_editor_does_not_show() {
     let typed = [("seen", "2"), ("reason", "why"), ("rule-1", "true")];
     let saved = sent(&visit(form("rules?binding=cel", &typed), api(accepted())));
     assert_eq!(saved["settings"], json!({"rules": ["true"]}));
-    let kept = json!([saved["mode"], saved["except"], saved["order"]]);
-    assert_eq!(kept, json!(["enforce", ["cel"], 1]));
+    let kept = json!([saved["mode"], saved["on_turn"], saved["order"]]);
+    assert_eq!(kept, json!(["enforce", true, 1]));
 }
 
 #[test]
@@ -117,14 +117,14 @@ fn rules_outlive_a_binding_that_was_deleted_meanwhile() {
 }
 
 #[test]
-fn a_check_saves_nothing_and_accepts_no_concurrent_change() {
-    let typed = [("check", "1"), ("seen", "1"), ("rule-1", "true")];
+fn a_check_saves_nothing_and_sends_no_field_that_it_does_not_change() {
+    let typed =
+        [("check", "1"), ("seen", "2"), ("pattern", "cel"), ("except", "cel"), ("rule-1", "true")];
     let page = visit(form("rules?binding=cel", &typed), api(accepted()));
-    assert_eq!(sent(&page), json!({"binding": "cel", "settings": {"rules": ["true"]}}));
+    let asked = json!({"binding": "cel", "pattern": "cel", "settings": {"rules": ["true"]}});
+    assert_eq!(sent(&page), asked);
     assert_eq!(page.writes()[0].path, "/v1/policies/cel/versions/1/backtest");
     assert!(page.body.contains("records nothing before its first policy"));
-    assert!(page.body.contains("changed while you were editing"));
-    assert!(page.body.contains(r#"name="seen" value="1""#));
 }
 
 #[test]

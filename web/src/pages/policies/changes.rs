@@ -1,7 +1,7 @@
 //! Changes of a binding. Each is conditional on the revision that its form showed.
 
 use super::subject::Subject;
-use super::{binding_path, diff, fields};
+use super::{all_policies, binding_path, diff, fields, is_deleted};
 use crate::call::Call;
 use crate::pages::prelude::*;
 use serde::de::IgnoredAny;
@@ -13,31 +13,59 @@ pub(super) const SWITCHES: [(api::BindingMode, &str); 3] = [
     (api::BindingMode::Off, "Turn off"),
 ];
 
-/// The field `seen` is empty for a new binding.
-pub(super) async fn change(cx: &Context<'_>, call: Call<'_>) -> Block<IgnoredAny> {
-    let call = match cx.number("seen")? {
+/// Sends a change that leads to `wanted`. The field `seen` is empty for a new binding.
+///
+/// A form that is sent twice meets its own change. So a conflict is no failure if the binding is
+/// already as wanted.
+async fn change(
+    cx: &Context<'_>,
+    name: &str,
+    call: Call<'_>,
+    wanted: Option<&api::BindingRevision>,
+) -> Block<()> {
+    let seen = cx.number("seen")?;
+    let call = match seen {
         Some(seen) => call.header("if-match", format!("\"{seen}\"")),
         None => call.header("if-none-match", "*"),
     };
-    call.query("reason", cx.required("reason")?).send().await
-}
-
-fn revision(binding: &api::Binding, number: Option<u64>) -> Option<&api::BindingRevision> {
-    binding.earlier.iter().find(|kept| Some(kept.revision) == number)
-}
-
-/// The binding changed while its form was open. Once that is shown, saving may overwrite it.
-pub(super) struct Overtaken {
-    /// What changed, if the form's revision is still kept.
-    pub(super) differences: Option<Vec<diff::Difference>>,
-}
-
-impl Overtaken {
-    pub(super) fn find(subject: &Subject, seen: Option<u64>) -> Option<Self> {
-        let binding = subject.binding.as_ref()?;
-        let differences = revision(binding, seen).map(|old| diff::between(old, &binding.current));
-        (binding.current.revision != seen?).then_some(Self { differences })
+    let conflict = match call.query("reason", cx.required("reason")?).send::<IgnoredAny>().await {
+        Err(failure) if failure.code == api::Code::PreconditionFailed => failure,
+        sent => return sent.map(drop),
+    };
+    let stored: api::Binding = cx.get(binding_path(name)).send().await?;
+    if wanted.is_some_and(|wanted| diff::between(&stored.current, wanted).is_empty()) {
+        return Ok(());
     }
+    let detail = match seen {
+        Some(_) => "Somebody changed the binding after you opened this form.".to_owned(),
+        None => format!("The binding `{name}` exists already. Edit it, or choose another name."),
+    };
+    Err(Failure { title: "Nothing was saved", detail, ..conflict })
+}
+
+/// Creates or replaces the form's binding, and returns its name.
+pub(super) async fn save<'a>(cx: &'a Context<'_>, rule: &api::SetBinding) -> Block<&'a str> {
+    let name = cx.required("binding").or_else(|_| cx.required("name"))?;
+    put(cx, name, rule).await.map(|()| name)
+}
+
+async fn put(cx: &Context<'_>, name: &str, rule: &api::SetBinding) -> Block<()> {
+    let wanted = api::BindingRevision::new(0, rule.clone(), cx.now, String::new());
+    change(cx, name, cx.put(binding_path(name)).json(rule), Some(&wanted)).await
+}
+
+/// The earlier revision whose number is in this field, if it is still kept.
+pub(super) fn revision<'a>(
+    cx: &Context<'_>,
+    binding: &'a api::Binding,
+    key: &str,
+) -> Option<&'a api::BindingRevision> {
+    binding.earlier.iter().find(|kept| cx.number(key) == Ok(Some(kept.revision)))
+}
+
+/// Whether the binding has changed while its form was open.
+pub(super) fn is_overtaken(cx: &Context<'_>, binding: &api::Binding) -> bool {
+    matches!(cx.number("seen"), Ok(Some(seen)) if seen != binding.current.revision)
 }
 
 #[derive(Template)]
@@ -46,49 +74,33 @@ struct Bind<'a> {
     cx: &'a Context<'a>,
     subject: Subject,
     back: Link,
-    overtaken: Option<Overtaken>,
 }
 
 pub(crate) async fn bind(cx: &Context<'_>) -> Reply {
-    let subject = Subject::read(cx).await?;
-    let name = cx.required("binding").or_else(|_| cx.required("name"));
-    let save = async {
-        let no_exceptions = api::SettingValue::Texts(Vec::new());
-        let mut rule = json!({
-            "pattern": pattern(cx, &subject),
-            "policy": subject.policy.name,
-            "version": subject.version,
-            "settings": subject.settings(cx)?,
-            "mode": cx.required("mode")?,
-            "role": cx.required("role")?,
-            "order": cx.number("order")?,
-            "on_failure": cx.required("on_failure")?,
-            "on_renew": fields::read(cx, "on_renew", "flag")?,
-            "except": fields::read(cx, "except", "texts")?.unwrap_or(no_exceptions),
-        });
-        if let Ok(by) = cx.required("count_by") {
-            rule["count_by"] = by.into();
+    let mut subject = Subject::read(cx).await?;
+    if let Some(rule) = subject.attempt(cx, async { typed(cx, &subject) }).await {
+        if let Some(name) = cx.attempt(save(cx, &rule)).await {
+            return cx.done(link("binding").with("name", name), Notice::Bound);
         }
-        if let Some(on_turn) = fields::read(cx, "on_turn", "flag")? {
-            rule["on_turn"] = json!(on_turn);
-        }
-        change(cx, cx.put(binding_path(name.clone()?)).json(rule)).await
-    };
-    if cx.attempt(save).await.is_some() {
-        return cx.done(link("binding").with("name", name?), Notice::Bound);
+        subject = subject.edited(cx, rule).await?;
     }
-    let overtaken = Overtaken::find(&subject, cx.number("seen")?);
     let back = match &subject.binding {
         Some(binding) => link("binding").with("name", &binding.name),
         None => link("policy").with("name", &subject.policy.name),
     };
-    cx.page(Bind { cx, subject, back, overtaken })
+    cx.page(Bind { cx, subject, back })
 }
 
-/// Spaces around a pasted pattern are dropped, but those of the bound one are part of it.
-pub(super) fn pattern<'a>(cx: &'a Context<'_>, subject: &Subject) -> &'a str {
-    let typed = cx.raw("pattern");
-    if typed == subject.rule().pattern { typed } else { cx.value("pattern") }
+fn typed(cx: &Context<'_>, subject: &Subject) -> Block<api::SetBinding> {
+    let mut rule = subject.typed(cx, subject.settings(cx)?)?;
+    fields::update(cx, "mode", &mut rule.mode)?;
+    fields::update(cx, "role", &mut rule.role)?;
+    fields::update(cx, "on_failure", &mut rule.on_failure)?;
+    fields::update(cx, "on_turn", &mut rule.on_turn)?;
+    fields::update(cx, "count_by", &mut rule.count_by)?;
+    let too_large = |_| Failure::invalid("order", format!("`order` must be at most {}.", u32::MAX));
+    rule.order = cx.number("order")?.unwrap_or(0).try_into().map_err(too_large)?;
+    Ok(rule)
 }
 
 #[derive(Template)]
@@ -115,8 +127,8 @@ pub(crate) async fn mode(cx: &Context<'_>) -> Reply {
     let said = binding.activity.as_ref().map(|did| did.verdicts).unwrap_or_default();
     let mut rule = api::SetBinding::from(binding.current.clone());
     rule.mode = Some(mode);
-    match cx.attempt(change(cx, cx.put(binding_path(name)).json(rule))).await {
-        Some(_) => cx.done(link("binding").with("name", name), Notice::Bound),
+    match cx.attempt(put(cx, name, &rule)).await {
+        Some(()) => cx.done(link("binding").with("name", name), Notice::Bound),
         None => cx.page(Mode { cx, binding, mode, verb, said }),
     }
 }
@@ -127,19 +139,24 @@ struct Rollback<'a> {
     cx: &'a Context<'a>,
     binding: &'a api::Binding,
     target: &'a api::BindingRevision,
+    is_possible: bool,
 }
 
 pub(crate) async fn rollback(cx: &Context<'_>) -> Reply {
     let (name, typed) = (cx.required("name")?, cx.required("revision")?);
-    let number = cx.number("revision")?;
-    let call = cx.post(binding_path(name) + "/rollback").json(json!({"revision": number}));
-    if cx.attempt(change(cx, call)).await.is_some() {
-        return cx.done(link("binding").with("name", name), Notice::RolledBack);
-    }
-    let binding = &cx.get(binding_path(name)).send().await?;
+    cx.number("revision")?;
+    let (binding, policies) = join!(cx.get(binding_path(name)).send(), all_policies(cx));
+    let binding = &binding?;
     let missing =
         || Failure::not_found(format!("The binding `{name}` has no earlier revision {typed}."));
-    cx.page(Rollback { cx, binding, target: revision(binding, number).ok_or_else(missing)? })
+    let target = revision(cx, binding, "revision").ok_or_else(missing)?;
+    let call = cx.post(binding_path(name) + "/rollback").json(json!({"revision": target.revision}));
+    match cx.attempt(change(cx, name, call, Some(target))).await {
+        Some(()) => cx.done(link("binding").with("name", name), Notice::RolledBack),
+        None => {
+            cx.page(Rollback { cx, binding, target, is_possible: !is_deleted(&policies, target) })
+        }
+    }
 }
 
 #[derive(Template)]
@@ -150,9 +167,12 @@ struct Unbind<'a> {
 }
 
 pub(crate) async fn unbind(cx: &Context<'_>) -> Reply {
-    let path = binding_path(cx.required("name")?);
-    match cx.attempt(change(cx, cx.delete(&path))).await {
-        Some(_) => cx.done(link("policies"), Notice::Unbound),
-        None => cx.page(Unbind { cx, binding: cx.get(path).send().await? }),
+    let name = cx.required("name")?;
+    let path = binding_path(name);
+    let deleted = cx.attempt(change(cx, name, cx.delete(&path), None)).await;
+    // A form that is sent twice finds the binding gone.
+    if deleted.is_some() || cx.failure().is_some_and(|failure| failure.status == 404) {
+        return cx.done(link("policies"), Notice::Unbound);
     }
+    cx.page(Unbind { cx, binding: cx.get(path).send().await? })
 }

@@ -30,6 +30,9 @@ pub(super) fn between(old: &BindingRevision, new: &BindingRevision) -> Vec<Diffe
         compare("Role", &|of| Some(of.role.to_string())),
         compare("Order", &|of| Some(of.order.to_string())),
     ];
+    if old.rank.is_some() && new.rank.is_some() {
+        all.push(compare("Rank", &|of| of.rank.map(|rank| rank.to_string())));
+    }
     for key in old.settings.keys().chain(new.settings.keys()).collect::<BTreeSet<_>>() {
         all.push(compare(key, &|of| of.settings.get(key).map(fields::show)));
     }

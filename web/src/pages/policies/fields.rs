@@ -2,6 +2,8 @@
 
 use crate::pages::prelude::*;
 use api::SettingValue::{self, Flag, Int, Text, Texts};
+use leasehold_times::duration;
+use serde::de::DeserializeOwned;
 
 pub(super) fn kind(value: &SettingValue) -> &'static str {
     match value {
@@ -14,6 +16,12 @@ pub(super) fn kind(value: &SettingValue) -> &'static str {
 
 /// A policy describes no labels, so they are made from its keys. The hint names a time's unit.
 pub(super) fn label(key: &str) -> String {
+    // The editor of rules has these two labels.
+    let key = match key {
+        "not_before" => "earliest_time",
+        "max_ttl" => "longest_ttl",
+        other => other,
+    };
     let words = key.strip_suffix("_ms").unwrap_or(key).split(['_', '-']).map(|word| match word {
         "max" => "maximum",
         "min" => "minimum",
@@ -54,15 +62,28 @@ pub(super) fn read(cx: &Context<'_>, name: &str, kind: &str) -> Block<Option<Set
     let (key, text) = (name.strip_prefix("set.").unwrap_or(name), cx.value(name));
     let value = (!text.is_empty()).then(|| parse(key, kind, text)).transpose();
     value.map_err(|form| {
-        Failure::invalid(name, format!("`{key}` must be {form}, not `{text:.64}`."))
+        Failure::invalid(name, format!("`{name}` must be {form}, not `{text:.64}`."))
     })
+}
+
+/// Sets `value` to the word or the flag that is chosen in the field `name`, if the form has that.
+pub(super) fn update<T: DeserializeOwned>(
+    cx: &Context<'_>,
+    name: &str,
+    value: &mut T,
+) -> Block<()> {
+    let Ok(text) = cx.required(name) else { return Ok(()) };
+    let chosen = text.parse::<bool>().map_or_else(|_| json!(text), |flag| json!(flag));
+    let invalid = |_| Failure::invalid(name, format!("`{name}` cannot be `{text:.64}`."));
+    *value = serde_json::from_value(chosen).map_err(invalid)?;
+    Ok(())
 }
 
 fn parse(key: &str, kind: &str, text: &str) -> Result<SettingValue, &'static str> {
     match kind {
         "flag" => text.parse().map(Flag).or(Err("true or false")),
         "int" if key.ends_with("_ms") => {
-            milliseconds(text).map(Int).ok_or("a duration, as a whole number of ms, s, m, h or d")
+            milliseconds(text).map(Int).ok_or("a duration like 500ms, 1.5s or 1m30s")
         }
         "int" => text.parse().map(Int).or(Err("a whole number")),
         "texts" if text.starts_with('[') => {
@@ -76,16 +97,14 @@ fn parse(key: &str, kind: &str, text: &str) -> Result<SettingValue, &'static str
     }
 }
 
+/// A plain number, a duration of the command line, or one as the pages write it: `1 min 30 s`.
 fn milliseconds(text: &str) -> Option<i64> {
-    let (number, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
-    number.trim().parse::<i64>().ok()?.checked_mul(match unit {
-        "" | "ms" => 1,
-        "s" => 1_000,
-        "m" | "min" => 60_000,
-        "h" => 3_600_000,
-        "d" => 86_400_000,
-        _ => return None,
-    })
+    // Without its space, `1 5s` would become 15 s.
+    if text.split(char::is_alphabetic).any(|number| number.trim().contains(' ')) {
+        return None;
+    }
+    let compact = text.replace(' ', "").replace("min", "m");
+    text.parse().ok().or_else(|| duration(&compact).ok()?.as_millis().try_into().ok())
 }
 
 #[cfg(test)]
@@ -112,8 +131,11 @@ mod tests {
 
     #[test]
     fn only_a_time_has_a_unit() {
-        assert_eq!(parse("a_ms", "int", "2 min"), Ok(Int(120_000)));
-        for (key, text) in [("a", "2s"), ("a_ms", "1m30"), ("a_ms", "9223372036854775807s")] {
+        for (text, ms) in [("1.5s", 1_500), ("1m30s", 90_000), ("2 min 1 s", 121_000), ("7", 7)] {
+            assert_eq!(parse("a_ms", "int", text), Ok(Int(ms)), "{text}");
+        }
+        let wrong = ["1m30", "1 5s", "9223372036854775807s"].map(|text| ("a_ms", text));
+        for (key, text) in wrong.into_iter().chain([("a", "2s")]) {
             assert!(parse(key, "int", text).is_err(), "{text}");
         }
     }

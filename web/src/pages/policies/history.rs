@@ -21,6 +21,11 @@ impl History {
         }
     }
 
+    /// The times that the counts cover. They are whole steps, so they can exceed the chosen period.
+    pub(super) fn window(&self) -> &api::Window {
+        &self.0.window
+    }
+
     /// The modes that have verdicts, or else this one.
     pub(super) fn modes(&self, otherwise: &BindingMode) -> Vec<BindingMode> {
         let mut modes = vec![BindingMode::Enforce, BindingMode::Shadow];

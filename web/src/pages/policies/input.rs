@@ -1,7 +1,6 @@
 //! The input of a policy in the test form: read from its fields, and written into them from a denial.
 
 use super::fields;
-use crate::pages::instant;
 use crate::pages::prelude::*;
 use api::SettingValue::{Int, Texts};
 use serde_json::Value;
@@ -33,6 +32,7 @@ pub(super) const ENDINGS: [(&str, &str); 7] = [
 /// The body of a test, without its settings.
 pub(super) fn read(cx: &Context<'_>) -> Block<Value> {
     let ms = |key, default| fields::read(cx, key, "int").map(|ms| ms.unwrap_or(Int(default)));
+    let holders = cx.required("resource_holders").unwrap_or("[]");
     let mut body = json!({
         "request": {
             "operation": cx.required("operation").unwrap_or("acquire"),
@@ -46,7 +46,7 @@ pub(super) fn read(cx: &Context<'_>) -> Block<Value> {
             "metadata": metadata(cx.value("metadata"))?,
             "received_ms": time(cx, "at")?.0,
         },
-        "load": {"resource_holders": parsed::<Value>("holders", cx.required("holders").unwrap_or("[]"))?},
+        "load": {"resource_holders": parsed::<Value>("resource_holders", holders)?},
         "facts": {
             "holding": fields::read(cx, "holding", "texts")?.unwrap_or(Texts(Vec::new())),
             "waited_ms": ms("waited_ms", 0)?,
@@ -83,7 +83,7 @@ pub(super) fn written(
         ("priority", request.priority.to_string()),
         ("metadata", metadata_text(&request.metadata)),
         ("at", cx.zone.pinned(api::Time(request.received_ms))),
-        ("holders", json!(load.resource_holders).to_string()),
+        ("resource_holders", json!(load.resource_holders).to_string()),
         ("holding", fields::show_list(&facts.holding)),
         ("waited_ms", format!("{}ms", facts.waited_ms)),
         ("held_ms", format!("{}ms", facts.held_ms)),
@@ -98,11 +98,15 @@ pub(super) fn written(
     texts
 }
 
-/// An empty field means now.
+/// An empty field means now. A bare clock time is today's, also if that is still to come.
 fn time(cx: &Context<'_>, key: &str) -> Block<api::Time> {
     let Ok(text) = cx.required(key) else { return Ok(cx.now) };
-    let detail = || format!("`{text:.64}` is not a valid time. Write it like 2026-05-04 03:12.");
-    instant::read(text, cx.now, &cx.zone).ok_or_else(|| Failure::invalid(key, detail()))
+    let read = |text: &str| leasehold_times::read(text, cx.now, &cx.zone);
+    let detail = || {
+        format!("`{key}` must be like 22:00, tomorrow 10:00 or 2026-05-04 03:12, not `{text:.64}`.")
+    };
+    let at = read(&format!("today {text}")).or_else(|| read(text));
+    at.ok_or_else(|| Failure::invalid(key, detail()))
 }
 
 fn parsed<T: serde::de::DeserializeOwned>(key: &str, text: &str) -> Block<T> {

@@ -1,6 +1,7 @@
 //! Where in an expression the `cel` policy found a mistake.
 
 /// A mistake, with its line cut into three around the character that it points at.
+#[derive(PartialEq)]
 pub(super) struct Mistake {
     pub(super) sentence: String,
     pub(super) before: String,

@@ -1,11 +1,13 @@
 //! Policies and bindings: the pages that show them, and the reads that their forms share.
 
+mod case;
 mod changes;
 mod diff;
 mod editor;
 mod fields;
 mod history;
 mod input;
+mod merge;
 mod mistakes;
 mod rules;
 mod subject;
@@ -54,7 +56,6 @@ struct PolicyPage<'a> {
     cx: &'a Context<'a>,
     policy: api::Policy,
     bindings: Block<Vec<api::Binding>>,
-    period: Period,
     history: Block<History>,
 }
 
@@ -62,11 +63,11 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
     let name = cx.required("name")?;
     let (policy, mut bindings, history) =
         join!(cx.get(policy_path(name)).send(), all_bindings(cx), History::read(cx, ""));
-    let (period, history) = history?;
+    let (_, history) = history?;
     if let Ok(bindings) = &mut bindings {
         bindings.retain(|binding| binding.current.policy == name);
     }
-    cx.page(PolicyPage { cx, policy: policy?, bindings, period, history })
+    cx.page(PolicyPage { cx, policy: policy?, bindings, history })
 }
 
 #[derive(Template)]
@@ -79,6 +80,9 @@ struct BindingPage<'a> {
     defaults: Vec<api::SettingHelp>,
     /// How to take a newer built-in policy.
     update: Option<String>,
+    /// The policy's newest version, unless the binding has it.
+    newer: Option<u64>,
+    policies: Block<Vec<api::Policy>>,
     period: Period,
     history: Block<History>,
 }
@@ -89,14 +93,34 @@ pub(super) async fn binding(cx: &Context<'_>) -> Reply {
     let binding: api::Binding = binding?;
     let (period, history) = history?;
     let rule = &binding.current;
-    let version = subject::find_version(cx, &rule.policy, Some(rule.version)).await;
+    let (version, policies) =
+        join!(subject::find_version(cx, &rule.policy, Some(rule.version)), all_policies(cx));
     let policy = version.as_ref().ok().map(|(policy, _)| policy);
+    let newest = policy.and_then(|policy| policy.versions.last()).map(|newest| newest.version);
+    let newer = newest.filter(|newest| *newest != rule.version);
     let update =
         policy.and_then(|policy| leasehold_builtin_policies::update_of(policy, rule.version));
     let mut defaults = version.map(|(_, version)| version.about.settings).unwrap_or_default();
     defaults.retain(|setting| !rule.settings.contains_key(&setting.key));
     let rules = rules::Rules::of(rule);
-    cx.page(BindingPage { cx, binding, rules, defaults, update, period, history })
+    cx.page(BindingPage { cx, binding, rules, defaults, update, newer, policies, period, history })
+}
+
+/// Whether the version that a revision has used is known to be deleted.
+fn is_deleted(stored: &Block<Vec<api::Policy>>, rule: &api::BindingRevision) -> bool {
+    let own = stored.iter().flatten().filter(|policy| policy.name == rule.policy);
+    stored.is_ok() && own.flat_map(|policy| &policy.versions).all(|it| it.version != rule.version)
+}
+
+/// A pause is a denial that tells the client when to come back.
+fn is_pause(outcome: &api::PolicyOutcome) -> bool {
+    outcome.verdict == api::Verdict::Deny && outcome.retry_after_ms.is_some()
+}
+
+/// The counts cannot tell a working pause from a wrong rule, but the list of refusals can.
+fn denies_all(did: &api::BindingActivity) -> bool {
+    let mut outcomes = did.refused.iter().filter_map(|row| row.outcome.as_ref());
+    did.verdicts.deny > 0 && did.verdicts.deny == did.verdicts.total() && !outcomes.all(is_pause)
 }
 
 fn verdicts(counts: &api::VerdictCounts) -> [(&'static str, u64); 5] {

@@ -10,7 +10,7 @@ pub(super) const POLICY: &str = "cel";
 const RULES_MAX: usize = 16;
 const KEYS: [&str; 5] = ["rules", "messages", "message_expressions", "not_before", "max_ttl"];
 
-#[derive(Default)]
+#[derive(Default, PartialEq)]
 pub(super) struct Expression {
     pub(super) source: String,
     pub(super) mistakes: Vec<Mistake>,
@@ -23,7 +23,7 @@ impl Expression {
     }
 }
 
-#[derive(Default)]
+#[derive(Default, PartialEq)]
 pub(super) struct Rule {
     pub(super) condition: Expression,
     pub(super) message: String,
@@ -69,7 +69,8 @@ impl Rules {
 
     /// Empty rows are dropped, so that the form numbers the rules as the policy does.
     pub(super) fn typed(cx: &Context<'_>) -> Self {
-        let rows = (1..=RULES_MAX).map(|number| Rule {
+        // Two merged edits can have more rules than the policy takes. None may vanish unseen.
+        let rows = (1..=2 * RULES_MAX).map(|number| Rule {
             condition: Expression::new(cx.value(&format!("rule-{number}"))),
             message: cx.value(&format!("message-{number}")).to_owned(),
             computed: Expression::new(cx.value(&format!("computed-{number}"))),

@@ -1,14 +1,20 @@
 //! The version that a form binds or tries, with the settings that it describes.
 
-use super::{all_policies, binding_path, builtin_policies, fields, policy_path};
+use super::changes::{is_overtaken, revision};
+use super::{all_policies, binding_path, builtin_policies, fields, merge, policy_path};
 use crate::pages::prelude::*;
 
 pub(super) struct Subject {
     /// The binding that fills the form at first.
     pub(super) binding: Option<api::Binding>,
+    /// The binding as it is now or as it was edited, or the defaults of a new one.
+    pub(super) rule: api::SetBinding,
+    /// Whether `rule` has gained somebody else's change. The form then shows it, not what was sent.
+    pub(super) is_merged: bool,
     pub(super) policy: api::Policy,
     pub(super) version: u64,
     pub(super) summary: String,
+    pub(super) is_large: bool,
     /// Each setting, and the text in its field.
     pub(super) fields: Vec<(api::SettingHelp, String)>,
 }
@@ -28,12 +34,29 @@ impl Subject {
         let bound = binding.as_ref().map(|binding| &binding.current);
         let implied = bound.map(|bound| &*bound.policy).or(default);
         let name = cx.required("policy").or_else(|missing| implied.ok_or(missing))?;
-        let bound = bound.filter(|bound| bound.policy == name);
-        let (policy, chosen) =
-            find_version(cx, name, cx.number("version")?.or(bound.map(|b| b.version))).await?;
+        let mut rule: api::SetBinding = bound.cloned().map(Into::into).unwrap_or_default();
+        if rule.policy != name {
+            (rule.policy, rule.version, rule.settings) = (name.into(), None, api::Settings::new());
+        }
+        rule.version = cx.number("switch")?.or(cx.number("version")?).or(rule.version);
+        let mut subject = Self::of(cx, binding, rule).await?;
+        for (setting, text) in &mut subject.fields {
+            *text = cx.value_or(&format!("set.{}", setting.key), &text);
+        }
+        Ok(subject)
+    }
+
+    async fn of(
+        cx: &Context<'_>,
+        binding: Option<api::Binding>,
+        mut rule: api::SetBinding,
+    ) -> Block<Self> {
+        let (policy, chosen) = find_version(cx, &rule.policy, rule.version).await?;
+        let (version, is_large) = (chosen.version, chosen.tier == api::Tier::Large);
+        rule.version = Some(version);
         let api::PolicyAbout { summary, mut settings, .. } = chosen.about;
         // Without a field, saving the form would drop such a setting unseen.
-        for (key, value) in bound.into_iter().flat_map(|bound| &bound.settings) {
+        for (key, value) in &rule.settings {
             if settings.iter().all(|described| described.key != *key) {
                 let (key, kind) = (key.clone(), fields::kind(value).into());
                 let help = "This version does not describe it.".into();
@@ -41,11 +64,79 @@ impl Subject {
             }
         }
         let fields = settings.into_iter().map(|setting| {
-            let stored = bound.and_then(|bound| bound.settings.get(&setting.key)).map(fields::show);
-            let text = cx.value_or(&format!("set.{}", setting.key), stored.unwrap_or_default());
+            let text = rule.settings.get(&setting.key).map(fields::show).unwrap_or_default();
             (setting, text)
         });
-        Ok(Self { fields: fields.collect(), binding, policy, version: chosen.version, summary })
+        let fields = fields.collect();
+        Ok(Self { binding, rule, is_merged: false, policy, version, summary, is_large, fields })
+    }
+
+    /// As [`Context::attempt`], but a version's tab only sends the form to keep what was typed.
+    pub(super) async fn attempt<T>(
+        &self,
+        cx: &Context<'_>,
+        action: impl Future<Output = Block<T>>,
+    ) -> Option<T> {
+        if cx.has_any(&["switch"]) { None } else { cx.attempt(action).await }
+    }
+
+    /// The binding with these settings, and with the fields that say which requests it evaluates.
+    /// Both a trial and a save send this, so that they cannot disagree.
+    pub(super) fn typed(
+        &self,
+        cx: &Context<'_>,
+        settings: api::Settings,
+    ) -> Block<api::SetBinding> {
+        let mut rule = self.rule.clone();
+        // Spaces around a pasted pattern are dropped, but those of the bound one are part of it.
+        if cx.raw("pattern") != rule.pattern {
+            cx.value("pattern").clone_into(&mut rule.pattern);
+        }
+        rule.except = Some(match fields::read(cx, "except", "texts")? {
+            Some(api::SettingValue::Texts(patterns)) => patterns,
+            _ => Vec::new(),
+        });
+        fields::update(cx, "on_renew", &mut rule.on_renew)?;
+        rule.mode = Some(rule.mode.unwrap_or_default());
+        rule.settings = settings;
+        Ok(rule)
+    }
+
+    /// Takes an edit that is not saved, and adds what others have changed since the form was opened.
+    pub(super) async fn edited(self, cx: &Context<'_>, mine: api::SetBinding) -> Block<Self> {
+        let Some(binding) = self.binding.as_ref().filter(|it| is_overtaken(cx, it)) else {
+            return Ok(Self { rule: mine, ..self });
+        };
+        let base = revision(cx, binding, "seen").unwrap_or(&binding.current).clone();
+        let rule = merge::bindings(&base.into(), &mine, &binding.current.clone().into());
+        Ok(Self { is_merged: true, ..Self::of(cx, self.binding, rule).await? })
+    }
+
+    /// The revision that saving may replace. It advances only once the form has the newer changes.
+    pub(super) fn seen(&self, cx: &Context<'_>) -> Option<u64> {
+        let sent = cx.number("seen").ok().flatten().filter(|_| !self.is_merged);
+        self.binding.as_ref().map(|binding| sent.unwrap_or(binding.current.revision))
+    }
+
+    /// A refusal in the words of the form, and not in those of the API or the command line.
+    pub(super) fn reworded(&self, failure: &Failure) -> Failure {
+        let mut failure = failure.clone();
+        let Failure { detail, field, .. } = &mut failure;
+        for (api::SettingHelp { key, .. }, _) in &self.fields {
+            *detail = detail.replace(&format!("`{key}`: "), &format!("“{}”: ", fields::label(key)));
+        }
+        *detail = detail.replace(
+            "bind the policy with --on-renew (`on_renew`)",
+            "choose “Acquires and renewals” under “Applies to”",
+        );
+        // The fields of the test form are those of the API without their group.
+        if let Some(path) = field
+            && let Some(("request" | "load" | "facts", name)) = path.split_once('.')
+        {
+            *detail = detail.replace(&format!("`{path}`"), &format!("`{name}`"));
+            *path = name.to_owned();
+        }
+        failure
     }
 
     /// The settings that were posted. An empty field leaves the policy its default.
@@ -57,15 +148,6 @@ impl Subject {
             }
         }
         Ok(settings)
-    }
-
-    /// The binding as it is now, or the defaults of a new one.
-    pub(super) fn rule(&self) -> api::SetBinding {
-        self.binding.as_ref().map(|binding| binding.current.clone().into()).unwrap_or_default()
-    }
-
-    pub(super) fn is_enforced(&self) -> bool {
-        self.rule().mode == Some(api::BindingMode::Enforce)
     }
 
     pub(super) fn takes_rules(&self) -> bool {

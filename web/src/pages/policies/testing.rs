@@ -1,10 +1,10 @@
 //! Trying a version without effect: on one request, or on the recorded ones.
 
-use super::changes::pattern;
 use super::input::{self, ENDINGS, LOAD};
 use super::subject::Subject;
-use super::{fields, verdicts};
+use super::{case, fields, is_pause, verdicts};
 use crate::pages::prelude::*;
+use serde_json::Value;
 use std::collections::BTreeMap;
 
 const REDACTED: &str = "A part of this request is redacted, so the test may give another verdict.";
@@ -14,6 +14,7 @@ const GONE: &str =
 /// The tone and the word of an answer, or of the lack of one.
 fn label(outcome: &Option<api::PolicyOutcome>) -> (&'static str, &'static str) {
     match outcome.as_ref().map(|outcome| outcome.verdict) {
+        _ if outcome.as_ref().is_some_and(is_pause) => ("info", "Not yet"),
         Some(api::Verdict::Allow) => ("ok", "Allowed"),
         Some(api::Verdict::Adjust) => ("info", "Adjusted"),
         Some(api::Verdict::Deny) => ("bad", "Denied"),
@@ -23,12 +24,18 @@ fn label(outcome: &Option<api::PolicyOutcome>) -> (&'static str, &'static str) {
     }
 }
 
+/// A time in the body of a test.
+fn time_in(posted: &Value, pointer: &str) -> Option<api::Time> {
+    posted.pointer(pointer)?.as_u64().map(api::Time)
+}
+
 #[derive(Template)]
 #[template(path = "policies/test.html")]
 struct Test<'a> {
     cx: &'a Context<'a>,
     subject: Subject,
-    tested: Option<api::PolicyTested>,
+    /// The body that was posted, and its result.
+    tested: Option<(Value, api::PolicyTested)>,
     /// The fields of the denial that the form was opened with.
     filled: BTreeMap<&'static str, String>,
     /// What to know about that denial.
@@ -49,8 +56,9 @@ impl Test<'_> {
     /// Whether one of the rarely used fields is set.
     fn is_expanded(&self) -> bool {
         !self.filled.is_empty()
-            || self.cx.has_any(&["operation", "mode", "at", "priority", "principal", "holders"])
+            || self.cx.has_any(&["operation", "mode", "at", "priority", "principal"])
             || self.cx.has_any(&["holding", "previous", "waited_ms", "held_ms", "permits"])
+            || self.cx.has_any(&["resource_holders"])
             || self.cx.has_any(&LOAD.map(|(key, _)| key))
     }
 }
@@ -60,9 +68,10 @@ pub(crate) async fn test(cx: &Context<'_>) -> Reply {
     let run = async {
         let mut body = input::read(cx)?;
         body["settings"] = json!(subject.settings(cx)?);
-        cx.post(subject.path("test")).json(body).harmless().send().await
+        let result = cx.post(subject.path("test")).json(&body).harmless().send().await?;
+        Ok((body, result))
     };
-    let tested = cx.attempt(run).await;
+    let tested = subject.attempt(cx, run).await;
     let mut kept = subject.binding.iter().flat_map(|binding| &binding.denials);
     let denial = kept.find(|denial| denial.id == cx.value("denial"));
     let caveat = match denial {
@@ -84,21 +93,18 @@ struct Backtest<'a> {
 
 pub(crate) async fn backtest(cx: &Context<'_>) -> Reply {
     let subject = Subject::read(cx).await?;
-    let run = async { replay(cx, &subject, subject.settings(cx)?).await };
-    let report = cx.attempt(run).await;
+    let run = async { replay(cx, &subject, &subject.typed(cx, subject.settings(cx)?)?).await };
+    let report = subject.attempt(cx, run).await;
     cx.page(Backtest { cx, subject, report })
 }
 
-/// Puts the recorded requests that match the form's pattern to a version with these settings.
+/// Puts the recorded requests to the binding that saving `rule` would make.
 pub(super) async fn replay(
     cx: &Context<'_>,
     subject: &Subject,
-    settings: api::Settings,
+    rule: &api::SetBinding,
 ) -> Block<api::Backtested> {
-    let body = api::Backtest {
-        binding: subject.binding.as_ref().map(|binding| binding.name.clone()),
-        pattern: Some(pattern(cx, subject).to_owned()).filter(|typed| !typed.is_empty()),
-        settings: Some(settings),
-    };
+    let mut body = api::Backtest::of(rule, subject.binding.as_ref());
+    body.pattern.take_if(|typed| typed.is_empty());
     cx.post(subject.path("backtest")).json(body).harmless().send().await
 }

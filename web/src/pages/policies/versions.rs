@@ -1,7 +1,7 @@
 //! Uploading and deleting versions of a policy.
 
-use super::policy_path;
 use super::subject::find_version;
+use super::{all_bindings, policy_path};
 use crate::pages::prelude::*;
 
 /// The checks of an upload, in their order. A refusal names only the one that failed.
@@ -12,6 +12,8 @@ const STEPS: [&str; 7] = ["size", "parse", "structure", "component", "compile", 
 struct Upload<'a> {
     cx: &'a Context<'a>,
     uploaded: Option<api::PolicyUploaded>,
+    /// The bindings that have another version of the uploaded policy.
+    behind: Vec<api::Binding>,
     /// The index of the check that failed, and what it found.
     rejected: Option<(usize, &'a str)>,
 }
@@ -27,13 +29,17 @@ pub(crate) async fn upload(cx: &Context<'_>) -> Reply {
             Err(_) => "/v1/policies".to_owned(),
         };
         let call = cx.post(path).pass(&["reason"]);
-        call.bytes("application/wasm", file.bytes.clone()).send().await
+        call.bytes("application/wasm", file.bytes.clone()).send::<api::PolicyUploaded>().await
     };
-    upload_page(cx, cx.attempt(upload).await)
+    let Some(new) = cx.attempt(upload).await else { return upload_page(cx) };
+    let mut behind = all_bindings(cx).await.unwrap_or_default();
+    behind.retain(|it| it.current.policy == new.name && it.current.version != new.version);
+    cx.page(Upload { cx, uploaded: Some(new), behind, rejected: None })
 }
 
-pub(crate) fn upload_page(cx: &Context<'_>, uploaded: Option<api::PolicyUploaded>) -> Reply {
-    cx.page(Upload { cx, uploaded, rejected: cx.failure().and_then(failed_check) })
+pub(crate) fn upload_page(cx: &Context<'_>) -> Reply {
+    let rejected = cx.failure().and_then(failed_check);
+    cx.page(Upload { cx, uploaded: None, behind: Vec::new(), rejected })
 }
 
 fn failed_check(failure: &Failure) -> Option<(usize, &str)> {
@@ -54,7 +60,13 @@ struct Delete<'a> {
 pub(crate) async fn delete(cx: &Context<'_>) -> Reply {
     let name = cx.required("name")?;
     cx.required("version")?;
-    let (policy, version) = find_version(cx, name, cx.number("version")?).await?;
+    let (policy, version) = match find_version(cx, name, cx.number("version")?).await {
+        // A form that is sent twice finds the version gone.
+        Err(Failure { status: 404, .. }) if cx.is_post() => {
+            return cx.done(link("policies"), Notice::Deleted);
+        }
+        found => found?,
+    };
     let delete = async {
         let call = cx.delete(format!("{}/versions/{}", policy_path(name), version.version));
         call.query("reason", cx.required("reason")?).send::<api::PolicyDeleted>().await

@@ -1,0 +1,81 @@
+//! Joins two edits of one revision of a binding, so that saving the later edit keeps the earlier.
+
+use super::rules::{POLICY, Rules};
+use leasehold_wire::api::SetBinding;
+use serde_json::{Value, json};
+
+/// Where both have changed a single value, `mine` wins.
+pub(super) fn bindings(base: &SetBinding, mine: &SetBinding, theirs: &SetBinding) -> SetBinding {
+    let merged = serde_json::from_value(value(&json!(base), &json!(mine), &json!(theirs)));
+    let mut merged: SetBinding = merged.unwrap_or_else(|_| mine.clone());
+    if merged.policy == POLICY {
+        // Rules and messages are separate lists. Merged one by one, they would get out of step.
+        let [base, mine, theirs] = [base, mine, theirs].map(|it| Rules::stored(&it.settings).list);
+        let rules = Rules { list: list(&base, mine, theirs), ..Rules::stored(&merged.settings) };
+        merged.settings = rules.applied_to(merged.settings.clone()).unwrap_or(merged.settings);
+    }
+    merged
+}
+
+/// `null` stands for an absent field.
+fn value(base: &Value, mine: &Value, theirs: &Value) -> Value {
+    let items = |of: &Value| of.as_array().cloned().unwrap_or_default();
+    if mine == base {
+        theirs.clone()
+    } else if mine.is_object() || theirs.is_object() {
+        let keys = [mine, theirs].into_iter().filter_map(Value::as_object).flat_map(|it| it.keys());
+        let fields = keys.map(|key| (key, value(&base[key], &mine[key], &theirs[key])));
+        fields.filter(|(_, field)| !field.is_null()).collect()
+    } else if mine.is_array() && theirs.is_array() {
+        list(&items(base), items(mine), items(theirs)).into()
+    } else {
+        mine.clone()
+    }
+}
+
+/// Keeps what either has added, and drops what either has removed.
+fn list<T: PartialEq>(base: &[T], mine: Vec<T>, mut theirs: Vec<T>) -> Vec<T> {
+    if theirs == base {
+        return mine;
+    }
+    theirs.retain(|item| mine.contains(item) || !base.contains(item));
+    for (at, item) in mine.into_iter().enumerate() {
+        if !base.contains(&item) && !theirs.contains(&item) {
+            theirs.insert(at.min(theirs.len()), item);
+        }
+    }
+    theirs
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn merged(policy: &str, settings: [Value; 3]) -> Value {
+        let [base, mine, theirs] = settings.map(|settings| {
+            let binding = json!({"pattern": "**", "policy": policy, "settings": settings});
+            serde_json::from_value(binding).expect("a binding")
+        });
+        json!(bindings(&base, &mine, &theirs).settings)
+    }
+
+    #[test]
+    fn both_edits_of_the_settings_are_kept() {
+        let base = json!({"a": 1, "b": 1, "c": 1, "both": 1, "list": ["x", "y", "z"]});
+        let mine = json!({"a": 2, "b": 1, "c": 1, "both": 2, "list": ["mine", "y", "z"]});
+        let theirs = json!({"a": 1, "b": 3, "d": 3, "both": 3, "list": ["x", "y", "theirs"]});
+        let all = json!({"a": 2, "b": 3, "d": 3, "both": 2, "list": ["mine", "y", "theirs"]});
+        assert_eq!(merged("own", [base, mine, theirs]), all);
+        let cleared = [json!({"a": 1}), json!({}), json!({"a": 1, "b": 3})];
+        assert_eq!(merged("own", cleared), json!({"b": 3}));
+    }
+
+    #[test]
+    fn a_message_stays_with_its_rule() {
+        let base = json!({"rules": ["a", "b"]});
+        let mine = json!({"rules": ["b", "mine"], "messages": ["", "Mine"]});
+        let theirs = json!({"rules": ["a", "b", "theirs"], "messages": ["", "", "Theirs"]});
+        let all = json!({"rules": ["b", "mine", "theirs"], "messages": ["", "Mine", "Theirs"]});
+        assert_eq!(merged(POLICY, [base, mine, theirs]), all);
+    }
+}

@@ -1,0 +1,296 @@
+//! The forms of policies and bindings: trials, conflicts, versions, and forms that are sent twice.
+
+use super::fake::{Visit, answer, form, get, multipart, problem, sample, unescape, visit};
+use crate::{Request, Response};
+use leasehold_wire::api::{Backtested, Code, Problem, Time};
+use serde_json::{Value, json};
+
+/// A revision of a binding of `cel@2`, with these changes.
+fn revision(number: u64, changes: &Value) -> Value {
+    let mut revision = json!({
+        "revision": number, "pattern": "pay/**", "policy": "cel", "version": 2,
+        "settings": {"rules": ["a"]}, "order": 0, "role": "validation", "on_failure": "closed",
+        "mode": "shadow", "on_renew": false, "changed_at": Time(0), "changed_by": "ana",
+    });
+    for (key, value) in changes.as_object().expect("an object") {
+        revision[key] = value.clone();
+    }
+    revision
+}
+
+/// The binding `pay`, whose revision 2 has made these changes.
+fn binding(changes: &Value) -> Value {
+    let mut binding = revision(2, changes);
+    binding["name"] = json!("pay");
+    binding["earlier"] = json!([revision(1, &json!({}))]);
+    binding
+}
+
+/// Has the binding and the versions 2 and 3 of `cel`. It answers a trial or an upload with `result`,
+/// and takes only a change of revision 2.
+fn api(binding: Value, result: Value) -> impl Fn(&Request) -> Response {
+    move |call| {
+        let is_current = call.headers.contains(&("if-match".into(), "\"2\"".into()));
+        let sampled = || serde_json::from_slice(&sample(call, "cel", 0).body).expect("JSON");
+        match (&*call.method, &*call.path) {
+            ("GET", "/v1/bindings/pay") => answer(&binding),
+            ("GET", "/v1/bindings") => answer(&json!({"items": [binding]})),
+            ("GET", "/v1/policies") => {
+                let mut page: Value = sampled();
+                let versions = [2, 3].map(|number| {
+                    let mut version = page["items"][0]["versions"][0].clone();
+                    version["version"] = json!(number);
+                    version["tier"] = json!("standard");
+                    version["about"]["settings"] = json!([
+                        {"key": "rules", "kind": "texts", "required": false, "help": ""},
+                        {"key": "max_wait_ms", "kind": "int", "required": false, "help": ""},
+                    ]);
+                    version
+                });
+                page["items"] = json!([{"name": "cel", "versions": versions}]);
+                answer(&page)
+            }
+            ("GET", "/v1/verdicts") => {
+                let mut verdicts: Value = sampled();
+                verdicts["window"]["from"] = json!("2026-05-04T02:10:00.000Z");
+                verdicts["window"]["to"] = json!("2026-05-04T02:11:00.000Z");
+                answer(&verdicts)
+            }
+            ("GET", _) => sample(call, "cel", 0),
+            (_, path) if path.starts_with("/v1/policies") => {
+                let status = result["status"].as_u64().map_or(200, |status| status as u16);
+                Response { status, ..answer(&result) }
+            }
+            _ if is_current => answer(&binding),
+            _ => problem(412, Code::PreconditionFailed),
+        }
+    }
+}
+
+fn sent(page: &Visit) -> Value {
+    assert_eq!(page.writes().len(), 1);
+    serde_json::from_slice(&page.writes()[0].body).expect("JSON")
+}
+
+/// What a reader sees, with single spaces.
+fn words(html: &str) -> String {
+    let texts = html.split('<').map(|part| part.split_once('>').map_or(part, |(_, text)| text));
+    unescape(&texts.collect::<String>()).split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+fn assert_says(page: &Visit, phrase: &str) {
+    let said = words(&page.body);
+    assert!(said.contains(phrase), "no `{phrase}` in {said}");
+}
+
+fn test_form(fields: &[(&str, &str)], result: Value) -> Visit {
+    let fields = [fields, &[("resource", "pay/1"), ("set.rules", "b")]].concat();
+    visit(form("test?binding=pay", &fields), api(binding(&json!({})), result))
+}
+
+fn tested(outcome: &Value) -> Value {
+    json!({"outcome": outcome, "fuel": 1, "took_us": 1})
+}
+
+#[test]
+fn verdicts_name_the_times_that_were_counted() {
+    let period = "from=2026-05-04 02:10:20.000 UTC&to=2026-05-04 02:10:30.000 UTC";
+    for page in ["binding?name=pay&", "policy?name=cel&", "policies?"] {
+        let page = visit(get(format!("{page}{period}")), api(binding(&json!({})), Value::Null));
+        assert_says(&page, "Counted from 02:10:00 to 02:11:00 UTC");
+    }
+}
+
+#[test]
+fn the_printed_case_is_the_posted_request_with_its_outcome() {
+    let outcome =
+        json!({"verdict": "deny", "code": "rule_1_error", "reason": "No", "notes": ["n"]});
+    let page = test_form(&[("client_id", " a  <b>\u{202e}\u{e0001}")], tested(&outcome));
+    let (_, rest) = page.body.split_once("<pre id=\"case\">").expect("a case");
+    let (printed, _) = rest.split_once("</pre>").expect("its end");
+    let mut expected = sent(&page);
+    expected["name"] = json!("acquire of pay/1 by  a  <b>\u{202e}\u{e0001}");
+    expected["expect"] = json!({"verdict": "deny", "code": "rule_1_error"});
+    assert_eq!(expected["settings"], json!({"rules": ["b"]}));
+    assert_eq!(serde_json::from_str::<Value>(&unescape(printed)).ok(), Some(json!([expected])));
+    assert_says(&page, "pull cel@2 cel-2.wasm leasehold policy test cel-2.wasm --cases cases.json");
+}
+
+#[test]
+fn a_test_is_for_today_unless_it_says_otherwise_and_shows_its_times() {
+    for (typed, time) in [
+        ("22:00", "2026-05-04 22:00:00"),
+        ("1 am", "2026-05-04 01:00:00"),
+        ("tomorrow 10:00", "2026-05-05 10:00:00"),
+        ("yesterday 22:00", "2026-05-03 22:00:00"),
+        ("10 min ago", "2026-05-04 02:50:00"),
+    ] {
+        let fields = [("at", typed), ("previous", "released"), ("ended", typed)];
+        let page = test_form(&fields, tested(&json!({"verdict": "allow"})));
+        assert_eq!(
+            sent(&page)["request"]["received_ms"],
+            Time::read(&format!("{time}Z")).expect("a time").0
+        );
+        assert_says(&page, &format!("Asked at {time} UTC. The previous grant ended at {time}."));
+    }
+}
+
+#[test]
+fn an_error_names_the_label() {
+    assert_says(&test_form(&[("ttl_ms", "soon")], Value::Null), "“TTL” must be a duration");
+    assert_says(&test_form(&[("set.max_wait_ms", "x")], Value::Null), "“Maximum wait” must be");
+    let mut wrong =
+        json!(Problem::new(400, Code::InvalidRequest, "`request.priority` is too high"));
+    wrong["field"] = json!("request.priority");
+    assert_says(&test_form(&[], wrong), "“Priority” is too high");
+    let refused = Problem::new(422, Code::InvalidPolicy, "it refuses: `max_wait_ms`: is too long");
+    assert_says(&test_form(&[], json!(refused)), "“Maximum wait”: is too long");
+}
+
+#[test]
+fn a_trial_has_what_a_save_would_send() {
+    let stored = binding(&json!({"on_renew": true, "except": ["pay/old/**"]}));
+    let api = api(stored, json!(Backtested::default()));
+    assert!(visit(get("rules?binding=pay"), &api).body.contains(r#"value="pay/old/**""#));
+    let typed = [
+        ("seen", "2"),
+        ("pattern", "pay/**"),
+        ("except", "pay/test/**"),
+        ("on_renew", "false"),
+        ("rule-1", "b"),
+        ("set.rules", "b"),
+        ("reason", "why"),
+    ];
+    for (trial, save) in [("rules?check=1&", "rules?"), ("backtest?", "bind?")] {
+        let [tried, saved] = [trial, save]
+            .map(|page| sent(&visit(form(&format!("{page}binding=pay"), &typed), &api)));
+        assert_eq!(json!([saved["on_renew"], saved["except"]]), json!([false, ["pay/test/**"]]));
+        for key in ["pattern", "except", "on_renew", "settings"] {
+            assert_eq!(tried[key], saved[key], "{trial} {key}");
+        }
+    }
+}
+
+#[test]
+fn a_conflict_shows_the_other_change_and_keeps_it() {
+    let theirs =
+        json!({"mode": "enforce", "pattern": "pay/eu/**", "settings": {"rules": ["a", "c"]}});
+    let api = api(binding(&theirs), json!(Backtested::default()));
+    let mine = [
+        ("seen", "1"),
+        ("pattern", "pay/**"),
+        ("mode", "shadow"),
+        ("except", "pay/eu/test/**"),
+        ("rule-1", "b"),
+        ("set.rules", "b"),
+        ("reason", "my reason"),
+    ];
+    for (address, kept) in [
+        ("bind?", [r#"value="b, c""#, r#"value="enforce" selected"#]),
+        ("rules?", [">c</textarea>", "Save and enforce"]),
+        ("rules?check=1&", [">c</textarea>", ">b</textarea>"]),
+    ] {
+        let page = visit(form(&format!("{address}binding=pay"), &mine), &api);
+        assert_says(
+            &page,
+            "ana changed the binding while this form was open Mode shadow → enforce",
+        );
+        let values =
+            ["pay/eu/**", "pay/eu/test/**", "my reason"].map(|it| format!("value=\"{it}\""));
+        for part in values.iter().map(String::as_str).chain(kept).chain([r#""seen" value="2""#]) {
+            assert!(page.body.contains(part), "{address}: no {part}");
+        }
+    }
+    let page = visit(form("mode?name=pay&mode=off", &[("seen", "1"), ("reason", "why")]), &api);
+    assert_says(&page, "Nothing was saved Somebody changed the binding");
+    assert_says(&page, "Pattern pay/** → pay/eu/**");
+
+    // This form could not be merged, so it must still not replace revision 2.
+    let page = visit(form("bind?binding=pay&order=x", &mine), &api);
+    assert!(page.status == 400 && page.body.contains(r#""seen" value="1""#));
+}
+
+#[test]
+fn a_form_that_is_sent_twice_ends_as_the_first_time() {
+    let api = api(binding(&json!({})), Value::Null);
+    let same = [("pattern", "pay/**"), ("rule-1", "a"), ("set.rules", "a"), ("reason", "why")];
+    for address in [
+        "bind?binding=pay&seen=1",
+        "rules?binding=pay&seen=1",
+        "rules?name=pay&version=2",
+        "mode?name=pay&mode=shadow&seen=1",
+        "rollback?name=pay&revision=1&seen=1",
+        "delete-policy?name=cel&version=1",
+    ] {
+        assert!(
+            visit(form(address, &same), &api).header("location").contains("done="),
+            "{address}"
+        );
+    }
+    assert_says(&visit(form("rules?name=pay&version=3", &same), &api), "pay exists already");
+    let gone = visit(form("unbind?name=pay&seen=2", &same), |_| problem(404, Code::NotFound));
+    assert_eq!(gone.header("location"), "policies?done=unbound");
+}
+
+#[test]
+fn a_newer_version_is_offered_and_its_tab_keeps_what_was_typed() {
+    let about = json!({"name": "cel", "version": "1", "summary": "", "settings": []});
+    let uploaded = json!({
+        "name": "cel", "version": 3, "created": true, "sha256": "", "bytes": 1, "tier": "standard",
+        "about": about, "checks": [],
+    });
+    let api = api(binding(&json!({})), uploaded);
+    for request in [multipart("upload", &[], b"\0asm"), get("binding?name=pay")] {
+        assert!(visit(request, &api).links().any(|link| link == "bind?binding=pay&version=3"));
+    }
+    let typed = [("version", "2"), ("switch", "3"), ("rule-1", "mine"), ("set.rules", "mine")];
+    for name in ["bind", "rules", "test", "backtest"] {
+        let page = visit(form(&format!("{name}?binding=pay"), &typed), &api);
+        assert!(page.status == 200 && page.writes().is_empty(), "{name}");
+        assert!(page.body.contains("mine") && page.body.contains(r#""version" value="3""#));
+    }
+}
+
+#[test]
+fn no_rollback_to_a_deleted_version_is_offered() {
+    for (version, is_offered) in [(1, false), (2, true)] {
+        let mut stored = binding(&json!({}));
+        stored["earlier"][0]["version"] = json!(version);
+        let api = api(stored, Value::Null);
+        let shows = |page, part| visit(get(page), &api).body.contains(part);
+        assert_eq!(shows("binding?name=pay", "Roll back to 1"), is_offered);
+        assert_eq!(shows("rollback?name=pay&revision=1", "Roll back</button>"), is_offered);
+    }
+}
+
+/// The page of a binding that has denied its only request.
+fn denied(outcome: &Value) -> Visit {
+    let mut stored = binding(&json!({"mode": "enforce"}));
+    let row =
+        json!({"at": Time(0), "count": 1, "resource": "a", "client_id": "b", "outcome": outcome});
+    let verdicts = json!({"allow": 0, "deny": 1, "adjust": 0, "shed": 0, "failed": 0});
+    stored["activity"] = json!({"verdicts": verdicts, "state": "ready", "refused": [row]});
+    stored["denials"] = json!([{
+        "id": "1", "revision": 2, "at": Time(0), "occasion": "arrival", "load": {}, "facts": {},
+        "request": {"resource": "a", "metadata": {"note": "é".repeat(200)}},
+        "redacted": false, "outcome": outcome,
+    }]);
+    visit(get("binding?name=pay"), api(stored, Value::Null))
+}
+
+#[test]
+fn a_denial_says_why_it_has_no_reason_and_cuts_long_metadata() {
+    let page = denied(&json!({"verdict": "deny", "code": "rule_1"}));
+    assert_says(&page, "rule_1: the reason is hidden");
+    assert_says(&page, "It has denied every request");
+    assert_eq!(page.body.matches(&"é".repeat(200)).count(), 1, "only the input has all of it");
+}
+
+#[test]
+fn a_pause_is_no_failure() {
+    let pause = json!({"verdict": "deny", "code": "leasehold:not_yet", "retry_after_ms": 3_000, "reason": "soon"});
+    let page = denied(&pause);
+    assert_says(&page, "Paused. Retry after 3 s: soon");
+    assert!(!page.body.contains("denied every request"));
+    assert_says(&test_form(&[], tested(&pause)), "Not yet Paused.");
+}
