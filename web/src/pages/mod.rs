@@ -263,8 +263,6 @@ pub(crate) async fn serve(request: &Request, api: &dyn Api) -> Response {
             ));
         }
         cx.input = Input::read(request).await?;
-        // No index has the outcome or a prefix, so each update could read the whole history.
-        cx.live &= route.name != "history" || !cx.has_any(&["how", "prefix"]);
         if let Some(pinned) = period::FIELDS.pinned(&cx).filter(|_link| route.kind == Kind::View) {
             return Ok(Response::redirect(pinned));
         }
