@@ -39,6 +39,7 @@ mod notices;
 mod operators;
 mod outages;
 mod overload;
+mod paging;
 mod policies;
 mod policy_cli;
 mod policy_judging;
