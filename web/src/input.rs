@@ -78,9 +78,10 @@ impl Input {
         self.find(key).unwrap_or_default()
     }
 
-    /// The field without what pasting adds around it, unless it is one of [`NAMES`].
+    /// The field without what pasting adds around it, unless it is one of [`NAMES`] or the cursor.
+    /// A cursor may end in a name, so a trimmed one would repeat rows.
     pub(crate) fn value(&self, key: &str) -> &str {
-        if NAMES.contains(&key) { self.raw(key) } else { trim(self.raw(key)) }
+        if NAMES.contains(&key) || key == "cursor" { self.raw(key) } else { trim(self.raw(key)) }
     }
 
     /// A field that was emptied stays empty: only an absent one has the default.

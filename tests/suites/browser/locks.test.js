@@ -120,7 +120,7 @@ test("the history answers for an instant, to the millisecond", async (t) => {
 
   /** @type {[Record<string, string>, RegExp][]} */
   const questions = [
-    [{ resource, at: before }, /Nobody held past.*next minute.*night-job/s],
+    [{ resource, at: before }, /Nobody held past.*Granted (in the following|later in).*night-job/s],
     [{ resource: "psat", at: before }, /check the name/],
     [{ resource, at: "5 h ago" }, /before the first record/],
     [{ how: "expired" }, /night-job/],
@@ -314,8 +314,8 @@ test("the history filters by prefix, shows whole names, and strikes out no row u
   await submit(page, "Prefix", "shop/");
   const names = page.locator("#grants tbody a.name");
   assert.deepEqual(await names.allTextContents(), ["shop/2", "shop/1"]);
+  await updates(page);
 
-  // A search by prefix does not update.
   await page.goto(node.ui("history", { client_id: pod, limit: "2" }));
   const holder = page.locator("#grants td", { hasText: pod }).first();
   assert(await holder.evaluate((cell) => cell.scrollWidth <= cell.clientWidth), "the name is cut");

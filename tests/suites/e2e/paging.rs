@@ -57,8 +57,9 @@ fn assert_pages(client: &mut Client, [page, kind, list, key]: [&str; 4], filter:
         let rows = rows(client, &address, kind);
         assert_eq!(rows.len(), items.len(), "{address}");
         for (row, item) in rows.iter().zip(&items) {
-            let name = item[key].as_str().map_or_else(|| item[key].to_string(), encode);
-            assert!(row.contains(&name), "{address}: no {name} in {row}");
+            let name = item[key].as_str().map_or_else(|| item[key].to_string(), str::to_owned);
+            let is_shown = row.contains(&name) || row.contains(&encode(&name));
+            assert!(is_shown, "{address}: no {name} in {row}");
         }
     }
 }
@@ -157,13 +158,11 @@ fn next_gives_each_domain_and_audit_record_once() {
     let server = server();
     let mut client = server.client();
     for name in ODD {
-        let (path, body) =
-            (format!("/v1/domains?domain={}", encode(name)), json!({"queue_max": 9}));
-        let headers = [("content-type", "application/json")];
-        client.call("PUT", &path, &headers, body.to_string().as_bytes()).ok();
+        let path = format!("/v1/domains?domain={}", encode(name));
+        client.call("PUT", &path, &[("If-None-Match", "*")], br#"{"share":4}"#).ok();
     }
     assert_pages(&mut client, ["domains", "settings", "domains", "domain"], "");
-    assert_pages(&mut client, ["audit", "record", "audit", "principal"], "");
+    assert_pages(&mut client, ["audit", "record", "audit", "happened_at"], "");
 }
 
 #[test]

@@ -10,7 +10,9 @@ use api::{EndedHow, GrantRecord, Page, Time};
 
 const NAMES: &[&str] = &["resource", "prefix", "client_id"];
 const TIMES: Fields = Fields { start: "at", end: "until" };
-/// People mean a minute by `03:12`, and many grants last less than that.
+/// People mean a minute by `03:12`, and a second by `03:12:07`. Many grants begin or end within that.
+const UNITS: [(u64, &str); 2] = [(60_000, "minute"), (1_000, "second")];
+/// The grants that began this soon after an instant are listed too.
 const NEARBY_MS: u64 = 60_000;
 const NEARBY_READ: usize = 1_000;
 const NEARBY_SHOWN: usize = 50;
@@ -22,6 +24,8 @@ struct History<'a> {
     /// The instant that was asked about. A period has none.
     at: Option<Time>,
     token: Option<u64>,
+    /// Whether the token has no record although the history has never dropped a grant.
+    is_skipped: bool,
     grants: Block<List<GrantRecord<'a>>>,
     /// The client that caused most of the token's wait.
     blocker: Option<String>,
@@ -50,8 +54,21 @@ pub(super) async fn list(cx: &Context<'_>) -> Reply {
         Ok([grant]) if token.is_some() && grant.waited_ms() > 0 => blocker_of(cx, grant).await,
         _ => None,
     };
-    let mut page =
-        History { cx, at, token, grants, blocker, nearby: None, known: true, too_early: false };
+    // The API refuses a search for the year 1970 once the history has dropped a grant.
+    let is_skipped = token.is_some()
+        && grants.as_ref().is_err_and(Failure::is_forgotten)
+        && finds_none(cx.get("/v1/grants").query("to", Time(0))).await;
+    let mut page = History {
+        cx,
+        at,
+        token,
+        is_skipped,
+        grants,
+        blocker,
+        nearby: None,
+        known: true,
+        too_early: false,
+    };
     let (Some(end), None, Ok(found)) = (at.or(until), token, &page.grants) else {
         return cx.page(page);
     };
@@ -62,7 +79,7 @@ pub(super) async fn list(cx: &Context<'_>) -> Reply {
         (page.too_early, page.known) = (earlier, !any);
     }
     let Some(at) = at else { return cx.page(page) };
-    if cx.has_any(NAMES) {
+    if cx.has_any(NAMES) || page.unit() == Some("minute") {
         let minute = named.query("from", at).query("to", Time(at.0 + NEARBY_MS - 1));
         let minute: Block<Page<'_, GrantRecord<'_>>> =
             minute.query("limit", NEARBY_READ).send().await;
@@ -131,6 +148,30 @@ impl History<'_> {
         self.cx.here().with("until", end.unwrap_or_default())
     }
 
+    /// The minute or second that begins at `at`: its end, and its name.
+    fn span(&self) -> Option<(Time, &'static str)> {
+        let at = self.at?.0;
+        let (ms, unit) = UNITS.into_iter().find(|(ms, _)| at.is_multiple_of(*ms))?;
+        Some((Time(at + ms), unit))
+    }
+
+    fn unit(&self) -> Option<&'static str> {
+        self.span().map(|(_, unit)| unit)
+    }
+
+    fn nearby_heading(&self) -> &'static str {
+        match self.unit() {
+            Some("minute") => "Granted later in that minute",
+            _ => "Granted in the following 60 s",
+        }
+    }
+
+    /// Whether the grant began or ended within the minute or second that was asked about.
+    fn is_partial(&self, grant: &GrantRecord<'_>) -> bool {
+        let is_within = |time| self.at < time && time < self.span().map(|(end, _)| end);
+        is_within(Some(grant.granted_at)) || is_within(grant.ended_at)
+    }
+
     /// The verdict on a token, its tone, and the reason.
     fn verdict(&self, grant: &GrantRecord<'_>) -> (&'static str, &'static str, &'static str) {
         let differs = |key, name: &str| !["", name].contains(&self.cx.value(key));
@@ -143,6 +184,11 @@ impl History<'_> {
                 "may have been valid",
                 "warn",
                 "The grant is from a restored state, so it may have ended earlier than recorded.",
+            ),
+            _ if self.is_partial(grant) => (
+                "was valid for a part of that time",
+                "warn",
+                "The grant began or ended within it. The exact times are below.",
             ),
             (Some(true), _) => ("was valid", "ok", ""),
             (Some(false), _) if self.at < Some(grant.granted_at) => {

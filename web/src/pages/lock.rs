@@ -46,12 +46,17 @@ impl Lock<'_> {
         Timeline::of(self.cx, &sources).to_string()
     }
 
-    /// This page for the part of the period before the oldest of these grants.
+    /// The history of the lock, in the chosen period if the history still covers that.
+    ///
+    /// Only the history pages by the API's cursor. Paging by time would never get past the grants of
+    /// one millisecond, or those that are still held.
     fn older(&self, grants: &Grants<'_>) -> Link {
+        let history = link("history").with("resource", self.resource);
+        if !self.is_chosen || grants.is_thinned {
+            return history;
+        }
         let (from, to) = self.period.times(self.cx.now);
-        let oldest = grants.items.last().map_or(to, |grant| grant.granted_at.max(from));
-        let [from, to] = [from, oldest].map(|time| self.cx.zone.pinned(time));
-        self.cx.timeless().with("from", from).with("to", to)
+        history.with("at", self.cx.zone.pinned(from)).with("until", self.cx.zone.pinned(to))
     }
 
     fn is_election(&self) -> bool {
@@ -109,10 +114,7 @@ async fn waits_of<'a>(cx: &Context<'_>, client: &str) -> Vec<api::LockSummary<'a
     let page: Block<api::Page<'_, api::LockSummary<'_>>> =
         call.query("limit", WAITS_SEARCHED).send().await;
     let mut locks = page.map(|page| page.items).unwrap_or_default();
-    locks.retain(|it| {
-        it.holders_total == it.holders.len()
-            && it.holders.iter().all(|holder| holder.client_id != client)
-    });
+    locks.retain(|it| it.holders.iter().all(|holder| holder.client_id != client));
     locks
 }
 

@@ -19,6 +19,32 @@ struct Locks<'a> {
 }
 
 impl Locks<'_> {
+    /// The choices of "Sort by". They must include each order of a column's head, or the form would
+    /// drop that order.
+    fn orders(&self) -> Vec<(&'static str, &'static str)> {
+        let mut orders = vec![
+            ("", self.order),
+            ("name", "Name"),
+            ("waiting", "Oldest waiter"),
+            ("waiters", "Most waiters"),
+            ("oldest", "Longest held"),
+            ("newest", "Newest"),
+        ];
+        orders.dedup_by_key(|(_, label)| *label);
+        orders
+    }
+
+    /// The history with this page's filters. It has no field for a domain, so that becomes a prefix,
+    /// except for the default domain, whose names have none.
+    fn history(&self) -> Link {
+        let prefix = match (self.cx.value("prefix"), self.cx.value("domain")) {
+            (prefix, "" | "default") => prefix.to_owned(),
+            (prefix, _) if prefix.contains('/') => prefix.to_owned(),
+            (_, domain) => format!("{domain}/"),
+        };
+        link("history").with("prefix", prefix).with("client_id", self.cx.value("client_id"))
+    }
+
     fn concern_about(&self, lock: &api::LockSummary<'_>) -> Option<&str> {
         let is_about =
             |it: &&api::Concern<'_>| it.about.resource.as_deref() == Some(&lock.resource);
@@ -33,7 +59,8 @@ pub(super) async fn list(cx: &Context<'_>) -> Reply {
         cx.get("/v1/attention").send_hurried::<api::Attention<'_>>(),
     );
     let concerns = attention.map(|attention| attention.items).unwrap_or_default();
-    let order = if cx.has_any(&["client_id"]) { "Unsorted" } else { "Name" };
+    let is_by_name = cx.has_any(&["search"]) || !cx.has_any(&["client_id"]);
+    let order = if is_by_name { "Name" } else { "Unsorted" };
     cx.page(Locks { cx, locks, concerns, order, filtered: cx.has_any(FILTERS) })
 }
 

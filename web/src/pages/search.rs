@@ -3,8 +3,10 @@
 use super::entries::{REFUSALS, Told};
 use super::grants::Grant;
 use super::prelude::*;
+use crate::call::Call;
 use crate::message::Response;
 use api::{GrantRecord, Page};
+use serde::de::IgnoredAny;
 
 const SHOWN: usize = 10;
 /// The API searches the names of ended grants. For live ones and for a part of a token, the page
@@ -16,6 +18,7 @@ const GRANTS_SEARCHED: usize = 1_000;
 struct Search<'a> {
     cx: &'a Context<'a>,
     text: &'a str,
+    exact: Vec<Exact<'a>>,
     locks: Block<Page<'a, api::LockSummary<'a>>>,
     clients: Block<Page<'a, api::ClientSummary<'a>>>,
     names: Block<api::GrantMatches<'a>>,
@@ -24,8 +27,24 @@ struct Search<'a> {
     journal: Block<api::Journal>,
 }
 
+/// What has exactly the typed name: its kind, that name, and its page.
+type Exact<'a> = (&'static str, &'a str, Link);
+
 pub(super) async fn page(cx: &Context<'_>) -> Reply {
     let text = cx.value("q");
+    // `a` and `a ` are two locks. Spaces count as a slip of pasting only if no name has them.
+    let mut exact = named(cx, cx.raw("q")).await;
+    if exact.is_empty() && cx.raw("q") != text {
+        exact = named(cx, text).await;
+    }
+    if let Ok(Some(token)) = cx.number("q")
+        && finds_any(cx.get("/v1/grants").query("token", token)).await
+    {
+        exact.push(("Token", text, link("history").with("token", token)));
+    }
+    if let ([(_, _, page)], "open") = (exact.as_slice(), cx.value("exact")) {
+        return Ok(Response::redirect(page.clone()));
+    }
     let search = |path| cx.get(path).query("search", text).query("limit", SHOWN);
     let refused = search("/v1/journal").query("window_ms", api::Journal::KEPT_MS);
     let (locks, clients, names, mut grants, journal) = join!(
@@ -41,35 +60,41 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
         }
     }
     let journal = journal.map(api::Journal::merged);
-    let search = Search { cx, text, locks, clients, names, grants, journal };
-    match search.exact_match() {
-        Some(page) if cx.value("exact") == "open" => Ok(Response::redirect(page)),
-        _ => cx.page(search),
-    }
+    cx.page(Search { cx, text, exact, locks, clients, names, grants, journal })
 }
 
-impl Search<'_> {
-    /// The page of the lock, client or token whose whole name was typed, if there is only one such page.
-    fn exact_match(&self) -> Option<Link> {
-        let Self { cx, text, .. } = *self;
-        let grants = || self.grants.iter().flatten();
-        let refused = || self.journal.iter().flat_map(|journal| &journal.entries);
-        let is_lock = self.locks.iter().flat_map(|page| &page.items).any(|it| it.resource == text)
-            || grants().any(|it| it.resource == text)
-            || refused().any(|it| it.resource.as_deref() == Some(text));
-        let is_client =
-            self.clients.iter().flat_map(|page| &page.items).any(|it| it.client_id == text)
-                || grants().any(|it| it.client_id == text)
-                || refused().any(|it| it.client_id.as_deref() == Some(text));
-        let token =
-            cx.number("q").ok().flatten().filter(|token| grants().any(|it| it.token == *token));
-        match (is_lock, is_client, token) {
-            (true, false, None) => Some(cx.timed("lock").with("resource", text)),
-            (false, true, None) => Some(cx.timed("client").with("client_id", text)),
-            (false, false, Some(token)) => Some(link("history").with("token", token)),
-            _ => None,
-        }
+/// The lock and the client with this name. We ask for the whole name, because the first matches of a
+/// part may all be longer names.
+async fn named<'a>(cx: &Context<'_>, name: &'a str) -> Vec<Exact<'a>> {
+    if name.is_empty() {
+        return Vec::new();
     }
+    let get = |path, key| cx.get(path).query(key, name).query("limit", 1);
+    let is_on_record = async |key| {
+        let refused = get("/v1/journal", key).query("kind", REFUSALS);
+        let refused = refused.query("window_ms", api::Journal::KEPT_MS);
+        finds_any(get("/v1/grants", key)).await
+            || refused.send::<api::Journal>().await.is_ok_and(|it| !it.entries.is_empty())
+    };
+    let is_lock = async {
+        // Of the names with a prefix, the prefix itself sorts first.
+        let first = get("/v1/locks", "prefix").send::<Page<'_, api::LockSummary<'_>>>().await;
+        first.is_ok_and(|page| page.items.iter().any(|lock| lock.resource == name))
+            || is_on_record("resource").await
+    };
+    let is_client = async {
+        finds_any(get("/v1/locks", "client_id")).await
+            || (cx.may("clients") && finds_any(get("/v1/clients", "client_id")).await)
+            || is_on_record("client_id").await
+    };
+    let (is_lock, is_client) = join!(is_lock, is_client);
+    let lock = is_lock.then(|| ("Lock", name, cx.timed("lock").with("resource", name)));
+    let client = is_client.then(|| ("Client", name, cx.timed("client").with("client_id", name)));
+    lock.into_iter().chain(client).collect()
+}
+
+async fn finds_any(call: Call<'_>) -> bool {
+    call.send::<Page<'_, IgnoredAny>>().await.is_ok_and(|page| !page.items.is_empty())
 }
 
 /// The newest grant of each lock and client that match: of any time for a whole name or token.

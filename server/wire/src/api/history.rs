@@ -40,6 +40,9 @@ pub struct GrantRecord<'a> {
     /// ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_in_ms: Option<u64>,
+    /// Whether an operator is force-releasing the live grant, so that it can no longer be renewed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub draining: bool,
     /// Whether the grant was valid at the time `at`. Present only if the query gives `at` and
     /// `token`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -95,6 +98,7 @@ impl<'a> GrantRecord<'a> {
             ended_at: None,
             how: None,
             expires_in_ms: None,
+            draining: false,
             valid: None,
             policies: Vec::new(),
             metadata: None,
