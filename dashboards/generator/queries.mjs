@@ -9,12 +9,15 @@ export const rate = (counter, by = "") => `${sumBy(by)}(rate(${counter}[$__rate_
 /**
  * The rate of a counter whose series appear at their first use. `rate` alone misses the first value
  * of a series, which can be a whole flood. A series is new if its node was scraped without it.
- * @param {string} counter @param {string} by
+ *
+ * All labels but the counter's `own` identify that node. Otherwise a new label on the scrape job
+ * would make every series new, and its whole total would be drawn as a flood.
+ * @param {string} counter @param {string} own @param {string} by
  */
-export function rateFromZero(counter, by) {
+export function rateFromZero(counter, own, by = own) {
   const before = "offset $__rate_interval";
   const seconds = `(time() - timestamp(leasehold_leading ${before}))`;
-  const ofNew = `(${counter} unless ${counter} ${before}) / on (job, namespace, instance) group_left () ${seconds}`;
+  const ofNew = `(${counter} unless ${counter} ${before}) / ignoring (${own}) group_left () ${seconds}`;
   return `${sumBy(by)}(${ofNew} or rate(${counter}[$__rate_interval]))`;
 }
 

@@ -17,7 +17,7 @@ export default dashboard({
     "Is the service shedding?",
     [
       graph("Share of operations", {
-        help: "Shed: refused to protect others. Slow holders: refused to protect a slow database. Unavailable: the service could not serve. Policy: a policy denied or failed.",
+        help: "Shed: refused to protect others. Slow holders: refused to protect a slow database. Unavailable: the service could not serve. Policy: a policy denied, paused or failed.",
         show: {
           "{{outcome}}": share(rate(REFUSED, "outcome")),
           shed: share(SHED.shed),
@@ -67,7 +67,9 @@ export default dashboard({
     [
       graph("Operations by domain", {
         help: "Where the load comes from. Domains beyond 16 count as other.",
-        show: { "{{domain}}": rateFromZero("leasehold_domain_operations_total", "domain") },
+        show: {
+          "{{domain}}": rateFromZero("leasehold_domain_operations_total", "domain, outcome", "domain"),
+        },
         unit: "ops",
       }),
       graph("Shed by domain", {

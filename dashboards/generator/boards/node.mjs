@@ -89,8 +89,8 @@ export default dashboard({
         unit: "reqps",
       }),
       graph("Problems by code", {
-        help: "Requests that did not succeed.",
-        show: { "{{outcome}}": rate('leasehold_http_requests_total{outcome!="ok"}', "outcome") },
+        help: "Requests that did not succeed, apart from those that a policy paused.",
+        show: { "{{outcome}}": rate('leasehold_http_requests_total{outcome!~"ok|not_yet"}', "outcome") },
         unit: "reqps",
         empty: "No problems",
       }),

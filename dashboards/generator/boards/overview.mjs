@@ -62,7 +62,7 @@ export default dashboard({
         above: 900,
       }),
       stat("Oldest grant", {
-        help: "Age of the oldest live grant. A lock used for leader election is expected to be old.",
+        help: "Age of the oldest live grant, apart from leader elections.",
         show: { "": "max(leasehold_oldest_grant_age_seconds)" },
         unit: "s",
       }),

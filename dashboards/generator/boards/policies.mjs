@@ -13,7 +13,8 @@ const byVersion = (counter) => rate(`${counter}{${CHOSEN}}`, "policy, version");
 /** @param {string} mode */
 function verdicts(mode) {
   const counter = `leasehold_binding_verdicts_total{${CHOSEN}, mode="${mode}"}`;
-  return { "{{binding}}: {{verdict}}": `${rateFromZero(counter, "binding, verdict")} > 0` };
+  const rates = rateFromZero(counter, "binding, policy, mode, verdict", "binding, verdict");
+  return { "{{binding}}: {{verdict}}": `${rates} > 0` };
 }
 
 export default dashboard({

@@ -73,6 +73,36 @@ test("Shed by domain shows a flood that lies wholly before the first sample of i
   runScenarios([{ input_series, promql_expr_test }]);
 });
 
+for (const [name, counter, labels] of [
+  ["admission: Operations by domain", 'domain_operations_total{domain="a", outcome="ok"', '{domain="a"}'],
+  ["admission: Shed by domain", 'domain_shed_total{domain="a", reason="b"', '{domain="a", reason="b"}'],
+  ...Object.entries({ enforce: "Enforced verdicts", shadow: "Shadow verdicts" }).map(([mode, title]) => [
+    `policies: ${title}`,
+    `binding_verdicts_total{binding="a", policy="p", mode="${mode}", verdict="deny"`,
+    '{binding="a", verdict="deny"}',
+  ]),
+])
+  test(`${name} takes neither a new label nor a second scraper for a flood`, () => {
+    /** @param {string} target @param {string} up @param {string} counts */
+    const scraped = (target, up, counts) =>
+      series({
+        [`leasehold_leading{instance="a", ${target}}`]: up,
+        [`leasehold_${counter}, instance="a", ${target}}`]: counts,
+      });
+    const input_series = [
+      ...scraped('namespace="relabelled"', "1 1 stale", "1000000 1000060 stale"),
+      ...scraped('namespace="relabelled", env="prod"', "_ _ 1 1", "_ _ 1000120 1000180"),
+      ...scraped('namespace="twice", replica="0"', "1x3", "_ _ 120 120"),
+      ...scraped('namespace="twice", replica="1"', "1x3", "_ _ 120 120"),
+    ];
+    const promql_expr_test = [
+      { expr: `(${fillIn(query(name), { namespace: "relabelled" })}) > 1`, eval_time: "2m" },
+      shows(name, "relabelled", "3m", { [labels]: 1 }),
+      shows(name, "twice", "2m", { [labels]: 4 }),
+    ];
+    runScenarios([{ input_series, promql_expr_test }]);
+  });
+
 test("a step of 10 minutes finds an election and each restart, however it is aligned", () => {
   // All happen near minute 30. Node a is down for 3 minutes, and pod b returns as c.
   const input_series = series({
