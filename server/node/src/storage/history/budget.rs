@@ -62,7 +62,7 @@ pub(super) struct Budget {
 }
 
 /// The measured size of a partition. It is valid only while the partition still has this number of
-/// `rows`.
+/// `rows`, as [`count_rows`] counts them.
 struct Size {
     rows: u64,
     bytes: u64,
@@ -187,7 +187,7 @@ impl Budget {
 
     fn reserved_bytes(&self, txn: &WriteTransaction, layout: &Layout) -> Result<u64, redb::Error> {
         let reserve = PartitionMut::reserve(txn)?;
-        let rows = reserve.records.len()?;
+        let rows = count_rows(&reserve)?;
         let mut measured = self.reserve_size.lock();
         if let Some((dropped_ms, size)) = &*measured
             && *dropped_ms == layout.dropped_ms
@@ -201,7 +201,7 @@ impl Budget {
     }
 
     fn closed_bytes(&self, txn: &WriteTransaction, partition: u64) -> Result<u64, redb::Error> {
-        let rows = PartitionMut::open(txn, Shelf::Kept, partition)?.records.len()?;
+        let rows = count_rows(&PartitionMut::open(txn, Shelf::Kept, partition)?)?;
         let mut measured = self.measured.lock();
         if let Some(size) = measured.get(&partition).filter(|size| size.rows == rows) {
             return Ok(size.bytes);
@@ -269,6 +269,11 @@ fn fit_changes(txn: &WriteTransaction, max: u64) -> Result<u64, redb::Error> {
     Ok(bytes)
 }
 
+/// Counts the rows of the index by name too, because a partition grows when that index is built.
+fn count_rows(partition: &PartitionMut<'_>) -> Result<u64, redb::Error> {
+    Ok(partition.records.len()? + partition.by_name.len()?)
+}
+
 fn partition_bytes(txn: &WriteTransaction, partition: u64) -> Result<u64, redb::Error> {
     tables_bytes(&PartitionMut::open(txn, Shelf::Kept, partition)?)
 }
@@ -277,7 +282,8 @@ fn tables_bytes(partition: &PartitionMut<'_>) -> Result<u64, redb::Error> {
     Ok(table_bytes(&partition.records)?
         + table_bytes(&partition.by_resource)?
         + table_bytes(&partition.by_client)?
-        + table_bytes(&partition.by_time)?)
+        + table_bytes(&partition.by_time)?
+        + table_bytes(&partition.by_name)?)
 }
 
 fn table_bytes(table: &impl ReadableTableMetadata) -> Result<u64, redb::Error> {

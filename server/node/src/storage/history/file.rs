@@ -51,6 +51,7 @@ impl HistoryFile {
         read_claims: impl FnOnce() -> io::Result<Claims>,
     ) -> Result<Self, redb::Error> {
         let HistorySetup { fatal, keep_changes, keep_audits, budget, find_readers, .. } = setup;
+        tables::delete_outdated_names(&db)?;
         tables::delete_outdated_reserve(&db)?;
         let reserve = HistoryReserve::new(find_readers);
         let budget = match budget {

@@ -4,6 +4,7 @@
 //! pages it touches. Each index is therefore filled in key order, so that neighbouring rows share
 //! one copy.
 
+use super::by_name;
 use super::tables::{Key, PartitionMut, client_key, resource_key};
 use crate::codec;
 use leasehold_core::command::Mode;
@@ -12,7 +13,7 @@ use redb::{CursorError, Table, Value};
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// Inserts the records and their rows in the three indexes.
+/// Inserts the records and their rows in the four indexes.
 pub(super) fn insert_records(
     mut target: PartitionMut<'_>,
     records: &[Arc<GrantRecord>],
@@ -35,20 +36,23 @@ pub(super) fn insert_records(
     for run in sorted(&records, |it| client_key(&it.grant.owner.client)).chunk_by(same_hash) {
         insert_run(&mut target.by_client, run.iter().copied(), |_| ())?;
     }
-    insert_run(&mut target.by_time, sorted(&records, |it| it.ended_at_ms).into_iter(), |_| ())
+    insert_run(&mut target.by_time, sorted(&records, |it| it.ended_at_ms).into_iter(), |_| ())?;
+    let mut names: Vec<_> = records.iter().map(|record| by_name::row(record)).collect();
+    names.sort_unstable();
+    insert_run(&mut target.by_name, names.into_iter(), |value| *value)
 }
 
 /// Inserts `rows`, whose keys must ascend.
 ///
 /// Usually no stored row lies between them, so a cursor can insert them in a run, without searching
 /// the tree for each. Where a stored row does lie between, a new cursor starts.
-fn insert_run<K, V: Value + 'static, T>(
+fn insert_run<'k, K: redb::Key + 'static, V: Value + 'static, T>(
     table: &mut Table<'_, K, V>,
-    rows: impl ExactSizeIterator<Item = (K, T)>,
+    rows: impl ExactSizeIterator<Item = (K::SelfType<'k>, T)>,
     value: impl Fn(&T) -> V::SelfType<'_>,
 ) -> Result<(), redb::Error>
 where
-    K: for<'a> Value<SelfType<'a> = K> + redb::Key + Copy + 'static,
+    K::SelfType<'k>: Copy,
 {
     /// With fewer rows left than this, single inserts are cheaper than opening a cursor.
     const RUN_MIN: usize = 4;

@@ -17,13 +17,14 @@ pub(super) enum Order {
 
 pub(super) struct Merged<'p, V: IndexValue> {
     order: Order,
-    sources: Vec<Source<'p, V>>,
+    pub(super) sources: Vec<Source<'p, V>>,
 }
 
-struct Source<'p, V: IndexValue> {
-    partition: &'p Partition,
-    rows: Range<'static, Key, V>,
-    head: (Key, V),
+/// The rows of one partition that remain: first `head`, and then `rows`.
+pub(super) struct Source<'p, V: IndexValue> {
+    pub(super) partition: &'p Partition,
+    pub(super) rows: Range<'static, Key, V>,
+    pub(super) head: (Key, V),
 }
 
 impl<'p, V: IndexValue> Merged<'p, V> {
@@ -62,6 +63,8 @@ fn advance<V: IndexValue>(
     rows: &mut Range<'static, Key, V>,
     order: Order,
 ) -> Result<Option<(Key, V)>, StorageError> {
+    #[cfg(test)]
+    super::by_name_tests::count(|work| work.rows += 1);
     let row = match order {
         Order::Ascending => rows.next(),
         Order::Descending => rows.next_back(),

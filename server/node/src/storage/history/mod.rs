@@ -6,6 +6,7 @@
 //! | `writer`, `trim`, `budget` | the writer thread; retention by count and age; by size |
 //! | `reserve`, `shares` | what outlasts the count and the size; whose records those are |
 //! | `read`, `page`, `merge` | look-ups and pages of grants, over memory and file |
+//! | `by_name` | the index for scopes, prefixes and outcomes |
 //! | `names` | the search for a part of a name |
 //! | `revisions`, `idle` | changes and audit records; which watchers a change wakes |
 //! | `outgoing`, `intake` | sending and receiving the history that goes with a snapshot |
@@ -21,14 +22,16 @@
 //! Each write also stores the log index up to which the file is complete. That index has meaning
 //! only in the same cluster's log, so a restore starts a new file.
 //!
-//! Ended grants are indexed by token, resource and client. Live grants are in the lock table, so
-//! each grant is written only once, when it ends. Tokens rise with time, so a binary search finds
-//! the grants that were valid at a given time. Only the leader knows of renewals, so the entry that
-//! ends a grant carries its last renewal. The limits on count and age are replicated, but each node
-//! has its own budget in bytes. A node that installs a peer's snapshot first fetches the history
-//! that it lacks.
+//! Ended grants are indexed by token, resource, client, end time and name. Live grants are in the
+//! lock table, so each grant is written only once, when it ends.
+//!
+//! Tokens rise with time, so a binary search finds the grants that were valid at a given time. Only
+//! the leader knows of renewals, so the entry that ends a grant carries its last renewal. The
+//! limits on count and age are replicated, but each node has its own budget in bytes. A node that
+//! installs a peer's snapshot first fetches the history that it lacks.
 
 mod budget;
+mod by_name;
 mod file;
 mod generation;
 mod idle;
@@ -47,6 +50,8 @@ pub(crate) mod tables;
 mod trim;
 mod writer;
 
+#[cfg(test)]
+mod by_name_tests;
 #[cfg(test)]
 mod reserve_tests;
 #[cfg(test)]

@@ -3,11 +3,14 @@
 //! An index keeps the rows of one name together, so the search reads one record per name and skips
 //! the rest. Its cost therefore grows with the number of names, not of grants. If two names in one
 //! partition have the same 64-bit hash, it sees only one of them.
+//!
+//! Where the caller's scope has few records, the search reads just those, so that a quiet team does
+//! not pay for the names of a busy one.
 
-use super::History;
 use super::merge::IndexValue;
 use super::read::{record_in, unreadable};
 use super::tables::{Key, Partition};
+use super::{History, Narrow, by_name};
 use crate::storage::fatal::{AnyError, StorageFault};
 use leasehold_core::Scope;
 use leasehold_core::outcome::GrantRecord;
@@ -22,6 +25,8 @@ use std::sync::Arc;
 /// A client may work in several scopes, so one such grant does not rule it out. But reading all of
 /// them would let one busy client of another team use up the search's time.
 const FOREIGN_GRANTS_MAX: usize = 16;
+/// If a scope has at most this many records in a partition, the search reads each of them.
+const FEW_RECORDS: usize = 512;
 
 pub(crate) struct NameSearch {
     /// The text to find within a name. Upper and lower case are treated alike.
@@ -78,21 +83,39 @@ impl History {
         // applying waits for the lock that `read` holds.
         let (newer, older) = self.core.pending.read(|generation| generation.records().to_vec());
         let older = older.unwrap_or_default();
-        for record in older.iter().chain(&newer).rev() {
-            if scan.is_in_scope(record) {
-                scan.offer(Field::Resource, record);
-                scan.offer(Field::Client, record);
-            }
-        }
+        older.iter().chain(&newer).rev().for_each(|record| scan.offer_both(record));
         for partition in &self.view().partitions {
-            scan.walk(Field::Resource, partition, &partition.by_resource).map_err(unreadable)?;
-            scan.walk(Field::Client, partition, &partition.by_client).map_err(unreadable)?;
+            scan.read(partition).map_err(unreadable)?;
         }
         Ok(scan.matches)
     }
 }
 
 impl Scan<'_> {
+    fn read(&mut self, partition: &Partition) -> Result<(), AnyError> {
+        let narrow = Narrow { scope: self.search.scope.clone(), ..Narrow::default() };
+        let mut rows = 0..if narrow.scope.is_whole() { 0 } else { FEW_RECORDS };
+        let is_few = || Ok(rows.next().is_some() && (self.has_time)());
+        let Some(mut keys) = by_name::find(partition, &narrow, None, is_few)? else {
+            self.walk(Field::Resource, partition, &partition.by_resource)?;
+            return self.walk(Field::Client, partition, &partition.by_client);
+        };
+        keys.sort_unstable_by_key(|(_, token)| std::cmp::Reverse(*token));
+        for (_, token) in keys {
+            if let Some(record) = record_in(partition, token)?.map(Arc::new) {
+                self.offer_both(&record);
+            }
+        }
+        Ok(())
+    }
+
+    fn offer_both(&mut self, record: &Arc<GrantRecord>) {
+        if self.is_in_scope(record) {
+            self.offer(Field::Resource, record);
+            self.offer(Field::Client, record);
+        }
+    }
+
     fn walk<V: IndexValue>(
         &mut self,
         field: Field,

@@ -1,6 +1,7 @@
 //! Pages of the history, newest first, over memory and file together.
 
 mod narrow;
+mod sieve;
 
 use super::History;
 use super::merge::{IndexValue, Merged, Order::Descending};
@@ -11,12 +12,17 @@ use leasehold_core::command::Mode;
 use leasehold_core::outcome::GrantRecord;
 use leasehold_core::{ClientId, Principal, ResourceName};
 pub(crate) use narrow::Narrow;
+use sieve::Sieve;
 use std::fmt;
 use std::sync::Arc;
 
 /// The most non-matching records that are read from the file for one page. Beyond that, the page
 /// ends early with a cursor, so that one request does not occupy a thread for long.
 pub(super) const MISSES_MAX: usize = 10_000;
+/// The most partitions that the sieve opens for one page, for the same reason.
+const SIFTED_MAX: usize = 64;
+/// After this many rows that do not match, a scan continues through the sieve.
+pub(super) const MISSES_BEFORE_SIEVE: usize = 256;
 
 /// Selects the index and the order of a page.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -113,8 +119,8 @@ impl Filter {
 /// The records that the file contributes to a page, before they are merged with those in memory.
 struct Slice {
     records: Vec<Arc<GrantRecord>>,
-    /// Set if the scan gave up after `MISSES_MAX` records that did not match. It has examined
-    /// everything down to and including this cursor.
+    /// Set if the scan gave up at `MISSES_MAX` or `SIFTED_MAX`. It has examined everything down to
+    /// and including this cursor.
     down_to: Option<Cursor>,
 }
 
@@ -239,24 +245,27 @@ impl History {
 
     /// Follows the index `rows` and reads their records, until it has `limit + 1` matches or has
     /// met too many that do not match. Rows with a token of `ceiling` or more are skipped.
-    fn collect<V: IndexValue>(
+    fn collect<'p, V: IndexValue>(
         &self,
-        filter: &Filter,
-        mut rows: Merged<'_, V>,
+        filter: &'p Filter,
+        mut rows: Merged<'p, V>,
         ceiling: u64,
         limit: usize,
-        narrow: &Narrow,
+        narrow: &'p Narrow,
     ) -> Result<Slice, AnyError> {
         let before_ms = self.core.pending.before_ms();
         let mut slice = Slice { records: Vec::new(), down_to: None };
-        let mut misses = 0;
-        while slice.records.len() <= limit
-            && let Some((partition, (major, token), _)) = rows.next()?
-        {
-            if token >= ceiling {
-                continue;
+        let (mut misses, mut sieve) = (0, None);
+        while slice.records.len() <= limit {
+            if misses >= MISSES_BEFORE_SIEVE && sieve.is_none() {
+                sieve = Some(Sieve::new(filter, narrow, std::mem::take(&mut rows.sources)));
             }
-            let record = record_in(partition, token)?;
+            let row = match &mut sieve {
+                Some(sieve) => sieve.next()?,
+                None => rows.next()?.map(|(partition, key, _)| (partition, key)),
+            };
+            let Some((partition, (major, token))) = row else { break };
+            let record = if token < ceiling { record_in(partition, token)? } else { None };
             if record.as_ref().is_some_and(|record| filter.ends_at(record, narrow)) {
                 break;
             }
@@ -267,7 +276,8 @@ impl History {
                 Some(record) => slice.records.push(Arc::new(record)),
                 None => misses += 1,
             }
-            if misses > MISSES_MAX {
+            if misses > MISSES_MAX || sieve.as_ref().is_some_and(|it| it.opened.len() > SIFTED_MAX)
+            {
                 let major = if filter.by_time() { major } else { 0 };
                 slice.down_to = Some(Cursor { major, token });
                 break;

@@ -224,6 +224,11 @@ impl Pending {
         self.put_off.store(put_off, Ordering::Relaxed);
     }
 
+    /// Makes the writer's next job due at once, unless writes are put off.
+    pub(super) fn write_again(&self) {
+        self.state.lock().flush |= !self.put_off.load(Ordering::Relaxed);
+    }
+
     fn write_delay(&self) -> Duration {
         if self.put_off.load(Ordering::Relaxed) { Duration::MAX } else { self.settle }
     }
@@ -332,7 +337,8 @@ fn estimate_bytes(record: &GrantRecord) -> u64 {
     let metadata = record.grant.metadata.iter().chain(&record.lease_metadata);
     let pairs = metadata.flat_map(|pairs| pairs.iter());
     let notes: usize = pairs.map(|(key, value)| key.len() + value.len()).sum();
-    (FIXED_BYTES + record.grant.resource.as_str().len() + notes) as u64
+    // The name is stored in the record and in the index by name.
+    (FIXED_BYTES + 2 * record.grant.resource.as_str().len() + notes) as u64
 }
 
 /// How long the writer sleeps before it checks again whether a write is due.

@@ -159,6 +159,8 @@ pub(super) fn record_in(
         return Ok(None);
     }
     let Some(bytes) = partition.records.get(token)? else { return Ok(None) };
+    #[cfg(test)]
+    super::by_name_tests::count(|work| work.decoded += 1);
     Ok(Some(codec::decode_record(bytes.value())?))
 }
 

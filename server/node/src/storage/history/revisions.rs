@@ -196,7 +196,7 @@ impl History {
     ) -> Result<Vec<Audited>, StorageFault> {
         /// How many audit records are read at a time. Most periods have fewer.
         const PAGE: usize = 64;
-        let mut before = self.audit_boundary(dates_ms.end)?;
+        let mut before = self.audit_boundary(|at_ms| date_of(at_ms) >= dates_ms.end)?;
         let mut found = Vec::new();
         loop {
             let mut page = self.audit(Some(before), PAGE.min(limit - found.len()))?;
@@ -207,17 +207,20 @@ impl History {
         }
     }
 
-    /// Finds by binary search the revision that separates the audit records by date: those below it
-    /// are from before `date_ms`, and the others are not.
-    fn audit_boundary(&self, date_ms: u64) -> Result<u64, StorageFault> {
+    /// Finds by binary search the revision that separates the audit records by time: `is_late` holds
+    /// for the stamps of those from this revision on, and not for those below it.
+    pub(crate) fn audit_boundary(
+        &self,
+        is_late: impl Fn(u64) -> bool,
+    ) -> Result<u64, StorageFault> {
         let mut low = 0;
         let mut high = u64::MAX;
-        // Probe the newest record first. If it is from before `date_ms`, as for a period that ends
-        // now, the search is over at once.
+        // Probe the newest record first. If it is not late, as for a period that ends now, the
+        // search is over at once.
         let mut probe = high;
         while low < high {
             match self.audit(Some(probe), 1)?.pop() {
-                Some(newest) if date_of(newest.at_ms) >= date_ms => high = newest.revision,
+                Some(newest) if is_late(newest.at_ms) => high = newest.revision,
                 _ => low = probe,
             }
             probe = low + high.saturating_sub(low).div_ceil(2);

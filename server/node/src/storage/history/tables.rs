@@ -1,4 +1,4 @@
-//! The layout of `history.redb`: partitions, each with a table of records and three indexes.
+//! The layout of `history.redb`: partitions, each with a table of records and four indexes.
 //!
 //! Records go into the newest partition, in the order in which their grants ended. So a batch works
 //! on small trees. Trimming normally deletes the oldest partition as a whole, and deletes single
@@ -7,11 +7,12 @@
 //! A peer's records are staged in partitions named `incoming.*`. Installing its snapshot renames
 //! them, which makes them visible.
 
+use super::by_name::{self, NameKey, NameValue};
 use crate::codec::{self, DecodeError};
 use leasehold_core::{ClientId, ResourceName};
 use redb::{
     ReadOnlyTable, ReadTransaction, ReadableDatabase, ReadableTable, ReadableTableMetadata as _,
-    Table, TableDefinition, TableError, Value, WriteTransaction,
+    Table, TableDefinition, TableError, TableHandle as _, Value, WriteTransaction,
 };
 use std::ops::RangeInclusive;
 
@@ -27,6 +28,9 @@ const DROPPED_MS: &str = "dropped_ms";
 /// value, an older release has trimmed the history since.
 const RESERVE_AS_OF_FIRST: &str = "reserve_as_of_first";
 const RESERVE_AS_OF_MS: &str = "reserve_as_of_ms";
+/// The key for the hash of the [`Layout`] at the last write by a release that maintains the index
+/// by name. If the current layout has another hash, an older release has written since.
+const NAMES_AS_OF: &str = "names_as_of";
 const STAGED: &str = "incoming";
 const STAGED_FROM_MS: &str = "incoming_from_ms";
 const STAGED_DROPPED_MS: &str = "incoming_dropped_ms";
@@ -56,6 +60,12 @@ pub(super) struct Layout {
     /// this is [`super::UNTIL_FIRST_LEADER`] until the node first leads.
     pub(super) dropped_ms: u64,
     pub(super) staged: Staged,
+}
+
+impl Layout {
+    fn hash(&self) -> u64 {
+        hash(&format!("{self:?}"))
+    }
 }
 
 /// Describes the hidden partitions that a transfer from a peer has filled so far. They hold the
@@ -97,6 +107,8 @@ pub(super) struct PartitionMut<'t> {
     pub(super) by_client: Table<'t, Key, ()>,
     /// The index by time. Its key is the grant's end time and the token.
     pub(super) by_time: Table<'t, Key, ()>,
+    /// The index by name. It is complete only if it has a row for each record.
+    pub(super) by_name: Table<'t, NameKey<'static>, NameValue>,
 }
 
 /// The tables of one partition as they were at one commit.
@@ -105,6 +117,8 @@ pub(super) struct Partition {
     pub(super) by_resource: ReadOnlyTable<Key, bool>,
     pub(super) by_client: ReadOnlyTable<Key, ()>,
     pub(super) by_time: ReadOnlyTable<Key, ()>,
+    /// `None` while the index is incomplete.
+    pub(super) by_name: Option<ReadOnlyTable<NameKey<'static>, NameValue>>,
     /// The lowest and the highest token in the partition.
     pub(super) tokens: RangeInclusive<u64>,
 }
@@ -127,6 +141,7 @@ struct Names {
     by_resource: String,
     by_client: String,
     by_time: String,
+    by_name: String,
 }
 
 impl Names {
@@ -142,12 +157,17 @@ impl Names {
             by_resource: name("by_resource"),
             by_client: name("by_client"),
             by_time: name("by_time"),
+            by_name: name("by_name"),
         }
     }
 }
 
 fn table<K: redb::Key + 'static, V: Value + 'static>(name: &str) -> TableDefinition<'_, K, V> {
     TableDefinition::new(name)
+}
+
+fn name_table(name: &str) -> TableDefinition<'_, NameKey<'static>, NameValue> {
+    table(name)
 }
 
 impl<'t> PartitionMut<'t> {
@@ -166,6 +186,7 @@ impl<'t> PartitionMut<'t> {
             by_resource: txn.open_table(table(&names.by_resource))?,
             by_client: txn.open_table(table(&names.by_client))?,
             by_time: txn.open_table(table(&names.by_time))?,
+            by_name: txn.open_table(table(&names.by_name))?,
         })
     }
 }
@@ -180,6 +201,7 @@ pub(super) fn delete(
     txn.delete_table(table::<Key, bool>(&names.by_resource))?;
     txn.delete_table(table::<Key, ()>(&names.by_client))?;
     txn.delete_table(table::<Key, ()>(&names.by_time))?;
+    txn.delete_table(name_table(&names.by_name))?;
     Ok(())
 }
 
@@ -207,6 +229,25 @@ pub(super) fn delete_outdated_reserve(db: &redb::Database) -> Result<(), redb::E
     Ok(())
 }
 
+/// Deletes the index by name of every partition, if an older release has written to the file since
+/// this release last did.
+///
+/// That release has added and deleted records without their rows in this index, so the number of
+/// rows no longer shows whether it is complete. It has also left behind the indexes of the
+/// partitions that it has deleted.
+pub(super) fn delete_outdated_names(db: &redb::Database) -> Result<(), redb::Error> {
+    let read = db.begin_read()?;
+    let as_of = read.open_table(META)?.get(NAMES_AS_OF)?.map(|it| it.value());
+    if as_of.is_some() && as_of != Some(read_layout(db)?.hash()) {
+        let txn = db.begin_write()?;
+        for index in read.list_tables()?.filter(|it| it.name().contains("by_name.")) {
+            txn.delete_table(index)?;
+        }
+        txn.commit()?;
+    }
+    Ok(())
+}
+
 /// Renames a staged partition, which makes it visible.
 pub(super) fn publish(txn: &WriteTransaction, staged: u64, kept: u64) -> Result<(), TableError> {
     let (from, to) = (Names::new(Shelf::Staged, staged), Names::new(Shelf::Kept, kept));
@@ -214,6 +255,8 @@ pub(super) fn publish(txn: &WriteTransaction, staged: u64, kept: u64) -> Result<
     txn.rename_table(table::<Key, bool>(&from.by_resource), table::<Key, bool>(&to.by_resource))?;
     txn.rename_table(table::<Key, ()>(&from.by_client), table::<Key, ()>(&to.by_client))?;
     txn.rename_table(table::<Key, ()>(&from.by_time), table::<Key, ()>(&to.by_time))?;
+    // Opening creates the index, which is missing if an older release has staged the partition.
+    txn.rename_table(txn.open_table(name_table(&from.by_name))?, name_table(&to.by_name))?;
     Ok(())
 }
 
@@ -224,18 +267,21 @@ impl Partition {
         partition: u64,
     ) -> Result<Option<Self>, redb::Error> {
         let names = Names::new(shelf, partition);
-        let records = match txn.open_table(table::<u64, &[u8]>(&names.records)) {
-            Err(TableError::TableDoesNotExist(_)) => return Ok(None),
-            records => records?,
-        };
+        let records = optional(txn, table::<u64, &[u8]>(&names.records))?;
+        let Some(records) = records else { return Ok(None) };
         let token = |end: Option<(redb::AccessGuard<'_, u64>, _)>| end.map(|(key, _)| key.value());
         let (first, last) = (token(records.first()?), token(records.last()?));
         let (Some(first), Some(last)) = (first, last) else { return Ok(None) };
+        let by_name = match optional(txn, name_table(&names.by_name))? {
+            Some(index) if index.len()? >= records.len()? => Some(index),
+            _ => None,
+        };
         Ok(Some(Self {
             records,
             by_resource: txn.open_table(table(&names.by_resource))?,
             by_client: txn.open_table(table(&names.by_client))?,
             by_time: txn.open_table(table(&names.by_time))?,
+            by_name,
             tokens: first..=last,
         }))
     }
@@ -260,10 +306,10 @@ impl View {
     }
 }
 
-fn optional(
+fn optional<K: redb::Key + 'static, V: Value + 'static>(
     txn: &ReadTransaction,
-    table: TableDefinition<'_, u64, &'static [u8]>,
-) -> Result<Option<ReadOnlyTable<u64, &'static [u8]>>, redb::Error> {
+    table: TableDefinition<'_, K, V>,
+) -> Result<Option<ReadOnlyTable<K, V>>, redb::Error> {
     match txn.open_table(table) {
         Ok(table) => Ok(Some(table)),
         Err(TableError::TableDoesNotExist(_)) => Ok(None),
@@ -298,6 +344,7 @@ pub(super) fn write_layout(txn: &WriteTransaction, layout: Layout) -> Result<(),
     meta.insert(DROPPED_MS, layout.dropped_ms)?;
     meta.insert(RESERVE_AS_OF_FIRST, layout.first)?;
     meta.insert(RESERVE_AS_OF_MS, layout.dropped_ms)?;
+    meta.insert(NAMES_AS_OF, layout.hash())?;
     meta.insert(STAGED, layout.staged.count)?;
     meta.insert(STAGED_FROM_MS, layout.staged.from_ms)?;
     meta.insert(STAGED_DROPPED_MS, layout.staged.dropped_ms)?;
@@ -358,6 +405,7 @@ pub(super) fn remove(target: &mut PartitionMut<'_>, token: u64) -> Result<(), re
     target.by_resource.remove((resource_key(&record.grant.resource), token))?;
     target.by_client.remove((client_key(&record.grant.owner.client), token))?;
     target.by_time.remove((record.ended_at_ms, token))?;
+    target.by_name.remove(by_name::row(&record).0)?;
     Ok(())
 }
 

@@ -1,5 +1,6 @@
 //! The thread that moves records into the file.
 
+use super::by_name::Unchecked;
 use super::file::HistoryFile;
 use super::insert::insert_records;
 use super::intake::discard_obsolete_transfer;
@@ -14,13 +15,16 @@ use redb::{ReadableTable, WriteTransaction};
 
 pub(super) fn run(pending: &Pending, file: &HistoryFile, fatal: Fatal) {
     let _sentinel = Sentinel { fatal, file: FILE };
+    let mut unchecked = Unchecked::all(file.books().layout);
     loop {
         if let Some(budget) = &file.budget {
             pending.set_batch_bytes(budget.batch_bytes());
         }
         let job = pending.next();
-        if let Err(fault) = write(file, &job) {
-            return pending.fail(&fault);
+        match write(file, &job, &mut unchecked) {
+            Ok(true) => pending.write_again(),
+            Ok(false) => {}
+            Err(fault) => return pending.fail(&fault),
         }
         pending.done(&job);
         if job.last {
@@ -29,8 +33,11 @@ pub(super) fn run(pending: &Pending, file: &HistoryFile, fatal: Fatal) {
     }
 }
 
-fn write(file: &HistoryFile, job: &Job) -> Result<(), StorageFault> {
+/// Writes a batch. Returns whether it has also built the index of an old partition, so that more of
+/// those may remain.
+fn write(file: &HistoryFile, job: &Job, unchecked: &mut Unchecked) -> Result<bool, StorageFault> {
     file.transact(|txn, books| {
+        let has_indexed = unchecked.index_next(txn, &books.layout)?;
         books.layout.applied = books.layout.applied.max(job.applied);
         insert_records(
             PartitionMut::open(txn, Shelf::Kept, books.layout.current)?,
@@ -41,7 +48,8 @@ fn write(file: &HistoryFile, job: &Job) -> Result<(), StorageFault> {
         discard_obsolete_transfer(txn, books)?;
         trim::trim_changes(txn, file.keep_changes)?;
         file.trim(txn, &mut books.layout, job.retention)?;
-        trim::trim_audits(txn, file.keep_audits)
+        trim::trim_audits(txn, file.keep_audits)?;
+        Ok(has_indexed)
     })
 }
 

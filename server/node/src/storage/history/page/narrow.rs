@@ -15,7 +15,7 @@ use redb::ReadableTable as _;
 use std::ops::Range;
 
 /// Further conditions on the grants of a page, besides the `Filter` that selects the index.
-#[derive(Default)]
+#[derive(Debug, Default)]
 pub(crate) struct Narrow {
     /// Only grants of the resources in this scope.
     pub(crate) scope: Scope,
@@ -32,7 +32,7 @@ pub(crate) struct Narrow {
 }
 
 impl Narrow {
-    pub(super) fn matches(&self, record: &GrantRecord) -> bool {
+    pub(in crate::storage::history) fn matches(&self, record: &GrantRecord) -> bool {
         self.scope.covers(record.grant.resource.as_str())
             && self.prefix.as_ref().is_none_or(|it| record.grant.resource.as_str().starts_with(it))
             && self.client.as_ref().is_none_or(|client| record.grant.owner.client == *client)
@@ -42,7 +42,11 @@ impl Narrow {
     }
 
     /// A range of tokens below `below` that contains every match in the partition.
-    pub(super) fn tokens(&self, partition: &Partition, below: u64) -> Result<Range<u64>, AnyError> {
+    pub(in crate::storage::history) fn tokens(
+        &self,
+        partition: &Partition,
+        below: u64,
+    ) -> Result<Range<u64>, AnyError> {
         let mut tokens =
             *partition.tokens.start()..below.min(partition.tokens.end().saturating_add(1));
         if let Some(from_ms) = self.from_ms
