@@ -365,6 +365,7 @@ impl Step<'_> {
         self.state.slots.take(&grant);
         self.state.head.has_used_permits |= grant.permit.is_some();
         self.state.name_bytes += grant.name_bytes();
+        self.state.index.put_grant(&grant);
         self.state.grants.insert(grant.token, grant.clone());
         self.emit(EventKind::Granted { grant, ttl_ms });
     }

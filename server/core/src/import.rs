@@ -239,6 +239,7 @@ impl Import {
         lock.holders.add(grant.token);
         self.state.slots.take(&grant);
         self.state.name_bytes += grant.name_bytes();
+        self.state.index.put_grant(&grant);
         self.state.grants.insert(grant.token, grant);
         Ok(())
     }

@@ -3,14 +3,15 @@
 //!
 //! Snapshots omit them and an import rebuilds them. [`sound`](crate::LockTable::sound) checks them.
 //!
-//! The keys omit the principal, so a list finds a client by its id alone. It shows that client's
-//! locks in the order of the index, not by name. Keys that hold a client id begin with the id's
-//! checksum, which is faster to compare. The resulting order of clients is arbitrary, and no
+//! The keys of clients omit the principal, so a list finds a client by its id alone. It shows that
+//! client's locks in the order of the index, not by name. Keys that hold a client id begin with the
+//! id's checksum, which is faster to compare. The resulting order of clients is arbitrary, and no
 //! outcome or row depends on it.
 
 use crate::cow_map::CowMap;
 use crate::ids::{LeaseId, TicketId, Token};
-use crate::name::{ClientId, Owner, ResourceName};
+use crate::name::{ClientId, Owner, Principal, ResourceName};
+use crate::outcome::Grant;
 use crate::state::Item;
 use std::cmp::Ordering;
 use std::fmt;
@@ -24,11 +25,15 @@ pub(crate) struct Index {
     /// The explicit leases, by client id. Single leases are not listed here, because each is found
     /// through its one grant or ticket in `items`.
     leases: CowMap<ClientKey<LeaseId>, ()>,
+    /// The explicit leases again, by principal. A team's empty leases are found through this.
+    opened: CowMap<(Principal, LeaseId), ()>,
     /// The owners that have a lease. Owners that have only ended requests are left out, because
     /// there may be a million of them.
     pub(crate) owners: CowMap<ByClientId, ()>,
     /// Resources with a queue.
     pub(crate) contended: CowMap<ResourceName, ()>,
+    /// The resources that winners of elections hold, each with the number of those grants.
+    pub(crate) elections: CowMap<ResourceName, usize>,
 }
 
 /// The sort key of a ticket or grant in the lists of one client.
@@ -191,10 +196,36 @@ impl Index {
 
     pub(crate) fn put_lease(&mut self, owner: &Arc<Owner>, lease: LeaseId) {
         self.leases.insert(ClientKey::new(owner.clone(), lease), ());
+        self.opened.insert((owner.principal.clone(), lease), ());
     }
 
     pub(crate) fn take_lease(&mut self, owner: &Arc<Owner>, lease: LeaseId) {
         self.leases.remove(&ClientKey::new(owner.clone(), lease));
+        self.opened.remove(&(owner.principal.clone(), lease));
+    }
+
+    pub(crate) fn put_grant(&mut self, grant: &Grant) {
+        if grant.is_elected() {
+            *self.elections.get_or_default(&grant.resource).1 += 1;
+        }
+    }
+
+    pub(crate) fn take_grant(&mut self, grant: &Grant) {
+        if grant.is_elected()
+            && let Some(winners @ 2..) = self.elections.remove(&grant.resource)
+        {
+            self.elections.insert(grant.resource.clone(), winners - 1);
+        }
+    }
+
+    /// The lowest id among a principal's explicit leases, starting at `from`.
+    pub(crate) fn first_lease_by(&self, who: &Principal, from: Bound<LeaseId>) -> Option<LeaseId> {
+        let from = match from {
+            Bound::Unbounded => Bound::Included((who.clone(), LeaseId(0))),
+            bound => bound.map(|id| (who.clone(), id)),
+        };
+        let ((principal, id), ()) = self.opened.range_from(from.as_ref()).next()?;
+        (principal == who).then_some(*id)
     }
 
     /// The tickets and grants of a client, in ascending order, starting behind the cursor `after`.
@@ -263,6 +294,7 @@ impl Index {
     pub(crate) fn has_lease(&self, owner: &Arc<Owner>, lease: LeaseId) -> bool {
         let key = ClientKey::new(owner.clone(), lease);
         self.leases.get_key(&key).is_some_and(|found| found.owner == *owner)
+            && self.opened.contains(&(owner.principal.clone(), lease))
     }
 }
 

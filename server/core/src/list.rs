@@ -13,7 +13,6 @@ use crate::name::{ClientId, DEFAULT_DOMAIN, Owner, ResourceName};
 use crate::scope::Scope;
 use crate::state::{Content, Item, Lock, State};
 use crate::view::{LeaseView, LockView};
-use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -92,26 +91,6 @@ pub struct ClientView {
     pub grants: u32,
     /// The number of the owner's tickets.
     pub tickets: u32,
-}
-
-/// The totals of the locks that match a filter, as [`LockTable::count`] adds them up.
-#[derive(Debug, Default)]
-pub struct Counted {
-    /// The number of locks.
-    pub locks: usize,
-    /// The number of grants on those locks.
-    pub grants: usize,
-    /// The number of tickets in the queues of those locks.
-    pub tickets: usize,
-    /// The leases that those grants and tickets belong to.
-    pub leases: BTreeSet<LeaseId>,
-    /// The owners of those grants and tickets.
-    pub owners: BTreeSet<Arc<Owner>>,
-}
-
-fn are_within<'a>(names: impl Iterator<Item = &'a ResourceName>, scope: &Scope) -> bool {
-    let mut names = names.peekable();
-    names.peek().is_some() && names.all(|name| scope.covers(name.as_str()))
 }
 
 /// A page being filled.
@@ -286,16 +265,6 @@ impl LockTable {
         }
     }
 
-    /// Whether a lease has at least one grant or ticket, and all of them are on resources in
-    /// `scope`.
-    #[must_use]
-    pub fn is_lease_within(&self, id: LeaseId, scope: &Scope) -> bool {
-        self.lease_view(id, usize::MAX).is_some_and(|LeaseView { grants, tickets, .. }| {
-            let held = grants.iter().map(|it| &it.resource);
-            are_within(held.chain(tickets.iter().map(|it| &it.resource)), scope)
-        })
-    }
-
     /// Whether a lease has a grant or ticket on a resource outside of `scope`.
     ///
     /// Grants with tokens up to `checked` are skipped, because the caller has checked them before.
@@ -320,30 +289,8 @@ impl LockTable {
     pub fn is_owner_within(&self, owner: &Owner, scope: &Scope) -> bool {
         let pieces = self.state.index.items_of(&owner.client, None).take(OWNER_ITEMS_MAX);
         let items = pieces.filter_map(|piece| self.item_of(piece.item()));
-        are_within(items.filter(|(_, of)| *of == owner).map(|(name, _)| name), scope)
-    }
-
-    /// Adds up to `limit` locks that match `filter` to `counts`. Returns the cursor for the next
-    /// call, if more locks may follow.
-    pub fn count(
-        &self,
-        filter: &LockFilter,
-        limit: usize,
-        counts: &mut Counted,
-    ) -> Option<LocksAfter> {
-        let view = |name, lock| Some(self.view_of(name, lock, usize::MAX, usize::MAX));
-        let slice = self.scan_locks(filter, Page::new(limit), view);
-        for LockView { holders, queue, .. } in slice.items {
-            counts.locks += 1;
-            counts.grants += holders.len();
-            counts.tickets += queue.len();
-            let held = holders.iter().map(|it| (it.lease, &it.owner));
-            for (lease, owner) in held.chain(queue.iter().map(|it| (it.lease, &it.owner))) {
-                counts.leases.insert(lease);
-                counts.owners.insert(Arc::clone(owner));
-            }
-        }
-        slice.next
+        let mut own = items.filter(|(_, of)| *of == owner).peekable();
+        own.peek().is_some() && own.all(|(name, _)| scope.covers(name.as_str()))
     }
 
     fn locks_by_name<'a, T>(
@@ -358,14 +305,14 @@ impl LockTable {
             _ => None,
         };
         let from = after.map_or(Bound::Included(prefix.as_str()), Bound::Excluded);
-        let mut names = self.names(filter.contended, from);
+        let mut names = self.names(filter, from);
         while let Some((name, lock)) = names.next().filter(|(name, _)| name.starts_with(&prefix)) {
             if page.is_spent() {
                 return page.cut();
             }
             if !filter.scope.covers(name.as_str()) {
                 let Some(next) = filter.scope.next_after(name.as_str()) else { break };
-                names = self.names(filter.contended, Bound::Included(next));
+                names = self.names(filter, Bound::Included(next));
                 continue;
             }
             if let Some(foreign) = filter.foreign_domain(name) {
@@ -373,7 +320,7 @@ impl LockTable {
                 // because `0` is the character after `/`. The cursor becomes `domain/`, which
                 // reveals no resource of that domain.
                 let (all, end) = (format!("{foreign}/"), format!("{foreign}0"));
-                names = self.names(filter.contended, Bound::Included(&end));
+                names = self.names(filter, Bound::Included(&end));
                 // A page that starts at the cursor `domain/` has to skip that domain again. We do
                 // not count that skip towards the scan limit, so every page makes progress.
                 if after != Some(all.as_str()) {
@@ -392,11 +339,14 @@ impl LockTable {
 
     fn names<'a>(
         &'a self,
-        contended: bool,
+        filter: &LockFilter,
         from: Bound<&str>,
     ) -> Box<dyn Iterator<Item = (&'a ResourceName, &'a Lock)> + 'a> {
         let locks = &self.state.locks;
-        if contended {
+        if filter.election == Some(true) {
+            let names = self.state.index.elections.range_from(from);
+            Box::new(names.filter_map(|(name, _)| Some((name, locks.get(name)?))))
+        } else if filter.contended {
             let names = self.state.index.contended.range_from(from);
             Box::new(names.filter_map(|(name, ())| Some((name, locks.get(name)?))))
         } else {
@@ -492,7 +442,7 @@ impl LockTable {
         page.end()
     }
 
-    fn client_view(&self, owner: &Arc<Owner>) -> Option<ClientView> {
+    pub(crate) fn client_view(&self, owner: &Arc<Owner>) -> Option<ClientView> {
         let client = self.state.clients.get(owner)?;
         Some(ClientView {
             owner: owner.clone(),
@@ -510,6 +460,13 @@ impl LockTable {
 }
 
 impl LockFilter {
+    /// Whether a scan by name passes over some locks without reading them.
+    #[must_use]
+    pub fn skips_names(&self) -> bool {
+        let has_prefix = self.prefix.is_some() || self.domain.is_some();
+        has_prefix || !self.scope.is_whole() || self.election == Some(true)
+    }
+
     /// The prefix of all matching names, or `None` if no name can match.
     fn common_prefix(&self) -> Option<String> {
         let prefix = self.prefix.as_deref().unwrap_or("");

@@ -13,17 +13,17 @@ use std::sync::Arc;
 impl LockTable {
     /// A page of the live grants with tokens below `before`, highest token first. If `at_ms` is
     /// given, grants that were made after that time are left out.
-    #[must_use]
     pub fn newest_grants(
         &self,
         before: Option<Token>,
         at_ms: Option<u64>,
         limit: usize,
+        wanted: impl Fn(&Grant) -> bool,
     ) -> Slice<Arc<Grant>, Token> {
         let later = at_ms.map(|at_ms| self.first_granted_after(at_ms));
         let end = before.into_iter().chain(later).min();
         let all = self.state.grants.downwards_from(end);
-        cut(all.map(|(token, grant)| (*token, Some(grant))), limit, |_| true)
+        cut(all.map(|(token, grant)| (*token, Some(grant))), limit, wanted)
     }
 
     /// The token that separates the live grants made up to `at_ms` from later ones: the later ones
@@ -71,7 +71,7 @@ impl LockTable {
     }
 }
 
-fn cut<'a, K: Copy>(
+pub(crate) fn cut<'a, K: Copy>(
     grants: impl Iterator<Item = (K, Option<&'a Arc<Grant>>)>,
     limit: usize,
     wanted: impl Fn(&Grant) -> bool,
@@ -93,7 +93,9 @@ mod tests {
     use crate::command::{Acquire, Basis, Command, GrantRef, Header, Mode};
     use crate::ids::LeaseId;
     use crate::limits::Limits;
+    use crate::list::LockFilter;
     use crate::name::{Owner, Principal};
+    use crate::search::{LockOrder, LockSearch};
 
     fn owner() -> Owner {
         Owner {
@@ -127,6 +129,32 @@ mod tests {
         }))
     }
 
+    /// `r1000` is the only lock with its prefix, and is neither the oldest nor the newest.
+    #[test]
+    fn a_few_locks_among_many_are_found_in_one_step() {
+        let mut table = LockTable::new(Limits::default());
+        for i in 1..=2_000 {
+            let Command::Acquire(mut acquire) = take(i) else { unreachable!() };
+            let mark = (Arc::from(crate::row::ELECTION), Arc::from("true"));
+            acquire.metadata = (i == 1_000).then(|| [mark].into_iter().collect());
+            table.apply(Header { term: 1, at_ms: 0 }, &[Command::Acquire(acquire)]);
+        }
+        assert_eq!(table.counts().grants, 2_000);
+        for filter in [
+            LockFilter { prefix: Some("r1000".to_owned()), ..LockFilter::default() },
+            LockFilter { scope: crate::Scope::of(["r1000".to_owned()]), ..LockFilter::default() },
+            LockFilter { election: Some(true), ..LockFilter::default() },
+        ] {
+            let mut census = crate::Census::new(filter.clone());
+            assert_eq!(census.advance(&table, 5).map(crate::Census::totals), Some([1, 1, 0, 1, 1]));
+            for order in [LockOrder::Oldest, LockOrder::Newest] {
+                let search = LockSearch::new(filter.clone(), "", order, None, 10);
+                let page = search.alternative().and_then(|mut it| it.step(&table, 5));
+                assert_eq!(page.expect("one step is enough").items[0].resource, resource(1_000));
+            }
+        }
+    }
+
     /// Makes three grants per instant and releases every fourth.
     #[test]
     fn an_instant_splits_the_live_grants_where_it_should() {
@@ -143,9 +171,9 @@ mod tests {
             let wanted = |grant: &Arc<Grant>| grant.granted_at_ms <= at_ms;
             let mut expected: Vec<_> = table.grants().filter(|grant| wanted(grant)).collect();
             expected.sort_by_key(|grant| std::cmp::Reverse(grant.token));
-            let slice = table.newest_grants(None, Some(at_ms), 1_000);
+            let slice = table.newest_grants(None, Some(at_ms), 1_000, |_| true);
             assert!(slice.items.iter().eq(expected), "at {at_ms}");
-            let some = table.newest_grants(Some(Token(50)), Some(at_ms), 7);
+            let some = table.newest_grants(Some(Token(50)), Some(at_ms), 7, |_| true);
             assert!(some.items.iter().all(|grant| grant.token < Token(50) && wanted(grant)));
         }
     }

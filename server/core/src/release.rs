@@ -58,6 +58,7 @@ impl Step<'_> {
     /// `grant_waiters`, so that the next waiter gets the lock.
     pub(crate) fn end_grant(&mut self, grant: &Arc<Grant>, how: EndedHow) {
         self.state.grants.remove(&grant.token);
+        self.state.index.take_grant(grant);
         self.state.name_bytes -= grant.name_bytes();
         self.state.metadata.remove(grant.metadata.as_ref());
         self.state.principals.uncount(&grant.owner, Used::grant(grant.metadata.as_ref()));

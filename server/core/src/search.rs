@@ -62,10 +62,12 @@ enum Source {
     /// The locks of the filter's client, or without a client the locks that have waiters. They are
     /// not in the order of the list, so the search must read all of them.
     Unsorted,
+    /// All locks that match the filter, by name. The search must read all of these too.
+    All,
 }
 
 /// A search in progress, which fills one page of a sorted list of locks.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct LockSearch {
     filter: LockFilter,
     /// The text that the names must contain, in lower case.
@@ -111,6 +113,17 @@ impl LockSearch {
         Self { filter, text, order, after, limit, sources, rank, position: None, best }
     }
 
+    /// A second search for the same page, if there is one that may need fewer steps. Call this
+    /// before the first step.
+    ///
+    /// A search by age passes the grants of all other locks until its page is full. If the filter
+    /// takes few locks, reading all of those is cheaper.
+    #[must_use]
+    pub fn alternative(&self) -> Option<Self> {
+        let may_be_cheaper = self.sources.contains(&Source::Grants) && self.filter.skips_names();
+        may_be_cheaper.then(|| Self { sources: &[Source::All], ..self.clone() })
+    }
+
     /// Continues the search by reading up to `entries` index entries; 0 counts as 1. Returns the
     /// page once it is complete, and `None` if another step is needed.
     pub fn step(&mut self, table: &LockTable, entries: usize) -> Option<Slice<LockView, SortKey>> {
@@ -119,7 +132,7 @@ impl LockSearch {
                 Source::Grants => self.read_grants(table, entries.max(1)),
                 _ => self.read_locks(table, source, entries.max(1)),
             };
-            if self.is_full() && (ended || source != Source::Unsorted) {
+            if self.is_full() && (ended || matches!(source, Source::Grants | Source::Names)) {
                 self.sources = &[];
             } else if ended {
                 self.sources = rest;
@@ -163,7 +176,7 @@ impl LockSearch {
             let start = self.after.clone().filter(|(rank, _)| *rank == UNRANKED);
             filter.after = filter.after.or(start.map(|(_, name)| LocksAfter::Name(name)));
             wanted = self.limit + 1 - self.best.len();
-        } else {
+        } else if source == Source::Unsorted {
             filter.contended |= filter.client.is_none();
         }
         let belongs = |lock| source != Source::Names || self.order.rank(lock) == UNRANKED;

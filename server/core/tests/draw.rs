@@ -382,7 +382,12 @@ fn ttl(seed: Seed) -> u64 {
 }
 
 fn metadata(seed: Seed) -> Option<Metadata> {
-    let pair = (Arc::from("key"), Arc::from("value"));
+    let (key, value) = if seed.pick % 16 == 6 {
+        ("key", "value")
+    } else {
+        (leasehold_core::row::ELECTION, "true")
+    };
+    let pair = (Arc::from(key), Arc::from(value));
     (seed.pick % 8 == 6).then(|| [pair].into_iter().collect())
 }
 

@@ -8,7 +8,8 @@ use leasehold_core::row::Ticket;
 use leasehold_core::search::{LockOrder, LockSearch};
 use leasehold_core::view::LockView;
 use leasehold_core::{
-    ClientId, LeaseId, Limits, LockTable, Owner, Piece, RequestId, ResourceName, Scope, TicketId,
+    Census, ClientId, LeaseId, Limits, LockTable, Owner, Piece, RequestId, ResourceName, Scope,
+    TicketId,
 };
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -42,7 +43,7 @@ impl Choice {
             prefix: self.maybe(&PREFIXES).map(str::to_owned),
             domain: self.maybe(&DOMAINS).map(str::to_owned),
             client: self.maybe(&CLIENTS).map(client),
-            election: None,
+            election: [true, false].get(self.of(8)).copied(),
             held: self.of(4) == 0,
             contended: self.of(4) == 0,
             after: None,
@@ -66,6 +67,7 @@ pub(crate) fn difference(table: &LockTable, naive: &Naive) -> Option<String> {
         .or_else(|| clients(table, naive, who.as_ref(), limit))
         .or_else(|| client_position(table, naive, &mut choice))
         .or_else(|| search(table, naive, limit, &mut choice))
+        .or_else(|| census(table, naive, limit, &mut choice))
 }
 
 /// All pages of all lists, for comparing two tables.
@@ -76,6 +78,8 @@ pub(crate) fn all(table: &LockTable) -> String {
             let filter = LockFilter { client: who.cloned(), contended, ..LockFilter::default() };
             said += &format!("{:?}\n", table.locks(&filter, 100).items);
         }
+        let elections = LockFilter { election: Some(true), ..LockFilter::default() };
+        said += &format!("{:?}\n", table.locks(&elections, 100).items);
         said += &format!("{:?}\n", table.leases(who, None, 100).items);
         said += &format!("{:?}\n", table.clients(who, None, 100).items);
     }
@@ -120,6 +124,7 @@ fn wanted(naive: &Naive, filter: &LockFilter, name: &ResourceName) -> bool {
         && filter.prefix.as_ref().is_none_or(|prefix| text.starts_with(prefix.as_str()))
         && filter.domain.as_ref().is_none_or(|wanted| wanted == domain)
         && filter.client.as_ref().is_none_or(of_client)
+        && filter.election.is_none_or(|it| it == holders.first().is_some_and(|it| it.is_elected()))
         && (!filter.held || !holders.is_empty())
         && (!filter.contended || !line.is_empty())
 }
@@ -138,10 +143,10 @@ fn locks(table: &LockTable, naive: &Naive, filter: &LockFilter, limit: usize) ->
     let name = |view: &LockView| view.resource.clone();
     let listed: Vec<ResourceName> = pages.iter().flatten().map(name).collect();
     let sorted: BTreeSet<ResourceName> = listed.iter().cloned().collect();
-    let twice =
-        pages.iter().any(|page| page.iter().map(name).collect::<BTreeSet<_>>().len() < page.len());
+    let twice = listed.len() != sorted.len();
+    let has_spare_page = pages.len() != want.len().div_ceil(limit).max(1);
     let by_name = filter.client.is_some() || listed.iter().eq(&want);
-    if twice || !by_name || sorted != want {
+    if twice || has_spare_page || !by_name || sorted != want {
         return Some(format!("{asked}\n  table: {pages:?}\n  naive: {want:?}"));
     }
     pages.iter().flatten().find_map(|view| lock(naive, view))
@@ -155,6 +160,9 @@ fn search(table: &LockTable, naive: &Naive, limit: usize, choice: &mut Choice) -
         ([Name, Waiters, Waiting, Oldest, Newest][choice.of(5)], 1 + choice.of(4));
     let pages = walk(limit, |after| {
         let mut search = LockSearch::new(filter.clone(), text, order, after, limit);
+        if let Some(alternative) = search.alternative().filter(|_| choice.of(2) == 0) {
+            search = alternative;
+        }
         (0..100_000).find_map(|_| search.step(table, entries)).expect("a search ends")
     });
     let of_grants = naive.grants().iter().map(|grant| &grant.resource);
@@ -178,6 +186,38 @@ fn search(table: &LockTable, naive: &Naive, limit: usize, choice: &mut Choice) -
         pages.map(|all| (all.len(), all.concat().into_iter().map(|it| it.resource).collect()));
     let want = Ok((want.len().div_ceil(limit).max(1), want));
     unequal(&format!("search {text:?} in {filter:?}, {order:?} by {limit}"), &got, &want)
+}
+
+fn census(table: &LockTable, naive: &Naive, limit: usize, choice: &mut Choice) -> Option<String> {
+    let filter = LockFilter { client: None, ..choice.filter() };
+    let mut census = Census::new(filter.clone());
+    (0..100_000).find(|_| census.advance(table, limit).is_some()).expect("a census ends");
+    let grants = || naive.grants().iter().filter(|it| wanted(naive, &filter, &it.resource));
+    let tickets = naive.tickets().iter().filter(|it| wanted(naive, &filter, &it.resource));
+    let held = grants().map(|it| (it.lease, &it.owner));
+    let items: Vec<_> = held.chain(tickets.map(|it| (it.lease, &it.owner))).collect();
+
+    let mut tokens: Vec<_> = grants().map(|grant| grant.token).collect();
+    tokens.sort_by(|a, b| b.cmp(a));
+    let got = walk(limit, |before| census.newest_grants(table, before, limit, |_| true));
+    let got_tokens = got.map(|pages| pages.concat().iter().map(|it| it.token).collect());
+
+    let team = naive.leases().map(|(_, owner, _)| owner.principal.clone()).nth(choice.of(3));
+    let team = BTreeSet::from_iter(team);
+    let opened =
+        naive.leases().filter(|(_, owner, single)| !single && team.contains(&owner.principal));
+    let leases = opened.map(|(id, ..)| id).chain(items.iter().map(|(id, _)| *id));
+    let leases = Vec::from_iter(BTreeSet::from_iter(leases));
+    let got = walk(1, |after| census.next_lease(table, &team, after));
+    let got_leases = got.map(|pages| pages.concat().iter().map(|it| it.id).collect());
+
+    let names = |owner: &Owner| (owner.client.clone(), owner.principal.clone());
+    let owners = Vec::from_iter(BTreeSet::from_iter(items.iter().map(|(_, owner)| names(owner))));
+    let got = walk(1, |after| census.next_client(table, after));
+    let got_owners = got.map(|pages| pages.concat().iter().map(|it| names(&it.owner)).collect());
+
+    let (got, want) = ((got_tokens, got_leases, got_owners), (Ok(tokens), Ok(leases), Ok(owners)));
+    unequal(&format!("census of {filter:?} by {limit}"), &got, &want)
 }
 
 fn lock(naive: &Naive, view: &LockView) -> Option<String> {

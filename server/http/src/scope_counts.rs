@@ -22,10 +22,9 @@ impl Counts {
         if let Some((.., figures)) = shared.iter().find(|(other, ..)| other == scope) {
             return *figures;
         }
-        let all = node.count(scope.clone()).await;
-        let figures = [all.locks, all.grants, all.tickets, all.leases.len(), all.owners.len()]
-            .map(|it| it as u64);
-        if all.locks >= LARGE {
+        let totals @ [locks, ..] = node.count(scope.clone()).await;
+        let figures = totals.map(|it| it as u64);
+        if locks >= LARGE {
             shared.push((scope.clone(), began + began.elapsed() * SHARED_TIMES, figures));
         }
         figures

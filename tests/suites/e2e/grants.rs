@@ -159,6 +159,27 @@ fn every_token_of_a_random_history_is_answered_right_also_after_crash_and_stop()
 }
 
 #[test]
+fn a_page_of_a_prefix_is_full_and_names_each_order_however_much_lies_between() {
+    let server = server();
+    let mut client = server.client();
+    let force = |client: &mut Client, name: &str, token: u64| {
+        let order = json!({"resource": name, "token": token, "reason": name, "when": "now"});
+        client.post("/v1/lock/force-release", &order).ok();
+    };
+    for n in 0..210 {
+        let name = format!("{}/{n}", if n % 100 == 0 { "mine" } else { "other" });
+        let token = client.acquire(&ask(&name, "a", 600_000)).token();
+        force(&mut client, &name, token);
+        client.acquire(&ask(&name, "b", 600_000)).token();
+    }
+    let page = client.get("/v1/grants?prefix=mine/&limit=6").ok();
+    let items = page["items"].as_array().expect("a list");
+    let told: Vec<_> = items.iter().map(|it| it["ended_by"]["reason"].as_str()).collect();
+    let forced = ["mine/200", "mine/100", "mine/0"].map(Some);
+    assert_eq!(told, [&[None; 3][..], &forced].concat(), "{page}");
+}
+
+#[test]
 fn what_was_trimmed_is_said_to_be_forgotten_and_what_never_was_to_be_that() {
     let server = configured().flag("--history-ms", 1_000).start();
     let mut client = server.client();

@@ -1,12 +1,14 @@
 //! Queries over live and ended grants.
 
+use super::lists::SEARCH_STEP;
 use crate::answer::{AtRevision, Failure, Holder, Page};
 use crate::node::Node;
 use crate::runtime;
 use crate::storage::history::{Cursor, Filter, History, Narrow};
 use leasehold_core::command::{Action, Administer, EndedHow, Metadata};
+use leasehold_core::list::LockFilter;
 use leasehold_core::outcome::{AuditResult, Grant, GrantRecord};
-use leasehold_core::{ClientId, LeaseId, LockTable, Piece, ResourceName, Scope, Token};
+use leasehold_core::{Census, ClientId, LeaseId, LockTable, Piece, ResourceName, Scope, Token};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +19,7 @@ const FILL_TIME: Duration = Duration::from_secs(1);
 const REVOKED_AT_ONCE: usize = 4_096;
 
 /// Audit records per read.
-const AUDIT_PAGE: usize = 256;
+const AUDIT_PAGE: usize = 64;
 
 /// Which grants.
 #[derive(Debug, Clone, Default)]
@@ -45,6 +47,13 @@ impl GrantsFilter {
             && self.prefix.as_ref().is_none_or(|it| grant.resource.as_str().starts_with(it))
             && self.client.as_ref().is_none_or(|client| grant.owner.client == *client)
             && self.to_ms.is_none_or(|to_ms| grant.granted_at_ms <= to_ms)
+    }
+
+    /// A census of the locks that the live grants must belong to, if those are only some locks.
+    fn census(&self) -> Option<Census> {
+        let (scope, prefix) = (self.scope.clone(), self.prefix.clone());
+        let locks = LockFilter { scope, prefix, ..LockFilter::default() };
+        locks.skips_names().then(|| Census::new(locks))
     }
 
     fn index(&self) -> Filter {
@@ -195,25 +204,18 @@ impl Node {
         limit: usize,
     ) -> Result<AtRevision<Page<GrantSeen>>, Failure> {
         self.confirm_read(false).await?;
-        let mut end = after.and_then(PageEnd::parse);
-        let mut first_revision = None;
-        let (items, mut next, revision) = loop {
-            {
-                let table = self.table();
-                let revision = *first_revision.get_or_insert(table.revision());
-                let (live, next) = live(&table, &filter, end, limit);
-                if !live.is_empty() || next.is_none() {
-                    break (live, next, revision);
-                }
-                end = next;
-            }
-            runtime::yield_now().await;
-        };
-        if next.is_none() && items.len() == limit {
-            next = Some(PageEnd::Ended(None));
+        let end = after.and_then(PageEnd::parse);
+        let AtRevision { value: (items, mut next), revision } =
+            self.read_live(&filter, end, limit).await;
+        // A cursor must not lead to an empty page.
+        if next.is_some() && self.read_live(&filter, next, 1).await.value.0.is_empty() {
+            next = None;
         }
         let mut seen: Vec<_> = items.into_iter().map(|grant| self.describe_live(grant)).collect();
-        if next.is_none() {
+        if next.is_none() && seen.len() == limit {
+            let (ended, _) = self.read_ended(filter, None, 1).await?;
+            next = ended.first().map(|_| PageEnd::Ended(None));
+        } else if next.is_none() {
             let before = match end {
                 Some(PageEnd::Ended(cursor)) => cursor,
                 _ => None,
@@ -229,6 +231,23 @@ impl Node {
         }
         let next = next.map(|end| end.to_string());
         Ok(AtRevision { value: Page { items: seen, next, total: None }, revision })
+    }
+
+    /// Up to `limit` live grants after `end`, and the cursor if more may follow.
+    async fn read_live(
+        &self,
+        filter: &GrantsFilter,
+        mut end: Option<PageEnd>,
+        limit: usize,
+    ) -> AtRevision<(Vec<Arc<Grant>>, Option<PageEnd>)> {
+        let (mut items, mut census) = (Vec::new(), filter.census());
+        self.read_in_steps(|table| {
+            let (found, next) = live(table, filter, census.as_mut(), end, limit - items.len());
+            items.extend(found);
+            end = next;
+            (end.is_none() || items.len() == limit).then(|| (std::mem::take(&mut items), end))
+        })
+        .await
     }
 
     async fn read_ended(
@@ -324,24 +343,30 @@ impl Node {
         }
     }
 
-    /// Adds from the audit who forced or revoked these grants.
+    /// Adds from the audit who forced or revoked these grants. An order was given while its grant
+    /// was valid, so the audit records of all other times are skipped.
     pub(super) async fn with_orders(
         &self,
         records: Vec<Arc<GrantRecord>>,
     ) -> Result<Vec<GrantSeen>, Failure> {
         let mut seen: Vec<GrantSeen> = records.into_iter().map(GrantSeen::from).collect();
-        let mut before = None;
-        while let Some(since_ms) =
-            seen.iter().filter(|one| one.lacks_order()).map(|one| one.grant.granted_at_ms).min()
-        {
-            let page = self.read_history(move |history| history.audit(before, AUDIT_PAGE)).await?;
+        let (mut before, mut reached_ms) = (u64::MAX, u64::MAX);
+        loop {
+            let open =
+                seen.iter().filter(|it| it.lacks_order() && it.grant.granted_at_ms <= reached_ms);
+            let Some(ended_ms) = open.filter_map(|it| Some(it.ended?.1)).max() else { break };
+            let read = move |history: &History| {
+                let later = history.audit_boundary(|at_ms| at_ms > ended_ms)?;
+                history.audit(Some(before.min(later)), AUDIT_PAGE)
+            };
+            let page = self.read_history(read).await?;
             for one in seen.iter_mut().filter(|one| one.lacks_order()) {
                 let done = page.iter().filter(|audited| audited.record.result == AuditResult::Done);
                 let mut orders = done.map(|audited| &audited.record.order);
                 one.ended_by = orders.find(|order| one.was_ended_by(&order.action)).cloned();
             }
-            let Some(last) = page.last().filter(|last| last.at_ms >= since_ms) else { break };
-            before = Some(last.revision);
+            let Some(last) = page.last() else { break };
+            (before, reached_ms) = (last.revision, last.at_ms);
         }
         Ok(seen)
     }
@@ -351,6 +376,7 @@ impl Node {
 fn live(
     table: &LockTable,
     filter: &GrantsFilter,
+    census: Option<&mut Census>,
     end: Option<PageEnd>,
     limit: usize,
 ) -> (Vec<Arc<Grant>>, Option<PageEnd>) {
@@ -372,8 +398,11 @@ fn live(
             (slice.items, slice.next.map(PageEnd::Of))
         }
         (_, None, None) => {
-            let mut slice = table.newest_grants(end.and_then(PageEnd::token), filter.to_ms, limit);
-            slice.items.retain(|grant| wanted(grant));
+            let before = end.and_then(PageEnd::token);
+            let slice = match census.and_then(|it| it.advance(table, SEARCH_STEP)) {
+                Some(census) => census.newest_grants(table, before, limit, wanted),
+                None => table.newest_grants(before, filter.to_ms, limit, wanted),
+            };
             (slice.items, slice.next.map(PageEnd::Live))
         }
     }

@@ -7,14 +7,19 @@ use crate::answer::{AtRevision, Failure, Holder, LeaseStatus, Page};
 use crate::node::Node;
 use crate::runtime;
 use crate::runtime::dates::date_of;
-use leasehold_core::list::{ClientView, Counted, LeasesAfter, LockFilter, LocksAfter, Slice};
+use leasehold_core::list::{ClientView, LeasesAfter, LockFilter, LocksAfter, Slice};
 use leasehold_core::search::{LockOrder, LockSearch, SortKey};
 use leasehold_core::view::{LeaseView, LockView};
-use leasehold_core::{ClientId, LeaseId, LockTable, Owner, Piece, Principal, ResourceName, Scope};
+use leasehold_core::{
+    Census, ClientId, LeaseId, LockTable, Owner, Piece, Principal, ResourceName, Scope, Token,
+};
 use std::collections::BTreeSet;
 
 /// Index entries that a search reads while it holds the table.
-const SEARCH_STEP: usize = 500;
+pub(super) const SEARCH_STEP: usize = 500;
+/// The locks that a census reads for each lease or client that a scan reads. Both then take about
+/// the same time.
+const CENSUS_STEP: usize = 4;
 
 /// Which locks are listed.
 #[derive(Debug, Clone, Default)]
@@ -152,7 +157,7 @@ impl LeasesFilter {
         if lease.grants_total + lease.tickets_total == 0 {
             return self.principals.contains(&lease.owner.principal);
         }
-        table.is_lease_within(lease.id, &self.scope)
+        !table.is_lease_beyond(lease.id, &self.scope, Token(0))
     }
 
     /// Continues after `cursor`; `None` if it is not a cursor of this list.
@@ -216,6 +221,12 @@ fn read_owner(cursor: &str) -> Option<Owner> {
     (write_owner(&owner) == cursor).then_some(owner)
 }
 
+/// A census for a list that is limited to a scope. One client's list has an index of its own.
+fn census_for(scope: &Scope, client: Option<&ClientId>) -> Option<Census> {
+    let filter = LockFilter { scope: scope.clone(), ..LockFilter::default() };
+    (client.is_none() && !scope.is_whole()).then(|| Census::new(filter))
+}
+
 impl Node {
     /// A page of locks, by default by name or, for one client, in request order. An empty page is
     /// the last.
@@ -232,9 +243,11 @@ impl Node {
             Some(order) => {
                 let text = search.unwrap_or_default();
                 let mut search = LockSearch::new(filter, &text, order, after_key, limit);
+                let mut alternative = search.alternative();
                 let cursor = |(rank, name)| format!("{}{rank}.{name}", cursor_kind(order));
                 self.read_in_steps(|table| {
-                    let slice = search.step(table, SEARCH_STEP)?;
+                    let slice = search.step(table, SEARCH_STEP);
+                    let slice = slice.or_else(|| alternative.as_mut()?.step(table, SEARCH_STEP))?;
                     Some((slice.items, slice.next.map(cursor)))
                 })
                 .await
@@ -269,7 +282,7 @@ impl Node {
 
     /// Releases the table between steps. The revision is that of the first, so that a watch from it
     /// misses nothing.
-    async fn read_in_steps<T>(
+    pub(super) async fn read_in_steps<T>(
         &self,
         mut step: impl FnMut(&LockTable) -> Option<T>,
     ) -> AtRevision<T> {
@@ -286,16 +299,11 @@ impl Node {
         }
     }
 
-    /// Counts the locks of a scope. It takes a step for every few hundred.
-    pub async fn count(&self, scope: Scope) -> Counted {
-        let (mut filter, mut counts) =
-            (LockFilter { scope, ..Default::default() }, Counted::default());
-        self.read_in_steps(|table| {
-            filter.after = table.count(&filter, SEARCH_STEP, &mut counts);
-            filter.after.is_none().then_some(())
-        })
-        .await;
-        counts
+    /// The [`Census::totals`] of a scope. It takes a step for every few hundred locks.
+    pub async fn count(&self, scope: Scope) -> [usize; 5] {
+        let mut census = Census::new(LockFilter { scope, ..LockFilter::default() });
+        let step = |table: &LockTable| census.advance(table, SEARCH_STEP).map(Census::totals);
+        self.read_in_steps(step).await.value
     }
 
     /// Whether a lease meets the `scope` and the `principals` of a filter.
@@ -306,27 +314,34 @@ impl Node {
     }
 
     /// A page of the items of `list` that are in a scope. A cursor names its item, so the page ends
-    /// at one of those.
+    /// at one of those. It has a cursor only if another such item follows.
     async fn page_within<T, K: Clone>(
         &self,
         (takes_all, mut after, limit): (bool, Option<K>, usize),
-        list: impl Fn(&LockTable, Option<K>, usize) -> Slice<T, K>,
+        mut list: impl FnMut(&LockTable, Option<K>, usize) -> Slice<T, K>,
         is_within: impl Fn(&LockTable, &T) -> bool,
     ) -> AtRevision<Slice<T, K>> {
-        let mut items = Vec::new();
-        self.read_in_steps(|table| {
+        let mut page = Slice { items: Vec::new(), next: None };
+        let step = |table: &LockTable| {
             if takes_all {
-                return Some(list(table, after.take(), limit));
+                page = list(table, after.take(), limit);
+                return Some(());
             }
             (0..SEARCH_STEP / 10).find_map(|_| {
                 let one = list(table, after.take(), 1);
-                items.extend(one.items.into_iter().filter(|item| is_within(table, item)));
                 after = one.next;
-                let is_done = after.is_none() || items.len() >= limit;
-                is_done.then(|| Slice { items: std::mem::take(&mut items), next: after.clone() })
+                if let Some(item) = one.items.into_iter().find(|item| is_within(table, item)) {
+                    if page.items.len() == limit {
+                        return Some(());
+                    }
+                    page.items.push(item);
+                    page.next = after.clone();
+                }
+                after.is_none().then(|| page.next = None)
             })
-        })
-        .await
+        };
+        let revision = self.read_in_steps(step).await.revision;
+        AtRevision { value: page, revision }
     }
 
     /// A page of leases, without their grants and tickets.
@@ -336,8 +351,15 @@ impl Node {
         stale: bool,
     ) -> Result<AtRevision<Page<LeaseStatus>>, Failure> {
         self.confirm_read(stale).await?;
-        let LeasesFilter { scope, client, limit, after, .. } = &filter;
-        let list = |table: &LockTable, after, limit| table.leases(client.as_ref(), after, limit);
+        let LeasesFilter { scope, principals, client, limit, after } = &filter;
+        let mut census = census_for(scope, client.as_ref());
+        let list = |table: &LockTable, after, limit| {
+            let complete = census.as_mut().and_then(|it| it.advance(table, CENSUS_STEP));
+            match complete {
+                Some(census) => census.next_lease(table, principals, after),
+                None => table.leases(client.as_ref(), after, limit),
+            }
+        };
         let AtRevision { value: slice, revision } = self
             .page_within((scope.is_whole(), *after, *limit), list, |table, it| {
                 filter.covers(table, it)
@@ -374,8 +396,13 @@ impl Node {
         let ClientsFilter { scope, client, search, limit, after } = filter;
         let (takes_all, search) =
             (scope.is_whole() && search.is_none(), search.unwrap_or_default().to_lowercase());
+        let mut census = census_for(&scope, client.as_ref());
         let list = |table: &LockTable, after: Option<Owner>, limit| {
-            table.clients(client.as_ref(), after.as_ref(), limit)
+            let complete = census.as_mut().and_then(|it| it.advance(table, CENSUS_STEP));
+            match complete {
+                Some(census) => census.next_client(table, after),
+                None => table.clients(client.as_ref(), after.as_ref(), limit),
+            }
         };
         let is_within = |table: &LockTable, it: &ClientView| {
             it.owner.client.as_str().to_lowercase().contains(&search)
