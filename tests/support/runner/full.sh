@@ -145,6 +145,7 @@ benchmarks() {
     benchmark storm "${binary[@]}"
     benchmark million "${binary[@]}" \
         --ready-within 7 --memory-below 1200 --slower-at-most 1.6 --reads-at-most 2
+    suite lists "" python3 -B tests/benchmarks/lists.py --binary target/dist/leasehold --at-most 3
     benchmark watchers "${binary[@]}" --at-least 0.8
     benchmark policies "${binary[@]}" --rounds 11 --seconds 2 --hostile-at-most 1.5 \
         --require built-in@64=0.83 --require rules@64=0.75 --require uploaded@64=0.78 \
