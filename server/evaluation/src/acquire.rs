@@ -109,9 +109,11 @@ impl Evaluator {
         };
         let terms = match verdict {
             Ok(terms) => terms,
-            Err(problem) => {
+            Err(mut problem) => {
                 drop(quota_mutexes);
-                if is_denial(&problem) && !Box::pin(self.make_denial_final(&acquire)).await? {
+                if is_denial(&problem)
+                    && !Box::pin(self.make_denial_final(&acquire, &mut problem)).await?
+                {
                     return Ok(Attempt::EvaluateAgain);
                 }
                 return Err(problem.into());
@@ -170,9 +172,14 @@ impl Evaluator {
 
     /// Ends the wait of a denied acquire. Returns false if an earlier attempt of it got further
     /// meanwhile: a denial is final, so it must leave neither a ticket nor a grant behind.
-    pub(crate) async fn make_denial_final(&self, asked: &Acquire) -> Result<bool, Failure> {
+    pub(crate) async fn make_denial_final(
+        &self,
+        asked: &Acquire,
+        denial: &mut Problem<'static>,
+    ) -> Result<bool, Failure> {
         match self.node.ticket_of(asked) {
             Some(ticket) if is_repeat(asked) && has_same_content(&ticket, asked) => {
+                self.note_denial(asked, Some(&ticket), denial);
                 self.node.dismiss(&ticket).await
             }
             _ => Ok(!self.node.will_remember(asked).await),

@@ -11,7 +11,7 @@ use leasehold_core::command::{Acquire, GrantRef};
 use leasehold_core::outcome::Refusal;
 use leasehold_node::{AtRevision, Call, Failure, Operated, Operation, Wait};
 use leasehold_policy_host::{Chain, LastVerdicts, Terms};
-use leasehold_wire::api::PolicyOperation;
+use leasehold_wire::api::{PolicyOperation, Problem};
 use std::collections::HashMap;
 use std::time::Instant;
 
@@ -25,7 +25,7 @@ struct Candidate<'a> {
 
 /// An operation whose first result may not be its last.
 enum Unsettled {
-    Denied(Box<Acquire>),
+    Denied(Box<Acquire>, Box<Problem<'static>>),
     OutdatedAcquire(Box<Acquire>),
     OutdatedRaise(GrantRef, u64),
 }
@@ -76,7 +76,8 @@ impl Evaluator {
                     acquire.approval.catalog_version = catalog_version
                 }
                 (Operation::Acquire(acquire), Err(problem)) if is_denial(problem) => {
-                    unsettled.push((index, Unsettled::Denied(acquire.clone().into())));
+                    unsettled
+                        .push((index, Unsettled::Denied(acquire.clone().into(), problem.clone())));
                 }
                 (Operation::Renew(grant, Some(ttl)), Ok(terms)) => {
                     *terms = self.terms_of(grant.token);
@@ -141,14 +142,16 @@ impl Evaluator {
     async fn settle(
         &self,
         call: Call,
-        unsettled: Unsettled,
+        mut unsettled: Unsettled,
         last: LastVerdicts,
     ) -> Result<Option<AtRevision<Operated>>, ApiError> {
+        if let Unsettled::Denied(acquire, denial) = &mut unsettled
+            && self.make_denial_final(acquire, denial).await?
+        {
+            return Ok(None);
+        }
         Ok(Some(match unsettled {
-            Unsettled::Denied(acquire) if self.make_denial_final(&acquire).await? => {
-                return Ok(None);
-            }
-            Unsettled::Denied(acquire) | Unsettled::OutdatedAcquire(acquire) => {
+            Unsettled::Denied(acquire, _) | Unsettled::OutdatedAcquire(acquire) => {
                 let asked = Box::new(terms::as_asked(*acquire));
                 let granted = self.evaluate_and_acquire(call, asked, Wait::default(), last).await?;
                 AtRevision { revision: granted.revision, value: Operated::Granted(granted) }

@@ -18,6 +18,7 @@
 
 mod acquire;
 mod batch;
+mod denials;
 mod input;
 mod present;
 mod quota_mutexes;
@@ -29,6 +30,7 @@ mod waiter;
 
 pub use store::PolicyStore;
 
+use denials::Denials;
 use leasehold_convert::problem;
 use leasehold_core::command::Acquire;
 use leasehold_core::outcome::Refusal;
@@ -50,6 +52,7 @@ pub struct Evaluator {
     node: Node,
     policies: Arc<PolicyStore>,
     quota_mutexes: QuotaMutexes,
+    denials: Denials,
     latency: LatencyForPolicies,
     statistics: Arc<Statistics>,
     waiting: IntGauge,
@@ -70,6 +73,7 @@ impl Evaluator {
             node,
             policies: Arc::clone(policies),
             quota_mutexes: QuotaMutexes::default(),
+            denials: Denials::default(),
             latency: LatencyForPolicies::new(Instant::now()),
             statistics: Arc::clone(statistics),
             waiting: make

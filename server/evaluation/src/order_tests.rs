@@ -142,3 +142,35 @@ async fn in_no_order_is_a_denied_waiter_granted_or_a_grant_taken_back() {
     assert!(codes.is_superset(&["granted", "policy_denied", "wait_timeout"].into()), "{codes:?}");
     alone.node.shutdown().await;
 }
+
+/// The older attempt sleeps until the rule is gone, as if a pause had ended just after the turn.
+#[tokio::test]
+async fn every_attempt_of_a_waiter_is_told_the_denial_that_has_ended_the_wait() {
+    let alone = ready_for_policies().await;
+    for (resource, is_queued_twice) in [("at-turn", true), ("on-arrival", false)] {
+        let held = alone.attempt(&alone.request(resource, "holder")).await.expect("it is free");
+        let request = alone.request(resource, "waiter");
+        let attachment = || alone.node.ticket_of(&request).map(|ticket| ticket.attachment);
+        let [mut older, mut newer] = [(); 2].map(|()| [maybe_done(alone.attempt(&request))]);
+        for attempt in [&mut older, &mut newer].into_iter().take(1 + usize::from(is_queued_twice)) {
+            let before = attachment();
+            while attachment() == before {
+                alone.run(attempt, Pace::AtRest).await;
+            }
+        }
+        let pause = json!({"not_before": "now + duration('1h')"});
+        alone.enforce("cel", resource, pause).await;
+        alone.release(&held).await;
+        join_all(&mut newer).await;
+        alone.enforce("cel", resource, json!({"rules": ["true"]})).await;
+        join_all(&mut older).await;
+
+        let told = [older, newer].map(|[attempt]| match attempt {
+            MaybeDone::Done(Err(error)) => error.problem,
+            _ => panic!("{resource} was granted"),
+        });
+        assert!(told[0].is_not_yet() && told[0].waited_ms.is_some(), "{resource}: {told:?}");
+        assert_eq!(told[0], told[1]);
+    }
+    alone.node.shutdown().await;
+}

@@ -92,15 +92,14 @@ impl Evaluator {
         let acquired =
             self.node.acquire_reviewed(call, acquire, wait, quota_mutexes, &mut reviewer).await;
         // The node does not know a policy's words.
-        let is_denied_through_another_attempt =
-            matches!(acquired, Err(Failure::Denied)) && reviewer.refusal.is_none();
-        if is_denied_through_another_attempt {
-            reviewer.catalog_version = 0;
-            reviewer.refusal = Box::pin(in_time(reviewer.evaluate_if_changed(None))).await.err();
-        }
         match (&acquired, reviewer.refusal) {
             (Err(Failure::Denied), Some(refusal)) if is_denial(&refusal) => {
                 return Err(refusal.into());
+            }
+            (Err(Failure::Denied), _) => {
+                // The attempt that was denied counts the verdict on this request.
+                last.discard();
+                return Err(self.denial_of(&reviewer.asked).into());
             }
             (Err(Failure::NotEvaluated), Some(refusal)) => return Err(refusal.into()),
             _ => {}
@@ -150,7 +149,7 @@ impl WaitReviewer for Reviewer<'_> {
 
     async fn review(&mut self, ticket: Option<&Ticket>) -> Option<WaitEnd> {
         if let Err(refusal) = in_time(self.evaluate_if_changed(ticket)).await {
-            return Some(self.end_with(refusal));
+            return Some(self.end_with(ticket, refusal));
         }
         let is_over = self.is_shortened && self.ends <= Instant::now();
         is_over.then_some(WaitEnd::TimedOut)
@@ -158,7 +157,7 @@ impl WaitReviewer for Reviewer<'_> {
 
     async fn evaluate_turn(&mut self, ticket: &Ticket) -> Result<Approved, WaitEnd> {
         self.shadows_asked_in = None;
-        in_time(self.approve(ticket)).await.map_err(|refusal| self.end_with(refusal))
+        in_time(self.approve(ticket)).await.map_err(|refusal| self.end_with(Some(ticket), refusal))
     }
 
     /// A shadow binding causes no call, so it sees the waiter's turn only after the hand-over.
@@ -192,8 +191,11 @@ impl Reviewer<'_> {
         (self.ends.saturating_duration_since(Instant::now()).as_millis() as u64).max(1)
     }
 
-    fn end_with(&mut self, refusal: Box<Problem<'static>>) -> WaitEnd {
+    fn end_with(&mut self, ticket: Option<&Ticket>, mut refusal: Box<Problem<'static>>) -> WaitEnd {
         let end = if is_denial(&refusal) { WaitEnd::Denied } else { WaitEnd::NotEvaluated };
+        if end == WaitEnd::Denied {
+            self.evaluator.note_denial(&self.asked, ticket, &mut refusal);
+        }
         self.refusal = Some(refusal);
         end
     }
