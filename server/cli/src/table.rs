@@ -31,6 +31,16 @@ impl<T: Copy> Columns<T> {
         })
     }
 
+    /// Puts a text that is too long for a column on a line below its row. It follows the last column.
+    pub(crate) fn below<D: Display>(mut self, text: impl Fn(T) -> Option<D>) -> Self {
+        for (row, item) in self.table.rows[1..].iter_mut().zip(&self.items) {
+            if let (Some(last), Some(text)) = (row.last_mut(), text(*item)) {
+                *last = format!("{last}\n  {}", escape(&text.to_string()));
+            }
+        }
+        self
+    }
+
     /// Takes `dyn`, so that it is compiled once for a table and not for each of its columns.
     fn push(mut self, head: &str, cell: &dyn Fn(T) -> String) -> Self {
         self.table.rows[0].push(head.to_owned());

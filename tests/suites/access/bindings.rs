@@ -1,8 +1,19 @@
 //! A team binds policies to its own names, and cannot get round an admin's.
 
-use leasehold_harness::{ask, enforced, json, with};
+use leasehold_harness::process::{client_of, text};
+use leasehold_harness::{Server, Value, Watcher, ask, enforced, json, leasehold_bin, with};
 
-use crate::{Credential, Files, HOUR_MS};
+use crate::{Credential, Files, HOUR_MS, open_page, sign_in};
+
+/// The output of a command that succeeds.
+#[track_caller]
+fn command(server: &Server, secret: &str, line: &str) -> String {
+    let mut command = client_of(leasehold_bin(), server);
+    let output = command.env("LEASEHOLD_CREDENTIAL", secret).args(line.split(' ')).output();
+    let output = output.expect("it runs");
+    assert!(output.status.success(), "{line}: {}", text(&output.stderr));
+    text(&output.stdout)
+}
 
 #[test]
 fn a_team_neither_loosens_an_admins_binding_nor_takes_its_room() {
@@ -56,6 +67,99 @@ fn a_team_binds_a_builtin_policy_and_is_told_which_bindings_it_may_change() {
         .map(|one| json!([one["name"], one["read_only"]]))
         .collect();
     assert_eq!(listed, [json!(["fixed", true]), json!(["own", null])]);
+}
+
+#[test]
+fn a_rollback_by_the_person_on_call_restores_the_order_and_leaves_the_binding_to_its_team() {
+    let files = Files::new();
+    let server = files.node().start();
+    let mut team = Credential::of(&server, "operator", "lead", "pay/").at(&server);
+    let on_call = Credential::of(&server, "operator", "on-call", "");
+    let rule = |order: u32, key: &str| {
+        let rule = enforced("required-metadata", "pay/**", json!({"keys": [key]}));
+        with(rule, json!({"order": order}))
+    };
+    team.bind("z-first", &rule(1, "ticket")).ok();
+    team.bind("a-second", &rule(2, "owner")).ok();
+    team.bind("a-second", &rule(2, "typo")).ok();
+    let listed = || -> Vec<String> {
+        let list = command(&server, &on_call.secret, "policy list");
+        let rows = list.lines().filter(|row| row.contains("pay/**"));
+        let cells = rows.map(|row| row.split_whitespace().collect::<Vec<_>>());
+        cells.map(|cells| format!("{} {}", cells[0], cells[5])).collect()
+    };
+    let denied_by = || {
+        let answer = server.client().acquire(&ask("pay/1", "w", HOUR_MS));
+        answer.problem(403, "policy_denied")["binding"].clone()
+    };
+
+    command(&server, &on_call.secret, "policy rollback a-second");
+    assert_eq!(denied_by(), "z-first");
+    assert_eq!(listed(), ["z-first team", "a-second team"]);
+    team.bind("a-second", &rule(2, "approver")).ok();
+
+    // Any other change takes the binding from the team, until it is rolled back.
+    command(&server, &on_call.secret, "policy bind a-second --order 3");
+    assert_eq!(denied_by(), "a-second");
+    assert_eq!(listed(), ["a-second operator", "z-first team"]);
+    command(&server, &on_call.secret, "policy rollback a-second");
+    assert_eq!(team.roll_back("a-second").ok()["rank"], "team");
+}
+
+#[test]
+fn the_audit_keeps_what_a_rule_said_for_those_who_may_read_the_binding() {
+    let files = Files::new();
+    let server = files.node().start();
+    let mut admin = server.client();
+    let rule =
+        |pattern: &str, key: &str| enforced("required-metadata", pattern, json!({"keys": [key]}));
+    let set = admin.bind("own", &rule("pay/**", "own-key")).ok();
+    admin.bind("wide", &rule("**", "wide-key")).ok();
+    admin.bind("wide", &rule("pay/**", "narrowed-key")).ok();
+    admin.roll_back("wide").ok();
+    for name in ["own", "wide"] {
+        admin.call("DELETE", &format!("/v1/bindings/{name}"), &[("If-Match", "*")], b"").ok();
+    }
+
+    for (principal, scope) in [("lead", "pay/"), ("auditor", "")] {
+        let reader = Credential::of(&server, "operator", principal, scope);
+        let (mut client, cookie) = (reader.at(&server), sign_in(&server, &reader.secret));
+        let page = |name| text(&open_page(&server, name, &cookie).body);
+        let audit = client.get("/v1/audit").ok().to_string();
+        for shown in
+            [audit, command(&server, &reader.secret, "audit"), page("audit"), page("audit.csv")]
+        {
+            let counts =
+                ["own-key", "narrowed-key", "wide-key"].map(|it| shown.matches(it).count());
+            assert_eq!(counts, [2, 1, if scope.is_empty() { 3 } else { 0 }], "{shown}");
+            assert!(shown.contains("enforce required-metadata@1 on **"), "{shown}");
+        }
+        let mut watcher = Watcher::new(server.addr(), "", Some(0)).bearing(Some(&reader.secret));
+        // A watch without a scope has every event, so it reaches the newest revision.
+        let events = if scope.is_empty() { watcher.follow(client.revision()) } else { Vec::new() };
+        let journal = client.get("/v1/journal").ok().to_string();
+        assert!(journal.contains("wide (revision 1"), "{journal}");
+        for shown in [journal, page("journal"), json!(events).to_string(), server.read_log()] {
+            assert!(!shown.contains("wide-key"), "{shown}");
+        }
+    }
+
+    // The text binds the same rule again.
+    let newest_rule = |name: &str| {
+        let records = server.client().list("audit", 100, "");
+        let is_wanted = |it: &&Value| it["target"].as_str().is_some_and(|it| it.starts_with(name));
+        records.iter().find(is_wanted).and_then(|it| it["rule"].as_str()).expect(name).to_owned()
+    };
+    let again = admin.bind("own", &newest_rule("own").parse().expect("JSON")).ok();
+    assert_eq!([&again["settings"], &again["mode"]], [&set["settings"], &set["mode"]]);
+
+    // The largest binding, in characters that JSON doubles.
+    let quotes = |count| "\"".repeat(count);
+    let except = vec![format!("{}/**", quotes(509)); 4];
+    let largest = rule(&format!("{}/**", quotes(509)), &"k".repeat(4_080));
+    admin.bind("largest", &with(largest, json!({"mode": "off", "except": except}))).ok();
+    let kept = newest_rule("largest");
+    assert!(kept.parse::<Value>().is_ok() && kept.len() < 10 << 10, "{}", kept.len());
 }
 
 #[test]

@@ -71,7 +71,7 @@ pub(super) async fn export(cx: &Context<'_>) -> Reply {
         cursor = page.next_cursor;
     }
     let more = cursor.map(|cursor| {
-        let mut row = <[String; 8]>::default();
+        let mut row = <[String; 9]>::default();
         row[0] = format!("Continued in {}", cx.here().with("cursor", cursor));
         row
     });
@@ -85,10 +85,21 @@ pub(super) async fn export(cx: &Context<'_>) -> Reply {
             cell(record.reason),
             cell(record.principal),
             cell(record.source),
+            cell(record.rule),
         ]
     });
     cx.csv(
-        ["happened_at", "action", "target", "token", "result", "reason", "principal", "source"],
+        [
+            "happened_at",
+            "action",
+            "target",
+            "token",
+            "result",
+            "reason",
+            "principal",
+            "source",
+            "rule",
+        ],
         rows.chain(more),
     )
 }

@@ -53,14 +53,37 @@ impl Catalog {
         self.bindings.get(name).map(|bound| &bound.binding).ok_or_else(missing)
     }
 
-    /// Makes the next revision of a binding. The policy is not asked about the settings here.
+    /// Whether this revision was of a deleted binding, whose name another binding has now.
+    #[must_use]
+    pub fn is_of_namesake(&self, name: &str, revision: u64) -> bool {
+        let Some(bound) = self.bindings.get(name) else { return false };
+        let Binding { current, earlier, .. } = &bound.binding;
+        // Only so many deleted names are remembered, so the kept revisions decide while they can.
+        if earlier.len() + 1 < REVISIONS_MAX {
+            return revision < earlier.last().unwrap_or(current).revision;
+        }
+        self.retired.known_last(&format!("{BINDING}{name}")).is_some_and(|last| revision <= last)
+    }
+
+    /// Makes the next revision of a binding, with the author's rank. The policy is not asked about
+    /// the settings here.
     pub fn bind(
+        &self,
+        name: &str,
+        wanted: SetBinding,
+        author: &Author,
+    ) -> Result<Change<Binding>, Refusal> {
+        self.bind_with_rank(name, wanted, author, author.rank)
+    }
+
+    fn bind_with_rank(
         &self,
         name: &str,
         mut wanted: SetBinding,
         author: &Author,
+        rank: Rank,
     ) -> Result<Change<Binding>, Refusal> {
-        let (key, mark) = (key(BINDING, name)?, self.mark(name, author, author.rank)?);
+        let (key, mark) = (key(BINDING, name)?, self.mark(name, author, rank)?);
         let pattern = Pattern::parse(&wanted.pattern).map_err(wrong)?;
         prepare(&wanted.settings)?;
         let old = self.binding(name).ok();
@@ -81,11 +104,16 @@ impl Catalog {
         wanted.mode = wanted.mode.or(before.map(|before| before.mode));
         wanted.on_turn = wanted.on_turn.or(before.map(|before| before.on_turn));
         let revision = before.map_or_else(|| self.retired.last(&key), |b| b.revision) + 1;
-        let current =
+        let mut current =
             BindingRevision::new(revision, wanted, Time(author.now_ms), author.name.clone());
-        self.check_pools(name, &current, &pattern, author.rank)?;
-        let earlier =
+        current.rank = Some(rank);
+        self.check_pools(name, &current, &pattern, rank)?;
+        let mut earlier: Vec<_> =
             old.into_iter().flat_map(revisions).take(REVISIONS_MAX - 1).cloned().collect();
+        // Release 0.7.0 stores no rank in a revision, and a rollback to this one will need it.
+        if let Some(replaced) = earlier.first_mut() {
+            replaced.rank = Some(self.rank(name));
+        }
         let value = Binding::new(name.to_owned(), current, earlier);
         let own = [set(&key, &value), mark].concat();
         match stored {
@@ -97,6 +125,10 @@ impl Catalog {
     }
 
     /// Makes a new revision that equals a kept one; by default the one before the current one.
+    ///
+    /// It restores the rank too. With the author's rank, a team's binding would run before the
+    /// team's other bindings, and the team could no longer change it. But it restores no rank above
+    /// the author's, or a team could put its binding before those of an operator.
     pub fn rollback(
         &self,
         name: &str,
@@ -127,7 +159,8 @@ impl Catalog {
                  `{policy}`, which was deleted: roll back to another revision"
             )));
         }
-        self.bind(name, target.clone().into(), author)
+        let rank = target.rank.unwrap_or_else(|| self.rank(name)).min(author.rank);
+        self.bind_with_rank(name, target.clone().into(), author, rank)
     }
 
     /// Deletes a binding with all its revisions.
@@ -158,7 +191,7 @@ impl Catalog {
         prefixes
     }
 
-    /// The rank of whoever made the current revision.
+    /// The rank of the current revision, also if that revision was stored without one.
     #[must_use]
     pub fn rank(&self, name: &str) -> Rank {
         match self.entries.get(format!("{TEAM}{name}").as_str()) {

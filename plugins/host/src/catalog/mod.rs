@@ -14,6 +14,7 @@ mod versions;
 
 pub(crate) use bindings::prepare;
 pub(crate) use builtin::builtin_name;
+pub use leasehold_wire::api::BindingRank as Rank;
 pub(crate) use stored::{StoredVersion, json};
 
 use crate::refusal::{Refusal, invalid, quoted, unavailable};
@@ -42,17 +43,6 @@ pub struct Change<T> {
     pub prepare: Vec<Writes>,
     /// The command that makes the change. Empty if there is nothing to do.
     pub commit: Writes,
-}
-
-/// Whose a binding is. Nobody can change one of a higher rank.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Rank {
-    /// An operator with a scope.
-    Team,
-    /// An operator without a scope.
-    Operator,
-    /// An admin.
-    Admin,
 }
 
 /// Who makes a change, and when.

@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | `policy/NAME` | [`StoredPolicy`] as JSON |
 //! | `binding/NAME` | [`leasehold_wire::api::Binding`] as JSON |
-//! | `team/NAME` | who made the binding's current revision: empty for a team, [`OF_OPERATOR`], or absent for an admin |
+//! | `team/NAME` | the binding's present rank: empty for a team, [`OF_OPERATOR`], or absent for an admin |
 //! | `wasm/SHA256/N` | chunk N of an upload, from 0 |
 //! | `retired` | [`Retired`] as JSON |
 
@@ -61,7 +61,12 @@ pub(super) struct Retired {
 
 impl Retired {
     pub(super) fn last(&self, key: &str) -> u64 {
-        self.keys.get(key).copied().unwrap_or(self.floor)
+        self.known_last(key).unwrap_or(self.floor)
+    }
+
+    /// Unlike the floor, this number is never above a number that is still in use under the key.
+    pub(super) fn known_last(&self, key: &str) -> Option<u64> {
+        self.keys.get(key).copied()
     }
 
     pub(super) fn with(&self, key: &str, last: u64) -> Self {

@@ -246,3 +246,80 @@ fn a_pipeline_never_runs_out_of_versions_and_can_roll_back_to_each_kept_revision
     assert_eq!(store.0.entries.keys().filter(|key| key.starts_with(WASM)).count(), kept.len());
     assert_eq!(store.upload("p", b"2"), Ok(41), "a number is not given out again");
 }
+
+fn ranked(rank: Rank) -> Author {
+    Author { rank, ..author() }
+}
+
+impl Store {
+    fn bind_as(&mut self, rank: Rank) -> Test {
+        self.apply(|c| c.bind("b", SetBinding::new("a/**", "p"), &ranked(rank))).map(drop)
+    }
+
+    /// Returns the rank that the binding `b` has afterwards.
+    fn roll_back_as(&mut self, rank: Rank, revision: u64) -> Result<Rank, Refusal> {
+        let binding = self.apply(|c| c.rollback("b", Some(revision), &ranked(rank)))?;
+        assert_eq!(binding.current.rank, Some(self.0.rank("b")));
+        Ok(self.0.rank("b"))
+    }
+}
+
+#[test]
+fn a_rollback_restores_the_rank_but_none_above_its_authors() -> Test {
+    let mut store = with_policy();
+    [Rank::Team, Rank::Operator, Rank::Admin].into_iter().try_for_each(|it| store.bind_as(it))?;
+    refused(store.roll_back_as(Rank::Operator, 1), 403, "an admin");
+    for (author, revision, rank) in [
+        (Rank::Admin, 1, Rank::Team),
+        (Rank::Team, 3, Rank::Team),
+        (Rank::Operator, 3, Rank::Operator),
+        (Rank::Operator, 1, Rank::Team),
+        (Rank::Admin, 2, Rank::Operator),
+        (Rank::Admin, 3, Rank::Admin),
+    ] {
+        assert_eq!(store.roll_back_as(author, revision)?, rank, "{author} to {revision}");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_revision_without_a_rank_keeps_the_present_one() -> Test {
+    let mut store = with_policy();
+    store.bind_as(Rank::Team)?;
+    store.bind_as(Rank::Team)?;
+    let mut of_earlier_release = store.0.binding("b")?.clone();
+    of_earlier_release.current.rank = None;
+    of_earlier_release.earlier[0].rank = None;
+    store.write(set("binding/b", &of_earlier_release));
+    assert_eq!(store.roll_back_as(Rank::Admin, 1)?, Rank::Team);
+
+    store.write(set("binding/b", &of_earlier_release));
+    store.bind_as(Rank::Operator)?;
+    assert_eq!(store.roll_back_as(Rank::Admin, 1)?, Rank::Operator);
+    assert_eq!(store.roll_back_as(Rank::Admin, 2)?, Rank::Team, "it was current, so it is known");
+    Ok(())
+}
+
+#[test]
+fn a_binding_owns_all_its_revisions_and_none_of_a_deleted_namesake() -> Test {
+    let mut store = with_policy();
+    let foreign = |store: &Store, name: &str| -> Vec<u64> {
+        (1..30).filter(|revision| store.0.is_of_namesake(name, *revision)).collect()
+    };
+    store.bind("b", json!({}))?;
+    store.bind("b", json!({}))?;
+    store.apply(|c| c.unbind("b", &author()))?;
+    assert!(foreign(&store, "b").is_empty(), "no other binding has the name yet");
+    for _ in 0..12 {
+        store.bind("b", json!({}))?;
+        store.bind("old", json!({}))?;
+        assert_eq!((foreign(&store, "b"), foreign(&store, "old")), (vec![1, 2], vec![]));
+    }
+
+    // So many names are deleted that the oldest are forgotten.
+    let many = (0..600).fold(store.0.retired.clone(), |all, n| all.with(&n.to_string(), 20));
+    store.write(set(RETIRED, &many));
+    store.bind("new", json!({}))?;
+    assert_eq!((foreign(&store, "new").len(), foreign(&store, "old").len()), (20, 0));
+    Ok(())
+}

@@ -34,5 +34,6 @@ fn table(records: &[AuditRecord<'static>]) -> Table {
         .column("RESULT", |one| &one.result)
         .column("REVISION", |one| &one.revision)
         .column("REASON", |one| &one.reason)
+        .below(|one| one.rule.as_ref())
         .table()
 }

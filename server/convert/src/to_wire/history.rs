@@ -78,7 +78,7 @@ pub fn event(change: &Change) -> api::Event<'_> {
         ChangeKind::CatalogChanged { action, target } => api::Event {
             event: EventKind::PolicyChanged,
             action: Some((&**action).into()),
-            target: Some((&**target).into()),
+            target: Some(split_rule(target).0.into()),
             ..blank
         },
         ChangeKind::HistoryTrimmed { .. } => {
@@ -126,6 +126,7 @@ pub fn grant_record(seen: &GrantSeen, at_ms: Option<u64>) -> api::GrantRecord<'_
     shape.ended_at = ended_at_ms.map(date);
     shape.how = how.map(ended_word);
     shape.expires_in_ms = seen.expires_in_ms;
+    shape.draining = grant.draining && how.is_none();
     shape.valid = at_ms.map(|at_ms| seen.was_valid_at(at_ms));
     shape.policies = super::policies(grant.policies.as_deref());
     shape.metadata = grant.metadata.as_ref().map(super::metadata);
@@ -155,7 +156,14 @@ pub fn ended_word(how: command::EndedHow) -> api::EndedHow {
     }
 }
 
-/// A record of the audit.
+/// Splits the stored target of a change of the catalog into the target proper, and the rule that a
+/// binding's record has on a second line. No name or pattern has a line end.
+#[must_use]
+pub fn split_rule(stored: &str) -> (&str, Option<&str>) {
+    stored.split_once('\n').map_or((stored, None), |(target, rule)| (target, Some(rule)))
+}
+
+/// A record of the audit, without the rule of a binding, which not every reader may see.
 pub fn audit_record(entry: &AuditEntry) -> api::AuditRecord<'_> {
     let order = &entry.record.order;
     let (target, token) = match &order.action {
@@ -163,9 +171,8 @@ pub fn audit_record(entry: &AuditEntry) -> api::AuditRecord<'_> {
         // The whole id would let a reader act as the owner of a lease that lives on.
         Action::RevokeLease { lease } => (format!("{:08x}..", lease.0 >> 96).into(), None),
         Action::SetDomain { domain, .. } => (owned(domain), None),
-        Action::ChangeCatalog { target, .. } | Action::RefuseCatalog { target, .. } => {
-            (owned(target), None)
-        }
+        Action::ChangeCatalog { target, .. } => (owned(split_rule(target).0), None),
+        Action::RefuseCatalog { target, .. } => (owned(target), None),
         Action::PauseGrants { .. } | Action::ResumeGrants => ("cluster".into(), None),
         Action::ChangeCluster { change, .. } => (changed_node(*change).into(), None),
     };
@@ -179,6 +186,7 @@ pub fn audit_record(entry: &AuditEntry) -> api::AuditRecord<'_> {
         token,
         reason: (&*order.reason).into(),
         result: result(entry.record.result).into(),
+        rule: None,
     }
 }
 

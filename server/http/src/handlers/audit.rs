@@ -1,12 +1,13 @@
 //! `GET /v1/audit`: who did what.
 
 use super::bindings::pattern_in;
+use super::policies::is_within;
 use crate::answer::{Answer, Answered};
 use crate::app::App;
 use crate::request::Request;
 use crate::request::query::bad_cursor;
 use leasehold_access::Caller;
-use leasehold_convert::to_wire;
+use leasehold_convert::to_wire::history::{audit_record, split_rule};
 use leasehold_core::Scope;
 use leasehold_core::command::Action;
 use leasehold_node::{AuditEntry, Failure};
@@ -34,11 +35,23 @@ pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
         page.value.next = page.value.items.last().map(|last| last.revision.to_string());
     }
     let shape = api::Page {
-        items: page.value.items.iter().map(to_wire::history::audit_record).collect(),
+        items: page.value.items.iter().map(|entry| with_rule(entry, &request.caller)).collect(),
         next_cursor: page.value.next.as_deref().map(Into::into),
         total: None,
     };
     Ok(Answer::json(&shape).at(page.revision).no_store())
+}
+
+/// A team sees that a binding on `**` has changed, because that affects its locks. But it sees the
+/// rule only if it could have read the binding, which takes a scope over the whole pattern.
+fn with_rule<'a>(entry: &'a AuditEntry, caller: &Caller) -> api::AuditRecord<'a> {
+    let mut record = audit_record(entry);
+    if let Action::ChangeCatalog { target, .. } = &entry.record.order.action
+        && pattern_in(target).is_some_and(|pattern| is_within(&caller.read_scope, pattern))
+    {
+        record.rule = split_rule(target).1.map(Into::into);
+    }
+    record
 }
 
 /// A caller with a scope sees what anybody did to its locks and domains. Where a record names no

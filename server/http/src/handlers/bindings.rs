@@ -6,6 +6,7 @@ use crate::app::App;
 use crate::request::{Request, precondition};
 use actix_web::http::header::HeaderMap;
 use leasehold_access::{Caller, Denied, quoted};
+use leasehold_convert::to_wire::history::split_rule;
 use leasehold_convert::{ApiError, from_wire};
 use leasehold_core::Revision;
 use leasehold_core::command::Expected;
@@ -22,8 +23,8 @@ pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
         all.into_iter().map(|it| Binding::new(it.name.clone(), it.current.clone(), Vec::new()));
     let (mut page, caller) = (page(request, all, |binding| &binding.name)?, &request.caller);
     for binding in &mut page.items {
-        let may_change =
-            caller.role >= Role::Operator && rank(caller) >= catalog.value.rank(&binding.name);
+        let its_rank = *binding.current.rank.insert(catalog.value.rank(&binding.name));
+        let may_change = caller.role >= Role::Operator && rank(caller) >= its_rank;
         binding.read_only = !may_change || !is_within(&caller.scope, &binding.current.pattern);
     }
     if let Some(oldest) = page.items.iter().map(|it| it.current.changed_at).min() {
@@ -39,6 +40,7 @@ pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
     let name = from_wire::catalog_name("name", request.segment(0))?;
     let catalog = app.policy_store.read().await?;
     let mut binding = shown(&catalog.value, &name, &request.caller)?.clone();
+    binding.current.rank = Some(catalog.value.rank(&name));
     // The counts come first, so that they have no refusal that the list has yet to get.
     let counted = app.statistics.activity(binding.current.changed_at).await;
     app.policy_store.add_activity(&mut binding, &counted);
@@ -198,15 +200,21 @@ fn check_precondition(headers: &HeaderMap, catalog: &Catalog, name: &str) -> Res
     Err(problem.into())
 }
 
-/// The audit outlives the kept revisions, so it says what was bound.
+/// The audit outlives the kept revisions, so it says what was bound, and on a second line the rule.
+/// The limits on settings and patterns keep that line below 10 KiB.
+///
+/// The line must not end in `)`. Release 0.7.0 then finds no pattern in the record, and hides the
+/// record from callers with a scope instead of showing them a rule that they may not read.
 fn target(Binding { name, current, .. }: &Binding) -> String {
     let api::BindingRevision { revision, policy, version, pattern, mode, .. } = current;
-    format!("{name} (revision {revision}: {mode} {policy}@{version} on {pattern})")
+    let rule = serde_json::to_string(&api::SetBinding::from(current.clone()))
+        .expect("shapes have string keys");
+    format!("{name} (revision {revision}: {mode} {policy}@{version} on {pattern})\n{rule}")
 }
 
 /// The pattern in a [`target`]. No name has a space.
 pub(super) fn pattern_in(target: &str) -> Option<&str> {
-    let (_, version_and_pattern) = target.split_once('@')?;
+    let (_, version_and_pattern) = split_rule(target).0.split_once('@')?;
     version_and_pattern.split_once(" on ")?.1.strip_suffix(')')
 }
 

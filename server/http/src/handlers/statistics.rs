@@ -92,7 +92,14 @@ pub(crate) async fn verdicts(app: &App, request: &Request<'_>) -> Answered {
         only.as_deref().is_none_or(|only| only == name) && may_read
     };
     let shared = app.statistics.verdicts(period).await.map_err(forgotten)?;
-    let mut shape = shared.of(|name, revision| is_wanted(name, Some(revision)));
+    let mut shape = shared.of(|name, revision| {
+        is_wanted(name, Some(revision)) && !catalog.is_of_namesake(name, revision)
+    });
+    // The verdicts of a deleted binding were given, so they stay in the sums over all bindings.
+    if only.is_none() {
+        let all = shared.of(|name, revision| is_wanted(name, Some(revision)));
+        (shape.enforced, shape.shadow) = (all.enforced, all.shadow);
+    }
     shape.window.changes.retain(|it| it.kind != ChangeKind::Binding || is_wanted(&it.name, None));
     Ok(Answer::json(&shape).no_store())
 }

@@ -144,8 +144,8 @@ pub(super) fn rows() -> Vec<Row> {
         tagged(rebind("POST /v1/bindings/{name}/rollback", "rollback-binding"))
             .about(
                 "Roll back a binding",
-                "Restores an earlier revision of a binding. It runs no policy, so it also works \
-                 while the current policy fails.",
+                "Restores an earlier revision of a binding with its rank, or with the caller's if \
+                 that is lower. It runs no policy, so it also works while the current policy fails.",
             )
             .may_take::<api::Rollback>()
             .to(bindings::rollback),

@@ -32,4 +32,9 @@ pub struct AuditRecord<'a> {
     /// did not hold the lock), `no_lease`, `version_differs`, `full`. A cluster change has two
     /// records: `begun`, and then `done` or `refused`.
     pub result: Cow<'a, str>,
+    /// The configuration of a changed or deleted binding, as the JSON text of a request that sets
+    /// it: less than 10 KiB. Absent unless the caller's scope covers the binding's whole pattern, and
+    /// in the records of releases up to 0.7.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rule: Option<Cow<'a, str>>,
 }

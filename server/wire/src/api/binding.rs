@@ -23,6 +23,19 @@ words! {
 }
 
 words! {
+    /// The rank of a binding. Bindings of a higher rank run first, and no caller of a lower rank
+    /// can change them.
+    BindingRank {
+        /// The lowest rank: an operator with a scope.
+        Team = "team",
+        /// An operator without a scope.
+        Operator = "operator",
+        /// The highest rank: an admin.
+        Admin = "admin",
+    }
+}
+
+words! {
     /// The outcome of an acquire when the policy fails to return a verdict.
     #[derive(Default)]
     OnFailure {
@@ -322,6 +335,10 @@ pub struct BindingRevision {
     pub changed_at: Time,
     /// The principal that created this revision.
     pub changed_by: String,
+    /// The rank of the caller that created this revision, or the rank that a rollback has restored.
+    /// Absent for an earlier revision that a release up to 0.7.0 has stored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rank: Option<BindingRank>,
 }
 
 fn yes() -> bool {
@@ -352,6 +369,7 @@ impl BindingRevision {
             on_turn: rule.on_turn.unwrap_or(true),
             changed_at,
             changed_by,
+            rank: None,
         }
     }
 }

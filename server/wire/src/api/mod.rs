@@ -82,8 +82,8 @@ pub use acquire::{Acquire, Grant, Holding, PolicyVerdict};
 pub use audit::AuditRecord;
 pub use batch::{Batch, BatchResult, BatchResults, Operation};
 pub use binding::{
-    Binding, BindingActivity, BindingDeleted, BindingMatches, BindingMode, BindingRevision,
-    BindingRole, CountBy, EarlierActivity, OnFailure, Rollback, SetBinding,
+    Binding, BindingActivity, BindingDeleted, BindingMatches, BindingMode, BindingRank,
+    BindingRevision, BindingRole, CountBy, EarlierActivity, OnFailure, Rollback, SetBinding,
 };
 pub use cancel_wait::{CancelWait, WaitCancelled};
 pub use client::ClientSummary;

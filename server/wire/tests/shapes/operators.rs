@@ -98,6 +98,7 @@ fn audit_as_operators_read_it() {
         token: Some(33),
         reason: "the job hangs".into(),
         result: "done".into(),
+        rule: None,
     };
     let refused = AuditRecord {
         action: "set_domain".into(),

@@ -90,4 +90,17 @@ fn the_counts_outlive_a_restart_and_stay_in_their_scope() {
         assert_eq!(binding["coverage"]["gaps"], json!([]));
         assert_eq!(binding["coverage"]["more_refused"], u64::from(is_restarted));
     }
+
+    // A new binding of the same name starts without verdicts, but the sums keep those that were given.
+    let mut client = server.client();
+    client.call("DELETE", "/v1/bindings/ticket", &[("If-Match", "*")], b"").ok();
+    client.bind("ticket", &ticket).ok();
+    let denied = |verdicts: &Value| -> u64 {
+        let steps = verdicts["enforced"].as_array().expect("a list");
+        steps.iter().filter_map(|step| step["deny"].as_u64()).sum()
+    };
+    let of_new = client.get("/v1/verdicts?binding=ticket").ok();
+    assert_eq!((&of_new["bindings"], denied(&of_new)), (&json!([]), 0));
+    let all = client.get("/v1/verdicts").ok();
+    assert_eq!((all["bindings"].as_array().map(Vec::len), denied(&all)), (Some(1), 2), "{all}");
 }
