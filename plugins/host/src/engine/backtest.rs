@@ -54,11 +54,14 @@ impl Trial {
             let step = rewind(&mut record, binding, name);
             let counted_by = step.as_ref().map(|step| step.binding.count_by).unwrap_or_default();
             let is_acquire = record.input.request.operation == PolicyOperation::Acquire;
+            if !is_acquire && self.on_renew == Some(false) {
+                continue;
+            }
             let before = match step.map(|step| step.said) {
                 Some(Said::Allow) => Some(PolicyOutcome::default()),
                 Some(Said::Answer(outcome)) => Some(*outcome),
                 Some(Said::Failed) => None,
-                None if is_acquire => Some(PolicyOutcome::default()),
+                None if is_acquire || self.on_renew == Some(true) => Some(PolicyOutcome::default()),
                 Some(Said::NotAsked) | None => continue,
             };
             found.report.recorded += 1;
@@ -87,7 +90,9 @@ impl Trial {
         }
 
         let since = oldest.filter(|_| found.report.recorded > 0);
-        let gaps = [found.gaps(self.needs), not_recorded].concat();
+        // The leader records a renewal only if some binding evaluates it.
+        let starts_renewals = self.evaluates_renewals() && !rule.is_some_and(|it| it.on_renew);
+        let gaps = [found.gaps(self.needs, starts_renewals), not_recorded].concat();
         let mut report = found.report;
         report.coverage = Some(Coverage::new(since, gaps, found.refused.more));
         report.refused = found.refused.rows();
@@ -107,7 +112,7 @@ struct Findings {
 }
 
 impl Findings {
-    fn gaps(&self, needs: Needs) -> Vec<CoverageGap> {
+    fn gaps(&self, needs: Needs, starts_renewals: bool) -> Vec<CoverageGap> {
         let Backtested { recorded, evaluated, .. } = self.report;
         if recorded == 0 {
             let message = "No recorded request was tested. A leader records requests once a policy is stored.";
@@ -143,7 +148,7 @@ impl Findings {
             );
             gaps.push(CoverageGap::new("missing_facts", message));
         }
-        if needs.held && !self.has_renewal {
+        if (needs.held || starts_renewals) && !self.has_renewal {
             let message = "No renewal was tested. Bind the policy in shadow mode first, and let it \
                            evaluate renewals.";
             gaps.push(CoverageGap::new("missing_facts", message));
@@ -264,7 +269,8 @@ mod tests {
         report.recorded = 2;
         report.evaluated = 1;
         let found = Findings { report, without_previous: 1, ..Findings::default() };
-        let codes = |needs| found.gaps(needs).into_iter().map(|gap| gap.code).collect::<Vec<_>>();
+        let codes =
+            |needs| found.gaps(needs, false).into_iter().map(|gap| gap.code).collect::<Vec<_>>();
         assert_eq!(codes(Needs::default()), ["out_of_time"]);
         let previous = Needs { previous: true, ..Needs::default() };
         assert_eq!(codes(previous), ["out_of_time", "missing_facts"]);

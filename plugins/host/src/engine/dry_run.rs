@@ -44,15 +44,7 @@ impl Policies {
         }
         let (_, _, needs) =
             self.checked(&new.policy, new.version, &new.settings, Duration::ZERO)?;
-        if needs.held && !new.on_renew {
-            let refusal = invalid_policy(format!(
-                "with these settings, the policy `{}` checks how long a lock has been held, which \
-                 is only known at a renewal: bind the policy with --on-renew (`on_renew`)",
-                new.policy
-            ));
-            return Err(signed(refusal, &new.policy, new.version));
-        }
-        Ok(())
+        check_renewals(&new.policy, new.version, needs, new.on_renew)
     }
 
     /// What a binding covers. `held` counts the held locks and the waiters that match.
@@ -125,6 +117,23 @@ impl Policies {
             signed(refusal, name, version)
         })
     }
+}
+
+/// Refuses a limit on the hold time that no renewal would ever be checked against.
+pub(super) fn check_renewals(
+    policy: &str,
+    version: u64,
+    needs: Needs,
+    on_renew: bool,
+) -> Result<(), Refusal> {
+    if on_renew || !needs.held {
+        return Ok(());
+    }
+    let refusal = invalid_policy(format!(
+        "with these settings, the policy `{policy}` checks how long a lock has been held, which \
+         is only known at a renewal: bind the policy with --on-renew (`on_renew`)"
+    ));
+    Err(signed(refusal, policy, version))
 }
 
 fn accept(policy: &Policy, settings: &Prepared, title: &str) -> Result<Needs, Refusal> {

@@ -1,6 +1,7 @@
 //! A version with settings and a pattern, to which requests are put without any effect.
 
 use super::Policies;
+use super::dry_run::check_renewals;
 use super::load_parts::LoadParts;
 use super::question::{Question, settle};
 use super::snapshot::Snapshot;
@@ -25,11 +26,16 @@ pub struct Trial {
     /// The binding whose place it would take.
     pub(super) bound: Option<Arc<Bound>>,
     pub(super) snapshot: Arc<Snapshot>,
+    /// Whether it evaluates renewals. `None` if neither the caller nor a binding says so.
+    pub(super) on_renew: Option<bool>,
     pattern: Pattern,
+    /// `None` for the exceptions of the binding.
+    except: Option<Vec<Pattern>>,
 }
 
 impl Policies {
-    /// Takes from the named binding what `asked` leaves out. It blocks.
+    /// Takes from the named binding what `asked` leaves out, and refuses what a binding could not
+    /// say. It blocks.
     pub fn trial(&self, name: &str, version: u64, asked: Backtest) -> Result<Trial, Refusal> {
         let snapshot = self.snapshot();
         let binding = asked.binding.as_deref();
@@ -37,9 +43,14 @@ impl Policies {
             binding.map(|name| snapshot.catalog.binding(name)).transpose()?.map(|b| &b.current);
         let pattern = asked.pattern.as_ref().or(rule.map(|rule| &rule.pattern));
         let pattern = Pattern::parse(pattern.map_or("**", String::as_str)).map_err(wrong)?;
+        let except = asked.except.map(|all| pattern.exceptions(&all)).transpose().map_err(wrong)?;
         let settings = asked.settings.or_else(|| rule.map(|rule| rule.settings.clone()));
         let given = settings.unwrap_or_default();
         let (policy, settings, needs) = self.checked(name, version, &given, Self::COMPILE_WAIT)?;
+        let on_renew = asked.on_renew.or(rule.map(|rule| rule.on_renew));
+        if let Some(on_renew) = on_renew {
+            check_renewals(name, version, needs, on_renew)?;
+        }
         let sha256 = match snapshot.catalog.offered(name, Some(version)) {
             Some((offered, _)) => offered.sha256,
             None => snapshot.module(name, version)?.sha256.clone(),
@@ -54,7 +65,9 @@ impl Policies {
             settings,
             bound,
             snapshot,
+            on_renew,
             pattern,
+            except,
         })
     }
 }
@@ -63,7 +76,10 @@ impl Trial {
     /// Whether it would apply to this lock.
     #[must_use]
     pub fn matches(&self, resource: &str) -> bool {
-        let is_excepted = self.bound.as_ref().is_some_and(|bound| bound.excepts(resource));
+        let is_excepted = match &self.except {
+            Some(except) => except.iter().any(|pattern| pattern.matches(resource)),
+            None => self.bound.as_ref().is_some_and(|bound| bound.excepts(resource)),
+        };
         !is_excepted && self.pattern.matches(resource)
     }
 
@@ -77,7 +93,7 @@ impl Trial {
     /// Whether it would evaluate renewals.
     #[must_use]
     pub fn evaluates_renewals(&self) -> bool {
-        self.needs.held || self.bound.as_ref().is_some_and(|it| it.binding.current.on_renew)
+        self.on_renew.unwrap_or(self.needs.held)
     }
 
     /// Describes a holder or a waiter that it denies, caps or fails on. Neither of them can be shed.

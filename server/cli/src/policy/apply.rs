@@ -1,7 +1,7 @@
 //! `policy apply` and `policy export`: make the bindings match a file, and write that file.
 //!
-//! `apply` checks the whole file before its first change, and deletes last, so that no resource is
-//! without its rule in between. Each change is conditional on the revision that was compared.
+//! `apply` checks and back-tests the whole file before its first change, and deletes last, so that no
+//! resource is without its rule in between. Each change is conditional on the revision that was compared.
 
 use super::args::Apply;
 use super::file::{self, Declared, Entry, File};
@@ -11,7 +11,8 @@ use crate::output::{self, Output, escape};
 use crate::service::Service;
 use leasehold_builtin_policies::replaces;
 use leasehold_wire::api::{
-    Binding, BindingMode, PolicyRequest, PolicyVersion, SetBinding, TestPolicy,
+    Backtest, Backtested, Binding, BindingMode, Code, PolicyRequest, PolicyVersion, SetBinding,
+    TestPolicy,
 };
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -26,6 +27,12 @@ struct Step {
     /// `create`, `change` or `delete`.
     action: &'static str,
     differences: Vec<Difference>,
+    /// What the binding would say to the recorded requests. A binding that will not run has none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    backtest: Option<Backtested>,
+    /// Why a binding that will run has no back-test.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    backtest_error: Option<String>,
     #[serde(skip)]
     new: Option<SetBinding>,
 }
@@ -65,10 +72,8 @@ pub(super) async fn apply(given: &Apply, service: &Service) -> Result<(), Failur
     let Apply { file: path, reason, .. } = given;
     let declared = file::read(path, UNCHANGED)?;
     let all = service.client.bindings().all().await?;
-    let wanted = check_all(declared, &all, service).await?;
+    let mut steps = check_all(&declared, &all, service).await?;
     let old = |name: &str| all.iter().find(|one| one.name == name);
-    let mut steps: Vec<_> =
-        wanted.iter().map(|(name, new)| step(name, old(name), Some(new))).collect();
     steps.retain(|step| !step.differences.is_empty());
     if let Some(step) =
         steps.iter().find(|step| old(&step.binding).is_some_and(|old| old.read_only))
@@ -81,7 +86,8 @@ pub(super) async fn apply(given: &Apply, service: &Service) -> Result<(), Failur
             ),
         ));
     }
-    let extra = all.iter().filter(|one| !one.read_only && !wanted.contains_key(&one.name));
+    let is_declared = |name: &str| declared.iter().any(|one| one.name == name);
+    let extra = all.iter().filter(|one| !one.read_only && !is_declared(&one.name));
     let mut kept: Vec<&str> = Vec::new();
     if given.prune {
         steps.extend(extra.map(|one| step(&one.name, Some(one), None)));
@@ -91,11 +97,11 @@ pub(super) async fn apply(given: &Apply, service: &Service) -> Result<(), Failur
 
     let say =
         |line: String| if service.output == Output::Json { Ok(()) } else { output::line(&line) };
-    steps.iter().try_for_each(|step| say(shown(step)))?;
+    let dry_run = given.dry_run;
+    steps.iter().try_for_each(|step| say(shown(step) + &effect(step, dry_run)))?;
     if !kept.is_empty() {
         say(format!("Not in the file, and kept without --prune: {}", kept.join(", ")))?;
     }
-    let dry_run = given.dry_run;
     if !dry_run {
         for (made, step) in steps.iter().enumerate() {
             let outcome = make(service, step, old(&step.binding), reason.text()).await;
@@ -132,16 +138,16 @@ async fn make(
     Ok(format!("the binding {name} is deleted"))
 }
 
-/// The bindings of a file, with their versions, and with settings that their policies accept.
+/// A step for each binding of a file, with its version, and with settings that its policy accepts.
 async fn check_all(
-    file: Vec<Declared>,
+    file: &[Declared],
     old: &[Binding],
     service: &Service,
-) -> Result<BTreeMap<String, SetBinding>, Failure> {
-    let mut bindings = BTreeMap::new();
+) -> Result<Vec<Step>, Failure> {
+    let mut steps = Vec::new();
     for declared in file {
         let old = old.iter().find(|one| one.name == declared.name);
-        let binding = checked(&declared, old, service).await.map_err(|failure| match &failure {
+        let step = checked(declared, old, service).await.map_err(|failure| match &failure {
             Failure::Service(error)
                 if error.problem().is_none_or(|it| !matches!(it.status, 400 | 404 | 422)) =>
             {
@@ -149,16 +155,16 @@ async fn check_all(
             }
             _ => declared.wrong(&(failure.detail() + UNCHANGED)),
         })?;
-        bindings.insert(declared.name, binding);
+        steps.push(step);
     }
-    Ok(bindings)
+    Ok(steps)
 }
 
 async fn checked(
     declared: &Declared,
     old: Option<&Binding>,
     service: &Service,
-) -> Result<SetBinding, Failure> {
+) -> Result<Step, Failure> {
     // Keeping the old mode would be no remedy, because the file would no longer say what runs.
     if !declared.has_mode && old.is_some_and(|old| old.current.mode == BindingMode::Enforce) {
         let why = "it is enforced, but the file gives it no `mode`: add `mode = \"enforce\"`, or \
@@ -167,14 +173,29 @@ async fn checked(
     }
     let version = version(declared, service).await?;
     let binding = declared.bound_to(&version).map_err(Failure::Usage)?;
+    let mut step = step(&declared.name, old, Some(&binding));
     // A policy that is broken or still compiling holds up neither its own end nor another binding.
-    let is_unchanged = step(&declared.name, old, Some(&binding)).differences.is_empty();
-    if !is_unchanged && binding.mode != Some(BindingMode::Off) {
-        let request = PolicyRequest { resource: "a".into(), ..PolicyRequest::default() };
-        let test = TestPolicy::new(request, binding.settings.clone());
-        service.client.test_policy(&binding.policy, version.version, &test).await?;
+    if step.differences.is_empty() || binding.mode == Some(BindingMode::Off) {
+        return Ok(step);
     }
-    Ok(binding)
+    let request = PolicyRequest { resource: "a".into(), ..PolicyRequest::default() };
+    let test = TestPolicy::new(request, binding.settings.clone());
+    service.client.test_policy(&binding.policy, version.version, &test).await?;
+
+    let asked = Backtest::of(&binding, old);
+    match service.client.backtest(&binding.policy, version.version, &asked).await {
+        Ok(answer) => {
+            let tested = step.backtest.insert(answer.value);
+            // The service does not know the new `count_by`, and has only the recorded counts.
+            if binding.count_by != Some(old.map(|old| old.current.count_by).unwrap_or_default()) {
+                tested.counted_otherwise = tested.evaluated;
+            }
+        }
+        Err(error) if error.code() == Some(Code::InvalidPolicy) => return Err(error.into()),
+        // A cluster that records no requests must still get its bindings.
+        Err(error) => step.backtest_error = Some(Failure::from(error).detail()),
+    }
+    Ok(step)
 }
 
 /// The version with the entry's number, or else with its digest, or else the newest.
@@ -212,6 +233,8 @@ fn step(name: &str, old: Option<&Binding>, new: Option<&SetBinding>) -> Step {
         binding: name.to_owned(),
         action,
         differences: pairs.filter(|one| one.from != one.to).collect(),
+        backtest: None,
+        backtest_error: None,
         new: new.cloned(),
     }
 }
@@ -245,4 +268,16 @@ fn shown(step: &Step) -> String {
         .chain(lines)
         .map(|line| line + "\n")
         .collect()
+}
+
+/// Whom a step would refuse. A change that is made names the holders and waiters in its own answer.
+fn effect(step: &Step, dry_run: bool) -> String {
+    if let Some(error) = &step.backtest_error {
+        return format!("It could not be tried on the recorded requests: {}\n", escape(error));
+    }
+    let Some(tested) = &step.backtest else { return String::new() };
+    let is_shadow = step.new.as_ref().is_some_and(|new| new.mode == Some(BindingMode::Shadow));
+    let affected = render::affected(tested.present.as_ref()).filter(|_| dry_run);
+    let affected = affected.map(|text| format!("\n{text}\n")).unwrap_or_default();
+    format!("{}\n{affected}", render::preview(tested, is_shadow))
 }

@@ -120,7 +120,7 @@ pub enum Local {
 pub(super) enum Remote {
     Push(Push),
     Pull(Pull),
-    /// List uploaded policies, built-in policies and bindings
+    /// List the policies, and the bindings in the order in which they run
     List,
     /// Show a policy's versions and settings, or a binding's revisions and denied requests
     Show {
@@ -269,7 +269,7 @@ pub(super) struct Case {
     /// The verdict that the request should get
     #[arg(long, value_name = "allow|adjust|deny|shed", default_value = "allow")]
     pub(super) expect: Verdict,
-    /// Leave out the binding's settings, for a test of a .toml file of bindings
+    /// Leave out the binding's current settings, for a test of a .toml file of bindings
     #[arg(long)]
     pub(super) no_settings: bool,
 }
@@ -301,6 +301,10 @@ pub(super) struct Backtest {
     /// Remove a setting from the binding; can be repeated
     #[arg(long, value_name = "KEY")]
     pub(super) unset: Vec<String>,
+    /// Evaluate renewals too [default: as the binding does]
+    #[arg(long, value_name = "true|false", hide_possible_values = true)]
+    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub(super) on_renew: Option<bool>,
 }
 
 /// The binding that a command changes.
@@ -384,7 +388,7 @@ pub(super) struct Rollback {
 pub(super) struct Apply {
     /// The TOML file, or - for standard input
     pub(super) file: PathBuf,
-    /// Show the changes without making them
+    /// Show the changes and the recorded requests that they would refuse, and change nothing
     #[arg(long)]
     pub(super) dry_run: bool,
     /// Also delete bindings that are not in the file, if you may change them

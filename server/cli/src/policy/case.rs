@@ -24,11 +24,9 @@ pub(super) async fn print(given: &Case, service: &Service) -> Result<(), Failure
         "facts": facts,
         "expect": {"verdict": given.expect},
     });
-    let mut revisions = [&binding.current].into_iter().chain(&binding.earlier);
-    if let Some(revision) = revisions.find(|it| it.revision == denial.revision)
-        && !given.no_settings
-    {
-        case["settings"] = json!(revision.settings);
+    // With the settings of the denial's revision, the case would still fail after the rule is fixed.
+    if !given.no_settings {
+        case["settings"] = json!(binding.current.settings);
     }
     output::line(&for_terminal(&format!("{:#}", json!([case]))))
 }

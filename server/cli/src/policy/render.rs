@@ -64,7 +64,10 @@ pub(super) fn overview(policies: &[Policy], bindings: &[Binding]) -> String {
     let tables = match (policies, bindings) {
         ([], _) => "No policy is uploaded.".to_owned(),
         (_, []) => format!("{table}\n\nNo policy is bound."),
-        _ => format!("{table}\n\n{}", bound.without("CHANGED").without("BY")),
+        _ => format!(
+            "{table}\n\nBindings run in this order:\n{}",
+            bound.without("CHANGED").without("BY")
+        ),
     };
     join([tables].into_iter().chain(policies.iter().filter_map(update)), "\n\n")
 }
@@ -148,11 +151,13 @@ pub(super) fn changed(now: &Binding) -> String {
             count(of.waiters, "waiter")
         )
     });
-    let affected = now.present.as_ref().filter(|it| !it.affected.is_empty() || !it.gaps.is_empty());
-    join(
-        [binding(now) + &matches.unwrap_or_default()].into_iter().chain(affected.map(present)),
-        "\n\n",
-    )
+    let head = binding(now) + &matches.unwrap_or_default();
+    join([head].into_iter().chain(affected(now.present.as_ref())), "\n\n")
+}
+
+/// The holders and waiters that break a rule, unless it is certain that none does.
+pub(super) fn affected(found: Option<&Present>) -> Option<String> {
+    found.filter(|it| !it.affected.is_empty() || !it.gaps.is_empty()).map(present)
 }
 
 fn count(number: u64, what: &str) -> String {
@@ -330,6 +335,7 @@ fn revisions<'a>(rows: impl Iterator<Item = (&'a String, &'a BindingRevision)>) 
         .column("PATTERN", |(_, one)| reach(one))
         .column("POLICY", |(_, one)| format!("{}@{}", one.policy, one.version))
         .column("MODE", |(_, one)| one.mode)
+        .optional("RANK", |(_, one)| one.rank)
         .column("ROLE", |(_, one)| one.role)
         .column("ORDER", |(_, one)| one.order)
         .column("ON FAILURE", |(_, one)| one.on_failure)
@@ -387,6 +393,37 @@ pub(super) fn backtested(tested: &Backtested) -> String {
         )),
         "\n\n",
     )
+}
+
+/// Which of the recorded requests a changed binding would refuse, whatever they got at the time.
+pub(super) fn preview(tested: &Backtested, is_shadow: bool) -> String {
+    let VerdictCounts { deny, shed, failed, .. } = tested.after;
+    let head = match tested.recorded {
+        0 => "No recorded request matches.".to_owned(),
+        _ => format!(
+            "Of {}, it would deny {deny}, shed {shed} and fail on {failed}{}.",
+            count(tested.evaluated, "recorded request"),
+            if is_shadow { ", if it were enforced" } else { "" }
+        ),
+    };
+    let covered = tested.coverage.as_ref();
+    let caveats = caveats(tested).into_iter().map(|caveat| format!("Note: {caveat}."));
+    let rows = refused("It would refuse:", &tested.refused, more_refused(covered));
+    join([head, coverage(covered)].into_iter().chain(caveats).chain(rows), "\n")
+}
+
+/// Why the live verdicts may differ from those of a back-test.
+pub(super) fn caveats(tested: &Backtested) -> Vec<String> {
+    let all = [
+        (tested.redacted, "had fields removed by --policy-redact, so their"),
+        (tested.counted_otherwise, "were counted under another --count-by, so a quota policy's"),
+    ];
+    let caveat = |(number, why): (u64, &str)| {
+        format!(
+            "{number} of the recorded requests {why} live verdicts may differ from this back-test"
+        )
+    };
+    all.into_iter().filter(|(number, _)| *number > 0).map(caveat).collect()
 }
 
 fn join(parts: impl Iterator<Item = String>, between: &str) -> String {

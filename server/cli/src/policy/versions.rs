@@ -9,8 +9,9 @@ use crate::output::escape;
 use crate::service::Service;
 use clap::ArgMatches;
 use leasehold_client::{Answer, Error};
-use leasehold_wire::api::{Backtest, Code, PolicyVersion, Problem};
+use leasehold_wire::api::{Backtest, Binding, Code, PolicyVersion, Problem};
 use serde_json::json;
+use std::cmp::Reverse;
 use std::fs::File;
 use std::io::Write as _;
 
@@ -52,7 +53,11 @@ pub(super) async fn pull(given: &args::Pull, service: &Service) -> Result<(), Fa
 
 pub(super) async fn list(service: &Service) -> Result<(), Failure> {
     let policies = service.client.policies().all().await?;
-    let bindings = service.client.bindings().all().await?;
+    let mut bindings = service.client.bindings().all().await?;
+    // The sort is stable, so ties stay in the order of their names, as they do on a node.
+    bindings.sort_by_key(|Binding { current, .. }| {
+        (Reverse(current.rank), current.role, current.order)
+    });
     let ready = service.client.ready_policies().all().await?;
     let all = json!({"policies": policies, "ready": ready, "bindings": bindings});
     service.output.show(&all, |_| render::overview(&[policies, ready].concat(), &bindings))
@@ -107,23 +112,12 @@ pub(super) async fn backtest(
     input::unset(&given.unset, &candidate.about, &mut kept)?;
     let settings = input::settings(line, &candidate.about, kept)?;
     let pattern = given.pattern.clone();
-    let request = Backtest { binding, pattern, settings: Some(settings.clone()) };
+    let on_renew = given.on_renew;
+    let request =
+        Backtest { binding, pattern, settings: Some(settings.clone()), on_renew, except: None };
     let tested = service.client.backtest(&named.name, candidate.version, &request).await;
     let tested = tested.map_err(|error| point_at_mistakes(error.into(), &settings))?;
-    if tested.redacted > 0 {
-        let count = tested.redacted;
-        notice::warning(&format!(
-            "{count} of the recorded requests had fields removed by --policy-redact, so their \
-             live verdicts may differ from this back-test"
-        ));
-    }
-    if tested.counted_otherwise > 0 {
-        notice::warning(&format!(
-            "{} of the requests were recorded under another --count-by, so a quota policy's live \
-             verdicts may differ from this back-test",
-            tested.counted_otherwise
-        ));
-    }
+    render::caveats(&tested).iter().for_each(|caveat| notice::warning(caveat));
     let mut used = String::new();
     if request.binding.is_none() {
         let pattern = escape(request.pattern.as_deref().unwrap_or("**"));

@@ -1,5 +1,6 @@
 //! Trying a version of a policy without effect: on one request, or on the recorded ones.
 
+use crate::api::binding::{Binding, SetBinding};
 use crate::api::facts::PolicyFacts;
 use crate::api::parse::{Field, Kind, Shape, given};
 use crate::api::policy::{PolicyLoad, PolicyOutcome, PolicyRequest, Settings, Verdict};
@@ -79,6 +80,37 @@ pub struct Backtest {
     /// The settings of the policy; default: those of the binding, or none.
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub settings: Option<Settings>,
+    /// Whether renewals are evaluated too. Default: as by the binding. Unless they are, settings
+    /// that need renewals are refused, as they would be in a binding.
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "bool")]
+    pub on_renew: Option<bool>,
+    /// The patterns of resources to exclude, at most 16. Default: those of the binding, or none.
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Vec<String>", length(max = 16))]
+    pub except: Option<Vec<String>>,
+}
+
+impl Backtest {
+    /// The back-test of a change from `old` to `new`, or without `old` of a new binding.
+    ///
+    /// It has `on_renew` and `except` only if the change affects them, because a leader of release
+    /// 0.7.0 refuses these fields.
+    #[must_use]
+    pub fn of(new: &SetBinding, old: Option<&Binding>) -> Self {
+        let before = old.map(|old| &old.current);
+        let old_except = before.map(|it| it.except.as_slice()).unwrap_or_default();
+        let except = new.except.as_deref().unwrap_or(old_except);
+        // The old exceptions may not fit a new pattern, and only those that are sent get checked.
+        let has_moved = before.is_some_and(|it| it.pattern != new.pattern) && !except.is_empty();
+        Self {
+            binding: old.map(|old| old.name.clone()),
+            pattern: Some(new.pattern.clone()),
+            settings: Some(new.settings.clone()),
+            on_renew: (before.map(|it| it.on_renew) != Some(new.on_renew)).then_some(new.on_renew),
+            except: (except != old_except || has_moved).then(|| except.to_vec()),
+        }
+    }
 }
 
 impl Shape<'_> for Backtest {
@@ -87,6 +119,8 @@ impl Shape<'_> for Backtest {
         Field::optional("binding", Kind::Text),
         Field::optional("pattern", Kind::Text),
         Field::optional("settings", Kind::Settings),
+        Field::optional("on_renew", Kind::Flag),
+        Field::optional("except", Kind::Texts),
     ];
 }
 

@@ -181,4 +181,18 @@ fn a_limit_on_the_hold_needs_renewals_and_can_be_tested_with_facts() {
     client.acquire(&plain("pay/x")).token();
     let report = backtest(&mut client, "ttl-limits", &json!({"binding": "hold"}));
     assert_eq!(report["coverage"]["gaps"][0]["code"], "missing_facts", "{report}");
+
+    // A back-test refuses what a binding could not say, in the same words.
+    client.enforce("plain", "ttl-limits", "**", json!({}));
+    for body in [
+        json!({"binding": "hold", "on_renew": false}),
+        json!({"binding": "plain", "settings": settings}),
+    ] {
+        let answer = client.post("/v1/policies/ttl-limits/versions/1/backtest", &body);
+        assert_eq!(answer.problem(422, "invalid_policy")["detail"], refused["detail"]);
+    }
+    for flags in ["", "--binding plain --on-renew"] {
+        let line = format!("leasehold policy backtest ttl-limits --set max_hold_ms=1m {flags}");
+        assert!(super::shell(&server, &line).contains("No renewal was tested"), "{line}");
+    }
 }

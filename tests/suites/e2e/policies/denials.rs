@@ -15,6 +15,7 @@ fn a_denial_keeps_what_its_policy_saw() {
     let mut client = server.client();
     it_becomes_a_failing_test(&server, &mut client);
     foreign_held_locks_are_hidden(&server, &mut client);
+    client.acquire(&with(plain("pay/large"), json!({"metadata": {"amount": "5000"}}))).token();
 
     server.set_flag("--policy-redact", "metadata.amount");
     server.stop_and_restart();
@@ -52,8 +53,9 @@ fn it_becomes_a_failing_test(server: &Server, client: &mut Client) {
         before.contains("FAILED  acquire of pay/1 by a") && before.contains("rule_1"),
         "{before}"
     );
-    let mend = "s/metadata.amount <= '1000'/int(metadata.amount) <= 1000/";
-    assert!(shell(server, &format!("sed -i \"{mend}\" {path}; {test}")).contains("1 passed"));
+    shell(server, "leasehold policy bind pay --rule 'int(metadata.amount) <= 1000'");
+    let after = shell(server, &format!("leasehold policy case pay {id} > {path}; {test} || true"));
+    assert!(after.contains("1 passed") && !after.contains("FAILED"), "{after}");
 }
 
 fn foreign_held_locks_are_hidden(server: &Server, client: &mut Client) {

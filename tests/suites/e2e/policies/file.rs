@@ -5,6 +5,7 @@ use std::fs;
 use leasehold_harness::{Server, Value, json};
 use tempfile::NamedTempFile;
 
+use super::{plain, with_ticket};
 use crate::cli::{document, expect_exit, expect_ok};
 
 const RULES: &str = r#"# Payments
@@ -65,6 +66,48 @@ fn a_file_is_applied_once_and_deletes_only_with_prune() {
     }
     assert_eq!(names(&server), ["jobs.quota", "short"]);
     assert_eq!(apply(&server, &wider, &["--prune"]), [""; 0]);
+}
+
+#[test]
+fn a_change_says_which_recorded_requests_it_would_deny() {
+    const TICKET: &str = "[bindings.ticket]
+        pattern = 'pay/**'
+        policy = 'required-metadata'
+        mode = 'enforce'
+        settings = { keys = ['ticket'] }\n";
+    let mut server = crate::server();
+    let mut client = server.client();
+    apply(&server, &format!("{TICKET}except = ['pay/test/**']"), &[]);
+    for request in [with_ticket("pay/1"), plain("pay/test/1"), plain("pay/test/2"), plain("hr/1")] {
+        client.acquire(&request).token();
+    }
+    let run = |server: &Server, text: &str, flags: &[&str]| {
+        with_file(text, flags, |args| expect_ok(server, args))
+    };
+
+    let planned = with_file(TICKET, &["--dry-run"], |args| document(&server, args));
+    assert_eq!(planned["changes"][0]["backtest"]["refused"][0]["count"], 2, "{planned}");
+    let new = TICKET.replace("bindings.ticket", "bindings.new").replace("enforce", "shadow");
+    let said = run(&server, &format!("{new}except = ['pay/test/1']"), &["--dry-run"]);
+    assert!(said.contains("Of 2 recorded requests, it would deny 1, shed 0"), "{said}");
+    assert!(said.contains("if it were enforced"), "{said}");
+    for flags in [&["--dry-run"][..], &[]] {
+        let said = run(&server, TICKET, flags);
+        for part in ["Of 3 recorded requests, it would deny 2,", "pay/test/2", "2 of 3 holders"] {
+            assert!(said.contains(part), "{flags:?}: {said}");
+        }
+    }
+
+    let hold = format!("{RULES}[bindings.z]\npattern = 'z'\npolicy = 'ttl-limits'\n");
+    let hold = hold + "settings = { max_hold_ms = '1m' }";
+    let said = with_file(hold, &[], |args| expect_exit(&server, args, 64));
+    assert!(said.contains("`on_renew`") && said.contains("nothing was changed"), "{said}");
+    assert_eq!(names(&server), ["ticket"]);
+
+    server.set_flag("--policy-recording-max", 0);
+    server.stop_and_restart();
+    let said = run(&server, &TICKET.replace("enforce", "shadow"), &[]);
+    assert!(said.contains("could not be tried") && said.contains("All were applied"), "{said}");
 }
 
 #[test]

@@ -205,3 +205,34 @@ fn settings_that_the_policy_refuses_are_named() -> Test {
     assert!(tested.outcome.is_some() && tested.fuel > 0, "{tested:?}");
     Ok(())
 }
+
+#[test]
+fn a_backtest_replays_the_renewals_and_the_locks_that_the_changed_binding_would_get() -> Test {
+    let mut node = Node::new();
+    node.add("p", &guest::allow(), json!({"on_renew": true, "except": ["a/x"]}));
+    node.bind("q", json!({"policy": "p", "pattern": "**"}));
+    node.push("p", &guest::deny("no", "never"));
+    for resource in ["a/b", "a/x", "b/1"] {
+        node.ask(json!({"resource": resource}))?;
+    }
+    (0..7).try_for_each(|_| node.ask(json!({"operation": "renew"})).map(drop))?;
+
+    for (body, denied, lacks_renewals) in [
+        (json!({"binding": "p"}), 8, false),
+        (json!({"binding": "p", "on_renew": false}), 1, false),
+        (json!({"binding": "p", "on_renew": false, "except": []}), 2, false),
+        (json!({"binding": "p", "except": ["a/b"]}), 1, false),
+        (json!({"binding": "p", "pattern": "a/b"}), 8, false),
+        (json!({"binding": "q"}), 3, false),
+        (json!({"binding": "q", "on_renew": true}), 10, false),
+        (json!({"binding": "q", "on_renew": true, "pattern": "b/**"}), 1, true),
+        (json!({"on_renew": false, "except": ["a/x"]}), 2, false),
+    ] {
+        let report = backtest(&node, 2, body.clone())?;
+        let has_gap = gaps(report.coverage.as_ref()) == ["missing_facts"];
+        assert_eq!((report.after.deny, has_gap), (denied, lacks_renewals), "{body}");
+    }
+    let stray = json!({"binding": "p", "except": ["b/1"]});
+    refused(backtest(&node, 2, stray), 400, "excludes nothing");
+    Ok(())
+}
