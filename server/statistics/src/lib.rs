@@ -56,7 +56,6 @@ use health::{Health, WINDOW_MS};
 use journal::coverage::Role;
 use journal::entry::{Entry, Kind};
 use journal::filter::Found;
-use journal::row::Changed;
 use journal::store::Store;
 use journal::tier::MINUTE_MS;
 use keeper::Keeper;
@@ -154,7 +153,7 @@ impl Statistics {
             self.keep_ticking(),
             self.note_elections(),
             self.name_late_clients(),
-            self.fold_floods(),
+            self.flush_on_demand(),
             self.watch_holders(),
             self.journal.run(),
             stale::look_up(&self.node, &self.stale_notes),
@@ -162,7 +161,7 @@ impl Statistics {
         );
     }
 
-    /// Saves the figures and events of the last minute. Call it when nothing is served any more.
+    /// Saves the last figures and events. Call it when nothing is served any more.
     pub async fn close(&self) {
         self.note_standstill();
         self.journal.close().await;
@@ -204,13 +203,13 @@ impl Statistics {
         self.recorder.note(Entry::of_standstill(self.node.id(), from_ms..to_ms));
     }
 
-    /// It never returns.
-    async fn fold_floods(&self) {
+    /// Folds a flood, and ends the idleness of the journal, between two ticks. It never returns.
+    async fn flush_on_demand(&self) {
         loop {
-            self.recorder.is_flooded.notified().await;
+            self.recorder.needs_flush.notified().await;
             let recorder = Arc::clone(&self.recorder);
             // It fails only when the runtime ends.
-            let _ = tokio::task::spawn_blocking(move || recorder.fold()).await;
+            let _ = tokio::task::spawn_blocking(move || recorder.flush_now()).await;
         }
     }
 
@@ -231,7 +230,10 @@ impl Statistics {
     fn note_leader(&self, leader: u64) {
         let role = if leader == self.node.id() { Role::Leader } else { Role::FollowerOf(leader) };
         self.recorder.take_role(role, self.recorder.now_ms());
-        self.recorder.seal_now(Some(Changed::Leader(leader)));
+        // Only the winner knows the time. Another node may learn of an election much later.
+        if role == Role::Leader {
+            self.recorder.elected(self.recorder.now_ms());
+        }
     }
 
     /// Waits for a confirmed leader: after a restart, Raft still names the one that it last knew.
@@ -281,14 +283,14 @@ impl Statistics {
 
     /// Notes on the leader that a client's operation was refused, which may extend a streak.
     pub fn note_refusal(&self, subject: &Subject, cause: &Cause<'_>) {
-        if let Subject { resource: Some(resource), client: Some(client) } = subject {
+        if let Subject { resource: Some(resource), client: Some(client), .. } = subject {
             self.recorder.health.refused(resource, client, cause);
         }
     }
 
-    /// Notes whether a member still answers. After its removal, nothing else tells if it had crashed.
+    /// Takes over the last figures and events of a member that is about to be removed.
     pub async fn before_removal(&self, member: u64) {
-        self.journal.note_if_silent(member).await;
+        self.journal.before_removal(member).await;
     }
 
     /// Counts the time that the policies took for one request.

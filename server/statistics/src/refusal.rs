@@ -4,6 +4,7 @@ use crate::journal::entry::{
     Entry, Kind, NOT_PERMITTED, Names, OUT_OF_SCOPE, Rule, UNAUTHENTICATED,
 };
 use leasehold_core::{ClientId, Principal, ResourceName, Scope};
+use leasehold_wire::api::journal::JournalOperation;
 use leasehold_wire::api::{Code, Problem, RefusalKind};
 use std::borrow::Cow;
 
@@ -18,17 +19,26 @@ pub struct Subject {
     pub resource: Option<ResourceName>,
     /// The client id.
     pub client: Option<ClientId>,
+    /// What was asked for, if that is known.
+    pub operation: Option<JournalOperation>,
 }
 
 impl Subject {
     /// Copies the names that are known.
     pub fn new(resource: Option<&ResourceName>, client: Option<&ClientId>) -> Self {
-        Self { resource: resource.cloned(), client: client.cloned() }
+        Self { resource: resource.cloned(), client: client.cloned(), operation: None }
     }
 
     /// Keeps those of the two names that are valid.
     pub fn parse(resource: &str, client: &str) -> Self {
-        Self { resource: ResourceName::parse(resource).ok(), client: ClientId::parse(client).ok() }
+        let resource = ResourceName::parse(resource).ok();
+        Self { resource, client: ClientId::parse(client).ok(), operation: None }
+    }
+
+    /// Names the operation.
+    #[must_use]
+    pub fn doing(self, operation: JournalOperation) -> Self {
+        Self { operation: Some(operation), ..self }
     }
 
     pub(crate) fn domain(&self) -> Option<&str> {
@@ -134,7 +144,7 @@ impl<'a> Cause<'a> {
     /// The refusal as the journal keeps it. Its token is that of a grant that it came too late for.
     pub(crate) fn entry(&self, subject: &Subject, at_ms: u64) -> Entry {
         let problem = self.problem;
-        let Subject { resource, client } = subject.clone();
+        let Subject { resource, client, operation } = subject.clone();
         let names = Names::Of { resource, client, node: None };
         let owned = |name: &Option<Cow<'_, str>>| name.as_deref().map(str::to_owned);
         let rule = Rule {
@@ -143,7 +153,7 @@ impl<'a> Cause<'a> {
             version: owned(&problem.version),
         };
         let first_holder = problem.holders.iter().flatten().next();
-        Entry {
+        let mut entry = Entry {
             reason: self.reason().into(),
             code: problem.code.as_str().into(),
             detail: self.words().to_owned(),
@@ -152,7 +162,9 @@ impl<'a> Cause<'a> {
             token: if problem.code == Code::GrantEnded { problem.token } else { None },
             rule: (rule != Rule::default()).then(|| Box::new(rule)),
             ..Entry::new(Kind::Refusal(self.kind), names, at_ms)
-        }
+        };
+        entry.set_operation(operation);
+        entry
     }
 
     /// A failed access as the journal keeps it. An unknown caller's has no names.
@@ -169,7 +181,7 @@ impl<'a> Cause<'a> {
         entry.push_name(principal.as_str());
 
         let foreign = subjects.iter().find(|subject| subject.is_outside(scope));
-        let Subject { mut resource, client } =
+        let Subject { mut resource, client, operation } =
             foreign.or(subjects.first()).cloned().unwrap_or_default();
         // Among the names, it would take the room of another team.
         if let Some(lock) = resource.take_if(|_lock| foreign.is_some()) {
@@ -177,6 +189,7 @@ impl<'a> Cause<'a> {
             entry.push_name(lock.as_str());
         }
         entry.names = Names::Of { resource, client, node: None };
+        entry.set_operation(operation);
         entry
     }
 

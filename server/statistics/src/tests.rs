@@ -170,11 +170,16 @@ fn a_fleet_on_one_lock_and_one_client_on_many_keep_their_counts() {
 
 #[test]
 fn long_names_and_widely_spread_durations_fit_into_every_message() {
-    let one = member(1, 0);
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut one = Member::start(1, dir.path(), 64 << 20, 0);
     let recorder = &one.recorder;
     let measures = [Measure::Acquire, Measure::Release, Measure::Renew, Measure::Wait];
     for step in 0..=60 {
         recorder.tick(step * 15_000, None);
+        if step == 10 {
+            // So many large segments would not all stay in memory.
+            one.writer.save().expect("it is saved");
+        }
         for number in 0..=verdicts::REVISIONS_MAX as u64 {
             let binding = format!("{number:064}").into();
             recorder.judged(Revision { binding, number: u64::MAX, is_shadow: true }, None);

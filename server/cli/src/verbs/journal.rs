@@ -97,7 +97,7 @@ fn render(journal: &Journal) -> String {
         );
     }
     for node in &journal.missing_nodes {
-        lines.push(format!("Node {node} does not answer, so its last minute may be missing."));
+        lines.push(format!("Node {node} does not answer, so its newest events may be missing."));
     }
     lines.join("\n")
 }
@@ -116,6 +116,8 @@ fn details(entry: &JournalEntry) -> String {
     let is_action_without_lock = entry.kind == JournalKind::Action && entry.resource.is_none();
     let parts = [
         entry.reason.clone(),
+        entry.operation.map(|operation| operation.to_string()),
+        entry.scattered.then(|| format!("at various times until {}", entry.until)),
         entry.node.map(|id| format!("node {id}")),
         entry.binding.as_ref().map(|name| format!("binding {name}")),
         if is_action_without_lock { entry.target.clone() } else { None },

@@ -35,12 +35,15 @@ pub(super) async fn add(
     }
     let is_running = app.statistics.now().0 < journal.to.0 + AHEAD_MS;
     let to_ms = journal.to.0 + if is_running { AHEAD_MS } else { 0 };
-    let mut records = app.node.local_audit(journal.from.0..to_ms + RESULT_MS).await?;
+    let read_ms = journal.from.0.saturating_sub(RESULT_MS)..to_ms + RESULT_MS;
+    let mut records = app.node.local_audit(read_ms).await?;
     journal.capped |= records.len() >= Node::LOCAL_AUDIT_MAX;
-    drop_completed_beginnings(&mut records);
+    join_beginnings_and_results(&mut records);
     records.retain(|record| {
         let entry = entry(record, false);
-        entry.at.0 < to_ms && is_wanted(&entry.kind) && matches(filter, &entry)
+        (journal.from.0..to_ms).contains(&entry.at.0)
+            && is_wanted(&entry.kind)
+            && matches(filter, &entry)
     });
     let mut readable = BTreeSet::new();
     if caller.may(Permission::Operate).is_ok() {
@@ -69,18 +72,21 @@ pub(super) async fn add(
     Ok(())
 }
 
-/// A change of the cluster has a record for its beginning, and a later one for its result.
-fn drop_completed_beginnings(newest_first: &mut Vec<AuditEntry>) {
-    let mut completed = Vec::new();
-    newest_first.retain(|entry| {
-        let Action::ChangeCluster { change, .. } = entry.record.order.action else { return true };
-        if entry.record.result != AuditResult::Begun {
-            completed.push(change);
-            return true;
+/// A change of the cluster has a record for its beginning, and a later one for its result. This
+/// leaves the result with the time of the beginning, so that the change precedes its effects.
+fn join_beginnings_and_results(newest_first: &mut Vec<AuditEntry>) {
+    let mut results: Vec<(ClusterChange, usize)> = Vec::new();
+    for entry in std::mem::take(newest_first) {
+        if let Action::ChangeCluster { change, .. } = entry.record.order.action {
+            if entry.record.result != AuditResult::Begun {
+                results.push((change, newest_first.len()));
+            } else if let Some(index) = results.iter().rposition(|(later, _)| *later == change) {
+                newest_first[results.remove(index).1].at_ms = entry.at_ms;
+                continue;
+            }
         }
-        let result = completed.iter().rposition(|later| *later == change);
-        result.map(|index| completed.remove(index)).is_none()
-    });
+        newest_first.push(entry);
+    }
 }
 
 /// Returns whether there were too many.

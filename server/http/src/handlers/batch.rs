@@ -6,9 +6,11 @@ use crate::app::App;
 use crate::request::asked::Asked;
 use crate::request::{Request, ignored};
 use leasehold_convert::{from_wire, to_wire};
+use leasehold_core::command::GrantRef;
 use leasehold_evaluation::Verdict;
 use leasehold_node::{Operated, Operation};
 use leasehold_statistics::{Cause, Measure, Subject};
+use leasehold_wire::api::journal::JournalOperation;
 use leasehold_wire::api::{self, BatchResult, Problem};
 
 pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
@@ -50,13 +52,15 @@ pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
 }
 
 fn subject(operation: &Operation) -> Subject {
+    let of_grant =
+        |grant: &GrantRef| Subject::new(Some(&grant.resource), grant.caller.client.as_ref());
     match operation {
         Operation::Acquire(acquire) => {
             Subject::new(Some(&acquire.resource), Some(&acquire.owner.client))
+                .doing(JournalOperation::Acquire)
         }
-        Operation::Renew(grant, _) | Operation::Release(grant) => {
-            Subject::new(Some(&grant.resource), grant.caller.client.as_ref())
-        }
+        Operation::Renew(grant, _) => of_grant(grant).doing(JournalOperation::Renew),
+        Operation::Release(grant) => of_grant(grant).doing(JournalOperation::Release),
     }
 }
 

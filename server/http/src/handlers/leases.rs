@@ -58,7 +58,8 @@ pub(crate) async fn keep_alive(app: &App, request: &Request<'_>) -> Answered {
 pub(crate) async fn keep_alive_many(app: &App, request: &Request<'_>) -> Answered {
     let shape: api::KeepAliveMany<'_> = api::parse(&request.body)?;
     let (caller, leases) = from_wire::keep_alive_many(&shape, request.caller.sender())?;
-    let subject = Subject::new(None, caller.client.as_ref());
+    let subject =
+        Subject::new(None, caller.client.as_ref()).doing(api::journal::JournalOperation::Other);
     request.note(Asked::Many(vec![subject.clone(); leases.len()]));
     leases.iter().try_for_each(|lease| may_use(app, &request.caller, || Some(*lease)))?;
     let before = app.node.revision();

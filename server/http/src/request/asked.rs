@@ -3,9 +3,11 @@
 //! A handler notes it from what it has parsed. Where no handler has got that far, as on a follower,
 //! it is read from the body once the request is refused.
 
+use crate::router::Route;
 use leasehold_core::row::ELECTION;
 use leasehold_core::{ClientId, ResourceName};
 use leasehold_statistics::{Cause, Subject};
+use leasehold_wire::api::journal::JournalOperation;
 use leasehold_wire::api::parse::without_bom;
 use leasehold_wire::api::{Batch, Code, KeepAliveMany, Problem};
 use serde::Deserialize;
@@ -29,6 +31,7 @@ pub(crate) struct Patience {
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct AnyBody<Operation: Default = IgnoredAny> {
+    op: Lenient<Option<JournalOperation>>,
     resource: String,
     client_id: Lenient<String>,
     keep_place: Lenient<bool>,
@@ -56,7 +59,10 @@ impl Asked {
 
     /// Reads a body that may be invalid. It has at least one subject.
     pub(crate) fn read(body: &[u8]) -> Self {
-        let subject = |body: &AnyBody| Subject::parse(&body.resource, &body.client_id.0);
+        let subject = |body: &AnyBody| {
+            let operation = body.op.0.unwrap_or(JournalOperation::Other);
+            Subject::parse(&body.resource, &body.client_id.0).doing(operation)
+        };
         let bytes = without_bom(body);
         // This only counts the operations, so that too many take no memory.
         let body: AnyBody = serde_json::from_slice(bytes).unwrap_or_default();
@@ -71,6 +77,19 @@ impl Asked {
         }
         let is_candidacy = body.metadata.0.get(ELECTION).is_some_and(|value| value == "true");
         Self::One(subject(&body), Patience { keep_place: body.keep_place.0, is_candidacy })
+    }
+
+    /// Names the operation of a request to this route. Those of a batch have their own.
+    pub(crate) fn on(mut self, route: &Route) -> Self {
+        if let Self::One(subject, _) = &mut self {
+            subject.operation = Some(match route.name {
+                "acquire-lock" => JournalOperation::Acquire,
+                "renew-lock" => JournalOperation::Renew,
+                "release-lock" => JournalOperation::Release,
+                _ => JournalOperation::Other,
+            });
+        }
+        self
     }
 
     pub(crate) fn subjects(&self) -> &[Subject] {

@@ -77,7 +77,7 @@ impl<'a> Request<'a> {
 
     /// Leaves its names for the origin, which records a refusal.
     pub(crate) fn note(&self, asked: Asked) -> &Asked {
-        self.asked.get_or_init(|| asked)
+        self.asked.get_or_init(|| asked.on(self.route))
     }
 
     /// The context for validating this request.

@@ -1,7 +1,7 @@
 //! Which times of which nodes are on record. That tells a copy from a new segment, and a quiet time
 //! from a lost one. The order of fields and variants is the format.
 
-use super::tier::{MINUTE_MS, Tier};
+use super::pace::Pace;
 use leasehold_wire::api::{JournalGap, Time};
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
@@ -10,7 +10,7 @@ use std::ops::Range;
 const SPANS_MAX: usize = 4_096;
 /// A follower notices within this time that its leader has gone.
 const FOLLOWS_ON_MS: u64 = 10_000;
-/// A node goes on serving while it seals and saves the minute that has just ended.
+/// A node goes on serving while it seals and saves the segment that has just ended.
 const SAVING_MS: u64 = 3_000;
 /// Leaders are sampled each second, so a shorter time without one may be an ordinary handover.
 pub(super) const OUTAGE_MS_MIN: u64 = 1_500;
@@ -46,6 +46,9 @@ pub(crate) struct Span {
     pub(crate) role: Role,
     /// `None` if the run goes on, or has crashed.
     pub(crate) end: Option<End>,
+    /// It follows the row or the contents, where release 0.7.0 neither writes nor reads it.
+    #[serde(skip)]
+    pub(crate) pace: Pace,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,34 +70,40 @@ impl Coverage {
         &self.spans
     }
 
+    pub(super) fn paces_mut(&mut self) -> impl Iterator<Item = &mut Pace> {
+        self.spans.iter_mut().map(|span| &mut span.pace)
+    }
+
     /// Where a span of this run and start is, or would be.
     fn place(&self, run: Run, from_ms: u64) -> usize {
         self.spans.partition_point(|span| (span.run, span.from_ms) <= (run, from_ms))
     }
 
-    /// The first time from `from_ms` on that this run's record lacks.
-    fn lacks_from(&self, run: Run, from_ms: u64) -> u64 {
-        let mut at_ms = from_ms.max(self.settled_ms);
-        let later = &self.spans[self.place(run, at_ms).saturating_sub(1)..];
-        for span in later.iter().take_while(|span| span.run <= run).filter(|it| it.run == run) {
-            if span.from_ms <= at_ms {
-                at_ms = at_ms.max(span.to_ms);
-            }
-        }
-        at_ms
+    /// The parts of a time that this run's record lacks, and that are not too old for it.
+    fn lacks(&self, run: Run, time: Range<u64>) -> Vec<Range<u64>> {
+        let later = &self.spans[self.place(run, time.start).saturating_sub(1)..];
+        let own = later.iter().take_while(|span| span.run <= run).filter(|it| it.run == run);
+        let recorded = Vec::from_iter(own.map(|span| span.from_ms..span.to_ms));
+        outside_of(&recorded, time.start.max(self.settled_ms)..time.end)
     }
 
-    /// Whether the segment of this run that begins at this time is on record, or is too old for it.
-    pub(crate) fn has(&self, run: Run, from_ms: u64) -> bool {
-        self.lacks_from(run, from_ms) > from_ms
+    /// Whether a segment can be taken. If any of its time is on record, events would count twice.
+    pub(crate) fn is_new(&self, span: &Span) -> bool {
+        let time = span.from_ms..span.to_ms;
+        self.lacks(span.run, time.clone()) == [time]
     }
 
-    /// The earliest time at which this has a record that `other` lacks.
-    pub(crate) fn first_missing_in(&self, other: &Self) -> Option<u64> {
-        let missing = |span: &Span| {
-            Some(other.lacks_from(span.run, span.from_ms)).filter(|at_ms| *at_ms < span.to_ms)
-        };
-        self.spans.iter().filter_map(missing).min()
+    /// The times in which this has a record that `other` lacks, by their start.
+    pub(crate) fn missing_in(&self, other: &Self) -> Vec<Range<u64>> {
+        let missing = self.spans.iter().flat_map(|it| other.lacks(it.run, it.from_ms..it.to_ms));
+        let mut missing = Vec::from_iter(missing);
+        missing.sort_by_key(|time| time.start);
+        missing
+    }
+
+    /// Whether a record begins, ends or changes its role in this time.
+    pub(super) fn changes_in(&self, time: &Range<u64>) -> bool {
+        self.spans.iter().any(|span| time.contains(&span.from_ms) || time.contains(&span.to_ms))
     }
 
     pub(crate) fn add(&mut self, span: Span) {
@@ -106,6 +115,7 @@ impl Coverage {
             if touches {
                 before.to_ms = next.to_ms;
                 before.end = next.end;
+                before.pace = next.pace;
             }
             touches
         });
@@ -197,9 +207,9 @@ impl Coverage {
         (next.node == run.node).then_some(next.started_ms)
     }
 
-    /// A run that had lived longer would have saved its minute, and its node runs only once.
+    /// A run that had lived longer would have saved its next segment, and its node runs only once.
     pub(crate) fn latest_end(&self, last: &Span) -> u64 {
-        let saved_ms = Tier::Minute.floor(last.to_ms).saturating_add(MINUTE_MS + SAVING_MS);
+        let saved_ms = last.pace.due_ms(last.to_ms).saturating_add(SAVING_MS);
         saved_ms.min(self.next_start_ms(last.run).unwrap_or(u64::MAX))
     }
 
@@ -220,11 +230,6 @@ impl Coverage {
     pub(crate) fn resumes_ms(&self, at_ms: u64) -> Option<u64> {
         let later = self.spans.iter().filter(|span| span.to_ms > at_ms);
         later.map(|span| span.from_ms.max(at_ms)).min()
-    }
-
-    /// Whether some node ran throughout this time.
-    pub(crate) fn has_witness(&self, time: &Range<u64>) -> bool {
-        self.spans.iter().any(|span| span.run.started_ms <= time.start && time.end <= span.to_ms)
     }
 
     /// What a leader has served ends where another leader's record begins.

@@ -1,11 +1,12 @@
 //! Gaps and outages of small records.
 
 use super::coverage::{Coverage, End, Role, Run, Span};
+use super::pace::Pace;
 
 /// All times are in seconds.
 fn span(node: u64, started: u64, from: u64, to: u64, role: Role) -> Span {
     let run = Run { node, started_ms: started * 1_000 };
-    Span { run, from_ms: from * 1_000, to_ms: to * 1_000, role, end: None }
+    Span { run, from_ms: from * 1_000, to_ms: to * 1_000, role, end: None, pace: Pace::Unmarked }
 }
 
 fn of(spans: &[Span]) -> Coverage {
@@ -36,6 +37,14 @@ fn a_crash_loses_its_minute_or_less() {
     let crashed = Span { role: Role::FollowerOf(2), ..crashed };
     let leads = span(2, 0, 0, 900, Role::Leader);
     assert_eq!(gaps(&[crashed, leads]), [(120, 183, Some(1), false)]);
+}
+
+#[test]
+fn a_crash_of_a_node_in_use_loses_8_s_and_the_rest_is_an_outage() {
+    let crashed = Span { pace: Pace::Busy, ..span(1, 0, 0, 120, Role::Leader) };
+    let back = span(1, 168, 168, 900, Role::Leader);
+    assert_eq!(gaps(&[crashed, back]), [(120, 128, Some(1), true)]);
+    assert_eq!(outages(&[crashed, back]), [(128, 168)]);
 }
 
 #[test]
@@ -105,9 +114,10 @@ fn a_member_gets_only_what_it_lacks() {
     let whole = of(&[minute(2), minute(0), minute(1)]);
     let mut part = of(&[minute(0), minute(2)]);
     assert_eq!(whole.spans().len(), 1);
-    assert_eq!(whole.first_missing_in(&part), Some(60_000));
-    assert_eq!(part.first_missing_in(&whole), None);
-    assert_eq!([0, 60_000, 120_000].map(|at| part.has(minute(0).run, at)), [true, false, true]);
+    assert_eq!(whole.missing_in(&part), Vec::from_iter(Some(60_000..120_000)));
+    assert_eq!(part.missing_in(&whole), []);
+    assert_eq!([0, 1, 2].map(|number| part.is_new(&minute(number))), [false, true, false]);
+    assert!(!part.is_new(&span(1, 0, 60, 125, Role::Leader)));
     part.forget(120_000);
-    assert_eq!(whole.first_missing_in(&part), None);
+    assert_eq!(whole.missing_in(&part), []);
 }

@@ -2,9 +2,11 @@
 
 use leasehold_core::{ClientId, ResourceName};
 use leasehold_util::name_form::{common_name, hash_form};
+use leasehold_wire::api::journal::JournalOperation;
 use leasehold_wire::api::{JournalEntry, JournalKind, RefusalKind, Time};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
+use std::hash::Hash;
 use std::ops::Range;
 
 /// The code of the concern of a node that has no leader.
@@ -21,6 +23,15 @@ const SILENT: &str = "silent";
 pub(crate) const STANDSTILL: &str = "standstill";
 /// An entry that counts others keeps no longer name. Two full segments must fit into one message.
 const NAME_BYTES_MAX: usize = 80;
+/// A concern is noted each second, and nodes tick apart. Two that are closer than this are one.
+pub(super) const SAME_SPELL_MS: u64 = 3_000;
+/// The operation of a refusal is stored as its place in this list.
+const OPERATIONS: [JournalOperation; 4] = {
+    use JournalOperation::{Acquire, Other, Release, Renew};
+    [Acquire, Renew, Release, Other]
+};
+/// The stored mark of a scattered entry.
+const SCATTERED: u64 = u64::MAX;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) enum Kind {
@@ -53,7 +64,8 @@ pub(crate) struct Entry {
     /// and of its clients, each on a line. Earlier releases drop them when they read the entry.
     pub(crate) detail: String,
     pub(crate) token: Option<u64>,
-    /// When the grant of a stale holder ended.
+    /// When the grant of a stale holder ended. Earlier releases could not read a new field, so this
+    /// one also holds the operation of a refusal, and the mark of a scattered entry.
     pub(crate) ended_at_ms: Option<u64>,
     pub(crate) rule: Option<Box<Rule>>,
 }
@@ -149,6 +161,51 @@ impl Entry {
         Self { reason: self.reason.clone(), count: 0, ..Self::new(self.kind, names, self.at_ms) }
     }
 
+    /// What its events have in common, apart from their names.
+    pub(super) fn cause(&self) -> impl Hash {
+        (self.kind, &self.reason, &self.rule, self.operation())
+    }
+
+    /// `None` unless it is a refusal whose operation is on record.
+    pub(super) fn operation(&self) -> Option<JournalOperation> {
+        let place = self.ended_at_ms.filter(|_| matches!(self.kind, Kind::Refusal(_)))?;
+        OPERATIONS.get(usize::try_from(place).ok()?).copied()
+    }
+
+    pub(crate) fn set_operation(&mut self, operation: Option<JournalOperation>) {
+        let place = OPERATIONS.iter().position(|it| Some(*it) == operation);
+        self.ended_at_ms = place.map(|place| place as u64);
+    }
+
+    /// Whether calms may lie between its events.
+    pub(super) fn is_scattered(&self) -> bool {
+        self.ended_at_ms == Some(SCATTERED)
+    }
+
+    pub(super) fn set_scattered(&mut self) {
+        self.ended_at_ms = Some(SCATTERED);
+    }
+
+    /// Whether the cluster has refused it for want of a working leader.
+    pub(super) fn is_unavailable(&self) -> bool {
+        self.kind == Kind::Refusal(RefusalKind::Unavailable)
+            && JournalEntry::UNAVAILABLE.contains(&&*self.reason)
+    }
+
+    /// The longest pause within one spell of such events. It is short for the troubles of the
+    /// cluster, because two of those would read as one long trouble.
+    pub(super) fn pause_max_ms(&self) -> u64 {
+        let is_of_cluster = self.kind == Kind::Concern || self.is_unavailable();
+        if is_of_cluster { SAME_SPELL_MS } else { JournalEntry::CALM_MS }
+    }
+
+    /// Whether no calm lies between the two.
+    pub(super) fn is_near(&self, other: &Self) -> bool {
+        let pause_ms =
+            self.at_ms.max(other.at_ms).saturating_sub(self.until_ms.min(other.until_ms));
+        pause_ms <= self.pause_max_ms()
+    }
+
     pub(crate) fn silent_node(&self) -> Option<u64> {
         let Names::Of { node, .. } = self.names else { return None };
         if self.code == SILENT { node } else { None }
@@ -242,13 +299,13 @@ impl Entry {
         }
     }
 
-    /// Counts the events of `other` as its own.
+    /// Counts the events of `other` as its own, and drops what is not true of all of them.
     pub(crate) fn absorb(&mut self, other: &Self) {
         // One binding can have several rules, and only their words tell them apart.
-        let is_denial = self.kind == Kind::Refusal(RefusalKind::Policy) && !self.is_others();
-        if is_denial && hash_form(&self.detail) != hash_form(&other.detail) {
+        if !self.is_others() && hash_form(&self.detail) != hash_form(&other.detail) {
             self.detail.clear();
         }
+        self.behind.take_if(|holder| other.behind.as_ref() != Some(holder));
         self.at_ms = self.at_ms.min(other.at_ms);
         self.until_ms = self.until_ms.max(other.until_ms);
         self.count = self.count.saturating_add(other.count);
@@ -261,6 +318,8 @@ impl Entry {
         shape.until = Time(self.until_ms);
         shape.count = self.count;
         shape.others = self.is_others();
+        shape.scattered = self.is_scattered();
+        shape.operation = self.operation();
         shape.domain = self.domain().map(str::to_owned);
         shape.resource = self.resource().map(ResourceName::to_string);
         shape.client_id = self.client().map(ClientId::to_string);

@@ -4,18 +4,17 @@
 //! refusal of a nightly job comes before the second of any flood, even if the flood has new names
 //! in each request. An entry without room is counted in another, so the sum of the counts stays.
 //! That other entry names a rule or a job only if all of its events belong to that rule or job.
+//!
+//! Nothing folds across a calm, because no reader could tell the two troubles apart again. So like
+//! events are first cut into *spells* at each calm, and each spell has its own examples and counts.
 
+use super::counts::{Floods, Others};
 use super::entry::{Entry, Kind, Names};
-use crate::figures::DOMAINS_MAX;
 use crate::keys::{job, key};
 use leasehold_util::name_form::hash_form;
+use leasehold_wire::api::JournalKind;
 use std::cmp::Reverse;
-use std::collections::{HashMap, HashSet};
-
-/// A concern is noted each second, and nodes tick apart. Two that are closer than this are one.
-pub(super) const SAME_SPELL_MS: u64 = 3_000;
-/// Further places among the [`Others`] for names of a new form, which ids cannot use up.
-const DISTINCT_SPARE: usize = 8;
+use std::collections::HashMap;
 
 /// How many entries keep their names.
 #[derive(Debug, Clone, Copy)]
@@ -23,10 +22,10 @@ pub(crate) struct Room {
     pub(crate) entries: usize,
     /// Their size when they are stored.
     pub(crate) bytes: usize,
-    /// Of one cause, and with names that differ only in numbers and ids. A whole fleet can become
-    /// stale at once, and an operator needs each of those, so they are not held to it.
+    /// Of one cause and spell, and with names that differ only in numbers and ids. A whole fleet can
+    /// become stale at once, and an operator needs each of those, so they are not held to it.
     pub(crate) per_job: usize,
-    /// Of one cause, and with the same names.
+    /// Of one cause and spell, and with the same names.
     pub(crate) repeats: usize,
     /// So many jobs get an entry of their own that counts their events beyond `per_job`.
     pub(crate) floods: usize,
@@ -48,26 +47,58 @@ impl Room {
 /// The groups that an entry is in, from the narrowest to the widest.
 #[derive(Clone, Copy)]
 struct Groups {
+    /// The repeats of one event within one spell.
     subject: u64,
     resource: u64,
     client: u64,
+    /// The events of one job within one spell.
+    spell: u64,
     job: u64,
     domain: u64,
     cause: u64,
 }
 
 impl Groups {
-    fn of(entry: &Entry) -> Self {
-        let cause = key((entry.kind, &entry.reason, &entry.rule));
-        let job = entry.resource().map(|resource| job(resource, entry.client()));
+    fn of_each(entries: &[Entry]) -> Vec<Self> {
+        let mut groups = Vec::from_iter(entries.iter().map(Self::of_all_times));
+        let mut oldest_first = Vec::from_iter(entries.iter().zip(&mut groups));
+        oldest_first.sort_by_key(|(entry, _)| entry.at_ms);
+        let [mut of_subjects, mut of_jobs] = [Spells::default(), Spells::default()];
+        for (entry, groups) in oldest_first {
+            groups.subject = of_subjects.key(groups.subject, entry);
+            groups.spell = of_jobs.key(groups.job, entry);
+        }
+        groups
+    }
+
+    fn of_all_times(entry: &Entry) -> Self {
+        let cause = key(entry.cause());
+        let job = key((cause, entry.resource().map(|resource| job(resource, entry.client()))));
         Self {
             subject: subject(entry),
             resource: key((cause, entry.resource())),
             client: key((cause, entry.client())),
-            job: key((cause, job)),
+            spell: job,
+            job,
             domain: key((cause, entry.domain().map(hash_form))),
             cause,
         }
+    }
+}
+
+/// The key of the latest spell of each group, and the end of that spell.
+#[derive(Default)]
+struct Spells(HashMap<u64, (u64, u64)>);
+
+impl Spells {
+    /// The key of an entry's spell within its group. The entries must come oldest first.
+    fn key(&mut self, group: u64, entry: &Entry) -> u64 {
+        let (spell, until_ms) = self.0.entry(group).or_insert((group, entry.until_ms));
+        if entry.at_ms.saturating_sub(*until_ms) > entry.pause_max_ms() {
+            *spell = key((group, entry.at_ms));
+        }
+        *until_ms = entry.until_ms.max(*until_ms);
+        *spell
     }
 }
 
@@ -77,52 +108,57 @@ fn subject(entry: &Entry) -> u64 {
         && let Names::Of { node, .. } = &entry.names
     {
         // A concern names its latest lock and client, which change while it lasts.
-        return key((entry.kind, &entry.reason, &entry.code, &entry.rule, entry.domain(), node));
+        return key((entry.cause(), &entry.code, entry.domain(), node));
     }
     let grant = entry.token.filter(|_token| entry.kind == Kind::StaleHolder);
-    key((entry.kind, &entry.reason, &entry.rule, &entry.names, grant))
+    // The detail of a failed access names its principal.
+    let is_access = entry.kind.listed(&entry.reason) == JournalKind::Access;
+    key((entry.cause(), &entry.names, grant, is_access.then_some(&entry.detail)))
 }
 
 /// Returns the entries that have room, and after them those that count the others.
 pub(crate) fn fold(entries: Vec<Entry>, room: Room) -> Vec<Entry> {
-    let (others, named): (Vec<_>, Vec<_>) = entries.into_iter().partition(Entry::is_others);
-    let mut rest = Others::default();
-    let mut floods = Floods::new(room.floods);
-    for entry in others {
-        if !floods.count(&entry) {
-            rest.count(entry);
-        }
-    }
+    let (counts, named): (Vec<_>, Vec<_>) = entries.into_iter().partition(Entry::is_others);
+    // Each entry without room, and whether it is part of a flood.
+    let mut unlisted = Vec::from_iter(counts.into_iter().map(|count| (count, true)));
 
     let mut kept: Vec<Entry> = Vec::new();
     let mut bytes = 0;
-    let mut of_job: HashMap<u64, usize> = HashMap::new();
+    let mut of_spell: HashMap<u64, usize> = HashMap::new();
     let mut of_subject: HashMap<u64, Vec<usize>> = HashMap::new();
     for (groups, entry) in in_turns(join_lasting(named)) {
-        let of_job = of_job.entry(groups.job).or_default();
+        let of_spell = of_spell.entry(groups.spell).or_default();
         let repeats = of_subject.entry(groups.subject).or_default();
-        // Two spells of a concern would read as one long one.
-        let is_lasting = matches!(entry.kind, Kind::Concern | Kind::StaleHolder);
-        let is_crowded = *of_job >= room.per_job && !is_lasting;
+        let is_crowded = *of_spell >= room.per_job && !is_lasting(&entry);
         let is_full = kept.len() >= room.entries || bytes >= room.bytes;
-        let is_repeat = repeats.len() >= room.repeats && entry.kind != Kind::Concern;
-        if !is_crowded && !is_full && !is_repeat {
+        if !is_crowded && !is_full && repeats.len() < room.repeats {
             bytes += postcard::experimental::serialized_size(&entry).unwrap_or_default();
-            *of_job += 1;
+            *of_spell += 1;
             repeats.push(kept.len());
             kept.push(entry);
         } else if let Some(last) = repeats.last() {
             kept[*last].absorb(&entry);
         } else {
-            let is_counted = is_crowded && floods.count(&entry);
-            if !is_counted {
-                rest.count(entry);
-            }
+            unlisted.push((entry, is_crowded));
+        }
+    }
+
+    let mut floods = Floods::new(room.floods);
+    let mut rest = Others::default();
+    // The newest spells get the room.
+    unlisted.sort_by_key(|(entry, _)| Reverse(entry.until_ms));
+    for (entry, is_in_flood) in &unlisted {
+        if !(*is_in_flood && floods.count(entry)) {
+            rest.count(entry);
         }
     }
     kept.extend(floods.entries);
     kept.extend(rest.entries);
     kept
+}
+
+fn is_lasting(entry: &Entry) -> bool {
+    matches!(entry.kind, Kind::Concern | Kind::StaleHolder)
 }
 
 /// The first `limit` entries by turns, newest first.
@@ -135,15 +171,21 @@ pub(crate) fn choose(entries: Vec<Entry>, limit: usize) -> Vec<Entry> {
 /// Puts the first of each group before the second of any. Within a group, the longest wait comes
 /// first, and then the newest event.
 fn in_turns(entries: Vec<Entry>) -> Vec<(Groups, Entry)> {
-    let groups: Vec<Groups> = entries.iter().map(Groups::of).collect();
+    let groups = Groups::of_each(&entries);
     let mut order: Vec<usize> = (0..entries.len()).collect();
     order.sort_by_key(|index| {
         let entry = &entries[*index];
         let waited_ms = entry.took_ms.filter(|_ms| entry.kind != Kind::StaleHolder);
         Reverse((waited_ms, entry.until_ms, *index))
     });
-    let levels: [fn(&Groups) -> u64; 5] =
-        [|it| it.resource, |it| it.client, |it| it.job, |it| it.domain, |it| it.cause];
+    let levels: [fn(&Groups) -> u64; 6] = [
+        |it| it.resource,
+        |it| it.client,
+        |it| it.spell,
+        |it| it.job,
+        |it| it.domain,
+        |it| it.cause,
+    ];
     let mut turns = vec![0_usize; entries.len()];
     let mut taken: HashMap<u64, usize> = HashMap::new();
     for level in levels {
@@ -159,19 +201,16 @@ fn in_turns(entries: Vec<Entry>) -> Vec<(Groups, Entry)> {
     order.into_iter().filter_map(|index| Some((groups[index], entries[index].take()?))).collect()
 }
 
-/// Leaves one entry for each spell of a concern, and one for the like uses of one ended grant.
+/// Leaves one entry for each spell of a concern, or of the like uses of one ended grant.
 fn join_lasting(entries: Vec<Entry>) -> Vec<Entry> {
-    let is_lasting = |entry: &Entry| matches!(entry.kind, Kind::Concern | Kind::StaleHolder);
     let (lasting, mut joined): (Vec<_>, Vec<_>) = entries.into_iter().partition(is_lasting);
     let mut lasting: Vec<_> = lasting.into_iter().map(|entry| (subject(&entry), entry)).collect();
     lasting.sort_by_key(|(subject, entry)| (*subject, entry.at_ms));
     lasting.dedup_by(|(subject, later), (earlier_subject, earlier)| {
-        let is_concern = later.kind == Kind::Concern;
-        let is_new_spell = later.at_ms > earlier.until_ms.saturating_add(SAME_SPELL_MS);
-        if subject != earlier_subject || (is_concern && is_new_spell) {
+        if subject != earlier_subject || !earlier.is_near(later) {
             return false;
         }
-        if is_concern {
+        if later.kind == Kind::Concern {
             earlier.until_ms = earlier.until_ms.max(later.until_ms);
             earlier.detail = std::mem::take(&mut later.detail);
             std::mem::swap(&mut earlier.names, &mut later.names);
@@ -184,71 +223,10 @@ fn join_lasting(entries: Vec<Entry>) -> Vec<Entry> {
     joined
 }
 
-/// The entries that count the events of a job beyond its examples: one for each cause, domain and job.
-struct Floods {
-    entries: Vec<Entry>,
-    places: HashMap<u64, usize>,
-    entries_max: usize,
-}
-
-impl Floods {
-    fn new(entries_max: usize) -> Self {
-        Self { entries: Vec::new(), places: HashMap::new(), entries_max }
-    }
-
-    /// Returns false if the event belongs to no known job, or if its job finds no room.
-    fn count(&mut self, event: &Entry) -> bool {
-        let Some((lock, client)) = event.patterns() else { return false };
-        let job = (hash_form(lock), hash_form(client));
-        let key = key((event.kind, &event.reason, &event.rule, event.domain(), job));
-        if let Some(place) = self.places.get(&key) {
-            self.entries[*place].absorb_of_job(event);
-            return true;
-        }
-        if self.entries.len() >= self.entries_max {
-            return false;
-        }
-        let mut entry = Entry { rule: event.rule.clone(), ..event.empty_count(event.domain()) };
-        entry.absorb_of_job(event);
-        self.places.insert(key, self.entries.len());
-        self.entries.push(entry);
-        true
-    }
-}
-
-/// The entries that count events without their names: one for each kind, reason and domain.
-#[derive(Default)]
-pub(crate) struct Others {
-    pub(crate) entries: Vec<Entry>,
-    places: HashMap<u64, usize>,
-    /// The keys of `places`, without the numbers and ids in their domains.
-    forms: HashSet<u64>,
-}
-
-impl Others {
-    pub(crate) fn count(&mut self, event: Entry) {
-        let place_in = |domain: Option<&str>| key((event.kind, &event.reason, domain));
-        let has_place = self.places.contains_key(&place_in(event.domain()));
-        let form_in =
-            |domain: Option<&str>| key((event.kind, &event.reason, domain.map(hash_form)));
-        let spare =
-            || if self.forms.contains(&form_in(event.domain())) { 0 } else { DISTINCT_SPARE };
-        let has_room = has_place || self.entries.len() < DOMAINS_MAX + spare();
-        let domain = if has_room { event.domain() } else { None };
-        if let Some(place) = self.places.get(&place_in(domain)) {
-            return self.entries[*place].absorb_other(&event);
-        }
-        self.forms.insert(form_in(domain));
-        self.places.insert(place_in(domain), self.entries.len());
-        let mut entry = event.empty_count(domain);
-        entry.absorb_other(&event);
-        self.entries.push(entry);
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::figures::DOMAINS_MAX;
     use crate::journal::entry::Rule;
     use crate::journal::testing::denial;
 
@@ -328,8 +306,8 @@ mod tests {
     #[test]
     fn a_domain_has_its_own_count_after_many_ids() {
         let mut others = Others::default();
-        (0..100).for_each(|id| others.count(denial(&format!("{id}/lock"), "job", 1)));
-        others.count(denial("pay/1", "job", 1));
+        (0..100).for_each(|id| others.count(&denial(&format!("{id}/lock"), "job", 1)));
+        others.count(&denial("pay/1", "job", 1));
         assert_eq!(others.entries.last().and_then(Entry::domain), Some("pay"));
     }
 

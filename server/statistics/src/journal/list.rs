@@ -1,12 +1,14 @@
 //! The answer of `/v1/journal`: changes, outages and events in one list.
 
-use super::coverage::{Coverage, End, OUTAGE_MS_MIN, Role, outside_of};
-use super::entry::{Entry, Kind, NO_LEADER, Names, STANDSTILL};
+use super::counts::Others;
+use super::coverage::{Coverage, End, OUTAGE_MS_MIN, Span, outside_of};
+use super::entry::{Entry, Kind, NO_LEADER, Names, SAME_SPELL_MS, STANDSTILL};
 use super::filter::{Filter, Found};
-use super::fold::{Room, SAME_SPELL_MS, fold};
+use super::fold::{Room, fold};
 use super::period::{Grid, Round};
 use super::row::{self, Change, Changed};
 use super::store::View;
+use super::tier::Tier;
 use crate::keys::key;
 use leasehold_core::Scope;
 use leasehold_node::JournalFault;
@@ -21,8 +23,6 @@ const EXAMPLES_PER_JOB: usize = 5;
 const RESTATING: [&str; 3] = ["shedding", "always_shed", STANDSTILL];
 /// So many of the newest outages have counts of their own for the requests that they refused.
 const OUTAGES_COUNTED: usize = 20;
-/// A running node notes within this time that a member has stopped answering.
-const NOTICED_MS: u64 = 8_000;
 
 /// The events of a period, in no order and without their sums.
 pub(crate) fn events(
@@ -33,9 +33,8 @@ pub(crate) fn events(
     kinds: &[JournalKind],
 ) -> Result<Journal, JournalFault> {
     let is_wanted = |kind: JournalKind| kinds.is_empty() || kinds.contains(&kind);
-    // Concerns date the crashes, and refusals are listed under several kinds.
+    // Refusals are listed under several kinds.
     let is_read = |kind| match kind {
-        Kind::Concern => is_wanted(JournalKind::Concern) || is_wanted(JournalKind::Crash),
         Kind::Refusal(RefusalKind::Contention) => {
             is_wanted(JournalKind::Timeout) || is_wanted(JournalKind::Refusal)
         }
@@ -58,10 +57,10 @@ pub(crate) fn events(
     for outage in journal.entries.iter_mut().filter(|outage| !outage.others) {
         outage.detail = nodes_down(&view.contents.coverage, round, outage.at.0..outage.until.0);
     }
-    let newest_outages = journal.entries.iter().take(OUTAGES_COUNTED);
-    let outage_starts: Vec<Time> = newest_outages.map(|outage| outage.at).collect();
+    let newest_outages = journal.entries.iter().filter(|it| !it.others).take(OUTAGES_COUNTED);
+    let outage_times = Vec::from_iter(newest_outages.map(|outage| outage.at.0..outage.until.0));
     if filter.is_of_cluster() {
-        let crashes = crashes(&view.contents.coverage, grid, round, &concerns);
+        let crashes = crashes(view, grid, round)?;
         journal.entries.extend(newest_entries(crashes, filter.limit));
         changes.retain(|change| grid.row_times_ms().contains(&change.at_ms));
         row::tidy(&mut changes);
@@ -74,7 +73,7 @@ pub(crate) fn events(
     let listed = if filter.has_name() {
         newest(entries, filter.limit)
     } else {
-        examples(entries, filter.limit, kinds, &outage_starts)
+        examples(entries, filter.limit, kinds, &outage_times)
     };
     journal.entries.extend(listed.into_iter().map(Entry::into_shape));
     journal.capped = is_capped;
@@ -98,7 +97,7 @@ fn notable(mut spells: Vec<Entry>, outages: &[Range<u64>]) -> Vec<Entry> {
         let is_of_node = matches!(copy.names, Names::Of { node: Some(_), .. });
         if is_copy && is_of_node {
             first.until_ms = first.until_ms.max(copy.until_ms);
-            first.names = Names::Of { resource: None, client: None, node: None };
+            first.names = Names::Of { resource: None, client: None, node: first.silent_node() };
         }
         is_copy && is_of_node
     });
@@ -131,8 +130,7 @@ fn standstills(view: &View<'_>, grid: &Grid) -> Result<Vec<JournalEntry>, Journa
     let resumed_ms = view.contents.coverage.resumes_ms(grid.to_ms).unwrap_or(grid.to_ms);
     let resumed_ms = resumed_ms.min(grid.to_ms.saturating_add(Journal::KEPT_MS));
     let until_noted = Grid { to_ms: resumed_ms + grid.tier.step_ms(), ..grid.clone() };
-    let everything = Filter::new(Scope::default(), usize::MAX);
-    let mut noted = everything.find(view, &until_noted, false, &|it| it == Kind::Concern)?.entries;
+    let mut noted = all_concerns(view, &until_noted)?;
     noted.retain(|entry| entry.reason == STANDSTILL);
 
     let mut outages = Vec::new();
@@ -175,44 +173,48 @@ fn nodes_down(coverage: &Coverage, round: &Round, time: Range<u64>) -> Option<St
     nodes.into_iter().map(sentence).reduce(|text, next| format!("{text} {next}"))
 }
 
-/// The runs that have ended without a stop. A node that has not started again counts only if it was
-/// missed, because the record of a healthy member also breaks off when it is removed.
-fn crashes(coverage: &Coverage, grid: &Grid, round: &Round, spells: &[Entry]) -> Vec<JournalEntry> {
-    // Nodes without a leader note no silence.
-    let is_leaderless = round.drafts.iter().all(|draft| draft.span.role == Role::Leaderless);
-    // So a silence that is noted just after such a time may be late, or left over from a partition.
-    let is_timely = |at_ms: u64| {
-        let mut leaderless = spells.iter().filter(|spell| spell.reason == NO_LEADER);
-        !leaderless.any(|spell| (spell.at_ms..spell.until_ms + NOTICED_MS).contains(&at_ms))
-    };
+/// The runs that have ended without a stop, each between its last record and the time when the next
+/// was overdue. The times come from the coverage alone, so that no period can change them.
+fn crashes(view: &View<'_>, grid: &Grid, round: &Round) -> Result<Vec<JournalEntry>, JournalFault> {
+    let coverage = &view.contents.coverage;
     let mut crashes = Vec::new();
     for last in coverage.broken_off(&round.live_runs()) {
-        let mut time = last.to_ms..coverage.latest_end(last).max(last.to_ms);
-        let silences = spells.iter().filter(|spell| spell.silent_node() == Some(last.run.node));
-        let silences = silences.filter(|spell| spell.until_ms >= last.to_ms);
-        let is_missed = silences.clone().next().is_some()
-            || (is_leaderless && round.missing_nodes.contains(&last.run.node));
+        let time = last.to_ms..coverage.latest_end(last).max(last.to_ms);
         let is_back = coverage.next_start_ms(last.run).is_some();
-        if let Some(missed_ms) = silences.map(|it| it.at_ms).filter(|ms| time.contains(ms)).max()
-            && is_timely(missed_ms)
+        let is_overdue = round.missing_nodes.contains(&last.run.node) && time.end <= grid.now_ms;
+        if grid.overlaps(&time)
+            && (is_back || is_overdue || was_removed_dead(view, grid, round, last)?)
         {
-            time.end = missed_ms;
-            // A spell that begins with the period may have begun before it.
-            if grid.from_ms <= time.start && coverage.has_witness(&time) {
-                time.start = time.start.max(missed_ms.saturating_sub(NOTICED_MS));
-            }
-        }
-        if (is_back || is_missed) && grid.overlaps(&time) {
-            if grid.is_running {
-                time.end = time.end.min(grid.to_ms);
-            }
             let mut crash = lasting(JournalKind::Crash, &time);
             crash.node = Some(last.run.node);
             crash.reason = (!is_back).then(|| "silent".to_owned());
             crashes.push(crash);
         }
     }
-    crashes
+    Ok(crashes)
+}
+
+/// The record of a healthy member also breaks off when it is removed. But only a dead member is
+/// noted as silent after its last record.
+fn was_removed_dead(
+    view: &View<'_>,
+    grid: &Grid,
+    round: &Round,
+    last: &Span,
+) -> Result<bool, JournalFault> {
+    if round.missing_nodes.contains(&last.run.node) {
+        return Ok(false);
+    }
+    let to_ms = last.to_ms.saturating_add(Tier::TwoHours.step_ms());
+    let after = Grid { tier: Tier::TwoHours, from_ms: last.to_ms, to_ms, ..grid.clone() };
+    let is_its_silence =
+        |it: &Entry| it.silent_node() == Some(last.run.node) && it.until_ms >= last.to_ms;
+    Ok(all_concerns(view, &after)?.iter().any(is_its_silence))
+}
+
+fn all_concerns(view: &View<'_>, grid: &Grid) -> Result<Vec<Entry>, JournalFault> {
+    let everything = Filter::new(Scope::default(), usize::MAX);
+    Ok(everything.find(view, grid, false, &|kind| kind == Kind::Concern)?.entries)
 }
 
 fn lasting(kind: JournalKind, time: &Range<u64>) -> JournalEntry {
@@ -229,6 +231,7 @@ pub fn newest_entries(mut entries: Vec<JournalEntry>, limit: usize) -> Vec<Journ
     if let (Some(last), Some(first)) = (older.first(), older.last()) {
         let mut others = lasting(last.kind, &(first.at.0..last.until.0));
         others.others = true;
+        others.scattered = true;
         others.count = older.len() as u64;
         entries.push(others);
     }
@@ -240,22 +243,29 @@ fn examples(
     mut entries: Vec<Entry>,
     limit: usize,
     kinds: &[JournalKind],
-    outage_starts: &[Time],
+    outages: &[Range<u64>],
 ) -> Vec<Entry> {
     // An outage refuses everybody, and their names would bury it in a list of all kinds.
-    let is_by_outage = |entry: &mut Entry| {
+    let is_nameless = |entry: &mut Entry| {
         kinds.is_empty() && entry.kind == Kind::Refusal(RefusalKind::Unavailable)
     };
-    let mut by_outage: BTreeMap<_, Vec<Entry>> = BTreeMap::new();
-    for refusal in entries.extract_if(.., is_by_outage) {
-        // A node samples its role, so the first refusals can come before their outage is on record.
-        let latest = Time(refusal.at_ms.saturating_add(OUTAGE_MS_MIN));
-        let outage = outage_starts.iter().filter(|start| **start <= latest).max();
-        by_outage.entry(outage).or_default().push(refusal);
+    let mut by_outage = Vec::from_iter(outages.iter().map(|_| Others::of_one_spell()));
+    let mut beside_outages = Vec::new();
+    for refusal in entries.extract_if(.., is_nameless) {
+        // A node samples its role, so refusals can come just before and after their outage's record.
+        let encloses = |outage: &Range<u64>| {
+            outage.start <= refusal.at_ms.saturating_add(OUTAGE_MS_MIN)
+                && refusal.until_ms <= outage.end.saturating_add(OUTAGE_MS_MIN)
+        };
+        match outages.iter().position(encloses) {
+            Some(outage) => by_outage[outage].count(&refusal),
+            None => beside_outages.push(refusal),
+        }
     }
     let room = Room { repeats: 1, per_job: EXAMPLES_PER_JOB, ..Room::for_each(limit) };
     let mut listed = fold(entries, room);
-    listed.extend(by_outage.into_values().flat_map(|unserved| fold(unserved, Room::for_each(0))));
+    listed.extend(by_outage.into_iter().flat_map(|counts| counts.entries));
+    listed.extend(fold(beside_outages, Room::for_each(0)));
     listed
 }
 

@@ -1,6 +1,7 @@
 //! Turns the period that a reader asks for into steps that the journal has.
 
-use super::coverage::{Role, Run};
+use super::coverage::{Role, Run, Span};
+use super::pace::Pace;
 use super::row::Segment;
 use super::store::View;
 use super::tier::{MINUTE_MS, Tier};
@@ -60,6 +61,7 @@ pub(crate) struct Grid {
     /// The present, if the last step is still running.
     pub(crate) to_ms: u64,
     pub(crate) is_running: bool,
+    pub(crate) now_ms: u64,
     pub(crate) kept_since_ms: u64,
     /// Those within it, oldest first.
     pub(crate) gaps: Vec<JournalGap>,
@@ -127,6 +129,7 @@ impl Grid {
             steps: 0,
             to_ms: now_ms,
             is_running: true,
+            now_ms,
             kept_since_ms,
             gaps,
             outages,
@@ -217,7 +220,15 @@ fn steps_in(times_ms: &Range<u64>, step_ms: u64) -> u64 {
 /// A leader that does not answer may go on serving, so its gap lasts until now.
 fn gaps(view: &View<'_>, round: &Round, kept_since_ms: u64, now_ms: u64) -> Vec<JournalGap> {
     let coverage = &view.contents.coverage;
-    let mut gaps = coverage.gaps(&round.live_runs(), now_ms);
+    // A removal may have been refused, and then the node is still a member or has started again.
+    let is_removed = |last: &&Span| {
+        let is_member =
+            round.nodes.iter().chain(&round.missing_nodes).any(|id| *id == last.run.node);
+        last.pace == Pace::Leaving && !is_member && coverage.next_start_ms(last.run).is_none()
+    };
+    let mut unbroken = round.live_runs();
+    unbroken.extend(coverage.lasts().filter(is_removed).map(|last| last.run));
+    let mut gaps = coverage.gaps(&unbroken, now_ms);
     if let Some(leader) = round.silent_leader {
         let own = coverage.spans().iter().filter(|span| span.run.node == leader);
         let from = Time(own.map(|span| span.to_ms).max().unwrap_or(kept_since_ms));

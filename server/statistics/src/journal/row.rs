@@ -4,6 +4,7 @@
 use super::coverage::Span;
 use super::entry::{Entry, Kind};
 use super::fold::{Room, fold};
+use super::pace::Pace;
 use super::tier::{MINUTE_MS, Tier};
 use crate::figures::{Domains, Holds, Service, Tally};
 use crate::places::Configured;
@@ -18,7 +19,7 @@ use std::sync::Arc;
 /// The first byte of a row and of a message; postcard follows. A file in another format is replaced,
 /// and a member with another format counts as missing.
 const FORMAT: u8 = 1;
-/// Nodes learn of an election apart, so they date it differently.
+/// Before release 0.8.0 every node noted an election, each at the time when it learnt of it.
 const SAME_CHANGE_MS: u64 = 2_000;
 
 /// What has happened to the cluster itself.
@@ -59,9 +60,10 @@ pub(crate) struct Row<'a> {
     pub(crate) others_in: Vec<Option<String>>,
     pub(crate) entry_bytes: &'a [u8],
     figure_bytes: &'a [u8],
-    /// They follow the row, where releases before 0.7.0 neither write nor read them.
+    /// What follows the row: the verdicts since release 0.7.0, and then the pace of its span since
+    /// 0.8.0. A release neither writes nor reads what later releases have added.
     #[serde(skip)]
-    verdict_bytes: &'a [u8],
+    later_bytes: &'a [u8],
 }
 
 /// What one run has recorded within one minute. Once it is sealed, it never changes.
@@ -80,6 +82,13 @@ pub(crate) fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, Journ
     decode_start(bytes).map(|(value, _rest)| value)
 }
 
+/// For a value that earlier releases did not append.
+pub(super) fn decode_or_default<'a, T: Deserialize<'a> + Default>(
+    bytes: &'a [u8],
+) -> Result<T, JournalFault> {
+    if bytes.is_empty() { Ok(T::default()) } else { decode(bytes) }
+}
+
 /// Encodes `value`, and behind it the holds of its `tallies`.
 pub(crate) fn encode_with_holds<'a>(
     value: &impl Serialize,
@@ -95,14 +104,17 @@ pub(crate) fn decode_with_holds<'a, T: Deserialize<'a>>(
     tallies_of: fn(&mut T) -> Vec<&mut Tally>,
 ) -> Result<T, JournalFault> {
     let (mut value, rest) = decode_start(bytes)?;
-    let holds: Vec<Holds> = if rest.is_empty() { Vec::new() } else { decode(rest)? };
+    let holds: Vec<Holds> = decode_or_default(rest)?;
     for (tally, holds) in tallies_of(&mut value).into_iter().zip(holds) {
         tally.holds = holds;
     }
     Ok(value)
 }
 
-fn decode_start<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<(T, &'a [u8]), JournalFault> {
+/// Also returns the bytes that follow the value.
+pub(super) fn decode_start<'a, T: Deserialize<'a>>(
+    bytes: &'a [u8],
+) -> Result<(T, &'a [u8]), JournalFault> {
     let value = bytes.strip_prefix(&[FORMAT]).and_then(|it| postcard::take_from_bytes(it).ok());
     value.ok_or_else(|| JournalFault::Damaged("a row has an unknown format".to_owned()))
 }
@@ -173,9 +185,10 @@ impl Sum {
                 &(&self.domains, &self.service),
                 self.domains.tallies.values(),
             ),
-            verdict_bytes: &[],
+            later_bytes: &[],
         });
-        [row, encode(&self.verdicts)].concat()
+        let pace = span.map(|span| encode(&span.pace));
+        [row, encode(&self.verdicts), pace.unwrap_or_default()].concat()
     }
 
     pub(crate) fn segment(&mut self, span: Span, configured: &Configured) -> Segment {
@@ -185,13 +198,20 @@ impl Sum {
 
 impl<'a> Row<'a> {
     pub(crate) fn read(bytes: &'a [u8]) -> Result<Self, JournalFault> {
-        let (row, verdict_bytes) = decode_start(bytes)?;
-        Ok(Self { verdict_bytes, ..row })
+        let (row, later_bytes) = decode_start(bytes)?;
+        Ok(Self { later_bytes, ..row })
+    }
+
+    fn pace(&self) -> Result<Pace, JournalFault> {
+        if self.later_bytes.is_empty() {
+            return Ok(Pace::Unmarked);
+        }
+        decode_or_default(decode_start::<Verdicts>(self.later_bytes)?.1)
     }
 
     pub(crate) fn verdicts(&self) -> Result<Verdicts, JournalFault> {
-        if !self.verdict_bytes.is_empty() {
-            return decode(self.verdict_bytes);
+        if !self.later_bytes.is_empty() {
+            return decode(self.later_bytes);
         }
         let (_, service) = self.figures()?;
         Ok(Verdicts { has_uncounted: service.has_evaluated(), ..Verdicts::default() })
@@ -213,7 +233,7 @@ impl Segment {
     pub(crate) fn received(bytes: &[u8]) -> Option<Self> {
         let row = Row::read(bytes).ok()?;
         row.entries().and(row.figures()).and(row.verdicts()).ok()?;
-        let span = row.span?;
+        let span = Span { pace: row.pace().ok()?, ..row.span? };
         let latest_ms = Tier::Minute.floor(span.from_ms).checked_add(MINUTE_MS)?;
         let is_in_one_minute = span.from_ms < span.to_ms && span.to_ms <= latest_ms;
         is_in_one_minute.then(|| Self { span, bytes: bytes.into() })

@@ -1,10 +1,11 @@
 //! The sealed segments of all nodes: those in the file, and those that wait to be written.
 //!
 //! A reader sees both. So it never waits for the disk, and a node whose file fails still knows the
-//! last hours.
+//! recent past.
 
-use super::coverage::{Coverage, Run};
-use super::row::{Row, Segment, Sum, decode};
+use super::coverage::Coverage;
+use super::pace::Pace;
+use super::row::{Row, Segment, Sum, decode_or_default, decode_start, encode};
 use super::tier::Tier;
 use crate::places::Configured;
 use leasehold_node::{
@@ -14,10 +15,12 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::ops::{ControlFlow, Range};
 
-/// Three hours of three nodes, or the answers of four members to one question.
-const UNSAVED_MAX: usize = 4 * ANSWER_SEGMENTS_MAX;
-/// The segments of one answer to a member. They are written in one transaction.
-const ANSWER_SEGMENTS_MAX: usize = 128;
+/// Two hours of three nodes in use.
+pub(super) const UNSAVED_MAX: usize = 4_320;
+/// A flood makes segments large, and must not fill the memory of a small node.
+const UNSAVED_BYTES_MAX: usize = 8 << 20;
+/// The segments of one answer to a member.
+const ANSWER_SEGMENTS_MAX: usize = 512;
 /// The rest of a report is for one more segment, and for the one that is not sealed yet.
 const ANSWER_BYTES_MAX: usize = REPORT_BYTES_MAX / 4;
 
@@ -41,6 +44,7 @@ pub(crate) struct Store {
 
 #[derive(Default)]
 struct State {
+    /// Oldest first.
     unsaved: Vec<Segment>,
     /// Of the file and of `unsaved`.
     coverage: Coverage,
@@ -64,10 +68,19 @@ impl Contents {
     pub(super) fn read(rows: &JournalRows) -> Result<Self, JournalFault> {
         let mut contents = Self::default();
         rows.visit(CONTENTS..Tier::Minute.keys(0..0).start, &mut |_, bytes| {
-            contents = decode(bytes)?;
+            let pace_bytes;
+            (contents, pace_bytes) = decode_start(bytes)?;
+            let paces: Vec<Pace> = decode_or_default(pace_bytes)?;
+            contents.coverage.paces_mut().zip(paces).for_each(|(own, pace)| *own = pace);
             Ok(ControlFlow::Break(()))
         })?;
         Ok(contents)
+    }
+
+    /// The paces of the spans follow the rest.
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let paces = Vec::from_iter(self.coverage.spans().iter().map(|span| span.pace));
+        [encode(self), encode(&paces)].concat()
     }
 }
 
@@ -91,15 +104,16 @@ impl Store {
     /// Returns whether the segment is new.
     pub(crate) fn add(&self, segment: Segment) -> bool {
         let State { unsaved, coverage, .. } = &mut *self.state.lock();
-        if coverage.has(segment.span.run, segment.span.from_ms) {
+        if !coverage.is_new(&segment.span) {
             return false;
         }
         coverage.add(segment.span);
-        unsaved.push(segment);
-        if unsaved.len() > UNSAVED_MAX {
+        unsaved
+            .insert(unsaved.partition_point(|it| it.span.from_ms <= segment.span.from_ms), segment);
+        let mut bytes: usize = unsaved.iter().map(|segment| segment.bytes.len()).sum();
+        while unsaved.len() > UNSAVED_MAX || bytes > UNSAVED_BYTES_MAX {
             // It stays in the coverage, so members offer it again only after the next write.
-            unsaved.sort_by_key(|segment| segment.span.from_ms);
-            unsaved.remove(0);
+            bytes -= unsaved.remove(0).bytes.len();
         }
         true
     }
@@ -113,7 +127,7 @@ impl Store {
         let State { unsaved, coverage, floor_ms, .. } = &mut *self.state.lock();
         *coverage = contents.coverage.clone();
         *floor_ms = contents.floors_ms[Tier::Minute.index()];
-        unsaved.retain(|segment| !coverage.has(segment.span.run, segment.span.from_ms));
+        unsaved.retain(|segment| coverage.is_new(&segment.span));
         unsaved.iter().for_each(|segment| coverage.add(segment.span));
     }
 
@@ -157,24 +171,27 @@ impl Store {
     pub(crate) fn missing_in(&self, theirs: &Coverage) -> Vec<Vec<u8>> {
         let mut theirs = theirs.clone();
         theirs.settle(self.state.lock().floor_ms);
-        if self.state.lock().coverage.first_missing_in(&theirs).is_none() {
+        if self.state.lock().coverage.missing_in(&theirs).is_empty() {
             return Vec::new();
         }
         let found = self.read(&[], |view| {
             let mut rows = Vec::new();
             let mut bytes = 0;
-            let Some(from_ms) = view.contents.coverage.first_missing_in(&theirs) else {
-                return Ok(rows);
-            };
-            view.visit_bytes(Tier::Minute, from_ms..u64::MAX, &mut |key, row| {
-                let (_, from_ms, node, started_ms) = key;
-                if !theirs.has(Run { node, started_ms }, from_ms) {
-                    bytes += row.len();
-                    rows.push(row.to_vec());
-                }
-                let is_full = rows.len() >= ANSWER_SEGMENTS_MAX || bytes >= ANSWER_BYTES_MAX;
-                Ok(if is_full { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
-            })?;
+            let mut read_ms = 0;
+            for time in view.contents.coverage.missing_in(&theirs) {
+                let unread_ms = time.start.max(read_ms)..time.end;
+                read_ms = read_ms.max(time.end);
+                view.visit_bytes(Tier::Minute, unread_ms, &mut |_, row| {
+                    if rows.len() >= ANSWER_SEGMENTS_MAX || bytes >= ANSWER_BYTES_MAX {
+                        return Ok(ControlFlow::Break(()));
+                    }
+                    if Row::read(row)?.span.is_some_and(|span| theirs.is_new(&span)) {
+                        bytes += row.len();
+                        rows.push(row.to_vec());
+                    }
+                    Ok(ControlFlow::Continue(()))
+                })?;
+            }
             Ok(rows)
         });
         found.unwrap_or_default()
@@ -185,7 +202,7 @@ impl<'a> View<'a> {
     fn new(rows: Option<&'a JournalRows>, mut contents: Contents, more: &[Segment]) -> Self {
         let mut segments = Vec::new();
         for segment in more {
-            if !contents.coverage.has(segment.span.run, segment.span.from_ms) {
+            if contents.coverage.is_new(&segment.span) {
                 contents.coverage.add(segment.span);
                 segments.push(segment.clone());
             }

@@ -2,7 +2,9 @@
 
 use super::coverage::Role;
 use super::entry::{Entry, Kind, NO_LEADER, Names};
+use super::pace::Pace;
 use super::row::{Row, Segment, decode, encode};
+use super::store::UNSAVED_MAX;
 use super::testing::{Member, acquire, denial, timings};
 use super::tier::MINUTE_MS;
 use super::{Filter, Period};
@@ -36,7 +38,7 @@ fn acquires(member: &Member, window_ms: u64, now_ms: u64) -> u64 {
 }
 
 #[test]
-fn a_crash_loses_the_last_minute_and_says_so() {
+fn a_crash_loses_seconds_and_says_so() {
     let files = dir();
     let mut before = Member::start(1, files.path(), BUDGET, 0);
     serve(&mut before, 0..10);
@@ -48,7 +50,7 @@ fn a_crash_loses_the_last_minute_and_says_so() {
     after.writer.save().expect("it is saved");
     let seen = after.figures(Period::Last(HOUR_MS), now_ms, &timings()).into_performance();
     assert_eq!(seen.acquire.total.count, 10);
-    assert_eq!(seen.window.lost_ms[9..], [0, 30_000]);
+    assert_eq!(seen.window.lost_ms[9..], [0, 8_000]);
     assert_eq!(seen.window.changes.len(), 2);
 }
 
@@ -67,9 +69,9 @@ fn an_orderly_restart_loses_nothing() {
     let kinds: Vec<_> = journal.entries.iter().map(|entry| entry.kind).collect();
     assert_eq!(
         kinds,
-        [JournalKind::Start, JournalKind::Stop, JournalKind::Outage, JournalKind::Start]
+        [JournalKind::Start, JournalKind::Outage, JournalKind::Stop, JournalKind::Start]
     );
-    assert_eq!(journal.entries[2].detail.as_deref(), Some("Node 1 shut down."));
+    assert_eq!(journal.entries[1].detail.as_deref(), Some("Node 1 shut down."));
     assert_eq!(journal.gaps, []);
     assert_eq!(acquires(&after, 2 * HOUR_MS, HOUR_MS + 10), 1);
 }
@@ -124,19 +126,20 @@ fn without_a_file_the_last_hours_stay_in_memory_until_it_can_be_written() {
     let files = dir();
     let path = files.path().join("later");
     let mut member = Member::start(1, &path, BUDGET, 0);
-    for minute in 1..=1_000 {
+    let segments = UNSAVED_MAX as u64 + 120;
+    for segment in 1..=segments {
         acquire(&member.recorder, "pay", 1_000);
-        member.recorder.tick(minute * MINUTE_MS, None);
+        member.recorder.tick(segment * 5_000, None);
     }
-    let now_ms = 1_000 * MINUTE_MS;
+    let now_ms = segments * 5_000;
     assert!(member.writer.save().is_err());
-    assert_eq!(acquires(&member, 24 * HOUR_MS, now_ms), 512);
+    assert_eq!(acquires(&member, 24 * HOUR_MS, now_ms), UNSAVED_MAX as u64);
 
     std::fs::create_dir(&path).expect("it is made");
     member.writer.save().expect("it is saved");
     assert_eq!(
         member.list(Period::Last(24 * HOUR_MS), now_ms, &all()).kept_since,
-        Time(488 * MINUTE_MS)
+        Time(10 * MINUTE_MS)
     );
 }
 
@@ -260,9 +263,11 @@ fn a_member_cannot_plant_an_unreadable_segment() {
     member.recorder.note(denial("pay/1", "job", 1));
     acquire(&member.recorder, "pay", 1_000);
     let whole = member.recorder.draft(10).bytes.to_vec();
+    // Earlier releases have written these starts of a segment.
     let without_verdicts = encode(&decode::<Row<'_>>(&whole).expect("a row")).len();
+    let released = [without_verdicts, whole.len() - encode(&Pace::Busy).len()];
     for (place, change) in (0..whole.len()).flat_map(|place| [(place, 1), (place, 0x80)]) {
-        assert_eq!(Segment::received(&whole[..place]).is_some(), place == without_verdicts);
+        assert_eq!(Segment::received(&whole[..place]).is_some(), released.contains(&place));
         let mut bytes = whole.clone();
         bytes[place] ^= change;
         let reader = Member::start(2, "/nonexistent".as_ref(), BUDGET, 0);

@@ -10,7 +10,7 @@ pub(crate) const MINUTE_MS: u64 = 60_000;
 /// The number is the first part of a row's key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Tier {
-    /// The segments as their nodes have sealed them.
+    /// The segments as their nodes have sealed them, or joined for a whole minute.
     Minute = 1,
     /// The sum of all segments of a quarter of an hour.
     Quarter = 2,

@@ -2,6 +2,7 @@
 
 use super::coverage::{End, Role, Run, Span};
 use super::entry::{Entry, Kind};
+use super::pace::Pace;
 use super::row::Sum;
 use super::testing::{Member, denial, timings};
 use super::tier::MINUTE_MS;
@@ -17,7 +18,16 @@ const DAY_MINUTES: u64 = 24 * 60;
 const DOMAINS: u64 = 12;
 const REQUESTS_A_MINUTE: u64 = 60_000;
 /// Acquires, renewals and releases are equally frequent.
-const ACQUIRES_A_MINUTE: u64 = REQUESTS_A_MINUTE / 3 / DOMAINS * DOMAINS;
+const ACQUIRES_A_MINUTE: u64 = REQUESTS_A_MINUTE / 3 / (12 * DOMAINS) * (12 * DOMAINS);
+
+fn is_full() -> bool {
+    std::env::var_os("LEASEHOLD_FULL").is_some()
+}
+
+/// The short form begins with the rows that the writer would make of the twelve segments of a minute.
+fn segments_a_minute() -> u64 {
+    if is_full() { 12 } else { 1 }
+}
 
 /// Durations around a millisecond, with a tail of thirty times that.
 fn durations(count: u64) -> Histogram {
@@ -29,17 +39,18 @@ fn durations(count: u64) -> Histogram {
     histogram
 }
 
-fn leaders_minute() -> Sum {
+fn leaders_segment() -> Sum {
+    let parts = segments_a_minute();
     let mut sum = Sum::default();
     for domain in 0..DOMAINS {
-        let mut tally = Tally { requests: REQUESTS_A_MINUTE / DOMAINS, ..Tally::default() };
+        let mut tally = Tally { requests: REQUESTS_A_MINUTE / DOMAINS / parts, ..Tally::default() };
         for measure in [Measure::Acquire, Measure::Renew, Measure::Release] {
-            tally.timings[measure as usize] = durations(ACQUIRES_A_MINUTE / DOMAINS);
+            tally.timings[measure as usize] = durations(ACQUIRES_A_MINUTE / DOMAINS / parts);
         }
-        tally.timings[Measure::Wait as usize] = durations(20);
+        tally.timings[Measure::Wait as usize] = durations(24 / parts);
         sum.domains.tallies.insert(format!("team-{domain}"), tally);
     }
-    sum.service.stages = std::array::from_fn(|_| durations(REQUESTS_A_MINUTE));
+    sum.service.stages = std::array::from_fn(|_| durations(REQUESTS_A_MINUTE / parts));
     sum
 }
 
@@ -71,27 +82,28 @@ fn events(minute: u64, at_ms: u64) -> Vec<Entry> {
 fn generate(dir: &Path, max_bytes: u64, minutes: u64, now_ms: u64) -> (Member, u64) {
     let started_ms = now_ms - minutes * MINUTE_MS;
     let mut reader = Member::start(4, dir, max_bytes, now_ms);
-    let mut leader = leaders_minute();
+    let parts = segments_a_minute();
+    let mut leader = leaders_segment();
     let mut follower = Sum::default();
-    follower.service.stages[Stage::Fsync as usize] = durations(REQUESTS_A_MINUTE);
+    follower.service.stages[Stage::Fsync as usize] = durations(REQUESTS_A_MINUTE / parts);
     let mut longest = 0;
-    for minute in 0..minutes {
-        let from_ms = started_ms + minute * MINUTE_MS;
-        leader.entries = events(minute, from_ms);
+    for segment in 0..minutes * parts {
+        let from_ms = started_ms + segment * MINUTE_MS / parts;
+        let to_ms = from_ms + MINUTE_MS / parts;
+        leader.entries = if segment.is_multiple_of(parts) {
+            events(segment / parts, from_ms)
+        } else {
+            Vec::new()
+        };
         for (node, role) in [(1, Role::Leader), (2, Role::FollowerOf(1)), (3, Role::FollowerOf(1))]
         {
             let run = Run { node, started_ms };
-            let span = Span {
-                run,
-                from_ms,
-                to_ms: from_ms + MINUTE_MS,
-                role,
-                end: (minute + 1 == minutes).then_some(End::Shutdown),
-            };
+            let end = (to_ms == now_ms).then_some(End::Shutdown);
+            let span = Span { run, from_ms, to_ms, role, end, pace: Pace::Busy };
             let sum = if role == Role::Leader { &mut leader } else { &mut follower };
             reader.store.add(sum.segment(span, &reader.store.configured()));
         }
-        if minute % 30 == 29 {
+        if segment % 30 == 29 {
             reader.writer.save().expect("it is saved");
             longest = longest.max(reader.store.file.bytes());
         }
@@ -121,14 +133,13 @@ fn step_ms(reader: &Member, minutes_ago: u64, now_ms: u64) -> u64 {
 /// `LEASEHOLD_WEEK_DIR` keeps the file, for the benchmark `week`.
 #[test]
 fn a_week_fits_into_the_default_budget() {
-    let is_full = std::env::var_os("LEASEHOLD_FULL").is_some();
-    let days = if is_full { 7 } else { 1 };
+    let days = if is_full() { 7 } else { 1 };
     let budget = (64 << 20) * days / 7;
     let files = tempfile::tempdir().expect("a directory");
     let dir = std::env::var_os("LEASEHOLD_WEEK_DIR").map_or(files.path().to_owned(), PathBuf::from);
     let now_ms = now_ms();
     let kept_minutes = days * DAY_MINUTES;
-    let outdated_minutes = if is_full { DAY_MINUTES } else { 0 };
+    let outdated_minutes = if is_full() { DAY_MINUTES } else { 0 };
     let (reader, longest) = generate(&dir, budget, kept_minutes + outdated_minutes, now_ms);
     assert!(longest <= budget, "{longest}");
     assert_eq!(step_ms(&reader, kept_minutes * 3 / 7, now_ms), MINUTE_MS);

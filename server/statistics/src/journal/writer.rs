@@ -1,8 +1,13 @@
 //! Writes segments to the file, adds them to their sums, and keeps the file within its budget.
+//!
+//! The twelve segments of a busy minute take many times the room of one, and as much more time to
+//! read. So they are joined once all members have had time to fetch them.
 
-use super::row::{Row, Segment, Sum, encode};
+use super::coverage::{Coverage, Span};
+use super::pace::Pace;
+use super::row::{Row, Segment, Sum};
 use super::store::{CONTENTS, Contents, Store};
-use super::tier::Tier;
+use super::tier::{MINUTE_MS, Tier};
 use leasehold_node::{JournalFault, JournalKey, JournalVisitor};
 use leasehold_wire::api::Journal;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,6 +22,11 @@ const ROW_OVERHEAD_BYTES: i64 = 8 << 10;
 const TRIM_PARTS: u64 = 50;
 /// The newest rows of a tier go only after the older rows of all tiers.
 const SPARED_STEPS: u64 = 120;
+/// The segments of a minute are joined so long after its end.
+const JOINED_AFTER_MS: u64 = 5 * MINUTE_MS;
+/// A member that has gone away may hold only part of the segments from so long around the end of its
+/// own record. It could not take the rest as part of a joined segment, so those stay apart.
+const APART_MS: u64 = 2 * MINUTE_MS;
 
 pub(crate) struct Writer {
     store: Arc<Store>,
@@ -103,9 +113,10 @@ impl Writer {
 
     fn write(&mut self, contents: &mut Contents, segments: &[Segment]) -> Result<(), JournalFault> {
         let mut rows = Vec::new();
+        let mut replaced = Vec::new();
         let mut sums: BTreeMap<(Tier, JournalKey), Sum> = BTreeMap::new();
         for Segment { span, bytes } in segments {
-            if contents.coverage.has(span.run, span.from_ms) {
+            if !contents.coverage.is_new(span) {
                 continue;
             }
             contents.coverage.add(*span);
@@ -114,6 +125,10 @@ impl Writer {
                 sums.entry((tier, tier.key_of_sum(span.from_ms)))
                     .or_default()
                     .add(&Row::read(bytes)?)?;
+            }
+            if let Some((keys, joined)) = self.join_earlier(span, &contents.coverage)? {
+                rows.push((keys[0], joined.bytes.to_vec()));
+                replaced.extend_from_slice(&keys[1..]);
             }
         }
         for ((tier, key), mut sum) in sums {
@@ -127,18 +142,53 @@ impl Writer {
             raise_floors(contents, Tier::TwoHours, start_ms);
         }
         self.room -= rows.iter().map(|(_, bytes)| cost_of(bytes)).sum::<i64>();
-        self.commit(contents, rows)
+        self.commit(contents, rows, &replaced)
     }
 
-    /// Also deletes the rows below the floors.
+    /// If `span` ends a minute, joins the segments of an earlier minute of its run. Also returns their keys.
+    fn join_earlier(
+        &self,
+        span: &Span,
+        coverage: &Coverage,
+    ) -> Result<Option<(Vec<JournalKey>, Segment)>, JournalFault> {
+        let to_ms = span.to_ms.saturating_sub(JOINED_AFTER_MS);
+        let from_ms = to_ms.saturating_sub(MINUTE_MS);
+        let around_ms = from_ms.saturating_sub(APART_MS)..to_ms + APART_MS;
+        if !to_ms.is_multiple_of(MINUTE_MS) || coverage.changes_in(&around_ms) {
+            return Ok(None);
+        }
+        let mut parts: Vec<Span> = Vec::new();
+        let mut sum = Sum::default();
+        self.visit(Tier::Minute.keys(from_ms..to_ms), &mut |_, bytes| {
+            let row = Row::read(bytes)?;
+            if let Some(part) = row.span.filter(|part| part.run == span.run) {
+                parts.push(part);
+                sum.add(&row)?;
+            }
+            Ok(ControlFlow::Continue(()))
+        })?;
+        let saved_ms: u64 = parts.iter().map(|part| part.to_ms - part.from_ms).sum();
+        if parts.len() < 2 || saved_ms != MINUTE_MS {
+            return Ok(None);
+        }
+        // No record ends with this segment, and the longest pace claims the least.
+        let whole = Span { to_ms, pace: Pace::Unmarked, ..parts[0] };
+        let keys = parts.iter().map(|part| Tier::key_of_segment(part.run, part.from_ms));
+        Ok(Some((keys.collect(), sum.segment(whole, &self.store.configured()))))
+    }
+
+    /// Also deletes the `replaced` rows, and those below the floors.
     fn commit(
         &self,
         contents: &Contents,
         mut rows: Vec<(JournalKey, Vec<u8>)>,
+        replaced: &[JournalKey],
     ) -> Result<(), JournalFault> {
-        rows.push((CONTENTS, encode(contents)));
+        rows.push((CONTENTS, contents.encode()));
         let outdated = Tier::ALL.map(|tier| tier.keys(0..contents.floors_ms[tier.index()]));
-        self.store.file.write(&rows, &outdated)
+        let replaced =
+            replaced.iter().map(|key| *key..(key.0, key.1, key.2, key.3.saturating_add(1)));
+        self.store.file.write(&rows, &Vec::from_iter(replaced.chain(outdated)))
     }
 
     fn trim_bytes(&self) -> u64 {
@@ -168,7 +218,7 @@ impl Writer {
                 let until_ms = newest_ms.unwrap_or(u64::MAX).saturating_sub(spared_ms);
                 if let Some(end_ms) = self.end_of_oldest(tier, until_ms)? {
                     raise_floors(contents, tier, end_ms);
-                    self.commit(contents, Vec::new())?;
+                    self.commit(contents, Vec::new(), &[])?;
                     return Ok(true);
                 }
             }

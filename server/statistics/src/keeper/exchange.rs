@@ -5,7 +5,9 @@
 //! the segments that are not sealed yet.
 
 use super::{Keeper, Shared};
-use crate::journal::coverage::Coverage;
+use crate::journal::coverage::{Coverage, Role, Span};
+use crate::journal::entry::Entry;
+use crate::journal::pace::Pace;
 use crate::journal::period::Round;
 use crate::journal::row::{Segment, decode, encode};
 use crate::report::{Question, Report};
@@ -29,6 +31,8 @@ enum Message<'a> {
     Steps(Question),
     /// Asks for the time and the verdicts of a [`Report`]. Releases before 0.7.0 do not answer.
     Verdicts(Question),
+    /// This member is about to be removed. Releases before 0.8.0 do not answer.
+    Removing(u64),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -44,9 +48,18 @@ impl Shared {
         let steady_ms = self.recorder.clock.steady_ms();
         match decode(message).ok()? {
             Message::Offer(bytes) => {
-                if self.store.add(Segment::received(bytes)?) {
-                    self.saver.save();
+                let segment = Segment::received(bytes)?;
+                // A follower counts only the requests that it refuses, but is in use with its leader.
+                let Span { role, pace, run, .. } = segment.span;
+                if role == Role::Leader && pace == Pace::Busy && run.node != self.id {
+                    self.recorder.note_use();
                 }
+                // It is saved with this node's next segment, because each save syncs the log's disk.
+                self.store.add(segment);
+                Some(Vec::new())
+            }
+            Message::Removing(member) => {
+                self.recorder.before_removal(member, steady_ms);
                 Some(Vec::new())
             }
             Message::Fetch { has, wants_draft } => {
@@ -71,12 +84,24 @@ impl Keeper {
     /// Saves this node's new segments, and offers them to the members. What a cancelled call has
     /// not offered is left for the next.
     pub(super) async fn publish(&self) {
-        let unoffered = self.shared.recorder.unoffered();
-        self.shared.saver.save();
-        for segment in unoffered {
+        for segment in self.shared.recorder.unoffered() {
+            // A silent member delays each offer, and must not delay what is sealed meanwhile.
+            self.shared.saver.save();
             self.node.reports(Topic::Journal, encode(&Message::Offer(&segment.bytes))).await;
             self.shared.recorder.offered(segment.span);
         }
+    }
+
+    /// Takes over the record of a member, whose offers will be refused once it is removed.
+    pub(crate) async fn before_removal(&self, member: u64) {
+        let Shared { recorder, saver, .. } = &*self.shared;
+        self.node.reports(Topic::Journal, encode(&Message::Removing(member))).await;
+        // Afterwards, nothing else tells whether the member had crashed.
+        if self.fetch(false).await.missing_nodes.contains(&member) {
+            recorder.note(Entry::of_silence(member, recorder.now_ms()));
+        }
+        self.publish().await;
+        saver.save();
     }
 
     /// It never returns.
@@ -112,7 +137,7 @@ impl Keeper {
     }
 
     async fn fetch(&self, wants_draft: bool) -> Round {
-        let Shared { store, saver, recorder } = &*self.shared;
+        let Shared { store, saver, recorder, .. } = &*self.shared;
         let question = encode(&Message::Fetch { has: store.coverage(), wants_draft });
         let asked_ms = self.node.wall_clock_ms();
         let answers = self.node.reports(Topic::Journal, question).await;

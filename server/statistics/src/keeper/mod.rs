@@ -8,7 +8,6 @@ mod tests;
 
 pub use examples::RefusalFilter;
 
-use crate::journal::entry::Entry;
 use crate::journal::period::{Grid, Round};
 use crate::journal::row::{Change, Changed};
 use crate::journal::store::{Store, View};
@@ -37,6 +36,7 @@ pub(crate) struct Keeper {
 
 /// What answers the members. It must not own the node.
 struct Shared {
+    id: u64,
     store: Arc<Store>,
     saver: Arc<Saver>,
     recorder: Arc<Recorder>,
@@ -55,7 +55,7 @@ impl Keeper {
             store.set_led_ms(date_of(stamp_ms));
         }
         let saver = Saver::start(&store, node.is_disk_short(), make)?;
-        let shared = Arc::new(Shared { store, saver, recorder });
+        let shared = Arc::new(Shared { id: node.id(), store, saver, recorder });
         let source = Arc::clone(&shared);
         node.report_with(Topic::Journal, move |message| source.answer(message));
         let readers = Arc::new(Semaphore::new(READERS_MAX));
@@ -152,15 +152,6 @@ impl Keeper {
             list::events(view, &grid, round, &filter, &kinds)
         })
         .await
-    }
-
-    pub(crate) async fn note_if_silent(&self, member: u64) {
-        let recorder = &self.shared.recorder;
-        if self.current().await.missing_nodes.contains(&member) {
-            recorder.note(Entry::of_silence(member, recorder.now_ms()));
-            // It may be the only trace, so it must outlive a crash of this node.
-            recorder.seal_now(None);
-        }
     }
 
     pub(crate) async fn refusals(

@@ -125,7 +125,7 @@ impl Saver {
         let fault = self.fault.lock().clone()?;
         let message = format!(
             "This node does not save the dashboard's figures and events ({fault}). It keeps the \
-             last hours in memory, and tries again each minute. Locks are not affected."
+             newest in memory, and keeps trying. Locks are not affected."
         );
         Some(Concern::new(Severity::Warning, "journal_unsaved", message, 1, 0))
     }

@@ -1,5 +1,5 @@
 //! This node's figures and events. Each fact enters through one function: `stage`, `served`,
-//! `refused`, `judged`, `ended`, `count_holders`, `note`, `seal_now`, `tick`.
+//! `refused`, `judged`, `ended`, `count_holders`, `note`, `elected`, `tick`.
 //!
 //! A request adds to the running second under a short lock. The tick moves that second into the
 //! rings and the journal's segment, and readers work on those, so that they do not hold up requests.
@@ -9,8 +9,8 @@ mod past;
 use super::figures::{DOMAINS_MAX, Domains, Measure, OTHER, Service, Tally};
 use super::health::Health;
 use super::journal::clock::Clock;
+use super::journal::counts::Others;
 use super::journal::entry::{Entry, Kind, Names};
-use super::journal::fold::Others;
 use super::journal::row::Segment;
 use super::journal::store::Store;
 use super::places::{Configured, PAUSE_MS, Places};
@@ -26,6 +26,7 @@ use past::Past;
 use std::collections::BTreeMap;
 use std::mem::take;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::sync::Notify;
 
@@ -37,10 +38,14 @@ const FRESH_MAX: usize = 32 * FOLD_FROM;
 pub(crate) struct Recorder {
     pub(crate) health: Health,
     pub(crate) clock: Clock,
-    /// Asks for a call of [`Recorder::fold`].
-    pub(crate) is_flooded: Notify,
+    /// Asks for a call of [`Recorder::flush_now`].
+    pub(crate) needs_flush: Notify,
     /// Asks for a call of [`Recorder::unoffered`].
     pub(crate) has_sealed: Notify,
+    /// Whether the node has been used since the last flush.
+    is_used: AtomicBool,
+    /// Whether the last segment has announced the next for the end of the minute.
+    is_idle: AtomicBool,
     running: Mutex<Running>,
     service: Mutex<Service>,
     verdicts: Mutex<Verdicts>,
@@ -77,8 +82,10 @@ impl Recorder {
         let this = Self {
             health: Health::new(),
             clock: Clock::new(wall_clock_ms),
-            is_flooded: Notify::new(),
+            needs_flush: Notify::new(),
             has_sealed: Notify::new(),
+            is_used: AtomicBool::new(false),
+            is_idle: AtomicBool::new(false),
             running: Mutex::new(Running::new()),
             service: Mutex::default(),
             verdicts: Mutex::default(),
@@ -218,17 +225,30 @@ impl Recorder {
 
     /// Adds an event to the journal.
     pub(crate) fn note(&self, entry: Entry) {
+        // A concern can last for weeks on a node that nobody uses.
+        if entry.kind != Kind::Concern {
+            self.note_use();
+        }
         let Fresh { entries, overflow } = &mut *self.fresh.lock();
         if entries.len() >= FRESH_MAX {
-            return overflow.count(entry);
+            return overflow.count(&entry);
         }
         entries.push(entry);
         if entries.len() == FOLD_FROM {
-            self.is_flooded.notify_one();
+            self.needs_flush.notify_one();
+        }
+    }
+
+    /// Keeps the segments short. An idle node seals at once, to announce its shorter segments.
+    pub(crate) fn note_use(&self) {
+        self.is_used.store(true, Relaxed);
+        if self.is_idle.load(Relaxed) {
+            self.needs_flush.notify_one();
         }
     }
 
     fn count(&self, domain: Option<&str>, add: impl FnOnce(&mut Tally)) {
+        self.note_use();
         let Running { domains, other, capped } = &mut *self.running.lock();
         let Some(domain) = domain else { return add(other) };
         if let Some(tally) = domains.visit(domain) {

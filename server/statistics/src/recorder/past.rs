@@ -7,6 +7,7 @@ use crate::histogram::Histogram;
 use crate::journal::coverage::{End, Role, Run, Span};
 use crate::journal::entry::{Entry, Kind, Names};
 use crate::journal::fold::{Room, fold};
+use crate::journal::pace::Pace;
 use crate::journal::row::{Change, Changed, Segment, Sum};
 use crate::journal::tier::{MINUTE_MS, Tier};
 use crate::places::Configured;
@@ -18,6 +19,14 @@ use leasehold_core::{ClientId, Token};
 use leasehold_wire::api::Stage;
 use std::collections::BTreeMap;
 use std::mem::take;
+use std::sync::atomic::Ordering::Relaxed;
+
+/// A node counts as idle after so long without a request.
+const IDLE_AFTER_MS: u64 = MINUTE_MS;
+/// A node that still runs so long after its removal began has not been removed.
+const REMOVAL_MS: u64 = 30_000;
+/// The client of a late renewal or release is usually found in the history within this time.
+const NAMED_WITHIN_MS: u64 = 1_500;
 
 pub(super) struct Past {
     flushed_ms: u64,
@@ -32,6 +41,10 @@ pub(super) struct Past {
     /// The entries of the last sealed segments, so that no live concern needs the file.
     sealed_entries: Vec<Entry>,
     end: Option<End>,
+    /// What the last sealed segment has announced.
+    pace: Pace,
+    busy_until_ms: u64,
+    leaving_until_ms: u64,
     /// The hold times by domain since [`Recorder::take_hold_times`].
     hold_times: BTreeMap<String, Histogram>,
 }
@@ -48,6 +61,9 @@ impl Past {
             sum: Sum::default(),
             sealed_entries: Vec::new(),
             end: None,
+            pace: Pace::Busy,
+            busy_until_ms: now_ms + IDLE_AFTER_MS,
+            leaving_until_ms: 0,
             hold_times: BTreeMap::new(),
         }
     }
@@ -56,11 +72,22 @@ impl Past {
         Tier::Minute.floor(self.from_ms) + MINUTE_MS
     }
 
+    fn pace_at(&self, now_ms: u64) -> Pace {
+        if now_ms < self.leaving_until_ms {
+            Pace::Leaving
+        } else if now_ms < self.busy_until_ms {
+            Pace::Busy
+        } else {
+            Pace::Idle
+        }
+    }
+
     /// The segment as it is now. It is never empty, and never leaves its minute.
     fn segment(&mut self, now_ms: u64, configured: &Configured) -> Segment {
         let Self { run, role, from_ms, end, .. } = *self;
         let to_ms = now_ms.clamp(from_ms + 1, self.minute_ends_ms());
-        self.sum.segment(Span { run, from_ms, to_ms, role, end }, configured)
+        let pace = self.pace_at(now_ms);
+        self.sum.segment(Span { run, from_ms, to_ms, role, end, pace }, configured)
     }
 }
 
@@ -102,19 +129,32 @@ impl Recorder {
         let past = &mut *self.past.lock();
         if past.role != role {
             self.flush(past, now_ms);
-            self.seal(past, now_ms);
+            if past.from_ms < now_ms {
+                self.seal(past, now_ms);
+            }
             past.role = role;
             self.seal(past, now_ms);
         }
     }
 
-    /// Seals the segment without waiting for the end of its minute, with a change if there is one.
-    pub(crate) fn seal_now(&self, change: Option<Changed>) {
+    /// Notes that this node has won an election, and seals at once.
+    pub(crate) fn elected(&self, now_ms: u64) {
         let past = &mut *self.past.lock();
-        let now_ms = self.now_ms();
         self.flush(past, now_ms);
-        past.sum.changes.extend(change.map(|what| Change { at_ms: now_ms, what }));
-        self.seal(past, now_ms);
+        past.sum.changes.push(Change { at_ms: now_ms, what: Changed::Leader(past.run.node) });
+        // The record ends after the election, so that a crash of the winner is listed after it too.
+        self.seal(past, now_ms + 1);
+    }
+
+    /// Seals at once if this node is the `member` that is about to be removed.
+    pub(crate) fn before_removal(&self, member: u64, steady_ms: u64) {
+        let past = &mut *self.past.lock();
+        let now_ms = self.clock.at(steady_ms);
+        if past.run.node == member {
+            self.flush(past, now_ms);
+            past.leaving_until_ms = now_ms + REMOVAL_MS;
+            self.seal(past, now_ms);
+        }
     }
 
     /// Starts a second, with the numbers of locks and waiters if this node knows them.
@@ -125,8 +165,9 @@ impl Recorder {
         (service.locks, service.waiters) = sizes.unzip();
     }
 
-    pub(crate) fn fold(&self) {
-        self.fold_fresh(&mut self.past.lock());
+    pub(crate) fn flush_now(&self) {
+        let past = &mut *self.past.lock();
+        self.flush(past, self.now_ms());
     }
 
     fn fold_fresh(&self, past: &mut Past) {
@@ -165,16 +206,34 @@ impl Recorder {
         past.sum.service.merge(&service);
         past.sum.verdicts.merge(&verdicts);
         self.fold_fresh(past);
-        if now_ms >= past.minute_ends_ms() && past.end.is_none() {
-            self.seal(past, now_ms);
-            // A process that was frozen has no record of the minutes between.
-            past.from_ms = Tier::Minute.floor(now_ms);
+        if self.is_used.swap(false, Relaxed) {
+            past.busy_until_ms = now_ms + IDLE_AFTER_MS;
         }
+        self.seal_if_due(past, now_ms);
+    }
+
+    fn seal_if_due(&self, past: &mut Past, now_ms: u64) {
+        let wakes = past.pace == Pace::Idle && past.pace_at(now_ms) != Pace::Idle;
+        let is_due = wakes || now_ms >= past.pace.due_ms(past.from_ms);
+        if !is_due || past.end.is_some() {
+            return;
+        }
+        // A sealed entry could not get its client any more. But no entry may leave its minute.
+        let goes_on = now_ms < past.minute_ends_ms();
+        let awaits_client =
+            |it: &mut Entry| goes_on && lacks_client(it) && now_ms < it.at_ms + NAMED_WITHIN_MS;
+        let waiting = past.sum.entries.extract_if(.., awaits_client).collect();
+        self.seal(past, now_ms);
+        past.sum.entries = waiting;
+        // A process that was frozen has no record of the minutes between.
+        past.from_ms = past.from_ms.max(Tier::Minute.floor(now_ms));
     }
 
     fn seal(&self, past: &mut Past, now_ms: u64) {
         let segment = past.segment(now_ms, &self.configured());
         past.from_ms = segment.span.to_ms;
+        past.pace = segment.span.pace;
+        self.is_idle.store(past.pace == Pace::Idle, Relaxed);
         past.sealed_entries.retain(|entry| entry.until_ms + WINDOW_MS > now_ms);
         past.sealed_entries.extend(take(&mut past.sum).entries);
         self.store.add(segment.clone());

@@ -144,6 +144,21 @@ impl JournalKind {
     }
 }
 
+words! {
+    /// The operation of a refused request.
+    #[non_exhaustive]
+    JournalOperation {
+        /// An acquire.
+        Acquire = "acquire",
+        /// A renewal of a grant.
+        Renew = "renew",
+        /// A release.
+        Release = "release",
+        /// Any other operation, such as the keep-alive of a lease or the cancellation of a wait.
+        Other = "other",
+    }
+}
+
 /// A journal entry: one event, or several similar events.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
@@ -160,6 +175,13 @@ pub struct JournalEntry {
     /// their own. It names a binding or a pattern only if that holds for all of them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub others: bool,
+    /// Whether this entry sums up all that had no room, so that long calms may lie between its
+    /// events. It comes with `others`. No other entry counts events across a calm of 5 minutes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub scattered: bool,
+    /// The operation that was refused, if the event is a refusal and the operation is on record.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub operation: Option<JournalOperation>,
     /// A refusal's reason as in `/v1/refusals`, a concern's code, what a stale holder tried
     /// (`renewal`, `release`, `fence_check`), how a waiter gave up (`cancelled`,
     /// `disconnected`, `lease_ended`), or an action as in `/v1/audit`.
@@ -228,6 +250,13 @@ pub struct JournalEntry {
 }
 
 impl JournalEntry {
+    /// A longer pause between like events is a calm, which ends their entry and their incident.
+    /// Jobs often run once in a few minutes.
+    pub const CALM_MS: u64 = 300_000;
+    /// The reasons with which a cluster refuses requests while it has no working leader.
+    pub const UNAVAILABLE: [&'static str; 5] =
+        ["no_leader", "not_ready", "outcome_unknown", "request_timeout", "shutting_down"];
+
     /// One event without any of the optional fields.
     #[must_use]
     pub fn new(kind: JournalKind, at: Time) -> Self {
@@ -237,6 +266,8 @@ impl JournalEntry {
             until: at,
             count: 1,
             others: false,
+            scattered: false,
+            operation: None,
             reason: None,
             detail: None,
             node: None,
@@ -278,7 +309,7 @@ impl JournalCount {
     }
 }
 
-/// A period that is missing from the journal, usually the last minute before a crash.
+/// A period that is missing from the journal, usually the last seconds before a crash.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct JournalGap {

@@ -1,0 +1,100 @@
+//! The entries that count the events which have found no room for their own names.
+//!
+//! An entry takes only events that are near it in time, so the events must come in the order of
+//! their times. The one exception says so: a *scattered* entry counts whatever is left.
+
+use super::entry::Entry;
+use crate::figures::DOMAINS_MAX;
+use crate::keys::key;
+use leasehold_util::name_form::hash_form;
+use std::collections::{HashMap, HashSet};
+
+/// Further places among the [`Others`] for names of a new form, which ids cannot use up.
+const DISTINCT_SPARE: usize = 8;
+/// Further places among the [`Others`] for events that follow a calm.
+pub(super) const SPELLS_MAX: usize = 32;
+
+/// Counts the events of jobs beyond their examples: one entry for each cause, job and spell.
+pub(super) struct Floods {
+    pub(super) entries: Vec<Entry>,
+    /// The latest entry of each cause and job.
+    places: HashMap<u64, usize>,
+    entries_max: usize,
+}
+
+impl Floods {
+    pub(super) fn new(entries_max: usize) -> Self {
+        Self { entries: Vec::new(), places: HashMap::new(), entries_max }
+    }
+
+    /// Returns false if the event belongs to no known job, or if its job finds no room.
+    pub(super) fn count(&mut self, event: &Entry) -> bool {
+        let Some((lock, client)) = event.patterns() else { return false };
+        let key = key((event.cause(), event.domain(), hash_form(lock), hash_form(client)));
+        if let Some(flood) = self.places.get(&key).map(|place| &mut self.entries[*place])
+            && flood.is_near(event)
+        {
+            flood.absorb_of_job(event);
+            return true;
+        }
+        if self.entries.len() >= self.entries_max {
+            return false;
+        }
+        let mut flood = Entry { rule: event.rule.clone(), ..event.empty_count(event.domain()) };
+        flood.set_operation(event.operation());
+        flood.absorb_of_job(event);
+        self.places.insert(key, self.entries.len());
+        self.entries.push(flood);
+        true
+    }
+}
+
+/// Counts events without their names: one entry for each kind, reason, domain and spell.
+#[derive(Default)]
+pub(crate) struct Others {
+    pub(crate) entries: Vec<Entry>,
+    /// For each kind, reason and domain, the entry of the latest spell and the scattered entry.
+    places: HashMap<u64, [Option<usize>; 2]>,
+    /// The keys of `places`, without the numbers and ids in their domains.
+    forms: HashSet<u64>,
+    /// The entries that follow a calm.
+    later_spells: usize,
+    /// Whether all events belong together, whatever the pauses between them.
+    is_one_spell: bool,
+}
+
+impl Others {
+    pub(super) fn of_one_spell() -> Self {
+        Self { is_one_spell: true, ..Self::default() }
+    }
+
+    pub(crate) fn count(&mut self, event: &Entry) {
+        let key_in = |domain: Option<&str>| key((event.kind, &event.reason, domain));
+        let form_in =
+            |domain: Option<&str>| key((event.kind, &event.reason, domain.map(hash_form)));
+        let spare =
+            || if self.forms.contains(&form_in(event.domain())) { 0 } else { DISTINCT_SPARE };
+        let has_room = self.places.contains_key(&key_in(event.domain()))
+            || self.places.len() < DOMAINS_MAX + spare();
+        let domain = if has_room { event.domain() } else { None };
+        self.forms.insert(form_in(domain));
+
+        let [spell, scattered] = self.places.entry(key_in(domain)).or_default();
+        let follows_calm = spell.is_some_and(|place| !self.entries[place].is_near(event));
+        let is_scattered = !self.is_one_spell
+            && (event.is_scattered() || (follows_calm && self.later_spells >= SPELLS_MAX));
+        if follows_calm && !is_scattered && !self.is_one_spell {
+            self.later_spells += 1;
+            *spell = None;
+        }
+        let place = if is_scattered { scattered } else { spell };
+        let place = *place.get_or_insert_with(|| {
+            self.entries.push(event.empty_count(domain));
+            self.entries.len() - 1
+        });
+        self.entries[place].absorb_other(event);
+        if is_scattered {
+            self.entries[place].set_scattered();
+        }
+    }
+}

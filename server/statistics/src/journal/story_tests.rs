@@ -1,0 +1,347 @@
+//! Simulated nights: whatever the period and the tier, the journal tells what happened.
+
+use super::coverage::Role;
+use super::entry::{Entry, Kind, NO_LEADER};
+use super::list;
+use super::period::{Grid, Round};
+use super::row::Segment;
+use super::testing::{Member, acquire, denial, refuse, timings};
+use super::tier::MINUTE_MS;
+use super::{Filter, Period};
+use crate::{Cause, Subject};
+use leasehold_core::{ClientId, Principal, Scope, Token};
+use leasehold_wire::api::journal::JournalOperation;
+use leasehold_wire::api::{Code, Journal, JournalEntry, JournalKind, Problem, RefusalKind, Time};
+use serde_json::json;
+use std::ops::Range;
+
+const BUDGET: u64 = 64 << 20;
+const HOUR_MS: u64 = 60 * MINUTE_MS;
+
+fn seeds() -> Range<u64> {
+    let first = std::env::var("LEASEHOLD_SEED").map_or(1, |seed| seed.parse().expect("a number"));
+    first..first + if std::env::var_os("LEASEHOLD_FULL").is_some() { 100 } else { 3 }
+}
+
+fn all() -> Filter {
+    Filter::new(Scope::default(), 50)
+}
+
+/// A node whose record stays in memory.
+fn member(node: u64, now_ms: u64) -> Member {
+    Member::start(node, "/nonexistent".as_ref(), BUDGET, now_ms)
+}
+
+fn between(times_ms: Range<u64>) -> Period {
+    Period::Between(Time(times_ms.start), Time(times_ms.end))
+}
+
+fn of_kind(journal: &Journal, kind: JournalKind) -> Vec<&JournalEntry> {
+    journal.entries.iter().filter(|entry| entry.kind == kind).collect()
+}
+
+/// Floods, single refusals and stale holders of a few jobs, each in a domain of its own.
+fn troubles(random: &mut fastrand::Rng, night_ms: u64) -> Vec<Entry> {
+    let kinds = [Kind::Refusal(RefusalKind::Policy), Kind::StaleHolder, Kind::Expiry];
+    let mut events = Vec::new();
+    for _ in 0..random.u64(10..80) {
+        let job = random.usize(0..4);
+        let kind = kinds[random.usize(..kinds.len())];
+        let mut at_ms = random.u64(..night_ms - 20 * MINUTE_MS);
+        for _ in 0..[1, 3, 100][random.usize(..3)] {
+            // Two of the jobs have new names each time.
+            let id = if job.is_multiple_of(2) { 0 } else { random.u32(..) };
+            let event = denial(&format!("{}/{id}", ["w", "x", "y", "z"][job]), "job", at_ms);
+            events.push(Entry { kind, token: Some(job as u64), ..event });
+            at_ms += random.u64(..4_000);
+        }
+    }
+    events.sort_by_key(|event| event.at_ms);
+    events
+}
+
+#[test]
+fn in_every_period_counts_add_up_and_no_entry_spans_a_calm() {
+    let night_ms = 5 * HOUR_MS;
+    for seed in seeds() {
+        let mut random = fastrand::Rng::with_seed(seed);
+        let events = troubles(&mut random, night_ms);
+        let files = tempfile::tempdir().expect("a directory");
+        let mut node = Member::start(1, files.path(), BUDGET, 0);
+        for (number, event) in events.iter().enumerate() {
+            node.recorder.tick(event.at_ms, None);
+            node.recorder.note(event.clone());
+            if number % 400 == 0 {
+                node.writer.save().expect("it is saved");
+            }
+        }
+        // These read rows of a minute, of a quarter of an hour and of two hours.
+        for length_ms in [10 * MINUTE_MS, 2 * HOUR_MS, 3 * HOUR_MS, 48 * HOUR_MS].repeat(3) {
+            let from_ms = random.u64(..night_ms);
+            let period = between(from_ms..from_ms + length_ms);
+            node.writer.save().expect("it is saved");
+            let journal = node.list(period, 60 * HOUR_MS, &all());
+            let within = |event: &&Entry| (journal.from.0..journal.to.0).contains(&event.at_ms);
+            let entries = journal.entries.iter().filter(|entry| entry.domain.is_some());
+            let counted: u64 = entries.clone().map(|entry| entry.count).sum();
+            assert_eq!(counted, events.iter().filter(within).count() as u64, "seed {seed}");
+
+            for entry in entries.filter(|entry| !entry.scattered) {
+                let like = events.iter().filter(|event| {
+                    event.kind.listed("") == entry.kind
+                        && event.domain() == entry.domain.as_deref()
+                        && (entry.at.0..=entry.until.0).contains(&event.at_ms)
+                });
+                let times_ms = Vec::from_iter(like.map(|event| event.at_ms));
+                let pause_ms = times_ms.windows(2).map(|pair| pair[1] - pair[0]).max();
+                assert!(pause_ms <= Some(JournalEntry::CALM_MS), "seed {seed}: {entry:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_job_that_fails_all_week_ends_in_one_scattered_count_and_hides_no_flood() {
+    let node = member(1, 0);
+    for number in 0..1_000 {
+        node.recorder.note(denial(&format!("pay/{number}"), "shop", 1));
+    }
+    for run in 1..=200 {
+        node.recorder.tick(run * 10 * MINUTE_MS, None);
+        node.recorder.note(denial("pay/cron", "cron", run * 10 * MINUTE_MS));
+    }
+    let journal = node.list(Period::Last(48 * HOUR_MS), 34 * HOUR_MS, &all());
+    let denials = of_kind(&journal, JournalKind::Denial);
+    assert_eq!(denials.iter().map(|entry| entry.count).sum::<u64>(), 1_200);
+    assert_eq!(denials.iter().filter(|entry| entry.scattered).count(), 1);
+    assert!(denials.iter().any(|entry| entry.client_pattern.as_deref() == Some("shop")));
+    assert!(denials.len() < 100, "{}", denials.len());
+}
+
+/// Lets a node serve a request each second.
+fn serve(node: &Member, times_ms: Range<u64>) {
+    for now_ms in times_ms.filter(|ms| ms % 1_000 == 0) {
+        node.recorder.tick(now_ms, None);
+        acquire(&node.recorder, "pay", 1_000);
+    }
+}
+
+/// Gives `reader` the sealed segments of a node, as their bytes arrive.
+fn offer(node: &Member, reader: &Member) {
+    for segment in node.recorder.unoffered() {
+        reader.store.add(Segment::received(&segment.bytes).expect("a segment"));
+    }
+}
+
+#[test]
+fn a_crash_is_dated_within_8_s_and_alike_in_every_period() {
+    let night_ms = 20 * MINUTE_MS;
+    for seed in seeds() {
+        let mut random = fastrand::Rng::with_seed(seed);
+        let files = tempfile::tempdir().expect("a directory");
+        let mut reader = Member::start(9, files.path(), BUDGET, 0);
+        let mut crashes = Vec::new();
+        for id in 1..=3 {
+            let mut now_ms = 0;
+            while now_ms < night_ms - 6 * MINUTE_MS {
+                let node = member(id, now_ms);
+                node.recorder.elected(now_ms + 1);
+                let crashed_ms = now_ms + random.u64(2_000..5 * MINUTE_MS);
+                serve(&node, now_ms + 10..crashed_ms);
+                offer(&node, &reader);
+                crashes.push((id, crashed_ms));
+                now_ms = crashed_ms + random.u64(100..50_000);
+            }
+            // The node stays dead, and is removed.
+            reader.recorder.note(Entry::of_silence(id, now_ms));
+        }
+        reader.recorder.tick(night_ms, None);
+        reader.writer.save().expect("it is saved");
+
+        let whole = reader.list(between(0..night_ms), night_ms, &all());
+        let listed = of_kind(&whole, JournalKind::Crash);
+        assert_eq!(listed.len(), crashes.len(), "seed {seed}");
+        for (id, crashed_ms) in crashes {
+            let encloses = |it: &&JournalEntry| {
+                it.node == Some(id) && (it.at.0..=it.until.0).contains(&crashed_ms)
+            };
+            assert!(listed.iter().any(encloses), "seed {seed}: {id} at {crashed_ms}: {listed:?}");
+        }
+        assert!(listed.iter().all(|crash| crash.until.0 - crash.at.0 <= 8_000), "seed {seed}");
+
+        for from in 0..20 {
+            for to in from + 1..=20 {
+                let part = reader.list(between(from * MINUTE_MS..to * MINUTE_MS), night_ms, &all());
+                let touches = |it: &&JournalEntry| {
+                    it.at < part.to && (part.from < it.until || part.from <= it.at)
+                };
+                let expected = Vec::from_iter(whole.entries.iter().filter(touches).cloned());
+                assert_eq!(part.entries, expected, "seed {seed}, minutes {from} to {to}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_crash_takes_back_nothing_that_is_8_s_old() {
+    for crashed_ms in (9_000..80_000).step_by(1_700) {
+        let node = member(1, 0);
+        serve(&node, 0..crashed_ms);
+        let reader = member(2, crashed_ms);
+        offer(&node, &reader);
+        let seen = reader.figures(Period::Last(HOUR_MS), crashed_ms, &timings()).into_performance();
+        assert!(seen.acquire.total.count > (crashed_ms - 8_000) / 1_000, "{crashed_ms}");
+    }
+}
+
+#[test]
+fn old_segments_are_joined_and_a_member_that_was_away_still_gets_each_request_once() {
+    let acquires = |node: &Member| {
+        let seen = node.figures(Period::Last(HOUR_MS), 30 * MINUTE_MS, &timings());
+        let seen = seen.into_performance();
+        (seen.acquire.total.count, seen.window.lost_ms)
+    };
+    let [files, files_of_away, files_of_new] = [(); 3].map(|()| tempfile::tempdir().expect("one"));
+    let mut node = Member::start(1, files.path(), BUDGET, 0);
+    let mut away = Member::start(2, files_of_away.path(), BUDGET, 0);
+    away.recorder.take_role(Role::FollowerOf(1), 0);
+    let left_ms = 10 * MINUTE_MS + 20_000;
+    for from_ms in (0..30 * MINUTE_MS).step_by(20_000) {
+        serve(&node, from_ms..from_ms + 20_000);
+        node.writer.save().expect("it is saved");
+        if from_ms < left_ms {
+            away.recorder.tick(from_ms + 20_000, None);
+            offer(&away, &node);
+            offer(&node, &away);
+        }
+    }
+    node.recorder.stop(30 * MINUTE_MS);
+    let mut new = Member::start(3, files_of_new.path(), BUDGET, 30 * MINUTE_MS);
+    for member in [&mut away, &mut new] {
+        member.catch_up(&node);
+        assert_eq!(acquires(member), (1_800, Vec::new()));
+    }
+    let rows =
+        node.read(between(14 * MINUTE_MS..24 * MINUTE_MS), 30 * MINUTE_MS, |view, grid, _| {
+            let mut rows = 0;
+            view.visit(grid.tier, grid.row_times_ms(), &mut |_, _| {
+                rows += 1;
+                Ok(())
+            })?;
+            Ok(rows)
+        });
+    assert_eq!(rows, Ok(10));
+}
+
+#[test]
+fn an_idle_node_seals_each_minute_and_at_once_with_its_first_request() {
+    let node = member(1, 0);
+    let idle_for = |seconds: Range<u64>| {
+        let before = node.recorder.unoffered().len();
+        for second in seconds {
+            node.recorder.note(Entry::of_silence(2, second * 1_000));
+            node.recorder.tick(second * 1_000, None);
+        }
+        node.recorder.unoffered().len() - before
+    };
+    idle_for(0..61);
+    assert_eq!(idle_for(61..661), 10);
+    acquire(&node.recorder, "pay", 1_000);
+    assert_eq!(idle_for(661..662), 1);
+    assert_eq!(idle_for(662..722), 12);
+}
+
+#[test]
+fn a_late_release_on_an_idle_node_still_gets_its_client() {
+    let node = member(1, 0);
+    node.recorder.tick(2 * MINUTE_MS, None);
+    let mut late = denial("pay/1", "job", 2 * MINUTE_MS + 100);
+    late.names = super::entry::Names::Of { resource: None, client: None, node: None };
+    node.recorder.note(Entry { token: Some(7), ..late });
+    node.recorder.tick(2 * MINUTE_MS + 101, None);
+    node.recorder.name_client(Token(7), &ClientId::parse("job").expect("a name"));
+    let journal = node.list(Period::Last(HOUR_MS), 3 * MINUTE_MS, &all());
+    assert_eq!(of_kind(&journal, JournalKind::Denial)[0].client_id.as_deref(), Some("job"));
+}
+
+#[test]
+fn a_removed_node_leaves_its_events_and_neither_a_crash_nor_a_gap() {
+    let [removed, reader] = [1, 2].map(|id| member(id, 0));
+    removed.recorder.note(denial("pay/1", "job", 1_000));
+    for node in [&removed, &reader] {
+        node.recorder.before_removal(1, 2_000);
+    }
+    serve(&removed, 2_001..7_000);
+    offer(&removed, &reader);
+    let journal = reader.list(Period::Last(HOUR_MS), 50_000, &all());
+    assert_eq!(of_kind(&journal, JournalKind::Denial).len(), 1);
+    assert!(of_kind(&journal, JournalKind::Crash).is_empty() && journal.gaps.is_empty());
+
+    // The removal was refused, and the node has crashed since.
+    let seen = reader.read(Period::Last(HOUR_MS), 50_000, |view, _, round| {
+        let round = Round { missing_nodes: vec![1], ..round.clone() };
+        let grid = Grid::of(Period::Last(HOUR_MS), view, &round, 50_000).expect("it is kept");
+        list::events(view, &grid, &round, &all(), &[JournalKind::Crash])
+    });
+    assert_eq!(seen.map(|journal| (journal.entries.len(), journal.gaps.len())), Ok((1, 1)));
+}
+
+#[test]
+fn an_outage_counts_its_own_refusals_in_every_tier() {
+    let files = tempfile::tempdir().expect("a directory");
+    let mut node = Member::start(1, files.path(), BUDGET, 0);
+    let refuse_at = |second: u64| {
+        let event = denial("pay/1", "job", second * 1_000);
+        let kind = Kind::Refusal(RefusalKind::Unavailable);
+        node.recorder.tick(event.at_ms, None);
+        node.recorder.note(Entry { kind, reason: NO_LEADER.into(), ..event });
+    };
+    node.recorder.take_role(Role::Leaderless, 10_000);
+    (11..41).step_by(5).for_each(refuse_at);
+    node.recorder.take_role(Role::Leader, 41_000);
+    (100..105).for_each(refuse_at);
+    node.recorder.tick(2 * MINUTE_MS, None);
+    node.writer.save().expect("it is saved");
+    for hours in [1, 24, 48] {
+        let journal = node.list(between(0..hours * HOUR_MS), 50 * HOUR_MS, &all());
+        let refusals = of_kind(&journal, JournalKind::Refusal);
+        let seen = Vec::from_iter(refusals.iter().map(|it| (it.at.0, it.until.0, it.count)));
+        assert_eq!(seen, [(100_000, 104_000, 5), (11_000, 36_000, 6)], "{hours} h");
+    }
+}
+
+#[test]
+fn refusals_fold_only_with_those_of_their_operation_and_principal() {
+    let node = member(1, 0);
+    let subject = Subject::parse("pay/1", "job");
+    let invalid = Problem::new(400, Code::InvalidRequest, "no");
+    let forbidden = Problem::new(403, Code::Forbidden, "no");
+    for _ in 0..20 {
+        for operation in [JournalOperation::Acquire, JournalOperation::Renew] {
+            node.recorder.refused(&subject.clone().doing(operation), &Cause::of(&invalid));
+        }
+        refuse(&node.recorder, "pay/1", "job", &json!({ "code": "invalid_request" }));
+        for name in ["ann", "bob"] {
+            let caller = (&Principal::parse(name).expect("a name"), &Scope::default());
+            let subjects = std::slice::from_ref(&subject);
+            node.recorder.note(Cause::of(&forbidden).access_entry(subjects, Some(caller), 1));
+        }
+    }
+    let journal = node.list(Period::Last(HOUR_MS), 50_000, &all());
+    let mut seen = Vec::from_iter(
+        journal
+            .entries
+            .iter()
+            .filter(|it| it.count > 1)
+            .map(|it| (it.operation, it.principal.as_deref(), it.count)),
+    );
+    seen.sort_unstable();
+    let expected = [
+        (None, None, 20),
+        (None, Some("ann"), 20),
+        (None, Some("bob"), 20),
+        (Some(JournalOperation::Acquire), None, 20),
+        (Some(JournalOperation::Renew), None, 20),
+    ];
+    assert_eq!(seen, expected);
+}
