@@ -116,7 +116,7 @@ async function waitBehindBackfill() {
 /** Returns the node that crashed. */
 async function crashLeader() {
   const [doomed] = await cluster.followers();
-  // A change of leader seals each node's record, as the end of a minute does.
+  // A change of leader seals each node's record, as every fifth second does.
   await doomed.command("cluster", "transfer", String(doomed.id));
   assert.equal(await settled(), doomed);
   for (const node of await cluster.followers()) {
@@ -323,7 +323,7 @@ test("on every node, the counts outside of the lost time are those of the client
     await page.goto(node.ui("performance", { window_ms: "3600000" }));
     const granted = numberIn(/[\d,]+ grants/.exec(await page.innerText("main"))?.[0] ?? "");
     const sure = logged("granted").filter((it) => !isLost(it)).length;
-    // A minute may end just before the crash, and then its grant is on record after all.
+    // A record may be sealed just before the crash, and then its grant is on record after all.
     assert(granted >= sure && granted <= grantsMax, `${granted} for ${sure} at ${page.url()}`);
   }
 });

@@ -4,6 +4,7 @@ use super::entries::{REFUSALS, Told, giving_up, has_code};
 use super::grants::{Grant, Grants, behind};
 use super::period::{Period, notable_gaps};
 use super::prelude::*;
+use api::journal::JournalOperation;
 use api::{Code, GrantRecord, Journal, JournalEntry, JournalKind, Time};
 use std::cmp::Reverse;
 
@@ -87,10 +88,14 @@ pub(super) async fn read(cx: &Context<'_>, period: Period, limit: usize) -> Atte
     Attempts { rows, has_more, failures, incomplete }
 }
 
-/// A long wait and a late renewal both belong to a grant, which has a row of its own.
+/// Whether it is an acquire that got no grant.
 fn is_refused_attempt(entry: &JournalEntry) -> bool {
-    let belongs_to_grant = entry.kind == JournalKind::Wait || has_code(entry, Code::GrantEnded);
-    !belongs_to_grant && !entry.others
+    let is_refused_acquire = match entry.operation {
+        Some(operation) => operation == JournalOperation::Acquire,
+        // A wait has no operation, nor has a refusal that release 0.7.0 has stored.
+        None => entry.kind != JournalKind::Wait && !has_code(entry, Code::GrantEnded),
+    };
+    is_refused_acquire && !entry.others
 }
 
 fn why_incomplete(cx: &Context<'_>, period: Period, journal: &Journal) -> Option<String> {

@@ -2,9 +2,10 @@
 
 use super::prelude::*;
 use super::{audit, floods, shedding};
-use api::{Code, Journal, JournalEntry, JournalKind, Time};
+use api::{Code, Journal, JournalEntry, JournalKind, Problem, Time};
 use leasehold_util::name_form::ANY;
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
 /// Enough entries for one of each cause.
 pub(super) const READ: u64 = 50;
@@ -18,6 +19,8 @@ const HARSH_ACTIONS: [&str; 3] = ["force_release", "revoke", "hold"];
 const MARGIN_MS: u64 = 120_000;
 /// Times are shown in whole seconds, so anything shorter is one moment.
 const MOMENT_MS: u64 = 1_000;
+/// The name and the tone of a pause.
+const PAUSE: (&str, &str) = ("Paused", "info");
 
 /// The name of a kind for one event, its name for a list, and its tone.
 pub(super) fn names(kind: &JournalKind) -> (&'static str, &'static str, &'static str) {
@@ -25,7 +28,7 @@ pub(super) fn names(kind: &JournalKind) -> (&'static str, &'static str, &'static
         JournalKind::Outage => ("Outage", "Outages", "bad"),
         JournalKind::Crash => ("Crash", "Crashes", "bad"),
         JournalKind::Shed => ("Shed", "Shed requests", "warn"),
-        JournalKind::StaleHolder => ("Stale holder", "Stale holders", "warn"),
+        JournalKind::StaleHolder => ("Stale holder", "Stale holders' calls", "warn"),
         JournalKind::Expiry => ("Expired", "Expiries", "warn"),
         JournalKind::Denial => ("Denied", "Denials", "warn"),
         JournalKind::Access => ("No access", "Failed credentials", "warn"),
@@ -42,6 +45,28 @@ pub(super) fn names(kind: &JournalKind) -> (&'static str, &'static str, &'static
         JournalKind::Start => ("Start", "Starts", ""),
         _ => ("Event", "Other events", ""),
     }
+}
+
+/// The name for a list of such entries.
+pub(super) fn plural(entry: &JournalEntry) -> &'static str {
+    if is_pause(entry) { "Pauses" } else { names(&entry.kind).1 }
+}
+
+/// The number of events under each name for a list, with the kind and the tone of that name.
+pub(super) fn counts(journal: &Journal) -> Vec<(&'static str, JournalKind, &'static str, u64)> {
+    let mut counts: BTreeMap<_, (JournalKind, u64)> = BTreeMap::new();
+    for entry in &journal.entries {
+        let tone = if is_pause(entry) { PAUSE.1 } else { names(&entry.kind).2 };
+        let (_, count) =
+            counts.entry((entry.kind.rank(), plural(entry), tone)).or_insert((entry.kind, 0));
+        *count = count.saturating_add(entry.count);
+    }
+    counts.into_iter().map(|((_, name, tone), (kind, count))| (name, kind, tone, count)).collect()
+}
+
+/// Whether a policy has paused the request, as it is meant to. The API lists that among the denials.
+pub(super) fn is_pause(entry: &JournalEntry) -> bool {
+    entry.reason.as_deref() == Some(Problem::NOT_YET)
 }
 
 /// At most `rows` events of a merged journal, worst first. Each kind gets a row before any gets a
@@ -67,7 +92,7 @@ fn is_routine(entry: &JournalEntry) -> bool {
     match entry.kind {
         JournalKind::Start | JournalKind::Stop | JournalKind::Leader => true,
         JournalKind::Action => !HARSH_ACTIONS.iter().any(|start| reason.starts_with(start)),
-        _ => has_code(entry, Code::Held) || has_code(entry, Code::GrantEnded),
+        _ => is_pause(entry) || has_code(entry, Code::Held) || has_code(entry, Code::GrantEnded),
     }
 }
 
@@ -132,6 +157,9 @@ impl Told for JournalEntry {
         if has_code(self, Code::OutcomeUnknown) {
             return ("Unknown", "warn");
         }
+        if is_pause(self) {
+            return PAUSE;
+        }
         let (name, _, tone) = names(&self.kind);
         (name, tone)
     }
@@ -182,6 +210,7 @@ impl Told for JournalEntry {
             (..=1, None) => String::new(),
             (..=1, Some(_)) => format!("for {lasted}"),
             (_, None) => times,
+            _ if self.scattered => format!("{times}, with calms between"),
             (_, Some(_)) => format!("{times} in {lasted}"),
         }
     }

@@ -1,7 +1,11 @@
 //! Folds the rows of the journal that belong together, such as an outage with its crashes, its
 //! refusals and its new leader. It is only a view: nothing is stored.
+//!
+//! An incident never spans a calm, and its line says only what all of its rows share. Otherwise the
+//! line would tell of one row what happened in another.
 
-use super::entries::{self, Told};
+use super::audit;
+use super::entries::{self, Told, is_pause};
 use super::prelude::*;
 use api::{JournalEntry, JournalKind, Time};
 use std::cmp::Reverse;
@@ -9,11 +13,6 @@ use std::collections::BTreeSet;
 
 /// Changes of the cluster that follow each other within this time are one incident.
 const CLUSTER_PAUSE_MS: u64 = 15_000;
-/// The same for the events of clients, whose jobs often run once in a few minutes.
-const CLIENT_PAUSE_MS: u64 = 300_000;
-/// The refusals that a cluster without a working leader sends.
-const UNAVAILABLE: [&str; 5] =
-    ["no_leader", "not_ready", "outcome_unknown", "request_timeout", "shutting_down"];
 /// A line has room for so many names, and a story for twice as many sentences.
 const NAMES_SHOWN: usize = 3;
 
@@ -21,6 +20,10 @@ const NAMES_SHOWN: usize = 3;
 #[derive(PartialEq)]
 enum Topic<'a> {
     Cluster,
+    /// A row that counts events of many times. It would bridge the calms between other rows.
+    Scattered,
+    /// The pauses of one binding.
+    Pause(Option<&'a str>),
     /// A lock that a client went on using after it had lost it.
     LostLock(&'a str),
     /// The rows of one kind with one reason.
@@ -43,7 +46,7 @@ pub(super) struct Incident<'a> {
 pub(super) fn of(rows: &[JournalEntry]) -> (Vec<Incident<'_>>, Vec<Incident<'_>>) {
     let order = |row: &JournalEntry| {
         // Of rows with the same time, a crash is the cause and an outage the effect.
-        (times(row, rows).0, row.kind != JournalKind::Crash, row.kind == JournalKind::Outage)
+        (row.at, row.kind != JournalKind::Crash, row.kind == JournalKind::Outage)
     };
     let mut oldest_first = Vec::from_iter(rows);
     // Causes come first, so that the rows of their effects can join them.
@@ -55,12 +58,16 @@ pub(super) fn of(rows: &[JournalEntry]) -> (Vec<Incident<'_>>, Vec<Incident<'_>>
             continue;
         }
         let topic = topic(row, rows);
-        let (from, to) = times(row, rows);
-        if let Some(incident) = incidents.iter_mut().rfind(|it| it.goes_on(&topic, row, from)) {
-            incident.to = incident.to.max(to);
+        if let Some(incident) = incidents.iter_mut().rfind(|it| it.goes_on(&topic, row)) {
+            incident.to = incident.to.max(row.until);
             incident.rows.push(row.clone());
         } else {
-            incidents.push(Incident { topic, rows: vec![row.clone()], from, to });
+            incidents.push(Incident {
+                topic,
+                rows: vec![row.clone()],
+                from: row.at,
+                to: row.until,
+            });
         }
     }
     for incident in &mut incidents {
@@ -68,25 +75,6 @@ pub(super) fn of(rows: &[JournalEntry]) -> (Vec<Incident<'_>>, Vec<Incident<'_>>
     }
     incidents.sort_by_key(|incident| Reverse(incident.from));
     incidents.into_iter().partition(Incident::is_trouble)
-}
-
-/// When a row began and ended.
-///
-/// Of a crash, the journal knows only the earliest and the latest moment, which can be a minute
-/// apart. The first outage or election between them dates the crash. Else the latest moment counts.
-pub(super) fn times(row: &JournalEntry, rows: &[JournalEntry]) -> (Time, Time) {
-    if row.kind != JournalKind::Crash {
-        return (row.at, row.until);
-    }
-    let is_effect = |other: &&JournalEntry| match other.kind {
-        // A standstill has a reason of its own.
-        JournalKind::Outage => other.reason.is_none(),
-        JournalKind::Leader => other.node != row.node,
-        _ => false,
-    };
-    let effects = rows.iter().filter(is_effect).map(|effect| effect.at);
-    let moment = effects.filter(|at| (row.at..=row.until).contains(at)).min().unwrap_or(row.until);
-    (moment, moment)
 }
 
 fn is_of_cluster(row: &JournalEntry) -> bool {
@@ -102,7 +90,9 @@ fn topic<'a>(row: &'a JournalEntry, rows: &[JournalEntry]) -> Topic<'a> {
         it.kind == JournalKind::StaleHolder && it.resource == row.resource && it.token == row.token
     };
     match (row.kind, &row.resource) {
+        _ if row.scattered => Topic::Scattered,
         _ if is_of_cluster(row) => Topic::Cluster,
+        _ if is_pause(row) => Topic::Pause(row.binding.as_deref()),
         (_, Some(lock)) if row.kind != JournalKind::Wait && rows.iter().any(is_by_same_holder) => {
             Topic::LostLock(lock)
         }
@@ -121,13 +111,34 @@ fn is_concern(row: &JournalEntry) -> bool {
 }
 
 fn is_unavailable(row: &JournalEntry) -> bool {
-    row.kind == JournalKind::Refusal && UNAVAILABLE.contains(&row.reason.as_deref().unwrap_or(""))
+    let reason = row.reason.as_deref().unwrap_or_default();
+    row.kind == JournalKind::Refusal && JournalEntry::UNAVAILABLE.contains(&reason)
+}
+
+/// The value that all rows give, if they agree.
+fn shared<'a, T: PartialEq>(
+    mut rows: impl Iterator<Item = &'a JournalEntry>,
+    value_of: impl Fn(&'a JournalEntry) -> T,
+) -> Option<T> {
+    let first = value_of(rows.next()?);
+    rows.all(|row| value_of(row) == first).then_some(first)
+}
+
+/// What joins two steps of a story. Of a crash only two enclosing times are known, so a step between
+/// them may have come first. An election is the exception, because a crash is what causes it.
+fn joint(step: &JournalEntry, next: &JournalEntry) -> &'static str {
+    let may_be_later = step.kind == JournalKind::Crash && next.at < step.until;
+    if may_be_later && next.kind != JournalKind::Leader { ", " } else { " → " }
 }
 
 impl Incident<'_> {
-    /// Whether a row that began at `from` continues this incident.
-    fn goes_on(&self, topic: &Topic<'_>, row: &JournalEntry, from: Time) -> bool {
-        let pause_ms = if *topic == Topic::Cluster { CLUSTER_PAUSE_MS } else { CLIENT_PAUSE_MS };
+    /// Whether a later row continues this incident.
+    fn goes_on(&self, topic: &Topic<'_>, row: &JournalEntry) -> bool {
+        let pause_ms = match topic {
+            Topic::Scattered => return false,
+            Topic::Cluster => CLUSTER_PAUSE_MS,
+            _ => JournalEntry::CALM_MS,
+        };
         // The start of a cluster ends with its first leader, and is no cause of what follows.
         let has = |kind| self.rows.iter().any(|it| it.kind == kind);
         let is_upward =
@@ -135,7 +146,7 @@ impl Incident<'_> {
         let is_start = has(JournalKind::Start) && self.rows.iter().all(is_upward);
         let is_later_leader = row.kind == JournalKind::Leader && has(JournalKind::Leader);
         let is_new = is_start && (is_later_leader || !is_upward(row));
-        self.topic == *topic && from.0 <= self.to.0 + pause_ms && !is_new
+        self.topic == *topic && row.at.0 <= self.to.0 + pause_ms && !is_new
     }
 
     /// Whether the row is an effect of this incident: a concern about its nodes or its jobs, or a
@@ -144,21 +155,42 @@ impl Incident<'_> {
         use JournalKind::{Denial, Expiry, Shed};
         let around = self.from.0.saturating_sub(CLUSTER_PAUSE_MS)..=self.to.0 + CLUSTER_PAUSE_MS;
         let is_effect = if self.topic == Topic::Cluster {
-            let is_node_concern = is_concern(row) && row.resource.is_none();
+            let is_node_concern = is_concern(row) && row.resource.is_none() && !row.scattered;
             is_node_concern || (is_unavailable(row) && around.contains(&row.until.0))
         } else {
             let first = &self.rows[0];
             let is_same_domain = row.domain.is_some() && row.domain == first.domain;
-            is_concern(row) && is_same_domain && matches!(first.kind, Denial | Expiry | Shed)
+            let is_cause = matches!(first.kind, Denial | Expiry | Shed) && !is_pause(first);
+            is_concern(row) && is_same_domain && is_cause && !first.scattered
         };
         is_effect && around.contains(&row.at.0)
     }
 
     /// The worst row, which gives the incident its name.
     pub(super) fn worst(&self) -> &JournalEntry {
-        let own = self.rows.iter().filter(|row| self.topic != Topic::Cluster || is_of_cluster(row));
-        own.min_by_key(|row| (row.kind.rank(), Reverse((row.waited_ms, row.count))))
+        self.own_rows()
+            .min_by_key(|row| (row.kind.rank(), Reverse((row.waited_ms, row.count))))
             .expect("an incident begins with a row")
+    }
+
+    /// The rows that tell what happened, without those that tell its effects.
+    fn own_rows(&self) -> impl Iterator<Item = &JournalEntry> {
+        self.rows.iter().filter(|row| {
+            self.topic != Topic::Cluster || is_of_cluster(row) || self.is_unexplained_silence(row)
+        })
+    }
+
+    /// A frozen node neither stops nor crashes, so its silence is all that explains an election.
+    fn is_unexplained_silence(&self, row: &JournalEntry) -> bool {
+        let is_election = |it: &JournalEntry| it.kind == JournalKind::Leader;
+        row.reason.as_deref() == Some("members_unreachable")
+            && self.rows.iter().filter(|it| is_of_cluster(it)).all(is_election)
+    }
+
+    /// The rows of the same kind as the worst. The line is about these.
+    fn alike(&self) -> impl Iterator<Item = &JournalEntry> {
+        let kind = self.worst().kind;
+        self.own_rows().filter(move |row| row.kind == kind)
     }
 
     /// Whether it has hurt a client or a node. Waits and orderly changes are routine.
@@ -169,40 +201,58 @@ impl Incident<'_> {
     /// What happened, in one line.
     pub(super) fn headline(&self) -> String {
         let worst = self.worst();
-        let alike = || self.rows.iter().filter(|row| row.kind == worst.kind);
-        let total = alike().map(|row| row.count).sum();
+        let total = self.alike().map(|row| row.count).sum();
+        let by_binding = shared(self.alike(), |row| row.binding.as_ref()).flatten();
+        let by_binding = by_binding.map(|name| format!(" by `{name}`")).unwrap_or_default();
         let count = |noun| format::count(total, noun);
         let longest = format::duration(worst.waited_ms.unwrap_or_default());
         match worst.kind {
-            JournalKind::Outage if !worst.others => {
-                let lasted = format::duration(alike().map(entries::span_ms).sum());
+            _ if worst.scattered => {
+                format!(
+                    "{}: {} more, at various times",
+                    entries::plural(worst),
+                    format::number(total)
+                )
+            }
+            JournalKind::Outage => {
+                let lasted = format::duration(self.alike().map(entries::span_ms).sum());
                 match total {
                     1 => format!("{} for {lasted}", worst.summary()),
                     _ => format!("{total} outages, {lasted} in all"),
                 }
             }
-            JournalKind::StaleHolder => {
-                match BTreeSet::from_iter(alike().map(|row| row.token)).len() as u64 {
+            JournalKind::StaleHolder if self.alike().all(|row| !row.others) => {
+                match BTreeSet::from_iter(self.alike().map(|row| row.token)).len() as u64 {
                     1 => "A client used a lock that it had lost".to_owned(),
                     grants => format!("{} used after their end", format::count(grants, "grant")),
                 }
             }
             JournalKind::Shed => format!("{} shed", count("request")),
-            JournalKind::Denial => match &worst.binding {
-                Some(binding) => format!("{} denied by `{binding}`", count("request")),
-                None => format!("{} denied", count("request")),
-            },
-            JournalKind::Binding => {
-                format!("{} `{}`", worst.summary(), worst.binding.as_deref().unwrap_or_default())
-            }
+            _ if is_pause(worst) => format!("{} paused{by_binding}", count("request")),
+            JournalKind::Denial => format!("{} denied{by_binding}", count("request")),
             JournalKind::Expiry => format!("{} expired", count("grant")),
             JournalKind::Wait if total == 1 => format!("A wait of {longest}"),
             JournalKind::Wait => format!("{}, up to {longest}", count("long wait")),
             JournalKind::Timeout => format!("{} timed out", count("wait")),
-            _ if total > 1 && self.topic != Topic::Cluster && !is_concern(worst) => {
-                format!("{}, {}", worst.summary(), count("time"))
-            }
-            _ => worst.summary(),
+            _ if total > 1 => format!("{}, {}", self.subject(), count("time")),
+            _ => self.subject(),
+        }
+    }
+
+    /// The most exact words that are true of all like rows.
+    fn subject(&self) -> String {
+        use JournalKind::{Action, Binding, Member};
+        let worst = self.worst();
+        let action = || {
+            let reason = shared(self.alike(), |row| row.reason.as_deref()).flatten()?;
+            matches!(worst.kind, Action | Binding | Member).then(|| audit::action_label(reason))
+        };
+        let words = shared(self.alike(), Told::summary)
+            .or_else(action)
+            .unwrap_or_else(|| entries::plural(worst).to_owned());
+        match self.topic {
+            Topic::Binding(Binding, name) => format!("{words} `{name}`"),
+            _ => words,
         }
     }
 
@@ -210,21 +260,23 @@ impl Incident<'_> {
     pub(super) fn story(&self) -> String {
         match self.topic {
             Topic::Cluster => {}
-            Topic::LostLock(_) => return self.worst().summary(),
-            _ => return self.worst().words().unwrap_or_default().to_owned(),
+            Topic::LostLock(_) => return shared(self.alike(), Told::summary).unwrap_or_default(),
+            _ => return shared(self.alike(), Told::words).flatten().unwrap_or_default().to_owned(),
         }
-        let is_step = |row: &&JournalEntry| {
-            !matches!(row.kind, JournalKind::Concern | JournalKind::Refusal | JournalKind::Outage)
-        };
-        let mut steps = Vec::from_iter(self.rows.iter().filter(is_step).map(Told::summary));
-        steps.dedup();
+        // A silence is noticed only after the election that it has caused, so it is no step.
+        let is_step = |row: &&JournalEntry| is_of_cluster(row) && row.kind != JournalKind::Outage;
+        let rows = Vec::from_iter(self.rows.iter().filter(is_step));
+        let mut steps = Vec::from_iter(rows.iter().map(|row| row.summary()));
         if steps == [self.headline()] {
             return String::new();
         }
-        if steps.len() > 2 * NAMES_SHOWN {
-            steps.splice(NAMES_SHOWN..=steps.len() - NAMES_SHOWN, ["…".to_owned()]);
+        for (step, pair) in steps.iter_mut().zip(rows.windows(2)) {
+            step.push_str(joint(pair[0], pair[1]));
         }
-        steps.join(" → ")
+        if steps.len() > 2 * NAMES_SHOWN {
+            steps.splice(NAMES_SHOWN..=steps.len() - NAMES_SHOWN, ["… → ".to_owned()]);
+        }
+        steps.concat()
     }
 
     /// Who was hit: a few clients, or everybody.
@@ -232,7 +284,9 @@ impl Incident<'_> {
         match self.worst() {
             worst if worst.is_unconfirmed() => "The clients of this node".to_owned(),
             worst if worst.kind == JournalKind::Outage => "Every client".to_owned(),
-            worst if worst.kind == JournalKind::Crash && !worst.others => "No outage".to_owned(),
+            worst if worst.kind == JournalKind::Crash && !worst.others => {
+                "No outage on record".to_owned()
+            }
             _ if self.topic == Topic::Cluster => String::new(),
             _ => self.names(|row| {
                 let known = row.principal.as_ref().filter(|name| *name != "anonymous");

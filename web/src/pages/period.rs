@@ -7,7 +7,7 @@ use crate::chart::GAP_MS_MIN;
 use api::{Journal, Time};
 
 pub(super) const FIELDS: Fields = Fields { start: "from", end: "to" };
-/// The journal's shortest step, and how often the nodes share their records.
+/// The journal's shortest step, and how often an idle node shares its record.
 const MINUTE_MS: u64 = 60_000;
 pub(super) const HOUR_MS: u64 = 3_600_000;
 /// The ranges that a page offers.

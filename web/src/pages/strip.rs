@@ -2,7 +2,7 @@
 
 use super::entries::Told;
 use super::prelude::*;
-use super::{incidents, shedding};
+use super::shedding;
 use api::{Journal, JournalEntry, JournalKind, RefusalKind, Refusals, Time};
 
 /// A cell is wide enough for a pointer.
@@ -23,7 +23,7 @@ type Mark = (Time, Time, (&'static str, &'static str));
 /// A row that counts many events has only their first and last time. `refusals` have the times between.
 pub(super) fn cells(cx: &Context<'_>, journal: &Journal, refusals: Option<&Refusals>) -> Vec<Cell> {
     let rows = &journal.entries;
-    let mut marks = Vec::from_iter(rows.iter().flat_map(|row| marks_of_row(row, rows)));
+    let mut marks = Vec::from_iter(rows.iter().flat_map(marks_of_row));
     marks.extend(refusals.into_iter().flat_map(|refusals| marks_of_floods(refusals, rows)));
     let length_ms = journal.to.0.saturating_sub(journal.from.0);
     let edge = |index: u64| Time(journal.from.0 + length_ms * index / CELLS);
@@ -45,12 +45,13 @@ pub(super) fn cells(cx: &Context<'_>, journal: &Journal, refusals: Option<&Refus
     (0..CELLS).filter_map(cell).collect()
 }
 
-fn marks_of_row(row: &JournalEntry, rows: &[JournalEntry]) -> [Mark; 2] {
-    let (from, to) = incidents::times(row, rows);
-    let is_outage = row.kind == JournalKind::Outage && !row.others;
+fn marks_of_row(row: &JournalEntry) -> [Mark; 2] {
+    let (from, to) = (row.at, row.until);
+    let fills_its_time =
+        matches!(row.kind, JournalKind::Outage | JournalKind::Crash) && !row.others;
     // A concern can stay open long after the trouble that raised it, so only its start counts.
     let last = if row.kind == JournalKind::Concern { from } else { to };
-    [(from, if is_outage { to } else { from }, row.title()), (last, last, row.title())]
+    [(from, if fills_its_time { to } else { from }, row.title()), (last, last, row.title())]
 }
 
 fn marks_of_floods(refusals: &Refusals, rows: &[JournalEntry]) -> Vec<Mark> {

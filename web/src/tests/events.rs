@@ -34,7 +34,135 @@ fn an_outage_and_a_flood_last_but_a_crash_does_not() {
     assert!(journal_with(JournalKind::Shed, 1_562).contains("1,562 times in 55 s"));
     let crash = journal_with(JournalKind::Crash, 1);
     assert!(crash.contains("at the latest"));
-    assert!(!crash.contains("55 s") && !crash.contains("<small>to "));
+    let (_, row) = crash.split_once("<tr id=\"entry-").expect("a row");
+    assert!(!crash.contains("55 s") && !row.contains("<small>to "));
+}
+
+/// An entry with these fields, at this second.
+fn entry(kind: JournalKind, second: u64, fields: &Value) -> JournalEntry {
+    let mut whole = json!(JournalEntry::new(kind, Time(second * 1_000)));
+    for (field, value) in fields.as_object().expect("some fields") {
+        whole[field] = value.clone();
+    }
+    serde_json::from_value(whole).expect("an entry")
+}
+
+#[test]
+fn a_calm_ends_a_flood_and_a_scattered_count_bridges_none() {
+    let flood = |second, count| {
+        let example = json!({"domain": "pay", "resource": "pay/1", "client_id": "bot-1"});
+        let rest = json!({
+            "domain": "pay", "resource_pattern": "pay/*", "client_pattern": "bot-*",
+            "others": true, "count": count,
+        });
+        [entry(JournalKind::Shed, second, &rest), entry(JournalKind::Shed, second + 1, &example)]
+    };
+    let scattered = json!({
+        "domain": "pay", "others": true, "scattered": true, "count": 7, "until": Time(1_300_000),
+    });
+    let mut entries = [flood(10, 99), flood(1_210, 199)].concat();
+    entries.push(entry(JournalKind::Shed, 5, &scattered));
+    let page = journal_of(entries);
+    let [second, first, rest] = incident_lines(&page)[..] else { panic!("{page}") };
+    assert!(second.contains("200 requests shed") && first.contains("100 requests shed"), "{page}");
+    assert!(rest.contains("7 more, at various times"), "{rest}");
+}
+
+#[test]
+fn a_line_quotes_nothing_that_one_of_its_rows_lacks() {
+    use JournalKind::{Access, Action, Binding, Concern, Denial, Member, Refusal, StaleHolder};
+    let kinds = [
+        (Action, ["set_domain", "set_domain"]),
+        (Binding, ["put_binding", "delete_binding"]),
+        (Member, ["add_node", "remove_node"]),
+        (Access, ["not_permitted", "out_of_scope"]),
+        (Concern, ["fsync_slow", "fsync_slow"]),
+        (Denial, ["policy_denied", "policy_unavailable"]),
+        (Refusal, ["invalid_request", "invalid_request"]),
+        (StaleHolder, ["renewal", "release"]),
+    ];
+    // What the line says of these rows, without their times and their lists of names.
+    let words = |rows: &[JournalEntry]| -> Vec<String> {
+        let page = journal_of(rows.to_vec());
+        let [line] = incident_lines(&page)[..] else { panic!("{page}") };
+        let told = line.split("<strong>").nth(1).and_then(|it| it.split("</span>").next());
+        // The story of the cluster has a step for each row.
+        let told =
+            if rows[0].kind == Member { told.and_then(|it| it.split('<').next()) } else { told };
+        told.expect("words")
+            .split(|sign: char| !sign.is_alphanumeric())
+            .map(str::to_owned)
+            .collect()
+    };
+    let mut random = fastrand::Rng::with_seed(1);
+    for (kind, reasons) in kinds.repeat(20) {
+        let mut draw = || {
+            let fields = json!({
+                "reason": reasons[random.usize(..2)],
+                "target": (["alpha", "beta"][random.usize(..2)]),
+                "detail": (["gamma", "delta"][random.usize(..2)]),
+                "result": ([None, Some("not_live")][random.usize(..2)]),
+                "node": random.u64(41..43),
+                "binding": (kind == Binding).then_some("rule"),
+                "resource": (kind == StaleHolder).then_some("pay/1"),
+            });
+            entry(kind, 10, &fields)
+        };
+        let rows = [draw(), draw()];
+        let [of_one, of_other] = rows.clone().map(|row| words(&[row]));
+        for word in words(&rows).iter().filter(|word| !word.is_empty()) {
+            assert_eq!(of_one.contains(word), of_other.contains(word), "`{word}` for {rows:?}");
+        }
+    }
+}
+
+#[test]
+fn a_story_gives_no_order_to_what_may_have_preceded_a_crash() {
+    let crash = |node| json!({"node": node, "until": Time(18_000)});
+    let page = journal_of(vec![
+        entry(JournalKind::Start, 20, &json!({"node": 2})),
+        entry(JournalKind::Crash, 11, &crash(3)),
+        entry(JournalKind::Crash, 10, &crash(2)),
+    ]);
+    let [line] = incident_lines(&page)[..] else { panic!("{page}") };
+    assert!(line.contains("Crashes, 2 times"), "{line}");
+    assert!(line.contains("Node 2 crashed, Node 3 crashed → Node 2 started"), "{line}");
+}
+
+#[test]
+fn a_silent_leader_makes_its_replacement_an_incident_and_a_restart_stays_routine() {
+    let silent =
+        json!({"node": 1, "reason": "members_unreachable", "detail": "Node 1 did not answer."});
+    let mut entries = vec![
+        entry(JournalKind::Concern, 12, &silent),
+        entry(JournalKind::Leader, 10, &json!({"node": 2})),
+    ];
+    let page = journal_of(entries.clone());
+    let [line] = incident_lines(&page)[..] else { panic!("{page}") };
+    assert!(
+        line.contains("<strong>Node 1 did not answer") && line.contains("Node 2 became"),
+        "{line}"
+    );
+    assert!(page.contains("<h2>Incidents"));
+
+    entries.push(entry(JournalKind::Stop, 9, &json!({"node": 1})));
+    assert!(!journal_of(entries).contains("<h2>Incidents"));
+}
+
+#[test]
+fn a_pause_is_routine_and_no_denial() {
+    let of_rule = |reason| json!({"reason": reason, "binding": "rest", "count": 3});
+    let pause = entry(JournalKind::Denial, 10, &of_rule("not_yet"));
+    let page = journal_of(vec![pause.clone()]);
+    assert!(page.contains("3 requests paused by") && page.contains(">Pauses<"), "{page}");
+    assert!(
+        !["<h2>Incidents", ">Denials</span>", "<a class=\"warn\""]
+            .iter()
+            .any(|it| page.contains(it))
+    );
+
+    let page = journal_of(vec![pause, entry(JournalKind::Denial, 11, &of_rule("policy_denied"))]);
+    assert!(page.contains("3 requests denied by"), "{page}");
 }
 
 #[test]
@@ -146,10 +274,10 @@ fn a_late_renewal_is_one_row_on_the_page_of_its_lock() {
 }
 
 #[test]
-fn a_late_renewal_is_no_attempt_at_a_lock() {
-    let attempts_with = |reason: &str| {
-        let mut entry = JournalEntry::new(JournalKind::Refusal, Time(0));
-        entry.reason = Some(reason.to_owned());
+fn only_a_refused_acquire_is_an_attempt_at_a_lock() {
+    let attempts_with = |(reason, operation): (&str, Option<&str>)| {
+        let fields = json!({"reason": reason, "operation": operation});
+        let entry = entry(JournalKind::Refusal, 0, &fields);
         let mut journal = Journal::new(Time(0), Time(60_000), Time(0));
         journal.entries.push(entry);
         let api = |call: &Request| match call.path.as_str() {
@@ -159,7 +287,9 @@ fn a_late_renewal_is_no_attempt_at_a_lock() {
         visit(get("job?resource=pay"), api).body.matches("<tr id=\"attempt-").count()
     };
     // The sample has one grant.
-    assert_eq!(["held", "grant_ended"].map(attempts_with), [2, 1]);
+    let operations = ["acquire", "renew", "release"].map(|it| ("not_found", Some(it)));
+    assert_eq!(operations.map(attempts_with), [2, 1, 1]);
+    assert_eq!([("held", None), ("grant_ended", None)].map(attempts_with), [2, 1]);
 }
 
 #[test]
