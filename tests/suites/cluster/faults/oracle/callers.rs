@@ -24,13 +24,20 @@ const LONG_HOLD_MS: u64 = 1_200;
 const FLOOD_MIN: u64 = 35;
 /// Each of these jobs is denied so often by a binding of its own name.
 pub(super) const RULED_JOBS: [(&str, u64); 2] = [("refund", 150), ("payout", 12)];
+/// A little above the shortest TTL of a cluster.
+const LAPSE_TTL_MS: u64 = 2_000;
+/// No night gets that far.
+const WRONG_TOKEN: u64 = 1 << 52;
 const ACQUIRE: &str = "/v1/acquire-lock";
+const RENEW: &str = "/v1/renew-lock";
+const RELEASE: &str = "/v1/release-lock";
 
 #[derive(Default)]
 pub(super) struct Callers(Mutex<Log>);
 
-/// The jobs of one lock. Each request goes to a random node.
+/// The jobs of one lock. Each request goes to one of `nodes`, at random.
 pub(super) struct Jobs<'a> {
+    pub(super) nodes: Vec<u64>,
     pub(super) callers: &'a Callers,
     pub(super) cluster: &'a Cluster,
     pub(super) lock: &'static str,
@@ -43,11 +50,6 @@ struct Pending {
     index: usize,
 }
 
-struct Answered {
-    call: Call,
-    body: Value,
-}
-
 impl Callers {
     pub(super) fn log(&self) -> MutexGuard<'_, Log> {
         self.0.lock().expect("no test thread panicked")
@@ -58,16 +60,16 @@ impl Jobs<'_> {
     /// Takes the lock and releases it. Returns the acquire.
     pub(super) fn probe(&mut self) -> Option<Call> {
         let body = with(self.request("probe"), json!({"ttl_ms": PROBE_TTL_MS}));
-        let answered = self.call(ACQUIRE, &body)?;
-        if answered.call.outcome == Outcome::Granted {
-            self.release(&answered);
+        let call = self.call(ACQUIRE, &body)?;
+        if call.outcome == Outcome::Granted {
+            self.release(&call);
         }
-        Some(answered.call)
+        Some(call)
     }
 
     /// Fills the queue and floods it. Then one holder is slow, but never the one before the last.
     pub(super) fn queue(&mut self) -> Option<()> {
-        let mut holder = self.hold("first");
+        let mut holder = self.hold("first", TTL_MS);
         let began_ms = now_ms();
         let mut waiters = Vec::new();
         for length in 1..=QUEUE_MAX {
@@ -75,7 +77,7 @@ impl Jobs<'_> {
         }
         for _ in 0..FLOOD_MIN + self.random.below(FLOOD_MIN) {
             let body = with(self.request("flood"), json!({"wait_ms": TTL_MS}));
-            self.call(ACQUIRE, &body).filter(|it| it.call.outcome == Outcome::Shed)?;
+            self.call(ACQUIRE, &body).filter(|it| it.outcome == Outcome::Shed)?;
         }
         let body = self.request("hasty");
         self.call(ACQUIRE, &body)?;
@@ -85,15 +87,15 @@ impl Jobs<'_> {
         let mut culprit = String::new();
         for (turn, waiter) in (0..).zip(waiters) {
             if turn == slow_turn {
-                culprit.clone_from(&holder.call.client);
+                culprit.clone_from(&holder.client);
                 std::thread::sleep(Duration::from_millis(held_ms));
             }
             self.release(&holder)?;
-            holder = self.finish(waiter).filter(|it| it.call.outcome == Outcome::Granted)?;
+            holder = self.finish(waiter).filter(|it| it.outcome == Outcome::Granted)?;
         }
-        let has_caused_most = 2 * held_ms > holder.call.time.ms();
+        let has_caused_most = 2 * held_ms > holder.time.ms();
         if has_caused_most {
-            self.callers.log().waits.push(Wait { call: holder.call.clone(), culprit, held_ms });
+            self.callers.log().waits.push(Wait { call: holder.clone(), culprit, held_ms });
         }
         self.release(&holder)
     }
@@ -109,13 +111,37 @@ impl Jobs<'_> {
 
     /// An operator ends the grant of a stuck job.
     pub(super) fn get_stuck(&mut self) -> Option<()> {
-        let token = self.hold("stuck").body["token"].take();
-        let order = json!({"resource": self.lock, "token": token, "reason": "r", "when": "now"});
-        let began_ms = now_ms();
-        let answer = self.connect().1.try_post("/v1/lock/force-release", &order).ok()?;
-        let time = Span::since(began_ms);
-        let action = Action { name: "force_release_now", lock: Some(self.lock), time };
-        (answer.status == 200).then(|| self.callers.log().actions.push(action))
+        let stuck = self.hold("stuck", TTL_MS);
+        self.force(&stuck, "now", "force_release_now")
+    }
+
+    /// One acquire is granted and one refused. Between them, two renewals and a release are refused.
+    pub(super) fn make_mistakes(&mut self) -> Option<()> {
+        let holder = self.hold("clumsy", TTL_MS);
+        let mistakes = self.mistake(RENEW, WRONG_TOKEN).and_then(|()| {
+            self.mistake(RELEASE, WRONG_TOKEN)?;
+            self.force(&holder, "drain", "force_release_drain")?;
+            self.mistake(RENEW, holder.token?)
+        });
+        let body = self.request("hasty");
+        self.call(ACQUIRE, &body);
+        self.release(&holder).and(mistakes)
+    }
+
+    /// Lets a grant expire, and renews it too late.
+    pub(super) fn oversleep(&mut self) -> Option<()> {
+        let mut call = self.hold("sleeper", LAPSE_TTL_MS);
+        let token = call.token?;
+        let path = format!("/v1/lock?resource={}", self.lock);
+        within(PATIENCE, "the grant expires", || {
+            std::thread::sleep(PAUSE);
+            let lock = self.connect().1.get(&path);
+            (lock.status == 200 && lock.json()["holders"][0]["token"] != token).then_some(())
+        });
+        self.mistake(RENEW, token)?;
+        call.time.to = now_ms();
+        self.callers.log().lapses.push(call);
+        Some(())
     }
 
     /// Asks with each of these known secrets, then with a wrong one and with none.
@@ -137,11 +163,11 @@ impl Jobs<'_> {
         ask(self.lock, &format!("{job}-{}-{run}", last_word(self.lock)), TTL_MS)
     }
 
-    fn hold(&mut self, job: &str) -> Answered {
+    fn hold(&mut self, job: &str, ttl_ms: u64) -> Call {
         within(PATIENCE, "the lock is granted", || {
             std::thread::sleep(PAUSE);
-            let body = self.request(job);
-            self.call(ACQUIRE, &body).filter(|it| it.call.outcome == Outcome::Granted)
+            let body = with(self.request(job), json!({"ttl_ms": ttl_ms}));
+            self.call(ACQUIRE, &body).filter(|it| it.outcome == Outcome::Granted)
         })
     }
 
@@ -157,17 +183,32 @@ impl Jobs<'_> {
         is_queued.then_some(waiter)
     }
 
-    fn release(&mut self, grant: &Answered) -> Option<()> {
-        let body = json!({"resource": self.lock, "token": grant.body["token"]});
-        (self.call("/v1/release-lock", &body)?.call.outcome == Outcome::Released).then_some(())
+    fn release(&mut self, grant: &Call) -> Option<()> {
+        let body = json!({"resource": self.lock, "token": grant.token});
+        (self.call(RELEASE, &body)?.outcome == Outcome::Released).then_some(())
+    }
+
+    fn mistake(&mut self, path: &str, token: u64) -> Option<()> {
+        let body = json!({"resource": self.lock, "token": token});
+        (self.call(path, &body)?.outcome == Outcome::Mistaken).then_some(())
+    }
+
+    /// An operator ends a grant. The audit log has this `name` for it.
+    fn force(&mut self, grant: &Call, when: &str, name: &'static str) -> Option<()> {
+        let token = grant.token;
+        let order = json!({"resource": self.lock, "token": token, "reason": "r", "when": when});
+        let began_ms = now_ms();
+        let answer = self.connect().1.try_post("/v1/lock/force-release", &order).ok()?;
+        let action = Action { name, lock: Some(self.lock), time: Span::since(began_ms) };
+        (answer.status == 200).then(|| self.callers.log().actions.push(action))
     }
 
     fn connect(&mut self) -> (u64, Client) {
-        let node = self.random.pick(&self.cluster.up());
+        let node = self.random.pick(&self.nodes);
         (node, self.cluster.client(node))
     }
 
-    fn call(&mut self, path: &str, body: &Value) -> Option<Answered> {
+    fn call(&mut self, path: &str, body: &Value) -> Option<Call> {
         let (node, connection) = self.connect();
         self.finish(self.begin(node, connection, path, body)?)
     }
@@ -179,21 +220,29 @@ impl Jobs<'_> {
         path: &str,
         body: &Value,
     ) -> Option<Pending> {
-        let client = body["client_id"].as_str().unwrap_or_default().to_owned();
-        let time = Span::since(now_ms());
+        let call = Call {
+            node,
+            lock: self.lock,
+            client: body["client_id"].as_str().unwrap_or_default().to_owned(),
+            time: Span::since(now_ms()),
+            outcome: Outcome::Unknown,
+            is_acquire: path == ACQUIRE,
+            token: None,
+        };
         let mut log = self.callers.log();
         let index = log.calls.len();
-        log.calls.push(Call { node, lock: self.lock, client, time, outcome: Outcome::Unknown });
+        log.calls.push(call);
         connection.try_begin(path, body).ok()?;
         Some(Pending { connection, index })
     }
 
-    fn finish(&self, mut pending: Pending) -> Option<Answered> {
+    fn finish(&self, mut pending: Pending) -> Option<Call> {
         let answer = pending.connection.read().ok()?;
         let mut log = self.callers.log();
         let call = &mut log.calls[pending.index];
         call.time.to = now_ms();
         call.outcome = Outcome::of(&answer);
-        Some(Answered { call: call.clone(), body: answer.json() })
+        call.token = answer.json()["token"].as_u64().filter(|_| call.outcome == Outcome::Granted);
+        Some(call.clone())
     }
 }

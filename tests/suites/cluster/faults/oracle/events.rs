@@ -2,101 +2,23 @@
 
 use leasehold_harness::Value;
 
-use super::LOCKS;
 use super::callers::RULED_JOBS;
-use super::figures::sum_of;
-use super::log::{Call, Log, Outcome, Span, count, items, text};
-use super::night::Step;
+use super::log::{Call, Log, Outcome, count, entries, sum_of, take_oldest, text, total};
 use super::reader::{Reading, number, words};
 
-/// A node samples its role once a second.
-const SAMPLE_MS: u64 = 1_000;
-/// On a busy machine, a sample may come that late.
-const LATE_MS: u64 = 2 * SAMPLE_MS;
 /// The leader measures a wait between two entries of its log, whose times are coarse.
 const WAIT_ERROR_MS: u64 = 250;
 
 pub(super) fn judge(reading: &mut Reading<'_>, log: &Log) -> Option<()> {
-    for step in Step::unproven(log, &reading.gaps()) {
-        reading.report(format!("the gaps leave nothing of {step:?} to compare"));
-    }
-    judge_all_outages(reading, log)?;
-    judge_crashes(reading, log);
     judge_actions(reading, log);
     judge_counts(reading, log)?;
     judge_waits(reading, log)?;
     if reading.reader.role == "admin" {
         judge_bad_credentials(reading, log)?;
         judge_blame(reading, log)?;
+        judge_lapses(reading, log)?;
     }
     Some(())
-}
-
-fn entries(journal: &Value, kind: &str) -> Vec<Value> {
-    let all = items(&journal["entries"]).iter().chain(items(&journal["actions"]));
-    all.filter(|entry| entry["kind"] == kind).cloned().collect()
-}
-
-/// An outage hits everybody, so no scope or filter hides it.
-fn judge_all_outages(reading: &mut Reading<'_>, log: &Log) -> Option<()> {
-    let listed = entries(&reading.journal, "outage");
-    judge_outages(reading, log, "the journal", &listed);
-    if reading.reader.sees_domain_of(LOCKS[0]) {
-        let filtered = reading.api("journal?domain=payments")?;
-        judge_outages(reading, log, "the journal of a domain", &entries(&filtered, "outage"));
-    }
-    if reading.reader.role == "admin" {
-        for journal in &log.journals_in_isolation {
-            let mut claimed = entries(journal, "outage");
-            claimed.retain(|entry| entry["reason"] != "unconfirmed");
-            refute_outages(reading, log, "an isolated follower", &claimed);
-        }
-    }
-    Some(())
-}
-
-fn judge_outages(reading: &mut Reading<'_>, log: &Log, source: &str, listed: &[Value]) {
-    let gaps = reading.gaps();
-    refute_outages(reading, log, source, listed);
-    let listed: Vec<_> = listed.iter().map(Span::of).collect();
-    let mut compared = 0;
-    for outage in &log.outages {
-        let core = Span { from: outage.time.from + LATE_MS, to: outage.time.to - SAMPLE_MS };
-        if gaps.hide_any_of(&outage.witnesses, core) {
-            continue;
-        }
-        compared += 1;
-        if !listed.iter().any(|time| time.covers(core)) {
-            reading.report(format!("{source} lacks {outage:?}, and has {listed:?}"));
-        }
-    }
-    // Only a crash, then or later, can take the record of an outage.
-    let last_crash_ms = log.crashes.last().map_or(0, |(_, time)| time.to);
-    if compared == 0 && log.outages.iter().any(|it| it.time.from > last_crash_ms + LATE_MS) {
-        reading.report("the gaps leave no outage to compare".to_owned());
-    }
-}
-
-/// A grant proves that a node has led, also in a gap.
-fn refute_outages(reading: &mut Reading<'_>, log: &Log, source: &str, listed: &[Value]) {
-    for time in listed.iter().map(Span::of) {
-        let mut grants = log.calls.iter().filter(|call| call.outcome == Outcome::Granted);
-        if let Some(grant) = grants.find(|call| time.covers(call.time.widened(LATE_MS))) {
-            reading.report(format!("{source} has an outage at {time:?}, in spite of {grant:?}"));
-        }
-    }
-}
-
-fn judge_crashes(reading: &mut Reading<'_>, log: &Log) {
-    let mut listed = entries(&reading.journal, "crash");
-    for (node, time) in &log.crashes {
-        if !take_oldest(&mut listed, *time, |entry| entry["node"] == *node) {
-            reading.report(format!("the crash of node {node} at {time:?} is not listed"));
-        }
-    }
-    for entry in listed {
-        reading.report(format!("this crash did not happen: {entry}"));
-    }
 }
 
 fn judge_actions(reading: &mut Reading<'_>, log: &Log) {
@@ -113,27 +35,19 @@ fn judge_actions(reading: &mut Reading<'_>, log: &Log) {
         let is_same = |entry: &Value| {
             text(&entry["reason"]) == action.name && entry["resource"].as_str() == action.lock
         };
-        if is_due && !take_oldest(&mut listed, action.time, is_same) {
+        if is_due && take_oldest(&mut listed, action.time, is_same).is_none() {
             reading.report(format!("{action:?} is not listed"));
         }
     }
 }
 
-/// Removes the entry of one event, so that it cannot stand for a second one.
-fn take_oldest(listed: &mut Vec<Value>, time: Span, is_same: impl Fn(&Value) -> bool) -> bool {
-    let is_then = |entry: &Value| Span::of(entry).meets(time.widened(SAMPLE_MS));
-    let found = listed.iter().rposition(|entry| is_same(entry) && is_then(entry));
-    found.map(|index| listed.remove(index)).is_some()
-}
-
 fn judge_counts(reading: &mut Reading<'_>, log: &Log) -> Option<()> {
     let reader = reading.reader;
-    let gaps = reading.gaps();
     let is_capped = reading.journal["capped"] == true;
     for (outcome, kind) in [(Outcome::Shed, "shed"), (Outcome::Denied, "denial")] {
         // Of a flood, only the domain is kept.
         let is_nameless = |call: &Call| is_capped && !reader.sees_domain_of(call.lock);
-        let is_lost = |call: &Call| gaps.hide(call) || is_nameless(call);
+        let is_lost = |call: &Call| log.may_lack(call) || is_nameless(call);
         let bounds = log.bounds(&[outcome], |call| reader.sees(call.lock), is_lost);
         let told = sum_of(&reading.journal["counts"], kind);
         reading.compare(&format!("the journal's count of {kind}"), told, bounds);
@@ -141,7 +55,7 @@ fn judge_counts(reading: &mut Reading<'_>, log: &Log) -> Option<()> {
     let html = reading.page("journal")?;
     let chips = html.split_once("class=\"counts\"").unwrap_or_default().1;
     for kind in ["outage", "crash", "shed", "denial", "wait", "access", "member", "action"] {
-        let listed = sum_of(&entries(&reading.journal, kind).into(), kind) as f64;
+        let listed = total(&reading.journal, kind) as f64;
         let chip = words(chips, &format!("kind={kind}"), "</a>").unwrap_or_default();
         let shown = number(&chip, "").unwrap_or_default();
         reading.compare(&format!("the count of {kind} on /ui/journal"), shown, listed..=listed);
@@ -151,11 +65,10 @@ fn judge_counts(reading: &mut Reading<'_>, log: &Log) -> Option<()> {
 
 /// The rows that name a job and its binding count the denials of that job, and no others.
 fn judge_blame(reading: &mut Reading<'_>, log: &Log) -> Option<()> {
-    let gaps = reading.gaps();
     let html = reading.page("")?;
     for (job, _) in RULED_JOBS {
         let is_its = |call: &Call| call.client.starts_with(job);
-        let bounds = log.bounds(&[Outcome::Denied], is_its, |call| gaps.hide(call));
+        let bounds = log.bounds(&[Outcome::Denied], is_its, |call| log.may_lack(call));
         let mut listed = entries(&reading.journal, "denial");
         listed.retain(|entry| entry["binding"] == job);
         let told = sum_of(&listed.into(), "denial");
@@ -172,8 +85,7 @@ fn judge_blame(reading: &mut Reading<'_>, log: &Log) -> Option<()> {
 }
 
 fn judge_waits(reading: &mut Reading<'_>, log: &Log) -> Option<()> {
-    let gaps = reading.gaps();
-    for wait in log.waits.iter().filter(|wait| !gaps.hide(&wait.call)) {
+    for wait in log.waits.iter().filter(|wait| !log.may_lack(&wait.call)) {
         let Call { client, lock, time, .. } = &wait.call;
         // A reader who may not see it asks too, and must learn nothing.
         let listed = entries(&reading.api(&format!("journal?client_id={client}"))?, "wait");
@@ -196,9 +108,19 @@ fn judge_waits(reading: &mut Reading<'_>, log: &Log) -> Option<()> {
     Some(())
 }
 
+/// An expiry and the late renewal after it are each listed once.
+fn judge_lapses(reading: &mut Reading<'_>, log: &Log) -> Option<()> {
+    for Call { client, .. } in log.lapses.iter().filter(|call| !log.may_lack(call)) {
+        let journal = reading.api(&format!("journal?client_id={client}"))?;
+        for kind in ["expiry", "stale_holder"] {
+            reading.compare(&format!("the {kind} of {client}"), total(&journal, kind), 1..=1);
+        }
+    }
+    Some(())
+}
+
 fn judge_bad_credentials(reading: &mut Reading<'_>, log: &Log) -> Option<()> {
-    let gaps = reading.gaps();
-    let is_due = |call: &&Call| call.outcome == Outcome::BadCredential && !gaps.hide(call);
+    let is_due = |call: &&Call| call.outcome == Outcome::BadCredential && !log.may_lack(call);
     for Call { client, lock, .. } in log.calls.iter().filter(is_due) {
         let journal = reading.api(&format!("journal?client_id={client}"))?;
         if !entries(&journal, "access").iter().any(|entry| entry["resource"] == *lock) {

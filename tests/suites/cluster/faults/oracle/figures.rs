@@ -8,13 +8,20 @@ use leasehold_harness::{Response, Value};
 
 use super::STRANGER;
 use super::callers::RULED_JOBS;
-use super::log::Outcome::{self, Denied, Granted, Held, NoLeader, Released, Shed, Unknown};
-use super::log::{Call, Log, Span, count, items, now_ms, text};
+use super::log::Outcome::{
+    self, Denied, Granted, Held, Mistaken, NoLeader, Released, Shed, Unknown,
+};
+use super::log::{Call, LOST_MS, Log, Shown, Span, count, items, now_ms, sum_of, text};
 use super::reader::{Reading, number, words};
 
 /// Each with its kind in the API and in the metrics.
-const REFUSALS: [(Outcome, &str); 4] =
-    [(Shed, "shed"), (Denied, "policy"), (NoLeader, "unavailable"), (Held, "contention")];
+const REFUSALS: [(Outcome, &str); 5] = [
+    (Shed, "shed"),
+    (Denied, "policy"),
+    (NoLeader, "unavailable"),
+    (Held, "contention"),
+    (Mistaken, "client"),
+];
 /// The start of a tile's label, and its kind of refusal.
 const TILES: [(&str, &str); 3] =
     [("Shed<", "shed"), ("Denied", "policy"), ("Unavailable", "unavailable")];
@@ -22,8 +29,10 @@ const TILES: [(&str, &str); 3] =
 const SHARE_ERROR: f64 = 0.1;
 /// Percentiles are exact to about 3 %, and pages round to three digits.
 const RELATIVE_ERROR: f64 = 0.05;
+/// Readers share a result, so an answer may be this old.
+const SHARED_MS: u64 = 2_000;
 
-/// Every process was scraped just before its end, so no gap excuses a counter.
+/// Every process was scraped just before its end, so no crash excuses a counter.
 pub(super) fn judge_metrics(scrapes: &[Response], log: &Log) -> Vec<String> {
     let mut findings = Vec::new();
     let mut compare = |name: &str, label: (&str, &str), outcomes: &[Outcome]| {
@@ -45,15 +54,33 @@ pub(super) fn judge_metrics(scrapes: &[Response], log: &Log) -> Vec<String> {
     findings
 }
 
+/// A count that a node has shown never falls, unless a crash came too soon after it.
+pub(super) fn judge_growth(log: &Log) -> Vec<String> {
+    let is_settled = |earlier: &Shown, later: &Shown| {
+        let at_risk = Span { from: earlier.time.from - SHARED_MS, to: earlier.time.to + LOST_MS };
+        let mut crashes = log.crashes.iter().filter(|crash| crash.time.from <= later.time.to);
+        earlier.time.to + SHARED_MS <= later.time.from
+            && !crashes.any(|crash| crash.time.meets(at_risk))
+    };
+    let fall = |later: &Shown| {
+        let mut settled = log.shown.iter().rev().filter(|earlier| is_settled(earlier, later));
+        let earlier =
+            settled.find(|it| it.counts.iter().any(|(name, n)| later.counts[name] < *n))?;
+        let [earlier, later] = [earlier, later]
+            .map(|it| format!("{:?} on node {} at {:?}", it.counts, it.node, it.time));
+        Some(format!("a count has fallen from {earlier} to {later}"))
+    };
+    log.shown.iter().filter_map(fall).collect()
+}
+
 pub(super) fn judge(reading: &mut Reading<'_>, log: &Log) -> Option<()> {
     let reader = reading.reader;
     let Some(query) = reader.figures_query() else {
         // It gets no figures, but its Overview could leak.
         return reading.page("").map(drop);
     };
-    let gaps = reading.gaps();
     let is_seen = |call: &Call| reader.sees_domain_of(call.lock);
-    let bounds = |outcomes: &[Outcome]| log.bounds(outcomes, is_seen, |call| gaps.hide(call));
+    let bounds = |outcomes: &[Outcome]| log.bounds(outcomes, is_seen, |call| log.may_lack(call));
 
     let performance = reading.api(&format!("performance{query}"))?;
     for (outcome, name) in [(Granted, "acquire"), (Released, "release")] {
@@ -67,14 +94,14 @@ pub(super) fn judge(reading: &mut Reading<'_>, log: &Log) -> Option<()> {
         let told = sum_of(&refusals["reasons"], kind);
         reading.compare(&format!("the count of {kind}"), told, bounds(&[outcome]));
     }
-    let requests = bounds(&[Granted, Released, Held, Shed, Denied, NoLeader]);
+    let requests = bounds(&[Granted, Released, Held, Shed, Denied, NoLeader, Mistaken]);
     reading.compare("the count of requests", count(&refusals["requests"]), requests);
 
-    // The binding `freeze` covers all locks, so only a reader without a scope may see its denials.
+    // A freeze covers all locks, so only a reader without a scope may see its denials.
     // The bindings of the ruled jobs cover one domain.
     let is_ruled = |call: &Call| RULED_JOBS.iter().any(|(job, _)| call.client.starts_with(job));
     let is_binding_seen = |call: &Call| query.is_empty() || (is_ruled(call) && is_seen(call));
-    judge_verdicts(reading, log.bounds(&[Denied], is_binding_seen, |call| gaps.hide(call)))?;
+    judge_verdicts(reading, log.bounds(&[Denied], is_binding_seen, |call| log.may_lack(call)))?;
 
     for page in ["", "performance"] {
         let html = reading.page(page)?;
@@ -89,6 +116,11 @@ pub(super) fn judge(reading: &mut Reading<'_>, log: &Log) -> Option<()> {
         if is_shaded != has_outage {
             reading.report(format!("the charts of /ui/{page} and the API disagree on outages"));
         }
+        if let Some(words) = tile(&html, "Downtime")
+            && words.first().is_some_and(|word| word == "None") == has_outage
+        {
+            reading.report(format!("the downtime on /ui/{page} is {words:?}, unlike the API's"));
+        }
     }
     Some(())
 }
@@ -101,11 +133,6 @@ fn judge_verdicts(reading: &mut Reading<'_>, denied: RangeInclusive<u64>) -> Opt
     let of_steps = items(&verdicts["enforced"]).iter().map(|step| count(&step["deny"])).sum();
     reading.compare("the denials in the chart", of_steps, of_bindings..=of_bindings);
     reading.page("policies").map(drop)
-}
-
-/// The sum of the rows of one kind.
-pub(super) fn sum_of(rows: &Value, kind: &str) -> u64 {
-    items(rows).iter().filter(|row| row["kind"] == kind).map(|row| count(&row["count"])).sum()
 }
 
 /// A client measures more than the leader, so its n-th slowest grant bounds the leader's.

@@ -1,6 +1,10 @@
 //! What the callers and the operator know. Times are milliseconds of the wall clock, which the
 //! nodes share with them.
+//!
+//! All tolerance comes from this log. If a gap that a node reports could excuse a count, then the
+//! more the journal lost, the less would be checked.
 
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::time::UNIX_EPOCH;
 
@@ -9,20 +13,30 @@ use leasehold_harness::{Response, Value};
 
 /// A node counts a request around the time at which it answers, and by a clock of its own.
 const COUNTED_WITHIN_MS: u64 = 100;
+/// A node samples its role once a second.
+pub(super) const SAMPLE_MS: u64 = 1_000;
+/// On a busy machine, a sample may come that late.
+pub(super) const LATE_MS: u64 = 2 * SAMPLE_MS;
+/// A crash may take the record of this much time before it, and leaves no longer gap.
+pub(super) const LOST_MS: u64 = 8_000;
 
 #[derive(Default)]
 pub(super) struct Log {
     pub(super) calls: Vec<Call>,
     pub(super) waits: Vec<Wait>,
     pub(super) outages: Vec<Outage>,
-    /// Each with its node.
-    pub(super) crashes: Vec<(u64, Span)>,
+    pub(super) crashes: Vec<Crash>,
+    /// The grants that have expired and were renewed too late. Their times last until that renewal.
+    pub(super) lapses: Vec<Call>,
+    /// The leader between the steps, oldest first.
+    pub(super) leaders: Vec<Leader>,
+    pub(super) shown: Vec<Shown>,
     pub(super) actions: Vec<Action>,
     /// What followers answered while they were cut off from a working quorum.
     pub(super) journals_in_isolation: Vec<Value>,
 }
 
-/// One acquire or release.
+/// One acquire, renewal or release.
 #[derive(Debug, Clone)]
 pub(super) struct Call {
     pub(super) node: u64,
@@ -30,6 +44,9 @@ pub(super) struct Call {
     pub(super) client: String,
     pub(super) time: Span,
     pub(super) outcome: Outcome,
+    pub(super) is_acquire: bool,
+    /// The token that it was granted.
+    pub(super) token: Option<u64>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,6 +57,8 @@ pub(super) enum Outcome {
     Shed,
     Denied,
     NoLeader,
+    /// A renewal or release of a grant that drains, has ended or never was.
+    Mistaken,
     /// The credential is known, but has expired or has another scope.
     BadCredential,
     Stranger,
@@ -59,8 +78,32 @@ pub(super) struct Wait {
 #[derive(Debug)]
 pub(super) struct Outage {
     pub(super) time: Span,
-    /// The nodes whose records prove it.
+    /// The nodes that ran meanwhile, and so can lose their record of it in a later crash.
     pub(super) witnesses: Vec<u64>,
+}
+
+#[derive(Debug)]
+pub(super) struct Crash {
+    pub(super) node: u64,
+    pub(super) time: Span,
+    /// Whether the process has served as the leader, which records the calls to other nodes too.
+    pub(super) has_led: bool,
+}
+
+/// A node that was seen to lead.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Leader {
+    pub(super) node: u64,
+    /// Raft's term, which each election raises.
+    pub(super) term: u64,
+    pub(super) seen_ms: u64,
+}
+
+/// The counts that one node showed for the night so far.
+pub(super) struct Shown {
+    pub(super) node: u64,
+    pub(super) time: Span,
+    pub(super) counts: BTreeMap<&'static str, u64>,
 }
 
 #[derive(Debug)]
@@ -78,10 +121,15 @@ pub(super) struct Span {
     pub(super) to: u64,
 }
 
-/// The times that the journal marks as lost.
-pub(super) struct Gaps(Vec<Value>);
-
 impl Log {
+    /// Whether a crash may have taken the record of this call.
+    pub(super) fn may_lack(&self, call: &Call) -> bool {
+        self.crashes.iter().any(|crash| {
+            let has_recorded = crash.has_led || crash.node == call.node;
+            has_recorded && crash.lost().meets(call.time.widened(COUNTED_WITHIN_MS))
+        })
+    }
+
     /// How many of the chosen calls a true count can have. `is_lost` tells those that it may lack.
     pub(super) fn bounds(
         &self,
@@ -98,6 +146,13 @@ impl Log {
     }
 }
 
+impl Crash {
+    /// The time whose record it may have taken.
+    pub(super) fn lost(&self) -> Span {
+        Span { from: self.time.from - LOST_MS, to: self.time.to }
+    }
+}
+
 impl Outcome {
     pub(super) fn of(answer: &Response) -> Self {
         let body = answer.json();
@@ -108,6 +163,7 @@ impl Outcome {
             ("shed", "queue_full") => Self::Shed,
             ("policy_denied", _) => Self::Denied,
             ("no_leader", _) => Self::NoLeader,
+            ("not_holder" | "grant_ended", _) | ("conflict", "draining") => Self::Mistaken,
             ("unauthenticated", "expired") | ("forbidden", "scope") => Self::BadCredential,
             ("unauthenticated", _) => Self::Stranger,
             ("invalid_request", _) => panic!("{answer}"),
@@ -138,6 +194,10 @@ impl Span {
         Self { from: self.from - ms, to: self.to + ms }
     }
 
+    pub(super) fn has(self, ms: u64) -> bool {
+        (self.from..=self.to).contains(&ms)
+    }
+
     pub(super) fn meets(self, other: Self) -> bool {
         self.from <= other.to && other.from <= self.to
     }
@@ -153,26 +213,6 @@ impl std::fmt::Debug for Span {
     }
 }
 
-impl Gaps {
-    pub(super) fn of(journal: &Value) -> Self {
-        Self(items(&journal["gaps"]).to_vec())
-    }
-
-    /// A call is recorded by the node that got it, or by the leader.
-    pub(super) fn hide(&self, call: &Call) -> bool {
-        let mut gaps = self.during(call.time.widened(COUNTED_WITHIN_MS));
-        gaps.any(|gap| gap["leader"] == true || gap["node"] == call.node)
-    }
-
-    pub(super) fn hide_any_of(&self, nodes: &[u64], time: Span) -> bool {
-        self.during(time).any(|gap| gap["node"].as_u64().is_none_or(|id| nodes.contains(&id)))
-    }
-
-    fn during(&self, time: Span) -> impl Iterator<Item = &Value> {
-        self.0.iter().filter(move |gap| Span::of(gap).meets(time))
-    }
-}
-
 pub(super) fn now_ms() -> u64 {
     UNIX_EPOCH.elapsed().expect("it is after 1970").as_millis() as u64
 }
@@ -180,6 +220,33 @@ pub(super) fn now_ms() -> u64 {
 /// Empty if the field is absent, as the journal's `actions` are when there are none.
 pub(super) fn items(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
+}
+
+/// The entries of one kind in a journal, newest first.
+pub(super) fn entries(journal: &Value, kind: &str) -> Vec<Value> {
+    let all = items(&journal["entries"]).iter().chain(items(&journal["actions"]));
+    all.filter(|entry| entry["kind"] == kind).cloned().collect()
+}
+
+/// The sum of the rows of one kind.
+pub(super) fn sum_of(rows: &Value, kind: &str) -> u64 {
+    items(rows).iter().filter(|row| row["kind"] == kind).map(|row| count(&row["count"])).sum()
+}
+
+/// The number of a journal's events of one kind.
+pub(super) fn total(journal: &Value, kind: &str) -> u64 {
+    sum_of(&journal["entries"], kind) + sum_of(&journal["actions"], kind)
+}
+
+/// Removes the entry of one event, so that it cannot stand for a second one.
+pub(super) fn take_oldest(
+    listed: &mut Vec<Value>,
+    time: Span,
+    is_same: impl Fn(&Value) -> bool,
+) -> Option<Value> {
+    let is_then = |entry: &Value| Span::of(entry).meets(time.widened(SAMPLE_MS));
+    let found = listed.iter().rposition(|entry| is_same(entry) && is_then(entry));
+    found.map(|index| listed.remove(index))
 }
 
 pub(super) fn text(value: &Value) -> &str {

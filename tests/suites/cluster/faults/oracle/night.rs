@@ -1,52 +1,42 @@
-//! The troubles of a night, one after the other. Each ends with a cluster that grants.
+//! The troubles of a night, one after the other. Each ends with a grant, so every node that
+//! crashes is in use.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use leasehold_client::wire::api::Time;
 use leasehold_harness::process::clean_command;
 use leasehold_harness::{
-    Client, Cluster, Nodes, Random, Response, Value, by_tier, enforced, free_ports, json,
-    leasehold_bin, slow_sync, within,
+    Client, Cluster, Nodes, Random, Response, Value, enforced, free_ports, json, leasehold_bin,
+    slow_sync, within,
 };
 use tempfile::TempDir;
 
 use super::callers::{Callers, Jobs, PAUSE, QUEUE_MAX, RULED_JOBS};
-use super::log::{Action, Call, Gaps, Log, Outage, Outcome, Span, items, now_ms, text};
-use super::{LOCKS, PERIOD};
+use super::log::{
+    Action, Call, Crash, LATE_MS, LOST_MS, Leader, Outage, Outcome, SAMPLE_MS, Shown, Span, count,
+    items, now_ms, text, total,
+};
+use super::periods::MINUTE_MS;
+use super::steps::Step;
+use super::{LOCKS, PERIOD, QUIET_LOCK};
 use crate::PATIENCE;
 use crate::faults::{members, trial};
 
 /// Some of it remains when the checker has allowed for the sampling at both ends.
 const OUTAGE_MS: u64 = 3_200;
-/// A leader serves so long before its crash. The checker would notice an outage in that time.
-const UNRECORDED_MS: u64 = 4_500;
+/// After a minute without a request, a node is idle, and its next record says so.
+const IDLE_MS: u64 = MINUTE_MS + LOST_MS;
+/// An isolated follower has time to take its own trouble for an outage.
+const ISOLATED_MS: u64 = 9_000;
 /// A shorter standstill than 5 s is no outage.
 const STANDSTILL_MS: u64 = 6_000;
 /// The longest calm time. With it, the faults of a long night fall into all parts of a minute.
 const CALM_MS_MAX: u64 = 20_000;
 /// Only an unplanned election or a stall spoils a step, and not so often in a row.
 const REPEATS_MAX: usize = 5;
-/// A night replaces at most two of its three members.
-const NODE_ID_MAX: u64 = 5;
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Step {
-    Queues,
-    Freeze,
-    BadCredentials,
-    ForcedReleases,
-    Calm,
-    HandOver,
-    CrashLeader,
-    CrashAll,
-    StopAll,
-    LoseQuorum,
-    ReplaceMember,
-    IsolateFollower,
-    FreezeAll,
-    HoldSyncs,
-    FloodRules,
-}
+/// A night replaces a member at most four times.
+const NODE_ID_MAX: u64 = 7;
 
 pub(super) struct Night {
     pub(super) cluster: Cluster,
@@ -56,44 +46,9 @@ pub(super) struct Night {
     bad_secrets: Vec<String>,
     /// The last `/metrics` of each process that has ended.
     last_metrics: Vec<Response>,
+    /// The node that gets no requests, because it would not answer.
+    frozen: Option<u64>,
     secrets: TempDir,
-}
-
-impl Step {
-    const WORK: [Self; 4] =
-        [Self::Queues, Self::Freeze, Self::BadCredentials, Self::ForcedReleases];
-
-    pub(super) fn draw(size: u64, random: &mut Random) -> Vec<Self> {
-        let mut steps = Self::WORK.to_vec();
-        steps.extend([Self::CrashLeader, Self::FloodRules]);
-        if size == 1 {
-            steps.push(Self::FreezeAll);
-        }
-        steps.extend(by_tier(None, Some(Self::HoldSyncs)));
-        if size > 1 {
-            steps.extend([Self::HandOver, Self::LoseQuorum, Self::ReplaceMember]);
-            steps.extend(by_tier(None, Some(Self::IsolateFollower)));
-        }
-        let slow = random.some_of(&[Self::Calm, Self::Calm, Self::CrashAll, Self::StopAll], 60);
-        steps.extend(by_tier(Vec::new(), slow));
-        random.shuffled(steps)
-    }
-
-    /// The work that has left nothing to compare at some lock.
-    pub(super) fn unproven(log: &Log, gaps: &Gaps) -> Vec<Self> {
-        let is_proven = |step: Self, lock: &str| {
-            let counts = |call: &Call| call.lock == lock && !gaps.hide(call);
-            let has = |outcome| log.calls.iter().any(|it| it.outcome == outcome && counts(it));
-            match step {
-                Self::Queues => has(Outcome::Shed) && log.waits.iter().any(|it| counts(&it.call)),
-                Self::Freeze => has(Outcome::Denied),
-                Self::BadCredentials => has(Outcome::BadCredential) && has(Outcome::Stranger),
-                _ => log.actions.iter().any(|it| it.lock == Some(lock)),
-            }
-        };
-        let is_unproven = |step: &Self| !LOCKS.iter().all(|lock| is_proven(*step, lock));
-        Self::WORK.into_iter().filter(is_unproven).collect()
-    }
 }
 
 impl Night {
@@ -123,12 +78,14 @@ impl Night {
             random,
             bad_secrets: Vec::new(),
             last_metrics: Vec::new(),
+            frozen: None,
             secrets,
         };
         night.bad_secrets = vec![
             night.credential(&json!({"role": "client", "principal": "old", "expires_in_ms": 1})),
             night.credential(&json!({"role": "client", "principal": "far", "scopes": ["far/"]})),
         ];
+        night.note_leader();
         night
     }
 
@@ -148,7 +105,7 @@ impl Night {
 
     pub(super) fn play(&mut self, step: Step) {
         eprintln!("{} {step:?}", Time(now_ms()));
-        self.wait_for_starts();
+        self.note_counts();
         match step {
             Step::Queues => self.at_each_lock(|jobs| jobs.queue()),
             Step::Freeze => self.freeze(),
@@ -157,17 +114,21 @@ impl Night {
                 self.at_each_lock(|jobs| jobs.fail_to_enter(&secrets));
             }
             Step::ForcedReleases => self.at_each_lock(|jobs| jobs.get_stuck()),
+            Step::Mistakes => {
+                self.jobs_at(QUIET_LOCK).make_mistakes();
+            }
             Step::Calm => {
                 let ms = self.random.below(CALM_MS_MAX);
                 self.probe_for(ms);
             }
             Step::HandOver => self.hand_over(),
-            Step::CrashLeader => {
-                self.probe_for(UNRECORDED_MS);
-                self.crash(self.cluster.leader());
-            }
-            Step::CrashAll => self.end_all(Self::crash),
-            Step::StopAll => self.end_all(Self::stop),
+            Step::CrashLeader => self.crash_leader(),
+            Step::CrashTwoAcrossMinute => self.crash_two_across_minute(),
+            Step::CrashAfterIdling => self.crash_after_idling(),
+            Step::CrashAll => self.crash_all(),
+            Step::StopAll => self.stop_all(),
+            Step::FreezeLeader => self.freeze_leader(),
+            Step::RemoveLeader => self.remove_leader(),
             Step::LoseQuorum => self.lose_quorum(),
             Step::ReplaceMember => self.replace_member(),
             Step::IsolateFollower => self.isolate_follower(),
@@ -176,41 +137,74 @@ impl Night {
             Step::FloodRules => self.flood_rules(),
         }
         self.cluster.restart_all();
-        self.probe_until("a lock is granted", |_, call| call.outcome == Outcome::Granted);
+        self.probe_until("a lock is granted", |call| call.outcome == Outcome::Granted);
+        self.note_leader();
     }
 
-    /// Repeats the work whose record the crashes have taken.
-    pub(super) fn make_up_for_gaps(&mut self) {
-        self.probe_until("the gaps have ended", |night, call| !night.gaps().hide(call));
+    /// Repeats the work whose record the crashes may have taken.
+    pub(super) fn make_up_for_crashes(&mut self) {
         for _ in 0..REPEATS_MAX {
-            let unproven = Step::unproven(&self.callers.log(), &self.gaps());
+            let unproven = Step::unproven(&self.callers.log());
             unproven.into_iter().for_each(|step| self.play(step));
         }
+        assert_eq!(Step::unproven(&self.callers.log()), [], "these leave nothing to compare");
     }
 
-    /// Nobody can tell of a process that was killed before its first record.
-    fn wait_for_starts(&self) {
-        for id in self.cluster.up() {
-            // A read fetches and saves what the members have sealed.
-            self.cluster.client(id).get("/v1/journal?kind=start");
+    /// Notes what each node shows. The reads also fetch what the members have sealed, so no process
+    /// is killed before the others have its first record.
+    fn note_counts(&self) {
+        for node in self.cluster.up() {
+            let began_ms = now_ms();
+            if let Some(counts) = self.counts(node) {
+                self.callers.log().shown.push(Shown { node, time: Span::since(began_ms), counts });
+            }
         }
+    }
+
+    fn counts(&self, node: u64) -> Option<BTreeMap<&'static str, u64>> {
+        let mut client = self.cluster.client(node);
+        let mut get = |route: &str| {
+            let answer = client.get(&format!("/v1/{route}?{PERIOD}"));
+            (answer.status != 503).then(|| answer.ok())
+        };
+        let journal = get("journal")?;
+        let kinds = ["shed", "denial", "refusal", "access", "wait", "expiry", "stale_holder"];
+        let mut counts = BTreeMap::from(kinds.map(|kind| (kind, total(&journal, kind))));
+        counts.insert("grants", count(&get("performance")?["acquire"]["total"]["count"]));
+        counts.insert("requests", count(&get("refusals")?["requests"]));
+        let verdicts = get("verdicts")?;
+        let denials = items(&verdicts["bindings"]).iter().map(|it| count(&it["enforced"]["deny"]));
+        counts.insert("verdicts", denials.sum());
+        Some(counts)
+    }
+
+    fn note_leader(&self) {
+        let leader = within(PATIENCE, "the nodes name a leader", || {
+            let view = self.as_admin(|client| client.get("/v1/cluster")).ok();
+            let node = view["leader"].as_u64()?;
+            Some(Leader { node, term: count(&view["term"]), seen_ms: now_ms() })
+        });
+        self.callers.log().leaders.push(leader);
     }
 
     fn probe_for(&mut self, ms: u64) {
         let end_ms = now_ms() + ms;
-        self.probe_until("the time is over", |_, call| call.time.to >= end_ms);
+        self.probe_until("the time is over", |call| call.time.to >= end_ms);
     }
 
     fn freeze(&mut self) {
         let binding = enforced("hours", "**", json!({"maintenance": ["00:00-24:00"]}));
         let began_ms = now_ms();
-        let bound = self.as_admin(|client| client.bind_over("freeze", None, &binding));
+        // A binding that is made anew would not show the verdicts of an earlier one with its name.
+        let name = format!("freeze-{began_ms}");
+        let bound = self.as_admin(|client| client.bind_over(&name, None, &binding));
         // An attempt without an answer may have made it.
         assert!(matches!(bound.status, 200 | 412), "{bound}");
         self.note("set_binding", began_ms);
         self.at_each_lock(|jobs| jobs.probe().map(drop));
         let began_ms = now_ms();
-        self.as_admin(|it| it.call("DELETE", "/v1/bindings/freeze", &[("If-Match", "*")], b""));
+        let path = format!("/v1/bindings/{name}");
+        self.as_admin(|it| it.call("DELETE", &path, &[("If-Match", "*")], b""));
         self.note("delete_binding", began_ms);
     }
 
@@ -222,8 +216,7 @@ impl Night {
             let bound = self.as_admin(|client| client.bind_over(job, None, &binding));
             assert!(matches!(bound.status, 200 | 412), "{bound}");
         }
-        let random = self.random.fork();
-        self.jobs(LOCKS[0], random).break_rules();
+        self.jobs_at(LOCKS[0]).break_rules();
     }
 
     fn freeze_all(&mut self) {
@@ -239,8 +232,7 @@ impl Night {
     /// One sync on each node takes long, so one acquire does.
     fn hold_syncs(&mut self) {
         let file = self.secrets.path().join("sync-ms");
-        let random = self.random.fork();
-        let mut jobs = self.jobs(LOCKS[2], random);
+        let mut jobs = self.jobs_at(LOCKS[2]);
         std::fs::write(&file, STANDSTILL_MS.to_string()).expect("it is writable");
         let began_ms = now_ms();
         std::thread::scope(|scope| {
@@ -265,12 +257,68 @@ impl Night {
         }
     }
 
-    fn end_all(&mut self, end: fn(&mut Self, u64)) {
-        let witnesses = self.random.shuffled(self.cluster.up());
-        witnesses.iter().for_each(|id| end(self, *id));
-        let began_ms = now_ms();
-        std::thread::sleep(Duration::from_millis(OUTAGE_MS));
-        self.callers.log().outages.push(Outage { time: Span::since(began_ms), witnesses });
+    /// The crash comes just late enough that it may take nothing of what the nodes have shown.
+    fn crash_leader(&mut self) {
+        self.flood_rules();
+        self.note_counts();
+        self.probe_for(LOST_MS);
+        self.crash(self.cluster.leader());
+        self.note_counts();
+    }
+
+    /// The leader and then another node crash in one minute, and come back in the next. So a period
+    /// of one minute has only a part of the story.
+    fn crash_two_across_minute(&mut self) {
+        let next_minute_ms = (now_ms() + LOST_MS + LATE_MS).next_multiple_of(MINUTE_MS);
+        self.probe_for((next_minute_ms - LOST_MS).saturating_sub(now_ms()));
+        self.crash(self.cluster.leader());
+        self.probe_for(LOST_MS / 2);
+        self.crash(self.cluster.follower());
+        sleep_until(next_minute_ms + LATE_MS);
+    }
+
+    /// The first requests must put the nodes back in use.
+    fn crash_after_idling(&mut self) {
+        std::thread::sleep(Duration::from_millis(IDLE_MS));
+        self.probe_for(LATE_MS);
+        let id = self.random.pick(&self.cluster.up());
+        self.crash(id);
+        std::thread::sleep(Duration::from_millis(LOST_MS));
+    }
+
+    fn crash_all(&mut self) {
+        self.probe_for(SAMPLE_MS);
+        for id in self.random.shuffled(self.cluster.up()) {
+            self.crash(id);
+        }
+        // At first, the journal cannot know that the nodes were not serving. The checker itself
+        // allows for `LATE_MS`.
+        self.stay_down(now_ms() + LOST_MS - LATE_MS);
+    }
+
+    fn stop_all(&mut self) {
+        for id in self.random.shuffled(self.cluster.up()) {
+            self.stop(id);
+        }
+        self.stay_down(now_ms());
+    }
+
+    /// The journal must list an outage from this time on.
+    fn stay_down(&self, from: u64) {
+        sleep_until(from + OUTAGE_MS);
+        self.callers.log().outages.push(Outage { time: Span::since(from), witnesses: Vec::new() });
+    }
+
+    /// The leader learns of its successor seconds after the others.
+    fn freeze_leader(&mut self) {
+        let id = self.cluster.leader();
+        self.cluster.node(id).freeze();
+        self.frozen = Some(id);
+        self.probe_until("another node leads", |call| call.outcome == Outcome::Granted);
+        self.probe_for(LATE_MS + SAMPLE_MS);
+        self.cluster.node(id).thaw();
+        self.frozen = None;
+        self.probe_until("it is back", |call| call.node == id && call.outcome == Outcome::Granted);
     }
 
     fn lose_quorum(&mut self) {
@@ -278,7 +326,7 @@ impl Night {
         for id in self.cluster.others(survivor) {
             if self.random.chance(50) { self.crash(id) } else { self.stop(id) }
         }
-        self.probe_until("the survivor has no leader", |_, call| call.outcome == Outcome::NoLeader);
+        self.probe_until("the survivor has no leader", |call| call.outcome == Outcome::NoLeader);
         let began_ms = now_ms();
         self.probe_for(OUTAGE_MS);
         let outage = Outage { time: Span::since(began_ms), witnesses: vec![survivor] };
@@ -293,8 +341,29 @@ impl Night {
         members::change(&self.cluster, "remove", gone, |role| role.is_none());
         self.note("remove_node", began_ms);
         self.cluster.forget(gone);
+        self.add_member(ids[ids.len() - 1] + 1);
+    }
 
-        let id = ids[ids.len() - 1] + 1;
+    /// The leader is removed right after events that only it has recorded.
+    fn remove_leader(&mut self) {
+        let ids = self.cluster.ids();
+        let has_lapsed = (0..REPEATS_MAX).any(|_| self.jobs_at(LOCKS[1]).oversleep().is_some());
+        assert!(has_lapsed, "a late renewal is refused");
+        let gone = self.cluster.leader();
+        self.last_metrics.push(self.scrape(gone));
+        let began_ms = now_ms();
+        let asked = self.random.pick(&ids);
+        // The answer may be lost, but the node's end tells that it was removed.
+        let answer =
+            self.cluster.client(asked).try_post("/v1/cluster/remove", &json!({"id": gone}));
+        eprintln!("{}   node {gone} is removed: {:?}", Time(began_ms), answer.map(|it| it.status));
+        self.cluster.ended(gone, PATIENCE);
+        self.note("remove_node", began_ms);
+        self.cluster.forget(gone);
+        self.add_member(ids[ids.len() - 1] + 1);
+    }
+
+    fn add_member(&mut self, id: u64) {
         let view = self.as_admin(|client| client.get("/v1/cluster")).ok();
         let member = text(&items(&view["nodes"])[0]["peer_addr"]);
         let builder = self.nodes.builder(id, id).flag("--peer-listen", free_ports(1)[0]);
@@ -318,19 +387,22 @@ impl Night {
 
         let gets = |call: &Call, outcome| call.node == id && call.outcome == outcome;
         install("wrong-key");
-        self.probe_until("it is cut off", |_, call| gets(call, Outcome::NoLeader));
-        self.probe_for(2 * UNRECORDED_MS);
+        self.probe_until("it is cut off", |call| gets(call, Outcome::NoLeader));
+        self.probe_for(ISOLATED_MS);
         let journal = self.cluster.client(id).get(&format!("/v1/journal?{PERIOD}")).ok();
         self.callers.log().journals_in_isolation.push(journal);
         install("key");
-        self.probe_until("it is back", |_, call| gets(call, Outcome::Granted));
+        self.probe_until("it is back", |call| gets(call, Outcome::Granted));
     }
 
     fn crash(&mut self, id: u64) {
-        self.last_metrics.push(self.scrape(id));
+        let metrics = self.scrape(id);
+        let has_led = metrics.total("leasehold_operations_total", &[("outcome", "ok")]) > 0;
+        self.last_metrics.push(metrics);
         let began_ms = now_ms();
         self.cluster.kill9(id);
-        self.callers.log().crashes.push((id, Span::since(began_ms)));
+        let time = Span::since(began_ms);
+        self.callers.log().crashes.push(Crash { node: id, time, has_led });
         eprintln!("{}   node {id} is killed", Time(began_ms));
     }
 
@@ -351,18 +423,25 @@ impl Night {
         });
     }
 
-    fn probe_until(&mut self, what: &str, is_done: impl Fn(&Self, &Call) -> bool) {
+    fn probe_until(&mut self, what: &str, is_done: impl Fn(&Call) -> bool) {
         // The number of probes must not change what the seed draws later.
         let mut random = self.random.fork();
         within(PATIENCE, what, || {
             std::thread::sleep(PAUSE);
             let call = self.jobs(random.pick(&LOCKS), random.fork()).probe()?;
-            is_done(self, &call).then_some(())
+            is_done(&call).then_some(())
         });
     }
 
     fn jobs(&self, lock: &'static str, random: Random) -> Jobs<'_> {
-        Jobs { callers: &self.callers, cluster: &self.cluster, lock, random }
+        let mut nodes = self.cluster.up();
+        nodes.retain(|id| Some(*id) != self.frozen);
+        Jobs { nodes, callers: &self.callers, cluster: &self.cluster, lock, random }
+    }
+
+    fn jobs_at(&mut self, lock: &'static str) -> Jobs<'_> {
+        let random = self.random.fork();
+        self.jobs(lock, random)
     }
 
     /// Repeats a request while an election hinders it.
@@ -377,11 +456,11 @@ impl Night {
         self.callers.log().actions.push(Action { name, lock: None, time: Span::since(began_ms) });
     }
 
-    fn gaps(&self) -> Gaps {
-        Gaps::of(&self.as_admin(|client| client.get(&format!("/v1/journal?{PERIOD}"))).ok())
-    }
-
     fn scrape(&self, id: u64) -> Response {
         self.cluster.client(id).get("/metrics")
     }
+}
+
+fn sleep_until(ms: u64) {
+    std::thread::sleep(Duration::from_millis(ms.saturating_sub(now_ms())));
 }

@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 
 use leasehold_harness::{Response, Server, Value, json, within};
 
-use super::log::{Gaps, items};
+use super::log::items;
 use super::night::Night;
 use super::{LOCKS, PERIOD, STRANGER, last_word};
 use crate::PATIENCE;
@@ -31,19 +31,31 @@ pub(super) struct Reading<'a> {
 impl Reader {
     /// An admin, and a credential for each shape of scope.
     pub(super) fn all(night: &Night) -> Vec<Self> {
-        let reader = |name, role, scopes: &[&'static str], read_scopes: &[&'static str]| {
-            let wanted = json!({"role": role, "scopes": scopes, "read_scopes": read_scopes});
-            let secret = night.credential(&wanted);
-            Self { name, role, scopes: [scopes, read_scopes].concat(), secret }
-        };
+        let reader = |name, role, scopes, more| Self::new(night, name, role, scopes, more);
         vec![
-            reader("the admin", "admin", &[], &[]),
+            Self::admin(night),
             reader("the viewer of all", "viewer", &[], &[]),
             reader("the operator of a domain", "operator", &["payments/"], &[]),
             reader("the viewer of a prefix", "viewer", &["payments/eu/"], &[]),
             reader("the operator of a lock", "operator", &[LOCKS[1]], &[]),
             reader("the client with a read scope", "client", &["payments/eu/"], &["reports/"]),
         ]
+    }
+
+    pub(super) fn admin(night: &Night) -> Self {
+        Self::new(night, "the admin", "admin", &[], &[])
+    }
+
+    fn new(
+        night: &Night,
+        name: &'static str,
+        role: &'static str,
+        scopes: &[&'static str],
+        read_scopes: &[&'static str],
+    ) -> Self {
+        let wanted = json!({"role": role, "scopes": scopes, "read_scopes": read_scopes});
+        let secret = night.credential(&wanted);
+        Self { name, role, scopes: [scopes, read_scopes].concat(), secret }
     }
 
     pub(super) fn sees(&self, lock: &str) -> bool {
@@ -88,10 +100,6 @@ impl<'a> Reading<'a> {
         })
     }
 
-    pub(super) fn gaps(&self) -> Gaps {
-        Gaps::of(&self.journal)
-    }
-
     pub(super) fn api(&mut self, route: &str) -> Option<Value> {
         let bearer = format!("Bearer {}", self.reader.secret);
         let body = self.get(&format!("/v1/{route}"), ("Authorization", &bearer))?.json();
@@ -122,8 +130,10 @@ impl<'a> Reading<'a> {
 
     fn get(&mut self, path: &str, proof: (&str, &str)) -> Option<Response> {
         let joint = if path.contains('?') { '&' } else { '?' };
+        let has_period = path.contains("from=") || path.contains(PERIOD);
+        let target = if has_period { path.to_owned() } else { format!("{path}{joint}{PERIOD}") };
         let mut client = self.node.client().bearing(None);
-        let answer = client.call("GET", &format!("{path}{joint}{PERIOD}"), &[proof], b"");
+        let answer = client.call("GET", &target, &[proof], b"");
         self.compare(&format!("the status of {path}"), answer.status, 200..=200);
         let body = String::from_utf8_lossy(&answer.body);
         let foreign = LOCKS.into_iter().filter(|lock| !self.reader.sees(lock));
@@ -146,6 +156,12 @@ pub(super) fn words(html: &str, start: &str, end: &str) -> Option<Vec<String>> {
     let part = html.split_once(start)?.1.split_once(end)?.0;
     let texts = part.split('<').map(|it| it.split_once('>').map_or(it, |(_tag, text)| text));
     Some(texts.flat_map(str::split_whitespace).map(str::to_owned).collect())
+}
+
+/// The number before the word `next`, as in "6 requests".
+pub(super) fn number_before(words: &[String], next: &str) -> Option<u64> {
+    let pair = words.windows(2).find(|pair| pair[1].starts_with(next))?;
+    pair[0].replace(',', "").parse().ok()
 }
 
 /// The first of the words that is a number with this suffix.
