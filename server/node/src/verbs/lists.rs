@@ -17,9 +17,6 @@ use std::collections::BTreeSet;
 
 /// Index entries that a search reads while it holds the table.
 pub(super) const SEARCH_STEP: usize = 500;
-/// The locks that a census reads for each lease or client that a scan reads. Both then take about
-/// the same time.
-const CENSUS_STEP: usize = 4;
 
 /// Which locks are listed.
 #[derive(Debug, Clone, Default)]
@@ -221,7 +218,8 @@ fn read_owner(cursor: &str) -> Option<Owner> {
     (write_owner(&owner) == cursor).then_some(owner)
 }
 
-/// A census for a list that is limited to a scope. One client's list has an index of its own.
+/// A census for a list that is limited to a scope. The list reads one of its locks for each entry
+/// that it scans. One client's list has an index of its own.
 fn census_for(scope: &Scope, client: Option<&ClientId>) -> Option<Census> {
     let filter = LockFilter { scope: scope.clone(), ..LockFilter::default() };
     (client.is_none() && !scope.is_whole()).then(|| Census::new(filter))
@@ -354,7 +352,7 @@ impl Node {
         let LeasesFilter { scope, principals, client, limit, after } = &filter;
         let mut census = census_for(scope, client.as_ref());
         let list = |table: &LockTable, after, limit| {
-            let complete = census.as_mut().and_then(|it| it.advance(table, CENSUS_STEP));
+            let complete = census.as_mut().and_then(|it| it.advance(table, 1));
             match complete {
                 Some(census) => census.next_lease(table, principals, after),
                 None => table.leases(client.as_ref(), after, limit),
@@ -398,7 +396,7 @@ impl Node {
             (scope.is_whole() && search.is_none(), search.unwrap_or_default().to_lowercase());
         let mut census = census_for(&scope, client.as_ref());
         let list = |table: &LockTable, after: Option<Owner>, limit| {
-            let complete = census.as_mut().and_then(|it| it.advance(table, CENSUS_STEP));
+            let complete = census.as_mut().and_then(|it| it.advance(table, 1));
             match complete {
                 Some(census) => census.next_client(table, after),
                 None => table.clients(client.as_ref(), after.as_ref(), limit),
