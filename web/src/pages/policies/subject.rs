@@ -120,8 +120,13 @@ impl Subject {
 
     /// A refusal in the words of the form, and not in those of the API or the command line.
     pub(super) fn reworded(&self, failure: &Failure) -> Failure {
-        let mut failure = failure.clone();
-        let Failure { detail, field, .. } = &mut failure;
+        // The fields of the test form are those of the API without their group.
+        let path = failure.field.as_deref().unwrap_or_default();
+        let mut failure = match path.split_once('.') {
+            Some(("request" | "load" | "facts", name)) => failure.clone().of_field(path, name),
+            _ => failure.clone(),
+        };
+        let detail = &mut failure.detail;
         for (api::SettingHelp { key, .. }, _) in &self.fields {
             *detail = detail.replace(&format!("`{key}`: "), &format!("“{}”: ", fields::label(key)));
         }
@@ -129,13 +134,6 @@ impl Subject {
             "bind the policy with --on-renew (`on_renew`)",
             "choose “Acquires and renewals” under “Applies to”",
         );
-        // The fields of the test form are those of the API without their group.
-        if let Some(path) = field
-            && let Some(("request" | "load" | "facts", name)) = path.split_once('.')
-        {
-            *detail = detail.replace(&format!("`{path}`"), &format!("`{name}`"));
-            *path = name.to_owned();
-        }
         failure
     }
 
