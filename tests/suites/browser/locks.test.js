@@ -130,7 +130,8 @@ test("the history answers for an instant, to the millisecond", async (t) => {
     [{ token, at: granted_at }, /Token \d+ was valid/],
     [{ token, at: ended_at }, /was not valid.*already ended/s],
     [{ token, at: granted_at, resource: "other" }, /belongs to another lock/],
-    [{ token: "999999" }, /never issued token 999999/],
+    [{ token: "999999" }, /skipped token 999999/],
+    [{ token: "9000000000000000" }, /never issued token 9000000000000000/],
     [{ token, at: "2999-01-01 03:12" }, /is in the future/],
     [{ token, at: "teatime" }, /teatime is not a valid time/],
   ];
@@ -336,24 +337,26 @@ test("the history filters by prefix, shows whole names, and strikes out no row u
 test("on a phone, the timeline shows a token whole or not at all", async (t) => {
   const resource = "phone/timeline";
   const page = await open(t, node.ui("lock", { resource }), { width: 390 });
-  // Bars of many widths, so that some are just too narrow for their tokens.
-  for (const heldMs of [0, 20, 40, 60, 80, 120, 160, 240, 400]) {
+  const labels = [];
+  // The first bar fills the lane. Each later grant shrinks it, until it is too narrow for its token.
+  for (const heldMs of [800, 0, 0, 0, 0, 0, 0]) {
     const grant = await node.acquire(resource, "worker");
     await sleep(heldMs);
     await node.release(grant);
+    await page.reload();
+    await page.evaluate(() => document.fonts.ready);
+    const shown = await page.$$eval(".timeline text", (all) =>
+      all
+        .map((text) => /** @type {SVGTextElement} */ (text))
+        .filter((text) => getComputedStyle(text).display !== "none")
+        .map((text) => {
+          const { x, width } = text.getBBox();
+          const room = text.ownerSVGElement?.width.baseVal.value ?? 0;
+          return { label: text.textContent, isClipped: x + width > room };
+        }),
+    );
+    labels.push(...shown);
   }
-  await page.reload();
-  await page.evaluate(() => document.fonts.ready);
-  const labels = await page.$$eval(".timeline text", (all) =>
-    all
-      .map((text) => /** @type {SVGTextElement} */ (text))
-      .filter((text) => getComputedStyle(text).display !== "none")
-      .map((text) => {
-        const { x, width } = text.getBBox();
-        const room = text.ownerSVGElement?.width.baseVal.value ?? 0;
-        return { label: text.textContent, isClipped: x + width > room };
-      }),
-  );
   assert(labels.length > 0, "no bar has a label");
   assert.deepEqual(
     labels.filter(({ isClipped }) => isClipped),

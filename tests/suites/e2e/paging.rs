@@ -97,8 +97,10 @@ fn crowd(server: &Server) -> Vec<Client> {
     }
     client.acquire(&ask("zone/last", "zealot", HOUR_MS)).token();
     let waits = [("pool/a ", 1), ("a ", 1), (" b", 1), ("a ", 2)];
-    let wait = |name| with(ask(name, "twice", HOUR_MS), json!({"wait_ms": 600_000}));
-    waits.into_iter().map(|(name, length)| server.enqueue(&wait(name), length)).collect()
+    waits
+        .into_iter()
+        .map(|(name, length)| server.enqueue(&ask(name, "twice", HOUR_MS), length))
+        .collect()
 }
 
 #[test]
