@@ -28,13 +28,15 @@ async def install(directory: Path, packages: list[str], no_deps: bool) -> None:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--no-deps", action="store_true", help="leave out their dependencies")
-    parser.add_argument("name", help="the name of the directory, below target/tools")
+    tools = Path(__file__).resolve().parents[3] / "target/tools"
+    parser.add_argument("--below", type=Path, default=tools, help="the default is target/tools")
+    parser.add_argument("name", help="the name of the directory")
     parser.add_argument("packages", nargs="+", metavar="PACKAGE[=VERSION]")
     options = parser.parse_intermixed_args()
     if not options.name.replace("-", "").isalnum():
         parser.error(f"{options.name!r} may contain only letters, digits and hyphens")
 
-    directory = Path(__file__).resolve().parents[3] / "target/tools" / options.name
+    directory = options.below / options.name
     mark = directory / "installed"
     wanted = f"{directory} {options.packages}\n"
     if mark.exists() and mark.read_text() == wanted:

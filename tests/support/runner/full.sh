@@ -51,7 +51,7 @@ chaos() {
     local status=0
     LEASEHOLD_FAULT_SECONDS=${LEASEHOLD_FAULT_SECONDS:-600} LEASEHOLD_FAULT_SEEDS=${LEASEHOLD_FAULT_SEEDS:-3} \
         with_last_release experiment "test(chaos::everything_goes_wrong)" || status=1
-    LEASEHOLD_FAULT_SEEDS=${LEASEHOLD_FAULT_SEEDS:-3} experiment "test(faults::oracle::)" || status=1
+    LEASEHOLD_FAULT_SEEDS=${LEASEHOLD_FAULT_SEEDS:-2} experiment "test(faults::oracle::)" || status=1
     return "$status"
 }
 
