@@ -112,7 +112,7 @@ pub(super) async fn apply(given: &Apply, service: &Service) -> Result<(), Failur
                     steps.len()
                 ));
             }
-            say(outcome?)?;
+            say(outcome? + "\n")?;
         }
     }
     service.output.show(&json!({"changes": steps, "kept": kept, "applied": !dry_run}), |_| {
