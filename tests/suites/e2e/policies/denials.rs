@@ -23,7 +23,7 @@ fn a_denial_keeps_what_its_policy_saw() {
     assert!(shell(&server, "leasehold policy case pay 2>&1 || true").contains("no recent denial"));
     let mut client = server.client();
     client
-        .acquire(&with(plain("pay/3"), json!({"metadata": {"amount": "900", "shop": "a"}})))
+        .acquire(&with(plain("pay/3"), json!({"metadata": {"amount": "9000", "shop": "a"}})))
         .token();
     let denial = &denials(&mut client, "pay")[0];
     assert_eq!(denial["request"]["metadata"], json!({"amount": "[redacted]", "shop": "a"}));
