@@ -32,6 +32,14 @@ impl Failure {
         Self::new(404, Code::NotFound, detail)
     }
 
+    /// Blames the form's field `ours` if the API has blamed its own field `theirs`.
+    pub(crate) fn of_field(self, theirs: &str, ours: &str) -> Self {
+        if self.field.as_deref() != Some(theirs) {
+            return self;
+        }
+        Self::invalid(ours, self.detail.replacen(&format!("`{theirs}`"), &format!("`{ours}`"), 1))
+    }
+
     /// The detail with a capital and a full stop. A field's name keeps its spelling.
     pub(crate) fn sentence(&self) -> String {
         let word = self.detail.split(' ').next().unwrap_or_default();

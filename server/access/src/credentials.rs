@@ -46,6 +46,9 @@ pub(crate) struct Stored {
     /// Of the secret, in hexadecimal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) sha256: Option<String>,
+    /// The hash of the idempotency key of the request that created it, in hexadecimal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) request: Option<String>,
     /// Where releases up to 0.7.0 have stored `subject`, unless the issuer was the first.
     #[serde(default, skip_serializing)]
     subject_of_issuer: Option<String>,
@@ -64,7 +67,7 @@ pub(crate) enum Proof {
 
 impl Stored {
     pub(crate) fn new(credential: Credential, sha256: Option<String>) -> Self {
-        Self { credential, sha256, subject_of_issuer: None }
+        Self { credential, sha256, request: None, subject_of_issuer: None }
     }
 
     pub(crate) fn read(bytes: &[u8]) -> Option<Self> {
@@ -123,6 +126,8 @@ pub(crate) struct Credentials {
     pub(crate) version: u64,
     pub(crate) by_id: BTreeMap<String, (Credential, Caller)>,
     pub(crate) by_proof: HashMap<Proof, Caller>,
+    /// The ids of the credentials, by [`Stored::request`].
+    pub(crate) by_request: HashMap<String, String>,
     /// The certificates' names, in lower case.
     by_dns_name: HashMap<String, Caller>,
     /// The JWTs that were verified, by their hash.
@@ -181,6 +186,7 @@ impl Credentials {
             _ => {}
         }
         self.by_proof.insert(proof, caller.clone());
+        self.by_request.extend(stored.request.map(|request| (request, id.clone())));
         self.by_id.insert(id, (stored.credential, caller));
     }
 

@@ -6,6 +6,7 @@ mod commands;
 mod credentials;
 mod expiry;
 mod exposure;
+mod forms;
 mod issuer;
 mod issuers;
 mod journal;

@@ -37,7 +37,9 @@ for (const js of [true, false]) {
     await page.getByLabel("Role").selectOption("viewer");
     await type(page.getByLabel("Scope"), "pay/");
     await type(page.getByLabel("Reason"), "a new colleague");
-    await enter(page.getByRole("button", { name: "Create" }));
+    const create = page.getByRole("button", { name: "Create" });
+    // Only the answer to the first click has the secret.
+    await (js ? create.dblclick() : enter(create));
     const secret = await page.getByLabel("Secret").inputValue();
     await enter(page.getByRole("link", { name: "Done" }));
     await shows(page, principal);

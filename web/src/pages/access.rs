@@ -4,12 +4,15 @@ use super::entries::Told;
 use super::period::Period;
 use super::prelude::*;
 use crate::message::{Response, SignInStep};
+use leasehold_util::secret;
 use serde::de::IgnoredAny;
 
 /// The Journal has the rest.
 const FAILED_SHOWN: usize = 20;
 /// As many as the service keeps.
 const CREDENTIALS_MAX: usize = 4_096;
+/// The longest life that the service gives a credential.
+const DAYS_MAX: u64 = 36_525;
 
 #[derive(Template)]
 #[template(path = "access/page.html")]
@@ -40,22 +43,26 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
 struct Create<'a> {
     cx: &'a Context<'a>,
     made: Option<api::CredentialCreated>,
+    /// Tells a form that is sent again from a new form with the same values.
+    once: String,
 }
 
 /// The answer is a page and no redirect, so that the secret is in no URL.
 pub(super) async fn create(cx: &Context<'_>) -> Reply {
     let create = async {
-        let list = |key| {
-            cx.value(key).split(',').map(str::trim).filter(|it| !it.is_empty()).collect::<Vec<_>>()
-        };
+        let days = cx.number("days")?;
+        if let Some(days) = days.filter(|days| !(1..=DAYS_MAX).contains(days)) {
+            let detail = format!("`days` must be from 1 to {DAYS_MAX}, and is {days}.");
+            return Err(Failure::invalid("days", detail));
+        }
         let text = |key| Some(cx.value(key).trim()).filter(|it| !it.is_empty());
         let mut body = json!({
             "role": cx.required("role")?,
-            "scopes": list("scopes"),
-            "read_scopes": list("read_scopes"),
+            "scopes": scopes(cx, "scopes")?,
+            "read_scopes": scopes(cx, "read_scopes")?,
             "principal": text("principal"),
             "issuer": text("issuer"),
-            "expires_in_ms": cx.number("days")?.map(|days| days.saturating_mul(format::DAY_MS)),
+            "expires_in_ms": days.map(|days| days * format::DAY_MS),
             "reason": cx.required("reason")?,
         });
         match (cx.value("kind"), text("subject")) {
@@ -72,9 +79,27 @@ pub(super) async fn create(cx: &Context<'_>) -> Reply {
             }
             (field, _) => body[field] = cx.required("subject")?.trim().into(),
         }
-        cx.post("/v1/credentials").json(body).send().await
+        let mut call = cx.post("/v1/credentials").json(&body);
+        if cx.has_any(&["once"]) {
+            // With the values in the key, somebody who goes back and edits the form gets a new credential.
+            let key = secret::sha256(format!("{}{body}", cx.value("once")).as_bytes());
+            call = call.header("idempotency-key", secret::to_hex(&key));
+        }
+        call.send().await.map_err(|failure: Failure| failure.of_field(cx.value("kind"), "subject"))
     };
-    cx.page(Create { cx, made: cx.attempt(create).await })
+    let once = cx.value_or("once", secret::to_hex(&secret::random::<16>()));
+    cx.page(Create { cx, made: cx.attempt(create).await, once })
+}
+
+/// An empty list means all locks, so only an empty field may give one.
+fn scopes<'a>(cx: &'a Context<'_>, key: &str) -> Block<Vec<&'a str>> {
+    let typed = cx.value(key);
+    let scopes: Vec<_> = typed.split(',').map(str::trim).filter(|it| !it.is_empty()).collect();
+    if scopes.is_empty() && !typed.is_empty() {
+        let detail = format!("`{key}` is `{typed:.64}`, which names no prefix and no lock.");
+        return Err(Failure::invalid(key, detail));
+    }
+    Ok(scopes)
 }
 
 #[derive(Template)]

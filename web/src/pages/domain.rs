@@ -1,5 +1,6 @@
 //! One domain: its locks, its figures, what happened in it, and its policies.
 
+use super::domains;
 use super::entries::{self, Told};
 use super::figures::Figures;
 use super::holders::{self, Holders};
@@ -17,6 +18,7 @@ struct Domain<'a> {
     period: Period,
     holders: Block<Holders<'a>>,
     protection: Block<Protection>,
+    settings: Block<Option<api::Domain<'a>>>,
     figures: Block<Figures>,
     journal: Block<Journal>,
     bindings: Block<Vec<api::Binding>>,
@@ -26,13 +28,15 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
     let name = cx.required("domain")?;
     let period = Period::read(cx, HOUR_MS)?;
     let events = period.get(cx, "/v1/journal").query("domain", name).query("limit", entries::READ);
-    let (holders, protection, figures, journal, bindings) = join!(
+    let (holders, protection, settings, figures, journal, bindings) = join!(
         holders::read(cx, name),
         holds::protection(cx, name),
+        domains::settings(cx, name),
         Figures::read(cx, period),
         events.send::<Journal>(),
         policies::reaching(cx, name),
     );
     let journal = journal.map(Journal::merged);
-    cx.page(Domain { cx, name, period, holders, protection, figures: figures?, journal, bindings })
+    let figures = figures?;
+    cx.page(Domain { cx, name, period, holders, protection, settings, figures, journal, bindings })
 }

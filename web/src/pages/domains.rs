@@ -28,7 +28,7 @@ struct Row {
     acquires: u64,
     wait_p99_us: Option<u64>,
     hold_p50_us: Option<u64>,
-    /// Shed or denied.
+    /// Shed or denied, without the pauses.
     refused: u64,
     /// The gate holds it back now.
     is_throttled: bool,
@@ -70,7 +70,8 @@ async fn active(cx: &Context<'_>, period: Period) -> Block<Active> {
     for counted in refusals?.domains {
         let Some(name) = counted.domain else { continue };
         let row = rows.entry(name).or_default();
-        if matches!(counted.kind, api::RefusalKind::Shed | api::RefusalKind::Policy) {
+        let is_refusal = matches!(counted.kind, api::RefusalKind::Shed | api::RefusalKind::Policy);
+        if is_refusal && counted.reason != api::Problem::NOT_YET {
             row.refused += counted.count;
         }
     }
@@ -85,6 +86,9 @@ async fn active(cx: &Context<'_>, period: Period) -> Block<Active> {
     });
     Ok(Active { rows, window: figures.window })
 }
+
+/// The fields of the form. Beside each, a hidden field `was_NAME` has the value that the form began with.
+const FIELDS: [&str; 5] = ["hold_target_ms", "share", "latency", "waits", "queue_max"];
 
 #[derive(Template)]
 #[template(path = "domains/change.html")]
@@ -110,25 +114,39 @@ impl Change<'_> {
         self.now.as_ref().map_or(self.cx.is_post(), |now| now.is_some() || !self.resets)
     }
 
-    /// The present value of a field of the form.
-    fn present(&self, field: &str) -> String {
-        let Some(now) = self.settings() else { return String::new() };
-        let number = |number: Option<u64>| number.map(|it| it.to_string()).unwrap_or_default();
-        match field {
-            "seen" => now.version.to_string(),
-            "queue_max" => number(now.queue_max),
-            "share" => number(now.share),
-            "hold_target_ms" => number(now.hold_target_ms),
-            "latency" if now.strict_latency => "strict".to_owned(),
-            "waits" if now.long_waits => "long".to_owned(),
-            _ => String::new(),
+    /// What saving replaces. Once a change by somebody else is shown, it is that change.
+    fn base(&self, field: &str) -> String {
+        match &self.now {
+            Ok(now) => value_in(now.as_ref(), field),
+            Err(_) => was(self.cx, field).to_owned(),
         }
     }
 
-    /// The version that saving replaces. Once a change by somebody else is shown, it is that one.
-    fn seen(&self) -> String {
-        if self.now.is_ok() { self.present("seen") } else { self.cx.value("seen").to_owned() }
+    /// A field that was not edited follows the settings. Otherwise the next Save would undo a change
+    /// by somebody else.
+    fn shown(&self, field: &str) -> String {
+        let is_edited = !self.cx.is_post() || self.cx.value(field) != was(self.cx, field);
+        if is_edited { self.cx.value_or(field, self.base(field)) } else { self.base(field) }
     }
+}
+
+/// A setting as its field of the form has it.
+fn value_in(settings: Option<&api::Domain<'_>>, field: &str) -> String {
+    let Some(now) = settings else { return String::new() };
+    let number = |number: Option<u64>| number.map(|it| it.to_string()).unwrap_or_default();
+    match field {
+        "version" => now.version.to_string(),
+        "queue_max" => number(now.queue_max),
+        "share" => number(now.share),
+        "hold_target_ms" => number(now.hold_target_ms),
+        "latency" if now.strict_latency => "strict".to_owned(),
+        "waits" if now.long_waits => "long".to_owned(),
+        _ => String::new(),
+    }
+}
+
+fn was<'a>(cx: &'a Context<'_>, field: &str) -> &'a str {
+    cx.value(&format!("was_{field}"))
 }
 
 pub(super) async fn set(cx: &Context<'_>) -> Reply {
@@ -144,13 +162,13 @@ pub(super) async fn set(cx: &Context<'_>) -> Reply {
         let (strict_latency, long_waits) = (is("latency", "strict")?, is("waits", "long")?);
         let (queue_max, share) = (cx.number("queue_max")?, cx.number("share")?);
         // An omitted hold target would stay, so an emptied field must send 0.
-        let emptied = (!cx.value("had_hold_target").is_empty()).then_some(0);
+        let emptied = (!was(cx, "hold_target_ms").is_empty()).then_some(0);
         let hold_target_ms = cx.number("hold_target_ms")?.or(emptied);
         let mut body = json!({"queue_max": queue_max, "share": share, "strict_latency": strict_latency, "long_waits": long_waits.then_some(true)});
         if let Some(ms) = hold_target_ms {
             body["hold_target_ms"] = ms.into();
         }
-        change(cx, cx.put("/v1/domains").json(body)).await
+        change(cx, cx.put("/v1/domains").json(body), false).await
     };
     match cx.attempt(save).await {
         Some(_) => cx.done(link("domains"), Notice::DomainSet),
@@ -159,30 +177,63 @@ pub(super) async fn set(cx: &Context<'_>) -> Reply {
 }
 
 pub(super) async fn reset(cx: &Context<'_>) -> Reply {
-    match cx.attempt(change(cx, cx.delete("/v1/domains"))).await {
+    match cx.attempt(change(cx, cx.delete("/v1/domains"), true)).await {
         Some(_) => cx.done(link("domains"), Notice::DomainReset),
         None => form(cx, true).await,
     }
 }
 
 /// A change is conditional on the version that its form showed.
-async fn change(cx: &Context<'_>, call: Call<'_>) -> Block<IgnoredAny> {
-    let call = match cx.number("seen")? {
+async fn change(cx: &Context<'_>, call: Call<'_>, resets: bool) -> Block<()> {
+    let domain = cx.required("domain")?;
+    let call = match cx.number("was_version")? {
         Some(seen) => call.header("if-match", format!("\"{seen}\"")),
         None => call.header("if-none-match", "*"),
     };
-    call.query("domain", cx.required("domain")?)
-        .query("reason", cx.required("reason")?)
-        .send()
-        .await
+    let call = call.query("domain", domain).query("reason", cx.required("reason")?);
+    let refusal = match call.send::<IgnoredAny>().await {
+        Err(refusal @ Failure { status: 404 | 412, .. }) => refusal,
+        other => return other.map(drop),
+    };
+    let now = settings(cx, domain).await?;
+    let present = |field: &str| value_in(now.as_ref(), field);
+    let is_as_typed = FIELDS.iter().all(|it| present(it) == cx.value(it).replace(',', ""));
+    // A form that is sent twice finds its own change.
+    if now.is_none() == resets && is_as_typed {
+        return Ok(());
+    }
+    let changed = FIELDS.iter().filter(|it| !resets && present(it) != was(cx, it));
+    let changed = Vec::from_iter(changed.map(|it| format!("`{it}`"))).join(", ");
+    let detail = match changed.as_str() {
+        "" => "Somebody else has saved these settings. Check them, and send the form again.".into(),
+        _ => format!(
+            "Somebody else has changed {changed}, so nothing was saved. Save again to change only \
+             the fields that you edited."
+        ),
+    };
+    Err(Failure {
+        title: "Changed meanwhile",
+        detail,
+        field: Some("was_version".into()),
+        ..refusal
+    })
+}
+
+/// `None` if the domain has no settings.
+pub(super) async fn settings(
+    cx: &Context<'_>,
+    domain: &str,
+) -> Block<Option<api::Domain<'static>>> {
+    match cx.get("/v1/domains").query("domain", domain).send().await {
+        Err(Failure { status: 404, .. }) => Ok(None),
+        read => read.map(Some),
+    }
 }
 
 async fn form(cx: &Context<'_>, resets: bool) -> Reply {
     let domain = cx.required("domain")?;
-    let now = match cx.get("/v1/domains").query("domain", domain).send().await {
-        Err(Failure { status: 404, .. }) => Ok(None),
-        Err(failure) if failure.status == 400 => return Err(failure),
-        read => read.map(Some),
-    };
-    cx.page(Change { cx, domain, now, resets })
+    match settings(cx, domain).await {
+        Err(failure) if failure.status == 400 => Err(failure),
+        now => cx.page(Change { cx, domain, now, resets }),
+    }
 }

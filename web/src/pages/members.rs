@@ -63,7 +63,16 @@ pub(super) async fn remove(cx: &Context<'_>) -> Reply {
 }
 
 pub(super) async fn transfer(cx: &Context<'_>) -> Reply {
-    let body = || Ok(json!({ "to": cx.number("to")? }));
+    let body = || {
+        // Otherwise a form that is sent twice would move the leadership twice.
+        if let (Some(seen), Ok(stats)) = (cx.number("leader")?, &cx.stats)
+            && stats.leader != Some(seen)
+        {
+            let detail = format!("Node {seen} no longer leads, so this form has changed nothing.");
+            return Err(Failure::new(409, api::Code::Conflict, detail));
+        }
+        Ok(json!({ "to": cx.number("to")? }))
+    };
     if act(cx, "/v1/cluster/transfer", body).await {
         return cx.done(link("cluster"), Notice::Transferred);
     }

@@ -18,12 +18,16 @@ const FILTER_OF_THE_JOURNAL: &str = "stale-holders";
 /// Fields that satisfy every page.
 fn fields(name: &str) -> Vec<(&str, &str)> {
     let names = "resource client_id lease_id name policy binding pattern peer_addr role on_failure domain q";
-    let numbers = "token id version revision seen".split(' ').map(|key| (key, "1"));
+    let numbers = "token id version revision was_version".split(' ').map(|key| (key, "1"));
     names.split(' ').map(|key| (key, name)).chain(numbers).chain([("mode", "shadow")]).collect()
 }
 
 fn submit(page: &str, reason: &str) -> Request {
-    multipart(&url(page, &fields(MARKUP)).to_string(), &[("reason", reason)], b"\0asm")
+    let mut address = url(page, &fields(MARKUP));
+    if page == "bind" {
+        address = address.with("role", "validation").with("on_failure", "closed");
+    }
+    multipart(&address.to_string(), &[("reason", reason)], b"\0asm")
 }
 
 /// The forms that change something.
@@ -208,6 +212,25 @@ fn a_removed_node_does_not_redirect_to_itself() {
     let own = remove("remove-node?id=1");
     assert!(own.status == 200 && own.body.contains("Node 1 removed"));
     assert_eq!(remove("remove-node?id=2").header("location"), "cluster?done=removed");
+}
+
+#[test]
+fn a_transfer_that_is_sent_twice_moves_the_leadership_once() {
+    let led_by = |leader: u64| {
+        move |call: &Request| {
+            let mut body: Value = serde_json::from_slice(&healthy(call).body).expect("JSON");
+            body["leader"] = leader.into();
+            if call.path == "/v1/cluster" {
+                body["nodes"][0]["role"] = "follower".into();
+            }
+            answer(&body)
+        }
+    };
+    assert!(visit(get("transfer"), led_by(1)).body.contains(r#"name="leader" value="1""#));
+    let send = |api| visit(form("transfer", &[("leader", "1"), ("reason", REASON)]), api);
+    assert_eq!(send(led_by(1)).writes().len(), 1);
+    let again = send(led_by(2));
+    assert!(again.writes().is_empty() && again.body.contains("Node 1 no longer leads"));
 }
 
 #[test]

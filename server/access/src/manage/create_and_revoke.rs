@@ -7,6 +7,7 @@ use crate::{Access, AccessSettings};
 use leasehold_convert::{ApiError, from_wire};
 use leasehold_core::Scope;
 use leasehold_node::{CREDENTIAL_KEYS, CatalogAudit, Operator};
+use leasehold_util::secret::{sha256, to_hex};
 use leasehold_wire::api::{
     Code, CreateCredential, Credential, CredentialCreated, CredentialKind, CredentialRevoked,
     Invalid, Problem,
@@ -16,16 +17,19 @@ use leasehold_wire::api::{
 const CREDENTIALS_MAX: usize = 4_096;
 
 impl Access {
-    /// A repeat with the same subject or hash returns what the first has made.
+    /// A repeat with the same subject or hash returns what the first has made. Any other repeat with
+    /// the same idempotency `key` is refused, because the secret that the first has made is not kept.
     pub async fn create_credential(
         &self,
         caller: &Caller,
         wanted: &CreateCredential,
+        key: Option<&str>,
     ) -> Result<Changed<CredentialCreated>, ApiError> {
         self.own_credential(caller)?;
         let reason = from_wire::reason_or_none(wanted.reason.as_deref())?;
         let settings = &self.settings;
         let (mut stored, mut secret) = validate::read(wanted, &settings.issuers, caller)?;
+        stored.request = key.map(|key| to_hex(&sha256(key.as_bytes())));
         let mut action = "create_credential";
         if let Some(id) = &wanted.replace {
             let names_proof = secret.take().is_none();
@@ -112,6 +116,12 @@ fn check_new<'a>(
             ))
         };
         return is_repeat(old, new, wanted).then_some(Some(old)).ok_or_else(differs);
+    }
+    if let Some(id) = stored.request.as_ref().and_then(|request| all.by_request.get(request)) {
+        return Err(conflict(format!(
+            "this request was sent before, and has created the credential {id}. A secret is shown \
+             only once: if you lack it, revoke {id} and create another credential"
+        )));
     }
     let is_namesake = |old: &Credential| {
         old.principal == new.principal
@@ -240,8 +250,14 @@ fn warnings(settings: &AccessSettings, credential: &Credential) -> Vec<String> {
     unusable.into_iter().chain(scopes.filter_map(|scope| scope_warning(scope))).collect()
 }
 
-/// Warns of a scope that is probably meant as a prefix, but names one resource.
+/// Warns of a scope that is probably meant as several scopes, or as a prefix.
 fn scope_warning(scope: &str) -> Option<String> {
+    if scope.contains(char::is_whitespace) {
+        return Some(format!(
+            "`{scope}` is a single scope, which covers only names with that space in them: a \
+             space does not separate scopes"
+        ));
+    }
     // Names like `payments:7` are below no prefix, so adding a slash would not cover them.
     let advice = if scope.ends_with([':', '.', '-', '_']) {
         "a prefix must end with a slash, so separate the parts of your lock names with slashes"
@@ -265,6 +281,7 @@ mod tests {
         for scope in ["payments:", "payments.", "eu/payments-"] {
             assert!(warning(scope).ends_with("your lock names with slashes"), "{scope}");
         }
+        assert!(warning("a/ b/").starts_with("`a/ b/` is a single scope"));
         assert_eq!(scope_warning("payments/"), None);
         assert_eq!(scope_warning("jobs/nightly"), None);
     }

@@ -86,7 +86,7 @@ fn issuer<'a>(
     let find = |text: &str| all.iter().find(|it| it.name == text || it.url == text);
     match (wanted.issuer.as_deref(), all) {
         (Some(_), _) if kind != CredentialKind::Jwt => {
-            Err(wrong("needs `jwt_subject` or `claims`".to_owned()))
+            Err(wrong("is only for a credential that authenticates with a JWT".to_owned()))
         }
         (Some(text), _) => find(text).map(Some).ok_or_else(|| {
             wrong(format!("is {}, which is not a configured JWT issuer: {known}", quoted(text)))

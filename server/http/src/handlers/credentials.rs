@@ -3,7 +3,7 @@
 use super::policies::{operator, page};
 use crate::answer::{self, Answer, Answered};
 use crate::app::App;
-use crate::request::Request;
+use crate::request::{Request, head};
 use leasehold_access::Changed;
 use leasehold_wire::api::{self, CreateCredential};
 use serde::Serialize;
@@ -20,7 +20,8 @@ pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
 /// `POST /v1/credentials`
 pub(crate) async fn create(app: &App, request: &Request<'_>) -> Answered {
     let wanted: CreateCredential = api::parse(&request.body)?;
-    answer(app.access.create_credential(&request.caller, &wanted).await?)
+    let key = head::idempotency_key(request.head, None)?.filter(|key| !key.is_empty());
+    answer(app.access.create_credential(&request.caller, &wanted, key.as_deref()).await?)
 }
 
 /// `DELETE /v1/credentials/{id}`

@@ -82,7 +82,7 @@ fn in_header(route: &Route, header: &HeaderName, headers: &HeaderMap) -> Option<
         }
         "leasehold-timeout-ms" => return None,
         "idempotency-key" if route.is(Mark::Grants) => "give each acquire a `request_id`",
-        "idempotency-key" => "only a request that acquires a lock uses this header",
+        "idempotency-key" => "only an acquire and the creation of a credential use this header",
         // A precondition is read whole, to refuse the form that does not fit.
         "if-none-match" if route.reads("if-match") => return None,
         "if-match" | "if-none-match" => {

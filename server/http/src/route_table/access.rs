@@ -57,6 +57,12 @@ pub(super) fn rows() -> Vec<Row> {
             "Creates or replaces a credential. A new secret is shown only once, in this response. \
              A replacement without `expires_in_ms` keeps the old expiry. The action is audited.",
         )
+        .with([Parameter::new(
+            Where::Header,
+            "Idempotency-Key",
+            "A unique value. While the credential exists, a repeat with this value creates no other.",
+            json!({ "type": "string" }),
+        )])
         .takes::<api::CreateCredential>()
         .gives::<api::CredentialCreated>()
         .fails([(404, Code::NotFound), (409, Code::Conflict)])
