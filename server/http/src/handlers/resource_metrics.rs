@@ -22,6 +22,8 @@ pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
         let filter = LocksFilter {
             scope: request.caller.read_scope.clone(),
             state: Some(state),
+            // Elections have old grants and standing queues, and would crowd out a stuck lock.
+            election: Some(false),
             sort: Some(sort),
             limit,
             ..LocksFilter::default()

@@ -21,8 +21,8 @@ pub(super) fn rows() -> Vec<Row> {
             .mark(Mark::Paged)
             .about(
                 "Metrics of single resources",
-                "Returns the longest queues and the oldest grants, in the text format of \
-                 Prometheus.",
+                "Returns the longest queues and the oldest grants, apart from leader elections, in \
+                 the text format of Prometheus.",
             )
             .with([query(
                 "limit",

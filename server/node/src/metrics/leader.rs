@@ -15,7 +15,7 @@ declare_metrics! {
             "Age of the oldest waiter, or 0. Standbys and domains with long_waits do not count; \
              leader only", &[]),
         oldest_grant: GaugeVec = gauges("leasehold_oldest_grant_age_seconds",
-            "Age of the oldest live grant, or 0; leader only", &[]),
+            "Age of the oldest live grant, or 0. Elections do not count; leader only", &[]),
         lag: IntGaugeVec = gauges("leasehold_member_lag_entries",
             "Log entries that a member lacks; leader only", &["member", "node"]),
         limit: GaugeVec = gauges("leasehold_gate_limit",

@@ -77,6 +77,15 @@ fn any_node_names_the_longest_queue_and_the_oldest_grant() {
     let mut client = node.client();
     eventually("it knows the leader", || client.get("/v1/locks").status == 200);
     assert_eq!(text(&mut client, RESOURCES), "");
+    // An election has the oldest grant and the longest queue, and is no stuck lock.
+    let candidate = |client, wait_ms| {
+        with(wait("lead", client, wait_ms), json!({"metadata": {"leasehold.election": "true"}}))
+    };
+    client.acquire(&candidate("a", 0)).token();
+    let _standbys = [("e", 1), ("f", 2), ("g", 3)]
+        .map(|(client, length)| node.enqueue(&candidate(client, 60_000), length));
+    eventually("the gauges are new", || sum(&cluster, GRANTS_USED) == 4.0);
+    assert_eq!(sum(&cluster, OLDEST_GRANT), 0.0);
     for resource in [r#"old"\"#, "calm", "hot"] {
         client.acquire(&wait(resource, "a", 0)).token();
     }
@@ -87,5 +96,6 @@ fn any_node_names_the_longest_queue_and_the_oldest_grant() {
     let of = |family, name| top[&format!("leasehold_resource_{family}{{resource=\"{name}\"}}")];
     assert_eq!((top.len(), of("waiters", "hot")), (4, 2.0), "{top:?}");
     assert!(of("held_seconds", r#"old\"\\"#) > of("held_seconds", "hot"));
+    eventually("the other locks count", || sum(&cluster, OLDEST_GRANT) > 0.0);
     client.get(&format!("{RESOURCES}?limit=101")).problem(400, "invalid_request");
 }

@@ -14,9 +14,9 @@ use leasehold_gate::{Holds, Prediction};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-/// The most tickets that the search for the oldest waiter looks at. The search holds the table
-/// lock, so it must stay short.
-const TICKETS_SEARCHED: usize = 20_000;
+/// The most tickets, and the most grants, that the search for the oldest looks at. The search holds
+/// the table lock, so it must stay short.
+const SEARCHED_MAX: usize = 20_000;
 
 /// When each ticket and grant began. Ticket ids and tokens rise with time, so the first entry of
 /// each map is the oldest.
@@ -189,11 +189,12 @@ impl Ages {
             let domain = table.domain(ticket.resource.domain());
             !ticket.is_standby() && domain.is_none_or(|settings| !settings.limits.share.long_waits)
         };
-        let oldest = self.tickets.iter().take(TICKETS_SEARCHED).find(is_concern);
+        let oldest = self.tickets.iter().take(SEARCHED_MAX).find(is_concern);
+        let grant = table.grants().take(SEARCHED_MAX).find(|grant| !grant.is_elected());
         Oldest {
             waiter: oldest.map(|(id, _)| *id),
             ticket: oldest.map(|(_, began)| runtime::since(*began)).unwrap_or_default(),
-            grant: table.grants().next().and_then(|grant| self.of_grant(grant)).unwrap_or_default(),
+            grant: grant.and_then(|grant| self.of_grant(grant)).unwrap_or_default(),
         }
     }
 }
@@ -201,7 +202,7 @@ impl Ages {
 /// The ages of the oldest waiter and the oldest grant; zero if there is none.
 ///
 /// Waiters that are expected to wait long are left out: standbys, and those in a domain with the
-/// setting `long_waits`.
+/// setting `long_waits`. So are the winners of elections, whose old grants would hide a stuck lock.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Oldest {
     pub(crate) waiter: Option<TicketId>,
