@@ -3,6 +3,7 @@
 use crate::failure::Failure;
 use clap::{Arg, ArgMatches};
 use serde::Serialize;
+use serde_json::Value;
 use std::fmt::Display;
 use std::future::pending;
 use std::io::{self, Write as _};
@@ -29,6 +30,21 @@ impl Output {
             Self::Json => line(&json(value)?),
             Self::Human => line(&human(value)),
         }
+    }
+
+    /// Like [`Self::show`], for a `text` that says more than `value`. The JSON gets the fields of the
+    /// object `more`, so that a program learns all that a person does.
+    pub fn show_with(
+        self,
+        value: &impl Serialize,
+        more: Value,
+        text: impl Display,
+    ) -> Result<(), Failure> {
+        let mut all = serde_json::to_value(value).map_err(|it| Failure::Local(it.to_string()))?;
+        if let (Value::Object(all), Value::Object(more)) = (&mut all, more) {
+            all.extend(more);
+        }
+        self.show(&all, |_| text)
     }
 }
 

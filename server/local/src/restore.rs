@@ -273,14 +273,17 @@ fn explain(error: RestoreFailed) -> Failure {
 
 /// The warnings come last, where the reader looks.
 fn report(given: &ArgMatches, restored: &Restored) -> Result<(), Failure> {
-    let shown = output::format(given).show(restored, render);
+    // Every data directory has this file, and it is as new as the others.
+    let owner = fs::metadata(restored.data_dir.join("format")).ok().map(|file| file.uid());
+    let more = serde_json::json!({ "owner_uid": owner, "warnings": restored.warnings });
+    let shown = output::format(given).show_with(restored, more, render(restored, owner));
     for warning in &restored.warnings {
         complain(&format!("warning: {warning}"));
     }
     shown
 }
 
-fn render(report: &Restored) -> String {
+fn render(report: &Restored, owner: Option<u32>) -> String {
     let Restored { cluster_id, node, data_dir, token_floor, last_token, .. } = report;
     let grants = counted(report.grants_ended, "grant", "grants");
     let leases = counted(report.leases_ended, "lease", "leases");
@@ -293,9 +296,7 @@ fn render(report: &Restored) -> String {
     };
     let old_files =
         report.files_before.as_ref().map(|old| format!("the old files are in {}\n", old.display()));
-    // Every data directory has this file, and it is as new as the others.
-    let user = fs::metadata(data_dir.join("format"))
-        .map(|file| format!("the new files belong to user {}\n", file.uid()));
+    let user = owner.map(|uid| format!("the new files belong to user {uid}\n"));
     format!(
         "created cluster {cluster_id} in {dir}, with node {node} as its only member\n\
          new tokens start above {token_floor}; the highest in the data was {last_token}\n\

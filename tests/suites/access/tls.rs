@@ -126,9 +126,9 @@ fn a_check_of_several_servers_names_one_that_it_does_not_trust() {
         eventually(command, || {
             let output = files.run(leasehold_bin(), &line);
             assert!(!text(&output.stdout).contains("Nothing needs attention"), "{output:?}");
-            let said = text(&output.stderr);
-            let names_it = said.contains(&format!("warning: {untrusted} could not be checked"));
-            let spares_the_other = !said.contains(&format!("warning: {trusted} "));
+            let said = text(&output.stdout) + &text(&output.stderr);
+            let names_it = said.contains(&format!("{untrusted} could not be checked"));
+            let spares_the_other = !said.contains(&format!("{trusted} could not be checked"));
             output.status.success() && names_it && spares_the_other && said.contains("not trusted")
         });
     }

@@ -67,7 +67,7 @@ fn small(home: &Path) -> (Server, PathBuf) {
         client.acquire(&ask(&format!("kept/{n}"), "holder", 60_000)).token();
     }
     let file = home.join("backup");
-    back_up(&server, &file);
+    assert_eq!(back_up(&server, &file)["file"].as_str(), file.to_str());
     (server, file)
 }
 
@@ -78,8 +78,11 @@ fn a_wait_below_the_longest_ttl_gets_a_warning() {
     for (wait, warns) in [("30s", true), ("60s", false)] {
         let flags = ["--token-floor", "auto", "--wait", wait];
         let output = restore(&file, &home.path().join(wait), &flags);
-        document(&output);
-        assert_eq!(text(&output.stderr).contains("may last 60000 ms"), warns, "{wait}");
+        let report = document(&output);
+        assert!(report["owner_uid"].is_u64(), "{report}");
+        for said in [text(&output.stderr), report["warnings"].to_string()] {
+            assert_eq!(said.contains("may last 60000 ms"), warns, "{wait}");
+        }
     }
 }
 

@@ -145,6 +145,21 @@ fn another_server_is_asked_when_the_first_is_not_there() {
 }
 
 #[test]
+fn json_names_a_server_that_could_not_be_checked() {
+    let server = server();
+    let gone = "http://127.0.0.1:1";
+    let both = format!("{},{gone}", server.url());
+    let items = document(&server, &["attention", "--server", &both])["items"].take();
+    let unchecked = items.as_array().and_then(|all| all.last()).expect("a concern");
+    assert_eq!(unchecked["code"], "server_unchecked");
+    assert!(unchecked["message"].as_str().is_some_and(|it| it.starts_with(gone)), "{items}");
+
+    let output = leasehold(&server, &["cluster", "status", "-o", "json", "--server", &both]);
+    let status: Value = serde_json::from_slice(&output.stdout).expect("it is JSON");
+    assert_eq!(status["unchecked_servers"][0]["url"], gone);
+}
+
+#[test]
 fn wrong_use_is_64_with_a_hint() {
     let server = server();
     let said = expect_exit(&server, &["acquire", "r", "--ttl", "10"], 64);
@@ -368,6 +383,8 @@ fn domains_set_says_that_a_domain_is_new() {
     assert!(is_new(&["domains", "set", "payments", "--share", "2"]));
     assert!(!is_new(&["domains", "set", "payments", "--long-waits"]));
     assert!(is_new(&["domains", "set", "paymnets", "--long-waits"]));
+    let set = || document(&server, &["domains", "set", "jobs", "--share", "2"])["new"].take();
+    assert_eq!([set(), set()], [true, false]);
 }
 
 #[test]

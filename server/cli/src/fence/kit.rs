@@ -6,6 +6,7 @@ use crate::output::{self, Output, escape};
 use crate::table::Table;
 use crate::{complain, exit, notice};
 use leasehold_fences::{Finding, Severity, postgres, redis};
+use serde_json::json;
 use std::process::ExitCode;
 
 /// Prints what would be installed.
@@ -49,7 +50,8 @@ pub(super) async fn install(
                     notice::warning(&format!("{}; {}", found.detail, found.advice));
                 }
             }
-            format.show(&done, |_| format!("{scope}{}", installed(done.before, done.version)))
+            let text = format!("{scope}{}", installed(done.before, done.version));
+            format.show_with(&done, json!({ "this_node_only": !scope.is_empty() }), text)
         }
     }
 }
@@ -143,12 +145,13 @@ pub(super) async fn remove(
         Store::Redis(server) => {
             let scope = scope(server).await?;
             let done = redis::remove(server).await?;
-            format.show(&done, |_| match done.before {
+            let text = match done.before {
                 Some(version) => {
                     format!("{scope}version {version} is removed; the keys of fences stay")
                 }
                 None => format!("{scope}nothing was installed"),
-            })
+            };
+            format.show_with(&done, json!({ "this_node_only": !scope.is_empty() }), text)
         }
     }
 }

@@ -11,7 +11,7 @@ or without TLS. If none has been seen since you last updated a client, you can c
 `--auth transitional` to `--auth required`.
 
 Example:
-  leasehold access --output json | jq -e '.stragglers == []'";
+  leasehold access --output json | jq -e '.stragglers == [] and .missing_nodes == []'";
 
 /// Show denied requests and clients without a credential or TLS
 #[derive(Debug, clap::Args)]

@@ -1,13 +1,14 @@
 //! `leasehold attention`: conditions that need an operator.
 
+use super::same_cluster::Unchecked;
 use crate::failure::Failure;
 use crate::service::Service;
 use crate::table::Table;
 use leasehold_wire::api::{Attention, Severity};
 
 const AFTER: &str = "\
-With several servers, the command warns of each that it cannot reach or does not trust, and fails if
-they belong to different clusters.
+With several servers, each that the command cannot reach or does not trust is listed as the concern
+server_unchecked. The command fails if they belong to different clusters.
 
 Example:
   leasehold attention --output json | jq -e '.items == []'";
@@ -18,18 +19,12 @@ Example:
 pub(crate) struct Args {}
 
 pub(crate) async fn run(flags: &clap::ArgMatches, service: &Service) -> Result<(), Failure> {
-    let attention = service.get::<Attention<'static>>("/v1/attention", &[]).await?;
+    let reply = service.get::<Attention<'static>>("/v1/attention", &[]).await?;
+    let mut attention = reply.value;
+    // A monitor looks only at the items, and must not pass beside a server that is down.
     let unchecked = super::same_cluster::check(flags, service).await?;
-    for server in &unchecked {
-        server.warn();
-    }
-    let empty = match unchecked.len() {
-        0 => "Nothing needs attention.".to_owned(),
-        count => format!(
-            "The cluster reports no problem, but {count} of the servers could not be checked."
-        ),
-    };
-    service.show(&attention, |attention| table(attention).text_or(&empty))
+    attention.items.extend(unchecked.iter().map(Unchecked::concern));
+    service.output.show(&attention, |all| table(all).text_or("Nothing needs attention."))
 }
 
 fn table(attention: &Attention<'_>) -> Table {

@@ -11,6 +11,7 @@ use leasehold_wire::api::{
     AddNode, Cluster, ClusterAccess, ClusterNode, LiftHold, NodeChanged, NodeRole, NodeStanding,
     SetTokenJump, TokenJump, TransferLeadership,
 };
+use serde_json::json;
 
 pub(crate) async fn run(
     action: &Action,
@@ -26,10 +27,12 @@ pub(crate) async fn run(
                 super::same_cluster::check(flags, service),
             );
             let cluster = cluster?;
-            for server in checked? {
-                server.warn();
+            let unchecked = checked?;
+            for server in &unchecked {
+                crate::notice::warning(&server.concern().message);
             }
-            service.show(&cluster, render_all)
+            let more = json!({ "unchecked_servers": unchecked });
+            service.output.show_with(&cluster.raw, more, render_all(&cluster.value))
         }
         Action::Init { wait } => members::init(Wait::new(*wait), service).await,
         Action::ConfirmMove { wait } => members::confirm_move(Wait::new(*wait), service).await,

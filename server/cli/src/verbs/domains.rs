@@ -7,6 +7,7 @@ use crate::service::Service;
 use crate::table::Table;
 use crate::{args, pages};
 use leasehold_wire::api::{Code, Domain, SetDomain};
+use serde_json::json;
 use std::time::Duration;
 
 const AFTER: &str = "\
@@ -125,7 +126,11 @@ async fn set(given: &Set, service: &Service) -> Result<(), Failure> {
     // Any name is accepted, so only this remark shows that a name is misspelt.
     let remark =
         if old.is_none() { "\nThis domain is new: it had no settings before." } else { "" };
-    service.output.show(&now.value, |now| render(now) + remark)
+    service.output.show_with(
+        &now.value,
+        json!({ "new": old.is_none() }),
+        render(&now.value) + remark,
+    )
 }
 
 async fn reset(given: &Reset, service: &Service) -> Result<(), Failure> {

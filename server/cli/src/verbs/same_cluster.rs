@@ -3,11 +3,10 @@
 //! A command talks to the first server that answers, and so would report one of two clusters as healthy.
 
 use crate::failure::Failure;
-use crate::notice;
 use crate::output::escape;
 use crate::service::Service;
 use clap::ArgMatches;
-use leasehold_wire::api::{Cluster, ClusterNode, Health};
+use leasehold_wire::api::{Cluster, ClusterNode, Concern, Health, Severity};
 use std::time::Duration;
 use tokio::task::JoinSet;
 
@@ -23,14 +22,16 @@ struct Seen {
 }
 
 /// A server that this client cannot reach or does not trust. Its cluster may report it as healthy.
+#[derive(serde::Serialize)]
 pub(super) struct Unchecked {
     url: String,
     cause: String,
 }
 
 impl Unchecked {
-    pub(super) fn warn(&self) {
-        notice::warning(&format!("{} could not be checked: {}", self.url, self.cause));
+    pub(super) fn concern(&self) -> Concern<'static> {
+        let message = format!("{} could not be checked: {}", self.url, self.cause);
+        Concern::new(Severity::Warning, "server_unchecked", message, 1, 0)
     }
 }
 

@@ -143,7 +143,8 @@ async fn report(service: &Service, file: &Path, checked: &Checked) -> Result<(),
              age may still fire: {error}"
         ));
     }
-    service.output.show(checked, |checked| render(checked, file))
+    let more = serde_json::json!({ "file": file.to_string_lossy() });
+    service.output.show_with(checked, more, render(checked, file))
 }
 
 async fn mark_saved(service: &Service) -> Result<(), Failure> {

@@ -52,6 +52,7 @@ fn in_a_cluster_each_command_covers_one_primary_and_names_the_others() {
 
     let said = printed(&["install", "--redis", &url], 0);
     assert!(said.starts_with("on this node only: version") && said.contains(&left_out), "{said}");
+    assert_eq!(run_json(&["install", "--redis", &url]).0["this_node_only"], true);
     let said = printed(&["status", "--redis", &url], 0);
     assert!(said.contains("(one node of a cluster): ") && said.contains(&left_out), "{said}");
     printed(&["status", "--redis", &second.url()], 1);
