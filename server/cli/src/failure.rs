@@ -34,10 +34,11 @@ pub enum Failure {
 }
 
 impl Failure {
-    /// A stable code: the service's, if it sent one.
+    /// A stable code: the service's, if it sent one. A pause is `not_yet`, and not `shed`.
     pub(crate) fn code(&self) -> &str {
         match self {
             Self::Service(error) => match error.code() {
+                Some(_) if let Error::Shed(problem) = &**error => problem.outcome(),
                 Some(code) => code.as_str(),
                 None if matches!(**error, Error::Transport { .. }) => "protocol_error",
                 None => "unavailable",

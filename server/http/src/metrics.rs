@@ -54,7 +54,7 @@ impl Metrics {
             requests: make.counters(
                 "leasehold_http_requests_total",
                 "Requests of this node's clients, and operations of independent batches. \
-                 The outcome is ok, hung_up or the error code; on first use.",
+                 The outcome is ok, hung_up, not_yet for a pause, or the error code; on first use.",
                 &["route", "outcome"],
             )?,
             seconds: make.histograms(
@@ -189,13 +189,13 @@ impl Timer<'_> {
         self.ended = true;
     }
 
-    /// Records success, or the problem's code.
-    pub(crate) fn end(mut self, problem: Option<Code>) {
+    /// Records success, or the outcome of a problem.
+    pub(crate) fn end(mut self, problem: Option<&str>) {
         self.ended = true;
         self.metrics.seconds().observe(self.received.elapsed().as_secs_f64());
         match problem {
             None => self.metrics.ok.get_or_init(|| self.metrics.counter("ok")).inc(),
-            Some(code) => self.metrics.count(code),
+            Some(outcome) => self.metrics.counter(outcome).inc(),
         }
     }
 }

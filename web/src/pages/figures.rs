@@ -2,12 +2,15 @@
 
 use super::period::Period;
 use super::prelude::*;
+use super::shedding;
 use crate::format::Unit;
 use api::{Journal, Performance, RefusalKind, Refusals, Stage, Time, Window};
 use std::ops::Range;
 
 /// The most that the API lists.
 const OUTAGES_READ: usize = 1_000;
+/// A longer gap in the leader's record, as the crash of an idle node leaves it, may hide an outage.
+const CRASH_GAP_MS_MAX: u64 = 10_000;
 
 /// The figures of the page's domain, or of all.
 pub(super) struct Figures {
@@ -67,6 +70,15 @@ impl Figures {
         format::percent(*count as f64 / self.refusals.requests.max(*count) as f64)
     }
 
+    /// Shedding spares renewals and releases. Among all requests, a hold target that refuses every
+    /// second acquire would seem to refuse a third at most.
+    fn share_of_acquires(&self, count: u64) -> String {
+        let kinds = [RefusalKind::Shed, RefusalKind::Policy, RefusalKind::Contention];
+        let refused = self.refusals.reasons.iter().filter(|it| kinds.contains(&it.kind));
+        let refused: u64 = refused.map(|it| it.count).sum();
+        format::percent(count as f64 / (self.performance.acquire.total.count + refused) as f64)
+    }
+
     /// The rate in the recorded time. A window's first step may begin before the journal does.
     pub(super) fn rate(&self, window: &Window, count: u64) -> Option<f64> {
         let from = window.from.max(self.journal.kept_since);
@@ -124,9 +136,11 @@ impl Figures {
         label: &'static str,
         performance: &Link,
     ) -> Tile {
-        let reasons = self.refusals.reasons.iter().filter(|reason| reason.kind == kind);
-        let count: u64 = reasons.map(|reason| reason.count).sum();
-        let share = format!("{} of requests", self.share(&count));
+        let count: u64 = shedding::of_kind(&self.refusals, kind).map(|reason| reason.count).sum();
+        let share = match kind {
+            RefusalKind::Shed => format!("{} of acquires", self.share_of_acquires(count)),
+            _ => format!("{} of requests", self.share(&count)),
+        };
         let note = match (kind, self.rate(&self.refusals.window, count)) {
             (RefusalKind::Shed, Some(rate)) => format!("{share} · {}", Unit::PerSecond.show(rate)),
             _ => share,
@@ -148,11 +162,22 @@ impl Figures {
         if self.journal.entries.iter().any(|it| it.reason.as_deref() == Some("unconfirmed")) {
             note.push_str(", as this node sees it");
         }
+        let gaps = self.journal.gaps.iter().filter(|gap| gap.leader);
+        let gaps_ms = gaps.map(|gap| gap.to.0.saturating_sub(gap.from.0));
+        let unknown_ms: u64 = gaps_ms.filter(|ms| *ms > CRASH_GAP_MS_MAX).sum();
+        let (value, tone) = match unknown_ms {
+            _ if !outages.is_empty() => (format::duration(total_ms), "bad"),
+            0 => ("None".to_owned(), ""),
+            ms => {
+                note = format!("No record for {}", format::duration(ms));
+                ("Unknown".to_owned(), "warn")
+            }
+        };
         Tile {
             id: "outage",
             label: "Downtime",
-            value: if outages.is_empty() { "None".to_owned() } else { format::duration(total_ms) },
-            tone: if outages.is_empty() { "" } else { "bad" },
+            value,
+            tone,
             note,
             href: journal.with("kind", "outage").to_string(),
         }

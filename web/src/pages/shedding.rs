@@ -4,7 +4,7 @@ use super::figures::Figures;
 use crate::chart::{Chart, Frame, Kind, Series};
 use crate::context::Context;
 use crate::format::Unit;
-use leasehold_wire::api::{Code, RefusalKind, Refusals};
+use leasehold_wire::api::{Code, Problem, RefusalKind, RefusalReason, Refusals};
 
 /// Contention is left out: it is normal, and would dwarf the rest.
 const CHARTED: [(RefusalKind, &str); 4] = [
@@ -46,18 +46,25 @@ pub(super) fn explain(reason: &str) -> (&str, &'static str) {
     }
 }
 
+/// The refusals of a kind, without the pauses: a policy that pauses a lock works as intended.
+pub(super) fn of_kind(
+    refusals: &Refusals,
+    kind: RefusalKind,
+) -> impl Iterator<Item = &RefusalReason> {
+    refusals.reasons.iter().filter(move |it| it.kind == kind && it.reason != Problem::NOT_YET)
+}
+
 /// The refusals of a kind in each step.
 pub(super) fn points(refusals: &Refusals, kind: RefusalKind) -> Vec<u64> {
-    let picked = || refusals.reasons.iter().filter(|reason| reason.kind == kind);
-    let sum = |step| picked().filter_map(|reason| reason.points.get(step)).sum();
+    let sum = |step| of_kind(refusals, kind).filter_map(|reason| reason.points.get(step)).sum();
     (0..refusals.window.steps).map(sum).collect()
 }
 
 /// Stacks the kinds of refusal that occurred, each in its own colour.
 pub(super) fn chart(cx: &Context<'_>, figures: &Figures) -> String {
     let refusals = &figures.refusals;
-    let Refusals { window, reasons, .. } = refusals;
-    let kinds = CHARTED.into_iter().filter(|(kind, _)| reasons.iter().any(|it| it.kind == *kind));
+    let window = &refusals.window;
+    let kinds = CHARTED.into_iter().filter(|(kind, _)| of_kind(refusals, *kind).next().is_some());
     let series = kinds.map(|(kind, name)| Series {
         name: name.to_owned(),
         colour: Some(kind.as_str()),

@@ -17,6 +17,8 @@ fn troubled(call: &Request) -> Response {
             body["reasons"] = json!([shed]);
             body["domains"] = json!([shed]);
         }
+        // The other 8 requests are releases and renewals.
+        "/v1/performance" => body["acquire"]["total"]["count"] = json!(5),
         "/v1/journal" => body["kept_since"] = json!("2026-05-04T02:59:00.000Z"),
         "/v1/grants/search" => body["items"][0]["resource"] = json!("backup/nightly-eu"),
         _ => {}
@@ -41,9 +43,47 @@ fn assert_shows(page: &str, forbidden: &[&str], phrases: &[&str]) {
 #[test]
 fn a_share_and_a_rate_agree_with_their_count_beside_a_crash() {
     for page in ["", "performance", "domain?domain=pay"] {
-        assert_shows(page, &[], &["Shed: 100", "88.5% of requests · 2.00/s"]);
+        assert_shows(page, &[], &["Shed: 100", "95.2% of acquires · 2.00/s"]);
         assert_eq!(visit(get(page), troubled).body.matches("statistics are missing").count(), 1);
     }
+}
+
+#[test]
+fn a_long_gap_in_the_record_of_the_leader_leaves_the_downtime_unknown() {
+    for (second, leader, words) in [
+        ("48", true, "Downtime: Unknown"),
+        ("08", true, "Downtime: None"),
+        ("48", false, "Downtime: None"),
+    ] {
+        let seen = visit(get(""), |call| {
+            let mut body: Value = serde_json::from_slice(&troubled(call).body).expect("JSON");
+            if call.path == "/v1/journal" {
+                let [from, to] = ["00", second].map(|it| format!("2026-05-04T02:59:{it}.000Z"));
+                body["entries"] = json!([]);
+                body["gaps"] = json!([{"from": from, "to": to, "node": 1, "leader": leader}]);
+            }
+            answer(&body)
+        });
+        assert!(seen.body.contains(words), "{}", seen.body);
+        assert_eq!(seen.body.contains("No record for 48 s"), words.ends_with("Unknown"));
+    }
+}
+
+#[test]
+fn a_pause_is_not_shown_as_a_denial() {
+    let paused = |call: &Request| {
+        let mut body: Value = serde_json::from_slice(&troubled(call).body).expect("JSON");
+        if call.path == "/v1/refusals" {
+            let rows = json!([{"domain": "pay", "kind": "policy", "reason": "not_yet", "count": 77, "points": [77]}]);
+            body["reasons"] = rows.clone();
+            body["domains"] = rows;
+        }
+        answer(&body)
+    };
+    let overview = visit(get(""), paused).body;
+    assert!(overview.contains("Denied by policy: 0") && !overview.contains("series-policy"));
+    assert!(!visit(get("domains"), paused).body.contains(">77<"));
+    assert!(visit(get("performance"), paused).body.contains("Not yet"));
 }
 
 #[test]

@@ -260,7 +260,7 @@ impl Part<'_> {
         } else {
             let problem = result.problem.as_ref().map(|problem| problem.code);
             span.end_with(result.status, token, problem);
-            timer.end(problem);
+            timer.end(result.problem.as_ref().map(|problem| problem.outcome()));
         }
         result
     }

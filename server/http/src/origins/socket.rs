@@ -113,7 +113,9 @@ impl Listener {
         let is_kept = app.teams.keeps(exchange.caller.as_deref(), &progress);
         let problem = exchange.code_of_failure(&answered);
         let has_room = route.is_none_or(|route| app.room.keeps(route, problem));
-        timer.end(problem);
+        let outcome =
+            |code: Code| answer::problem_of(&answered).map_or(code.as_str(), Problem::outcome);
+        timer.end(problem.map(outcome));
 
         let delay = answer::problem_of(&answered).and_then(|it| exchange.record_failure(it));
         let answer = exchange.render(answered);
@@ -244,7 +246,10 @@ impl Exchange<'_> {
     }
 
     fn asked(&self) -> &Asked {
-        self.asked.get_or_init(|| Asked::read(self.body.as_deref().unwrap_or_default()))
+        self.asked.get_or_init(|| {
+            let asked = Asked::read(self.body.as_deref().unwrap_or_default());
+            if let Some(route) = self.route { asked.on(route) } else { asked }
+        })
     }
 
     /// Returns how long the answer must be delayed, so that guessing credentials is slow.

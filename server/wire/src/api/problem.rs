@@ -115,6 +115,12 @@ impl<'a> Problem<'a> {
         self.code == Code::Shed && self.reason.as_deref() == Some(Self::NOT_YET)
     }
 
+    /// The word for it in metrics and messages: its code, or `not_yet` for a pause.
+    #[must_use]
+    pub fn outcome(&self) -> &'static str {
+        if self.is_not_yet() { Self::NOT_YET } else { self.code.as_str() }
+    }
+
     /// A problem without any of the optional fields.
     #[must_use]
     pub fn new(status: u16, code: Code, detail: impl Into<Cow<'a, str>>) -> Self {

@@ -26,6 +26,7 @@ fn waiters_and_newcomers_are_told(server: &Server, client: &mut Client) {
     force(client, "long/x", token);
 
     let mut told = Vec::from(waiting.map(|mut one| one.finish().problem(429, "shed")));
+    assert!(told.iter().all(|problem| problem["waited_ms"].is_u64()), "{told:?}");
     // A waiter comes back with the same id.
     told.extend((0..20).map(|_| client.acquire(&asked(1)).problem(429, "shed")));
     told.push(
@@ -47,7 +48,11 @@ fn a_pause_is_no_overload(client: &mut Client) {
     let row = |it: &Value| json!([it["kind"], it["reason"], it["count"]]);
     let rows: Vec<_> = reasons.as_array().expect("a list").iter().map(row).collect();
     assert_eq!(rows, [json!(["policy", "not_yet", 23])]);
-    assert_eq!(client.get("/metrics").total("leasehold_shed_total", &[]), 0);
+    let metrics = client.get("/metrics");
+    assert_eq!(metrics.total("leasehold_shed_total", &[]), 0);
+    let requests =
+        |outcome| metrics.total("leasehold_http_requests_total", &[("outcome", outcome)]);
+    assert_eq!([requests("shed"), requests("not_yet")], [0, 22]);
     assert_eq!(client.concern("policy_denies"), None);
 }
 
@@ -59,6 +64,8 @@ fn jobs_run_after_the_pause(server: &Server, client: &mut Client) {
         json!({"not_before": "previous.ended + duration('300ms')"}),
     );
     client.acquire(&ask("short/x", "dead", SHORTEST_TTL_MS)).token();
+    let said = shell(server, "leasehold exec --resource long/x --wait 0s -- true 2>&1 || echo $?");
+    assert!(said.starts_with("leasehold: not_yet: ") && said.ends_with("\n75\n"), "{said}");
     let job = "leasehold exec --resource short/x --wait 10m -- echo ran";
     assert_eq!(shell(server, &format!("{job} & {job} & wait")), "ran\nran\n");
 }
