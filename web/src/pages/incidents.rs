@@ -13,6 +13,8 @@ use std::collections::BTreeSet;
 
 /// Changes of the cluster that follow each other within this time are one incident.
 const CLUSTER_PAUSE_MS: u64 = 15_000;
+/// Nodes sample their roles, so the times of an outage can be so much off.
+const SAMPLED_MS: u64 = 1_500;
 /// A line has room for so many names, and a story for twice as many sentences.
 const NAMES_SHOWN: usize = 3;
 
@@ -153,17 +155,22 @@ impl Incident<'_> {
     /// refusal by a cluster in trouble.
     fn explains(&self, row: &JournalEntry) -> bool {
         use JournalKind::{Denial, Expiry, Shed};
-        let around = self.from.0.saturating_sub(CLUSTER_PAUSE_MS)..=self.to.0 + CLUSTER_PAUSE_MS;
+        let around = |margin_ms| self.from.0.saturating_sub(margin_ms)..=self.to.0 + margin_ms;
+        if is_unavailable(row) {
+            // The line counts these as the requests that have failed in its time.
+            let within = around(SAMPLED_MS);
+            let is_within = within.contains(&row.at.0) && within.contains(&row.until.0);
+            return self.topic == Topic::Cluster && is_within;
+        }
         let is_effect = if self.topic == Topic::Cluster {
-            let is_node_concern = is_concern(row) && row.resource.is_none() && !row.scattered;
-            is_node_concern || (is_unavailable(row) && around.contains(&row.until.0))
+            is_concern(row) && row.resource.is_none() && !row.scattered
         } else {
             let first = &self.rows[0];
             let is_same_domain = row.domain.is_some() && row.domain == first.domain;
             let is_cause = matches!(first.kind, Denial | Expiry | Shed) && !is_pause(first);
             is_concern(row) && is_same_domain && is_cause && !first.scattered
         };
-        is_effect && around.contains(&row.at.0)
+        is_effect && around(CLUSTER_PAUSE_MS).contains(&row.at.0)
     }
 
     /// The worst row, which gives the incident its name.

@@ -150,6 +150,14 @@ fn a_silent_leader_makes_its_replacement_an_incident_and_a_restart_stays_routine
 }
 
 #[test]
+fn an_outage_takes_in_no_request_that_failed_before_or_after_it() {
+    let refused = |second| entry(JournalKind::Refusal, second, &json!({"reason": "no_leader"}));
+    let outage = entry(JournalKind::Outage, 20, &json!({"until": Time(25_000)}));
+    let page = journal_of(vec![refused(30), refused(22), outage, refused(15)]);
+    assert!(page.contains("1 request failed") && page.contains("No leader, 2 times"), "{page}");
+}
+
+#[test]
 fn a_pause_is_routine_and_no_denial() {
     let of_rule = |reason| json!({"reason": reason, "binding": "rest", "count": 3});
     let pause = entry(JournalKind::Denial, 10, &of_rule("not_yet"));

@@ -42,6 +42,8 @@ pub(crate) struct Round {
     pub(crate) silent_leader: Option<u64>,
     /// The order that saves the new segments, if there were any.
     pub(crate) saving: Option<u64>,
+    /// A member has sent several segments, and may have more.
+    pub(crate) was_behind: bool,
 }
 
 impl Round {

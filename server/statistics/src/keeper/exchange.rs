@@ -18,6 +18,8 @@ use std::time::{Duration, Instant};
 
 /// Offers bring nearly all segments, so this only repairs what a partition or a restart has missed.
 const CATCH_UP_EVERY: Duration = Duration::from_secs(10);
+/// A reader waits no longer for the segments that this node has missed.
+const CATCH_UP_FOR_READER: Duration = Duration::from_secs(1);
 
 #[derive(Serialize, Deserialize)]
 enum Message<'a> {
@@ -131,7 +133,14 @@ impl Keeper {
             return Arc::clone(round);
         }
         let began = Instant::now();
-        let round = Arc::new(self.fetch(true).await);
+        let mut round = self.fetch(true).await;
+        // An answer has only the oldest of the segments that this node lacks, so a node that has just
+        // joined or come back would show too low counts.
+        while round.was_behind && began.elapsed() < CATCH_UP_FOR_READER {
+            self.shared.saver.tried(self.shared.saver.save()).await;
+            round = self.fetch(true).await;
+        }
+        let round = Arc::new(round);
         *last = Some((began, Arc::clone(&round)));
         round
     }
@@ -150,6 +159,7 @@ impl Keeper {
                 continue;
             };
             round.nodes.push(*id);
+            round.was_behind |= fetched.segments.len() > 1;
             round.drafts.extend(fetched.draft.and_then(Segment::received));
             let segments = fetched.segments.into_iter().filter_map(Segment::received);
             if segments.filter(|segment| store.add(segment.clone())).count() > 0 {
