@@ -11,7 +11,7 @@ use super::callers::RULED_JOBS;
 use super::log::Outcome::{
     self, Denied, Granted, Held, Mistaken, NoLeader, Released, Shed, Unknown,
 };
-use super::log::{Call, LOST_MS, Log, Shown, Span, count, items, now_ms, sum_of, text};
+use super::log::{Call, LOST_MS, Log, SHARED_MS, Shown, Span, count, items, now_ms, sum_of, text};
 use super::reader::{Reading, number, words};
 
 /// Each with its kind in the API and in the metrics.
@@ -29,8 +29,6 @@ const TILES: [(&str, &str); 3] =
 const SHARE_ERROR: f64 = 0.1;
 /// Percentiles are exact to about 3 %, and pages round to three digits.
 const RELATIVE_ERROR: f64 = 0.05;
-/// Readers share a result, so an answer may be this old.
-const SHARED_MS: u64 = 2_000;
 
 /// Every process was scraped just before its end, so no crash excuses a counter.
 pub(super) fn judge_metrics(scrapes: &[Response], log: &Log) -> Vec<String> {
@@ -105,7 +103,13 @@ pub(super) fn judge(reading: &mut Reading<'_>, log: &Log) -> Option<()> {
 
     for page in ["", "performance"] {
         let html = reading.page(page)?;
-        judge_tiles(reading, page, &html, &refusals);
+        judge_tiles(
+            reading,
+            page,
+            &html,
+            &refusals,
+            count(&performance["acquire"]["total"]["count"]),
+        );
         if page.is_empty() {
             let p99_us = count(&performance["acquire"]["total"]["p99_us"]) as f64;
             let shown = tile(&html, "Acquire P99").and_then(|words| micros(&words));
@@ -117,7 +121,7 @@ pub(super) fn judge(reading: &mut Reading<'_>, log: &Log) -> Option<()> {
             reading.report(format!("the charts of /ui/{page} and the API disagree on outages"));
         }
         if let Some(words) = tile(&html, "Downtime")
-            && words.first().is_some_and(|word| word == "None") == has_outage
+            && number(&words[..1], "").is_some() != has_outage
         {
             reading.report(format!("the downtime on /ui/{page} is {words:?}, unlike the API's"));
         }
@@ -151,7 +155,10 @@ fn judge_latency(reading: &mut Reading<'_>, log: &Log, told: &Value) {
     }
 }
 
-fn judge_tiles(reading: &mut Reading<'_>, page: &str, html: &str, refusals: &Value) {
+fn judge_tiles(reading: &mut Reading<'_>, page: &str, html: &str, refusals: &Value, grants: u64) {
+    let refused_acquires =
+        ["shed", "policy", "contention"].map(|kind| sum_of(&refusals["reasons"], kind));
+    let acquires = grants + refused_acquires.iter().sum::<u64>();
     for (label, kind) in TILES {
         // Overview need only tell what is shed.
         let is_required = !page.is_empty() || kind == "shed";
@@ -160,7 +167,9 @@ fn judge_tiles(reading: &mut Reading<'_>, page: &str, html: &str, refusals: &Val
         let refused = sum_of(&refusals["reasons"], kind) as f64;
         reading.compare(&what("count"), number(&words, ""), Some(refused)..=Some(refused));
 
-        let percent = 100.0 * refused / count(&refusals["requests"]) as f64;
+        // Only acquires are shed.
+        let all = if kind == "shed" { acquires } else { count(&refusals["requests"]) };
+        let percent = 100.0 * refused / all as f64;
         let shown = number(&words, "%");
         if shown.is_some() || (!page.is_empty() && percent > SHARE_ERROR) {
             let bounds = Some(percent - SHARE_ERROR)..=Some(percent + SHARE_ERROR);

@@ -17,6 +17,8 @@ const COUNTED_WITHIN_MS: u64 = 100;
 pub(super) const SAMPLE_MS: u64 = 1_000;
 /// On a busy machine, a sample may come that late.
 pub(super) const LATE_MS: u64 = 2 * SAMPLE_MS;
+/// Readers share a result, so an answer may be this old.
+pub(super) const SHARED_MS: u64 = 2_000;
 /// A crash may take the record of this much time before it, and leaves no longer gap.
 pub(super) const LOST_MS: u64 = 8_000;
 

@@ -70,6 +70,7 @@ fn conclude(night: Night, findings: &[String]) {
 }
 
 fn judge(night: &Night, readers: &[Reader]) -> Vec<String> {
+    night.outlast_shared_answers();
     let metrics = night.metrics();
     let log = night.callers.log();
     let mut findings = figures::judge_metrics(&metrics, &log);

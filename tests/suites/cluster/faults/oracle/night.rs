@@ -7,15 +7,15 @@ use std::time::Duration;
 use leasehold_client::wire::api::Time;
 use leasehold_harness::process::clean_command;
 use leasehold_harness::{
-    Client, Cluster, Nodes, Random, Response, Value, enforced, free_ports, json, leasehold_bin,
-    slow_sync, within,
+    Client, Cluster, Nodes, Random, Response, Value, by_tier, enforced, free_ports, json,
+    leasehold_bin, slow_sync, within,
 };
 use tempfile::TempDir;
 
 use super::callers::{Callers, Jobs, PAUSE, QUEUE_MAX, RULED_JOBS};
 use super::log::{
-    Action, Call, Crash, LATE_MS, LOST_MS, Leader, Outage, Outcome, SAMPLE_MS, Shown, Span, count,
-    items, now_ms, text, total,
+    Action, Call, Crash, LATE_MS, LOST_MS, Leader, Outage, Outcome, SAMPLE_MS, SHARED_MS, Shown,
+    Span, count, items, now_ms, text, total,
 };
 use super::periods::MINUTE_MS;
 use super::steps::Step;
@@ -101,6 +101,12 @@ impl Night {
     pub(super) fn metrics(&self) -> Vec<Response> {
         let running = self.cluster.up().into_iter().map(|id| self.scrape(id));
         running.chain(self.last_metrics.iter().cloned()).collect()
+    }
+
+    /// Waits until no node shares an answer any more that the night itself has asked for.
+    pub(super) fn outlast_shared_answers(&self) {
+        let asked_ms = self.callers.log().shown.last().map_or(0, |shown| shown.time.to);
+        sleep_until(asked_ms + SHARED_MS);
     }
 
     pub(super) fn play(&mut self, step: Step) {
@@ -388,7 +394,7 @@ impl Night {
         let gets = |call: &Call, outcome| call.node == id && call.outcome == outcome;
         install("wrong-key");
         self.probe_until("it is cut off", |call| gets(call, Outcome::NoLeader));
-        self.probe_for(ISOLATED_MS);
+        self.probe_for(by_tier(2 * LATE_MS, ISOLATED_MS));
         let journal = self.cluster.client(id).get(&format!("/v1/journal?{PERIOD}")).ok();
         self.callers.log().journals_in_isolation.push(journal);
         install("key");

@@ -28,8 +28,9 @@ fn a_crash_of_all_nodes_is_an_outage_also_of_a_lone_node() {
 }
 
 #[test]
-fn a_leader_that_freezes_after_an_outage_has_one_successor_and_leaves_the_outage_its_count() {
-    for_each_seed(1, |seed| play(3, &[Step::LoseQuorum, Step::FreezeLeader], seed));
+fn an_outage_counts_only_its_own_refusals_and_a_frozen_leader_has_one_successor() {
+    let steps = [Step::FreezeLeader, Step::LoseQuorum, Step::IsolateFollower];
+    for_each_seed(1, |seed| play(3, &steps, seed));
 }
 
 #[test]

@@ -38,16 +38,17 @@ impl Step {
         let mut steps = Self::WORK.to_vec();
         steps.push(Self::CrashLeader);
         let mut long = vec![Self::FloodRules, Self::HoldSyncs];
-        let mut rare =
-            vec![Self::Calm, Self::Calm, Self::CrashAfterIdling, Self::CrashAll, Self::StopAll];
+        // Each of these takes about a minute.
+        let mut slow = vec![Self::CrashAfterIdling];
         if size == 1 {
             steps.push(Self::FreezeAll);
         } else {
             steps.extend([Self::HandOver, Self::LoseQuorum, Self::ReplaceMember]);
             long.extend([Self::IsolateFollower, Self::FreezeLeader, Self::RemoveLeader]);
-            rare.push(Self::CrashTwoAcrossMinute);
+            slow.push(Self::CrashTwoAcrossMinute);
         }
-        long.extend(random.some_of(&rare, 60));
+        long.extend(random.some_of(&[Self::Calm, Self::Calm, Self::CrashAll, Self::StopAll], 60));
+        long.extend(slow.into_iter().filter(|_| random.chance(35)));
         steps.extend(by_tier(Vec::new(), long));
         random.shuffled(steps)
     }
