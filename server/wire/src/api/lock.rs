@@ -86,7 +86,8 @@ pub struct LockSummary<'a> {
     pub resource: Cow<'a, str>,
     /// The state of a lock: free or held.
     pub state: LockState,
-    /// The holders of the lock, at most eight.
+    /// The holders of the lock, at most eight. With `client_id`, and without `sort` or `search`,
+    /// they include a grant of that client if it has one.
     pub holders: Vec<Holder<'a>>,
     /// The total number of the lock's holders.
     pub holders_total: usize,
