@@ -89,5 +89,9 @@ fn judge(night: &Night, readers: &[Reader]) -> Vec<String> {
         findings.extend(found.iter().map(|it| format!("{} at node {id}: {it}", reader.name)));
     }
     eprintln!("{} requests are compared, with {} findings", log.calls.len(), findings.len());
+    // A long night may be cut short before its verdict.
+    for finding in &findings {
+        eprintln!("  {finding}");
+    }
     findings
 }
