@@ -167,6 +167,7 @@ impl Reserve {
     pub(crate) async fn run(self, history: History) {
         loop {
             history.put_off_writes(self.has_backlog());
+            history.allow_indexing(!self.is_needed());
             runtime::sleep(POLL).await;
             self.refresh().await;
         }

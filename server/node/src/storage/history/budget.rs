@@ -103,13 +103,12 @@ impl Budget {
             reserve_size: Mutex::default(),
             dropped_at: Mutex::default(),
         };
-        if budget.file_fits() {
+        if budget.file_fits(0) {
             return Ok(Some(budget));
         }
         let mut layout = tables::read_layout(&*db)?;
         let txn = db.begin_write()?;
-        let changes = table_bytes(&txn.open_table(tables::CHANGES)?)?;
-        let found = budget.records_bytes(&txn, &layout)? + changes;
+        let found = budget.used_bytes(&txn, &layout)?;
         if budget.setup.max_bytes.is_none() {
             // Without a configured budget, raise the default to the size that the history already
             // has. The default only stops growth: shrinking a history takes an explicit setting.
@@ -154,7 +153,7 @@ impl Budget {
     ) -> Result<(), redb::Error> {
         // Compute the default again, because the volume may have been enlarged.
         self.max_bytes.fetch_max(self.setup.wanted_bytes().unwrap_or(0), Ordering::Relaxed);
-        if self.file_fits() {
+        if self.file_fits(0) {
             return Ok(());
         }
         let max = self.max_bytes();
@@ -170,10 +169,24 @@ impl Budget {
         Ok(())
     }
 
-    /// Whether the whole file is within the budget. That is the usual case, and spares measuring
-    /// the partitions.
-    fn file_fits(&self) -> bool {
-        self.setup.dir.join(FILE).metadata().is_ok_and(|file| file.len() <= self.max_bytes())
+    /// Whether the history can grow by `extra` bytes without losing anything.
+    pub(super) fn has_room(
+        &self,
+        txn: &WriteTransaction,
+        layout: &Layout,
+        extra: u64,
+    ) -> Result<bool, redb::Error> {
+        Ok(self.file_fits(extra) || self.used_bytes(txn, layout)? + extra <= self.max_bytes())
+    }
+
+    /// Whether the whole file and `extra` more bytes are within the budget. That is the usual case,
+    /// and spares measuring the partitions.
+    fn file_fits(&self, extra: u64) -> bool {
+        self.setup.dir.join(FILE).metadata().is_ok_and(|it| it.len() + extra <= self.max_bytes())
+    }
+
+    fn used_bytes(&self, txn: &WriteTransaction, layout: &Layout) -> Result<u64, redb::Error> {
+        Ok(self.records_bytes(txn, layout)? + table_bytes(&txn.open_table(tables::CHANGES)?)?)
     }
 
     fn records_bytes(&self, txn: &WriteTransaction, layout: &Layout) -> Result<u64, redb::Error> {
@@ -286,7 +299,7 @@ fn tables_bytes(partition: &PartitionMut<'_>) -> Result<u64, redb::Error> {
         + table_bytes(&partition.by_name)?)
 }
 
-fn table_bytes(table: &impl ReadableTableMetadata) -> Result<u64, redb::Error> {
+pub(super) fn table_bytes(table: &impl ReadableTableMetadata) -> Result<u64, redb::Error> {
     let stats = table.stats()?;
     Ok(stats.stored_bytes() + stats.metadata_bytes() + stats.fragmented_bytes())
 }

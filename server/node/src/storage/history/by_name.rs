@@ -9,6 +9,7 @@
 //! other indexes, until the writer has built it.
 
 use super::Narrow;
+use super::budget::{Budget, table_bytes};
 use super::tables::{Key, Layout, Partition, PartitionMut, Shelf, client_key};
 use crate::codec;
 use crate::storage::fatal::AnyError;
@@ -41,7 +42,7 @@ fn short_hash(client: &ClientId) -> u16 {
 /// to `resource`, in no particular order.
 ///
 /// Returns `None` if the partition's index is incomplete, or as soon as `goes_on`, which is called
-/// for each row, returns `false`.
+/// for each run and each row, returns `false`.
 pub(super) fn find(
     partition: &Partition,
     narrow: &Narrow,
@@ -56,6 +57,9 @@ pub(super) fn find(
     let mut next_run: NameKey<'_> = (first_how, 0, b"", 0);
     let mut found = Vec::new();
     while let Some((first, _)) = index.range(next_run..end)?.next().transpose()? {
+        if !goes_on()? {
+            return Ok(None);
+        }
         let (how, run, ..) = first.value();
         next_run = (how, run + 1, b"", 0);
         for range in names.iter().filter(|_| run * RUN_TOKENS < tokens.end) {
@@ -107,15 +111,25 @@ impl Unchecked {
 
     /// Completes the index of the newest partition that lacks rows, and returns whether there was
     /// such a partition. More than one at a time would hold up the new records for too long.
+    ///
+    /// A partition is passed over if its index might exceed the budget, which would delete records.
     pub(super) fn index_next(
         &mut self,
         txn: &WriteTransaction,
         layout: &Layout,
+        budget: Option<&Budget>,
     ) -> Result<bool, redb::Error> {
         self.0.retain(|(shelf, number)| *shelf == Shelf::Reserve || *number >= layout.first);
         while let Some((shelf, number)) = self.0.pop() {
-            let mut partition = PartitionMut::open(txn, shelf, number)?;
-            if partition.by_name.len()? < partition.records.len()? {
+            let partition = PartitionMut::open(txn, shelf, number)?;
+            if partition.by_name.len()? >= partition.records.len()? {
+                continue;
+            }
+            // A row is smaller than its record, but the index's pages may be half empty.
+            let most_bytes = 2 * table_bytes(&partition.records)?;
+            drop(partition);
+            if budget.map_or(Ok(true), |it| it.has_room(txn, layout, most_bytes))? {
+                let mut partition = PartitionMut::open(txn, shelf, number)?;
                 for stored in partition.records.iter()? {
                     // A damaged record must not stop the node. The index stays incomplete, so a
                     // page that reaches the record reports it.

@@ -14,6 +14,7 @@ use leasehold_core::{Limits, LockTable, Scope};
 use redb::{Database, ReadableDatabase as _, TableDefinition, TableHandle as _};
 use std::cell::RefCell;
 use std::cmp::Reverse;
+use std::path::Path;
 use std::sync::Arc;
 
 /// What this thread has read from the file.
@@ -128,6 +129,7 @@ fn start(db: Database, setup: HistorySetup) -> History {
     let history = History::start(db, setup).expect("it starts");
     let claims = Claims { domains: [Arc::from("quiet")].into(), ..Claims::default() };
     *history.core.file.reserve.claims.lock() = claims;
+    history.allow_indexing(true);
     history
 }
 
@@ -186,12 +188,11 @@ fn indexed_pages_equal_a_plain_filter_through_trims_an_upgrade_and_a_transfer() 
     let old_partitions = history.view().partitions.len();
     assert_eq!(unindexed(&history), old_partitions, "the start builds no index");
     assert_answers_are_whole(&history, dice);
-    history.put_off_writes(true);
     write(&history, &all[4_000..4_500]);
-    assert_eq!(unindexed(&history), old_partitions - 1, "a write builds one index");
     assert_answers_are_whole(&history, dice);
     (0..old_partitions).for_each(|_| write(&history, &[]));
     assert_eq!(unindexed(&history), 0);
+    history.put_off_writes(true);
     history.push(Effects { records: all[4_500..].to_vec(), ..Effects::default() }, 1_000);
     assert_answers_are_whole(&history, dice);
 
@@ -266,23 +267,80 @@ fn a_damaged_record_does_not_stop_the_build_and_is_not_skipped_by_a_page() {
 }
 
 #[test]
-fn an_index_that_is_built_later_counts_against_the_budget() {
-    let dir = tempfile::tempdir().expect("a temporary directory");
-    let open = || Database::create(dir.path().join(FILE)).expect("a file");
-    let budget =
-        BudgetSetup { dir: dir.path().to_owned(), max_bytes: Some(1 << 20), reserve_bytes: 0 };
-    let setup = || HistorySetup { budget: Some(budget.clone()), ..history_setup() };
-    let named = |n| record(n, &format!("busy/{n:0400}"), "a", EndedHow::Released, n + 1);
-    let db = open();
-    tables::create(&db).expect("tables can be made");
-    // Each batch fills a partition. Without their indexes, all partitions fit into the budget.
-    let history = start(db, self::setup(1_200));
-    fill(&history, &(1..=1_000).map(named).collect::<Vec<_>>(), 100);
+fn no_index_is_built_on_a_short_or_full_disk_or_at_a_shutdown() {
+    let disk = Disk::default();
+    let history = start(database(&disk, tables::create), setup(1_000));
+    fill(&history, &random_records(&mut Dice::new(5), 500), 100);
     drop(history);
-    let history = start(without_indexes(open()), setup());
-    assert_eq!(history.len().expect("readable"), 1_000);
-    (0..11).for_each(|_| write(&history, &[]));
-    assert!(history.len().expect("readable") <= 800, "{:?} are kept", history.len());
+    let history = start(without_indexes(reopen(&disk)), setup(1_000));
+    for (has_space, put_off) in [(false, false), (true, true)] {
+        history.put_off_writes(put_off);
+        history.allow_indexing(has_space);
+        write(&history, &[]);
+        assert_eq!(unindexed(&history), 5, "{has_space} {put_off}");
+    }
+    drop(history);
+    drop(start(reopen(&disk), setup(1_000)));
+    assert_eq!(unindexed(&start(reopen(&disk), setup(1_000))), 5);
+}
+
+const BUDGET_BYTES: u64 = 1 << 20;
+
+fn file_in(dir: &Path) -> Database {
+    let db = Database::create(dir.join(FILE)).expect("a file");
+    tables::create(&db).expect("tables can be made");
+    db
+}
+
+fn with_budget(dir: &Path, max_bytes: u64) -> HistorySetup {
+    let budget = BudgetSetup { dir: dir.to_owned(), max_bytes: Some(max_bytes), reserve_bytes: 0 };
+    HistorySetup { budget: Some(budget), ..history_setup() }
+}
+
+fn with_long_names(domain: &str, count: u64) -> Vec<Arc<GrantRecord>> {
+    let one = |n| record(n, &format!("{domain}/{n:0400}"), "a", EndedHow::Released, n + 1);
+    (1..=count).map(one).collect()
+}
+
+#[test]
+fn old_partitions_are_indexed_only_as_far_as_the_budget_has_room() {
+    // Without their indexes, all ten partitions fit into the smaller budget.
+    for (max_bytes, left) in [(BUDGET_BYTES, 1..=10), (2 * BUDGET_BYTES, 0..=0)] {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let history = start(file_in(dir.path()), setup(1_200));
+        fill(&history, &with_long_names("busy", 1_000), 100);
+        drop(history);
+        let db = without_indexes(file_in(dir.path()));
+        let history = start(db, with_budget(dir.path(), max_bytes));
+        (0..11).for_each(|_| write(&history, &[]));
+        assert_eq!(history.len().expect("readable"), 1_000);
+        assert!(left.contains(&unindexed(&history)), "{}", unindexed(&history));
+    }
+}
+
+#[test]
+fn the_reserve_keeps_as_many_records_as_in_a_release_without_the_index() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let history = start(file_in(dir.path()), with_budget(dir.path(), BUDGET_BYTES));
+    let all = with_long_names("quiet", 1_500);
+    fill(&history, &all, 100);
+    let mut longest = Vec::new();
+    crate::codec::encode_record(&all[1_499], &mut longest);
+    let kept_by_0_7_0 = BUDGET_BYTES / 4 / (2 * (longest.len() as u64 + 64));
+    assert!(history.view().reserved >= kept_by_0_7_0, "{}", history.view().reserved);
+}
+
+#[test]
+fn a_search_can_be_stopped_among_runs_without_a_match() {
+    let history = start(database(&Disk::default(), tables::create), setup(u64::MAX));
+    let sparse = |n| record(n * 10_000, "busy/1", "a", EndedHow::Released, n * 10_000 + 1);
+    write(&history, &(1..=20).map(sparse).collect::<Vec<_>>());
+    let (view, narrow) = (history.view(), Narrow { scope: scope("x/"), ..Narrow::default() });
+    for (mut steps, wanted) in [(0..19, None), (0..20, Some(Vec::new()))] {
+        let goes_on = || Ok(steps.next().is_some());
+        let found = super::by_name::find(&view.partitions[0], &narrow, None, goes_on);
+        assert_eq!(found.expect("readable"), wanted);
+    }
 }
 
 #[test]

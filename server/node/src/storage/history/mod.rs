@@ -358,6 +358,12 @@ impl History {
         self.core.pending.set_put_off(put_off);
     }
 
+    /// Says whether the disk has space for the indexes that old partitions lack. None is built
+    /// before the first call.
+    pub(crate) fn allow_indexing(&self, has_space: bool) {
+        self.core.pending.set_may_index(has_space);
+    }
+
     /// Hides, and later deletes, the grants that ended before the time `ms`. End times come from
     /// the clocks of the leaders that proposed the entries.
     pub(crate) fn trim_before(&self, ms: u64) {

@@ -67,6 +67,7 @@ struct Unwritten {
     batch_bytes: Option<u64>,
     audits: Vec<Audited>,
     flush: bool,
+    may_index: bool,
     closed: bool,
     retention: Retention,
     /// A record limit for the next write only, set when the limit has been raised. It is the old
@@ -85,6 +86,9 @@ pub(super) struct Job {
     pub(super) retention: Retention,
     /// Whether the history is closing, so that the writer stops after this batch.
     pub(super) last: bool,
+    /// Whether the writer may also index an old partition. That must not fill a short disk or delay
+    /// a shutdown.
+    pub(super) may_index: bool,
 }
 
 impl Pending {
@@ -224,9 +228,13 @@ impl Pending {
         self.put_off.store(put_off, Ordering::Relaxed);
     }
 
-    /// Makes the writer's next job due at once, unless writes are put off.
+    pub(super) fn set_may_index(&self, may_index: bool) {
+        self.state.lock().may_index = may_index;
+    }
+
+    /// Makes the writer's next job due at once.
     pub(super) fn write_again(&self) {
-        self.state.lock().flush |= !self.put_off.load(Ordering::Relaxed);
+        self.state.lock().flush = true;
     }
 
     fn write_delay(&self) -> Duration {
@@ -284,6 +292,7 @@ impl Pending {
             applied: state.applied,
             retention: Retention { keep, ..state.retention },
             last: state.closed,
+            may_index: state.may_index && !state.closed && !self.put_off.load(Ordering::Relaxed),
         }
     }
 

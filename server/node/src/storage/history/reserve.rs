@@ -26,9 +26,9 @@ const PARTS: u64 = 4;
 /// reserve, so it must stay bounded. This cap applies at about the same record limit as the cap on
 /// a partition's size.
 const RECORDS_MAX: u64 = 250_000;
-/// What a record takes in the file beyond its own bytes and a copy of its resource's name: its
-/// key, and a row in each index.
-const INDEX_BYTES: u64 = 96;
+/// What a record is charged beyond its own bytes, for its key and its rows in the indexes. This
+/// must never rise, or an upgrade would delete records from a full reserve.
+const INDEX_BYTES: u64 = 64;
 /// The factor from a record's bytes to its estimated space in the file. Pages that are filled in
 /// random order may be half empty.
 const PAGE_SLACK: u64 = 2;
@@ -148,8 +148,7 @@ impl Rescue<'_> {
             if record.ended_at_ms < before_ms {
                 break;
             }
-            let own_bytes = row.value().len() + record.grant.resource.as_str().len();
-            let bytes = PAGE_SLACK * (own_bytes as u64 + INDEX_BYTES);
+            let bytes = PAGE_SLACK * (row.value().len() as u64 + INDEX_BYTES);
             let cost = bytes.max(self.least_cost());
             shares.offer(&record.grant.resource, Candidate { token, cost });
         }

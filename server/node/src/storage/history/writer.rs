@@ -37,7 +37,6 @@ pub(super) fn run(pending: &Pending, file: &HistoryFile, fatal: Fatal) {
 /// those may remain.
 fn write(file: &HistoryFile, job: &Job, unchecked: &mut Unchecked) -> Result<bool, StorageFault> {
     file.transact(|txn, books| {
-        let has_indexed = unchecked.index_next(txn, &books.layout)?;
         books.layout.applied = books.layout.applied.max(job.applied);
         insert_records(
             PartitionMut::open(txn, Shelf::Kept, books.layout.current)?,
@@ -49,7 +48,7 @@ fn write(file: &HistoryFile, job: &Job, unchecked: &mut Unchecked) -> Result<boo
         trim::trim_changes(txn, file.keep_changes)?;
         file.trim(txn, &mut books.layout, job.retention)?;
         trim::trim_audits(txn, file.keep_audits)?;
-        Ok(has_indexed)
+        Ok(job.may_index && unchecked.index_next(txn, &books.layout, file.budget.as_ref())?)
     })
 }
 
