@@ -1,9 +1,11 @@
 //! Finds the grants, leases and clients of a scope or a prefix, by going through its locks.
 //!
 //! The lists of those are not ordered by the names of locks. So a scan for a quiet team's page
-//! passes the entries of all other teams. A census costs as much as the team has locks, which is
-//! too much for a busy team. A list therefore advances both in turns, and uses the census if that
-//! is complete before the scan has filled the page.
+//! passes the entries of all other teams. A census costs as much as the team holds, which is too
+//! much for a busy team, so that team's lists use the scan.
+//!
+//! A census is taken in one step. In several, it could miss a client that moves from a lock that is
+//! still to be read to a lock that has been read.
 
 use crate::ids::{LeaseId, Token};
 use crate::index::ByClientId;
@@ -17,11 +19,9 @@ use std::collections::BTreeSet;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
-/// What the locks that match a filter have, as far as they have been read.
+/// What the locks that match a filter had at one revision.
 #[derive(Debug, Default)]
 pub struct Census {
-    filter: LockFilter,
-    is_complete: bool,
     locks: usize,
     tickets: usize,
     tokens: BTreeSet<Token>,
@@ -30,33 +30,27 @@ pub struct Census {
 }
 
 impl Census {
-    /// Starts a census of the locks that match `filter`.
+    /// Takes a census of the locks that match `filter`. Returns `None` if that would read more than
+    /// `max` locks, or more than `max` grants and tickets.
     #[must_use]
-    pub fn new(filter: LockFilter) -> Self {
-        Self { filter, ..Self::default() }
-    }
-
-    /// Reads up to `limit` more locks, and returns the census if it is complete. The table may
-    /// change between two calls.
-    pub fn advance(&mut self, table: &LockTable, limit: usize) -> Option<&Self> {
-        if self.is_complete {
-            return Some(self);
+    pub fn take(table: &LockTable, filter: &LockFilter, max: usize) -> Option<Self> {
+        let locks = table.scan_locks(filter, Page::bounded(max, max), |name, it| Some((name, it)));
+        let sizes = locks.items.iter().map(|(_, lock)| lock.holders.len() + lock.queue_len());
+        if locks.next.is_some() || sizes.sum::<usize>() > max {
+            return None;
         }
-        let view = |name, lock| Some(table.view_of(name, lock, usize::MAX, usize::MAX));
-        let slice = table.scan_locks(&self.filter, Page::bounded(limit, limit), view);
-        for LockView { holders, queue, .. } in slice.items {
-            self.locks += 1;
-            self.tickets += queue.len();
-            self.tokens.extend(holders.iter().map(|it| it.token));
+        let mut census = Self { locks: locks.items.len(), ..Self::default() };
+        for (name, lock) in locks.items {
+            let LockView { holders, queue, .. } = table.view_of(name, lock, max, max);
+            census.tickets += queue.len();
+            census.tokens.extend(holders.iter().map(|it| it.token));
             let held = holders.iter().map(|it| (it.lease, &it.owner));
             for (lease, owner) in held.chain(queue.iter().map(|it| (it.lease, &it.owner))) {
-                self.leases.insert(lease);
-                self.owners.insert(ByClientId(Arc::clone(owner)));
+                census.leases.insert(lease);
+                census.owners.insert(ByClientId(Arc::clone(owner)));
             }
         }
-        self.filter.after = slice.next;
-        self.is_complete = self.filter.after.is_none();
-        self.is_complete.then_some(self)
+        Some(census)
     }
 
     /// The numbers of locks, grants, tickets, leases and owners.

@@ -279,9 +279,10 @@ impl Index {
         owners.take_while(move |owner| label.as_ref().is_none_or(|label| owner.client == *label))
     }
 
-    /// The sizes of the four indexes: items, explicit leases, owners and contended resources.
-    pub(crate) fn lens(&self) -> [usize; 4] {
-        [self.items.len(), self.leases.len(), self.owners.len(), self.contended.len()]
+    /// The sizes of the indexes, in the order of their fields.
+    pub(crate) fn lens(&self) -> [usize; 6] {
+        let Self { items, leases, opened, owners, contended, elections } = self;
+        [items.len(), leases.len(), opened.len(), owners.len(), contended.len(), elections.len()]
     }
 
     pub(crate) fn has(&self, owner: &Arc<Owner>, item: Item, single: bool) -> bool {

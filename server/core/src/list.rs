@@ -11,7 +11,7 @@ use crate::index::Piece;
 use crate::machine::LockTable;
 use crate::name::{ClientId, DEFAULT_DOMAIN, Owner, ResourceName};
 use crate::scope::Scope;
-use crate::state::{Content, Item, Lock, State};
+use crate::state::{Content, Item, Lease, Lock, State};
 use crate::view::{LeaseView, LockView};
 use std::ops::Bound;
 use std::sync::Arc;
@@ -119,14 +119,15 @@ impl<T, K> Page<T, K> {
     /// must end before `key`.
     ///
     /// A full page goes on until it meets another item. Otherwise the last page of a filtered list
-    /// would have a cursor that leads to nothing.
+    /// would have a cursor that leads to nothing. Its cursor stays at its last item, because a
+    /// later key may belong to a grant outside of the caller's scope.
     fn advance(&mut self, key: K, found: Option<T>) -> bool {
-        if found.is_some() && self.items.len() >= self.limit {
-            return false;
+        self.scanned += 1;
+        if self.items.len() >= self.limit {
+            return found.is_none();
         }
         self.items.extend(found);
         self.last = Some(key);
-        self.scanned += 1;
         true
     }
 
@@ -219,12 +220,14 @@ impl LockTable {
         page.end()
     }
 
-    /// Whether `piece` is the client's oldest grant on a lock, or its oldest ticket if it has no
-    /// grant there. A list shows the lock only at that item, so that no later page repeats the lock.
+    /// Whether `piece` is the client's first grant on a lock in the list's order, or its first
+    /// ticket if it has no grant there. A list shows the lock only at that item, so that no later
+    /// page repeats the lock. Tickets count last, because a new ticket sorts before the grants that
+    /// the list has yet to reach, and would hide a held lock.
     ///
-    /// An older item is both among the lock's items and among the client's. Either may be very many,
-    /// so we read both side by side until one ends. If both exceed `SCAN_MAX`, the lock may be
-    /// listed again, which is better than missing it.
+    /// An earlier item is both among the lock's items and among the client's. Either may be very
+    /// many, so we read both side by side until one ends. If both exceed `SCAN_MAX`, the lock may
+    /// be listed again, which is better than missing it.
     fn is_first_item(
         &self,
         client: &ClientId,
@@ -236,10 +239,11 @@ impl LockTable {
         if lock.holders.len() + lock.queue_len() == 1 {
             return true;
         }
-        let rank = |item| (matches!(item, Item::Ticket(_)), item);
-        let is_older = |item| {
-            rank(item) < rank(piece.item())
-                && self.item_of(item).is_some_and(|(on, of)| on == name && of.client == *client)
+        let rank = |piece: Piece| (matches!(piece.item(), Item::Ticket(_)), piece);
+        let is_single = |item| self.state.leases.get(&self.lease_of(item)?).map(Lease::single);
+        let is_earlier = |item| {
+            self.item_of(item).is_some_and(|(on, of)| on == name && of.client == *client)
+                && is_single(item).is_some_and(|it| rank(Piece::new(item, it)) < rank(piece))
         };
         let tickets = lock.queue.iter().flat_map(|queue| queue.all.keys());
         let of_lock = lock.holders.iter().map(Item::Grant);
@@ -248,7 +252,7 @@ impl LockTable {
         let of_client = index.items_of_downwards(client, Some(piece));
         let of_client = of_client.chain(index.items_of(client, Some(piece))).map(Piece::item);
         let mut pairs = of_lock.zip(of_client).take(SCAN_MAX).inspect(|_| *scanned += 1);
-        !pairs.any(|(one, other)| is_older(one) || is_older(other))
+        !pairs.any(|(one, other)| is_earlier(one) || is_earlier(other))
     }
 
     fn lock_of(&self, item: Item) -> Option<(&ResourceName, &Lock)> {
@@ -389,8 +393,8 @@ impl LockTable {
         let index = &self.state.index;
         let first = piece.is_none().then(|| index.leases_of(client, id));
         let second = index.items_of(client, piece).take_while(|piece| piece.single());
-        let second =
-            second.filter_map(|piece| Some((LeasesAfter::Piece(piece), self.lease_of(piece)?)));
+        let second = second
+            .filter_map(|piece| Some((LeasesAfter::Piece(piece), self.lease_of(piece.item())?)));
         Box::new(first.into_iter().flatten().map(by_id).chain(second))
     }
 
@@ -418,8 +422,8 @@ impl LockTable {
         all.filter_map(move |(of, id, at_ms)| (**of == *owner).then_some((id, at_ms)))
     }
 
-    fn lease_of(&self, piece: Piece) -> Option<LeaseId> {
-        match piece.item() {
+    fn lease_of(&self, item: Item) -> Option<LeaseId> {
+        match item {
             Item::Ticket(id) => self.state.tickets.get(&id).map(|ticket| ticket.lease),
             Item::Grant(token) => self.state.grants.get(&token).map(|grant| grant.lease),
         }

@@ -145,8 +145,8 @@ mod tests {
             LockFilter { scope: crate::Scope::of(["r1000".to_owned()]), ..LockFilter::default() },
             LockFilter { election: Some(true), ..LockFilter::default() },
         ] {
-            let mut census = crate::Census::new(filter.clone());
-            assert_eq!(census.advance(&table, 5).map(crate::Census::totals), Some([1, 1, 0, 1, 1]));
+            let census = crate::Census::take(&table, &filter, 5);
+            assert_eq!(census.map(|it| it.totals()), Some([1, 1, 0, 1, 1]));
             for order in [LockOrder::Oldest, LockOrder::Newest] {
                 let search = LockSearch::new(filter.clone(), "", order, None, 10);
                 let page = search.alternative().and_then(|mut it| it.step(&table, 5));

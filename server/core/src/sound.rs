@@ -297,16 +297,22 @@ impl LockTable {
             state.leases.iter().map(|(_, lease)| ByClientId(lease.owner.clone())).collect();
         let queues = || state.locks.iter().filter(|(_, lock)| lock.queue.is_some());
         let contended = queues().all(|(name, _)| index.contended.contains(name));
-        let lens = [
-            state.grants.len() + state.tickets.len(),
-            many().count(),
-            owners.len(),
-            queues().count(),
-        ];
         let known = owners.iter().all(|owner| index.owners.contains(owner));
-        let all = [grants && tickets, leases, known, contended];
-        for (at, what) in ["things", "leases", "owners", "contended"].into_iter().enumerate() {
-            if !all[at] || lens[at] != index.lens()[at] {
+        let mut winners = BTreeMap::<_, usize>::new();
+        for grant in self.grants().filter(|grant| grant.is_elected()) {
+            *winners.entry(&grant.resource).or_default() += 1;
+        }
+        let elections = winners.iter().all(|(name, len)| index.elections.get(*name) == Some(len));
+        let wanted = [
+            ("things", grants && tickets, state.grants.len() + state.tickets.len()),
+            ("leases", leases, many().count()),
+            ("opened", leases, many().count()),
+            ("owners", known, owners.len()),
+            ("contended", contended, queues().count()),
+            ("elections", elections, winners.len()),
+        ];
+        for ((what, is_whole, len), actual) in wanted.into_iter().zip(index.lens()) {
+            if !is_whole || len != actual {
                 found.push(Breach::Index(what));
             }
         }
@@ -362,5 +368,25 @@ impl LockTable {
                 _ => {}
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_surplus_election_or_opened_lease_is_a_breach() {
+        let by = |principal| {
+            let principal = crate::Principal::parse(principal).expect("a name");
+            Arc::new(Owner { principal, client: crate::ClientId::parse("c").expect("a name") })
+        };
+        let mut table = LockTable::new(crate::Limits::default());
+        let index = &mut table.state.index;
+        index.elections.insert(ResourceName::parse("r").expect("a name"), 1);
+        // The index by client ignores the principal, so only the entry in `opened` stays.
+        index.put_lease(&by("p"), LeaseId(1));
+        index.take_lease(&by("q"), LeaseId(1));
+        assert_eq!(table.sound(), [Breach::Index("opened"), Breach::Index("elections")]);
     }
 }

@@ -190,8 +190,7 @@ fn search(table: &LockTable, naive: &Naive, limit: usize, choice: &mut Choice) -
 
 fn census(table: &LockTable, naive: &Naive, limit: usize, choice: &mut Choice) -> Option<String> {
     let filter = LockFilter { client: None, ..choice.filter() };
-    let mut census = Census::new(filter.clone());
-    (0..100_000).find(|_| census.advance(table, limit).is_some()).expect("a census ends");
+    let census = Census::take(table, &filter, usize::MAX).expect("it has no bound");
     let grants = || naive.grants().iter().filter(|it| wanted(naive, &filter, &it.resource));
     let tickets = naive.tickets().iter().filter(|it| wanted(naive, &filter, &it.resource));
     let held = grants().map(|it| (it.lease, &it.owner));
@@ -500,6 +499,48 @@ fn after(lines: &[&str]) -> LockTable {
         table.apply(leasehold_core::Header { term: 1, at_ms: 0 }, &[command]);
     }
     table
+}
+
+#[test]
+fn a_census_gives_up_at_too_many_locks_holders_or_waiters() {
+    for lines in [
+        ["acquire x by=a lease=1", "acquire y by=b lease=2"],
+        ["acquire x by=a lease=1 shared", "acquire x by=b lease=2 shared"],
+        ["acquire x by=a lease=1", "acquire x by=b lease=2 wait"],
+    ] {
+        let is_taken = |max| Census::take(&after(&lines), &LockFilter::default(), max).is_some();
+        assert_eq!([1, 2].map(is_taken), [false, true], "{lines:?}");
+    }
+}
+
+#[test]
+fn a_lock_that_a_client_holds_throughout_is_listed_once_while_its_other_items_change() {
+    let before = [
+        "open a by=a ttl=5000",
+        "acquire x by=a on=a shared",
+        "acquire x by=a lease=1 shared",
+        "acquire y by=a lease=2",
+        "acquire z by=a lease=3",
+    ];
+    let filter = LockFilter { client: Some(client("a")), ..LockFilter::default() };
+    let first = after(&before).locks(&filter, 1);
+    let filter = LockFilter { after: first.next, ..filter };
+    for change in ["end a by=a", "acquire z by=a lease=4 wait"] {
+        let changed = after(&[&before[..], &[change]].concat());
+        assert_ne!(changed.counts(), after(&before).counts(), "{change}");
+        let rest = changed.locks(&filter, 9).items;
+        let names = first.items.iter().chain(&rest).map(|view| view.resource.as_str());
+        assert_eq!(Vec::from_iter(names), ["x", "y", "z"], "{change}");
+    }
+}
+
+#[test]
+fn the_cursor_of_a_full_page_names_no_grant_outside_of_the_scope() {
+    let table =
+        after(&["acquire d/x by=a lease=1", "acquire y by=a lease=2", "acquire d/z by=a lease=3"]);
+    let scope = Scope::of(["d/".to_owned()]);
+    let filter = LockFilter { scope, client: Some(client("a")), ..LockFilter::default() };
+    assert_eq!(table.locks(&filter, 1).next, Piece::parse("sg1").map(LocksAfter::Piece));
 }
 
 #[test]

@@ -22,9 +22,9 @@ impl Counts {
         if let Some((.., figures)) = shared.iter().find(|(other, ..)| other == scope) {
             return *figures;
         }
-        let totals @ [locks, ..] = node.count(scope.clone()).await;
+        let totals @ [_, grants, waiters, ..] = node.count(scope.clone()).await;
         let figures = totals.map(|it| it as u64);
-        if locks >= LARGE {
+        if grants + waiters >= LARGE {
             shared.push((scope.clone(), began + began.elapsed() * SHARED_TIMES, figures));
         }
         figures

@@ -1,6 +1,6 @@
 //! Queries over live and ended grants.
 
-use super::lists::SEARCH_STEP;
+use super::lists::CENSUS_MAX;
 use crate::answer::{AtRevision, Failure, Holder, Page};
 use crate::node::Node;
 use crate::runtime;
@@ -10,7 +10,7 @@ use leasehold_core::list::LockFilter;
 use leasehold_core::outcome::{AuditResult, Grant, GrantRecord};
 use leasehold_core::{Census, ClientId, LeaseId, LockTable, Piece, ResourceName, Scope, Token};
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 /// After this long, a search that has found something returns a short page with a cursor.
@@ -49,11 +49,11 @@ impl GrantsFilter {
             && self.to_ms.is_none_or(|to_ms| grant.granted_at_ms <= to_ms)
     }
 
-    /// A census of the locks that the live grants must belong to, if those are only some locks.
-    fn census(&self) -> Option<Census> {
+    /// A census of the locks that the live grants must belong to, if those are only a few locks.
+    fn census(&self, table: &LockTable) -> Option<Census> {
         let (scope, prefix) = (self.scope.clone(), self.prefix.clone());
         let locks = LockFilter { scope, prefix, ..LockFilter::default() };
-        locks.skips_names().then(|| Census::new(locks))
+        locks.skips_names().then(|| Census::take(table, &locks, CENSUS_MAX))?
     }
 
     fn index(&self) -> Filter {
@@ -240,9 +240,9 @@ impl Node {
         mut end: Option<PageEnd>,
         limit: usize,
     ) -> AtRevision<(Vec<Arc<Grant>>, Option<PageEnd>)> {
-        let (mut items, mut census) = (Vec::new(), filter.census());
+        let (mut items, census) = (Vec::new(), OnceLock::new());
         self.read_in_steps(|table| {
-            let (found, next) = live(table, filter, census.as_mut(), end, limit - items.len());
+            let (found, next) = live(table, filter, &census, end, limit - items.len());
             items.extend(found);
             end = next;
             (end.is_none() || items.len() == limit).then(|| (std::mem::take(&mut items), end))
@@ -376,7 +376,7 @@ impl Node {
 fn live(
     table: &LockTable,
     filter: &GrantsFilter,
-    census: Option<&mut Census>,
+    census: &OnceLock<Option<Census>>,
     end: Option<PageEnd>,
     limit: usize,
 ) -> (Vec<Arc<Grant>>, Option<PageEnd>) {
@@ -399,7 +399,7 @@ fn live(
         }
         (_, None, None) => {
             let before = end.and_then(PageEnd::token);
-            let slice = match census.and_then(|it| it.advance(table, SEARCH_STEP)) {
+            let slice = match census.get_or_init(|| filter.census(table)) {
                 Some(census) => census.newest_grants(table, before, limit, wanted),
                 None => table.newest_grants(before, filter.to_ms, limit, wanted),
             };

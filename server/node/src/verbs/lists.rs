@@ -16,7 +16,9 @@ use leasehold_core::{
 use std::collections::BTreeSet;
 
 /// Index entries that a search reads while it holds the table.
-pub(super) const SEARCH_STEP: usize = 500;
+const SEARCH_STEP: usize = 500;
+/// The most grants and tickets in a [`Census`] that is taken under the table's lock.
+pub(super) const CENSUS_MAX: usize = 2_000;
 
 /// Which locks are listed.
 #[derive(Debug, Clone, Default)]
@@ -218,11 +220,10 @@ fn read_owner(cursor: &str) -> Option<Owner> {
     (write_owner(&owner) == cursor).then_some(owner)
 }
 
-/// A census for a list that is limited to a scope. The list reads one of its locks for each entry
-/// that it scans. One client's list has an index of its own.
-fn census_for(scope: &Scope, client: Option<&ClientId>) -> Option<Census> {
+/// A census for a list that is limited to a small scope. One client's list has an index of its own.
+fn census_for(table: &LockTable, scope: &Scope, client: Option<&ClientId>) -> Option<Census> {
     let filter = LockFilter { scope: scope.clone(), ..LockFilter::default() };
-    (client.is_none() && !scope.is_whole()).then(|| Census::new(filter))
+    (client.is_none() && !scope.is_whole()).then(|| Census::take(table, &filter, CENSUS_MAX))?
 }
 
 impl Node {
@@ -297,11 +298,16 @@ impl Node {
         }
     }
 
-    /// The [`Census::totals`] of a scope. It takes a step for every few hundred locks.
+    /// The [`Census::totals`] of a scope. A large scope is counted in a copy-on-write clone of the
+    /// table, so that applying does not wait.
     pub async fn count(&self, scope: Scope) -> [usize; 5] {
-        let mut census = Census::new(LockFilter { scope, ..LockFilter::default() });
-        let step = |table: &LockTable| census.advance(table, SEARCH_STEP).map(Census::totals);
-        self.read_in_steps(step).await.value
+        let filter = LockFilter { scope, ..LockFilter::default() };
+        if let Some(census) = Census::take(&self.table(), &filter, CENSUS_MAX) {
+            return census.totals();
+        }
+        let table = LockTable::clone(&self.table());
+        let count = move || Census::take(&table, &filter, usize::MAX).map(|it| it.totals());
+        runtime::blocking(count).await.flatten().unwrap_or_default()
     }
 
     /// Whether a lease meets the `scope` and the `principals` of a filter.
@@ -350,10 +356,10 @@ impl Node {
     ) -> Result<AtRevision<Page<LeaseStatus>>, Failure> {
         self.confirm_read(stale).await?;
         let LeasesFilter { scope, principals, client, limit, after } = &filter;
-        let mut census = census_for(scope, client.as_ref());
+        let mut census = None;
         let list = |table: &LockTable, after, limit| {
-            let complete = census.as_mut().and_then(|it| it.advance(table, 1));
-            match complete {
+            let take = || census_for(table, scope, client.as_ref());
+            match census.get_or_insert_with(take) {
                 Some(census) => census.next_lease(table, principals, after),
                 None => table.leases(client.as_ref(), after, limit),
             }
@@ -394,10 +400,10 @@ impl Node {
         let ClientsFilter { scope, client, search, limit, after } = filter;
         let (takes_all, search) =
             (scope.is_whole() && search.is_none(), search.unwrap_or_default().to_lowercase());
-        let mut census = census_for(&scope, client.as_ref());
+        let mut census = None;
         let list = |table: &LockTable, after: Option<Owner>, limit| {
-            let complete = census.as_mut().and_then(|it| it.advance(table, 1));
-            match complete {
+            let take = || census_for(table, &scope, client.as_ref());
+            match census.get_or_insert_with(take) {
                 Some(census) => census.next_client(table, after),
                 None => table.clients(client.as_ref(), after.as_ref(), limit),
             }
