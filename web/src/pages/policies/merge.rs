@@ -19,29 +19,40 @@ pub(super) fn bindings(base: &SetBinding, mine: &SetBinding, theirs: &SetBinding
 
 /// `null` stands for an absent field.
 fn value(base: &Value, mine: &Value, theirs: &Value) -> Value {
-    let items = |of: &Value| of.as_array().cloned().unwrap_or_default();
+    // An emptied list is absent, and a list of one item may be stored as a string.
+    let items = |of: &Value| match of {
+        Value::String(_) => vec![of.clone()],
+        _ => of.as_array().cloned().unwrap_or_default(),
+    };
     if mine == base {
         theirs.clone()
     } else if mine.is_object() || theirs.is_object() {
         let keys = [mine, theirs].into_iter().filter_map(Value::as_object).flat_map(|it| it.keys());
         let fields = keys.map(|key| (key, value(&base[key], &mine[key], &theirs[key])));
         fields.filter(|(_, field)| !field.is_null()).collect()
-    } else if mine.is_array() && theirs.is_array() {
-        list(&items(base), items(mine), items(theirs)).into()
+    } else if mine.is_array() || theirs.is_array() {
+        let merged = list(&items(base), items(mine), items(theirs));
+        let is_absent = merged.is_empty() && (mine.is_null() || theirs.is_null());
+        if is_absent { Value::Null } else { merged.into() }
     } else {
         mine.clone()
     }
 }
 
-/// Keeps what either has added, and drops what either has removed.
+/// Keeps what either has added, and drops what either has removed. A new item of `mine`
+/// follows its predecessor, because in many lists the first match wins.
 fn list<T: PartialEq>(base: &[T], mine: Vec<T>, mut theirs: Vec<T>) -> Vec<T> {
     if theirs == base {
         return mine;
     }
     theirs.retain(|item| mine.contains(item) || !base.contains(item));
-    for (at, item) in mine.into_iter().enumerate() {
-        if !base.contains(&item) && !theirs.contains(&item) {
-            theirs.insert(at.min(theirs.len()), item);
+    let mut next = 0;
+    for item in mine {
+        if let Some(at) = theirs.iter().position(|kept| *kept == item) {
+            next = at + 1;
+        } else if !base.contains(&item) {
+            theirs.insert(next, item);
+            next += 1;
         }
     }
     theirs
@@ -68,6 +79,22 @@ mod tests {
         assert_eq!(merged("own", [base, mine, theirs]), all);
         let cleared = [json!({"a": 1}), json!({}), json!({"a": 1, "b": 3})];
         assert_eq!(merged("own", cleared), json!({"b": 3}));
+    }
+
+    #[test]
+    fn a_list_keeps_its_order_and_regains_no_item() {
+        for [base, mine, theirs, all] in [
+            [json!(["a"]), json!(["a", "m"]), Value::Null, json!(["m"])],
+            [json!(["a", "b"]), json!(["a"]), Value::Null, Value::Null],
+            [json!(["a"]), Value::Null, json!(["a"]), Value::Null],
+            [json!(["a"]), Value::Null, json!(["a", "t"]), json!(["t"])],
+            [json!("a"), json!(["a"]), json!("t"), json!(["t"])],
+            [json!("a"), json!(["a"]), json!(["t"]), json!(["t"])],
+            [json!(["a"]), json!(["a", "m", "n"]), json!(["t", "a"]), json!(["t", "a", "m", "n"])],
+            [json!(["a", "b"]), json!(["a", "b", "m"]), json!(["t", "a"]), json!(["t", "a", "m"])],
+        ] {
+            assert_eq!(value(&base, &mine, &theirs), all, "{base} {mine} {theirs}");
+        }
     }
 
     #[test]
