@@ -62,6 +62,8 @@ pub(super) fn result_label(result: &str) -> (&str, &'static str) {
 /// names the next.
 pub(super) async fn export(cx: &Context<'_>) -> Reply {
     const PAGE: usize = 1_000;
+    /// A part ends with the page that reaches this. `ROWS_MAX` rules would not fit a node's memory.
+    const RULE_BYTES_MAX: usize = 2 << 20;
     let (mut records, mut cursor) = (Vec::new(), Some(cx.value("cursor").into()));
     for _ in 0..ROWS_MAX / PAGE {
         let Some(from) = &cursor else { break };
@@ -69,6 +71,10 @@ pub(super) async fn export(cx: &Context<'_>) -> Reply {
         let page: api::Page<'_, api::AuditRecord<'_>> = call.send().await?;
         records.extend(page.items);
         cursor = page.next_cursor;
+        let rules = records.iter().filter_map(|record| record.rule.as_deref());
+        if rules.map(str::len).sum::<usize>() >= RULE_BYTES_MAX {
+            break;
+        }
     }
     let more = cursor.map(|cursor| {
         let mut row = <[String; 9]>::default();

@@ -272,14 +272,15 @@ impl Node {
     /// The most records of one [`Node::local_audit`]. Each open dashboard calls it every two seconds.
     pub const LOCAL_AUDIT_MAX: usize = 5_000;
 
-    /// The audit records of these dates in this node's copy, newest first. It needs no leader.
+    /// The audit records of these dates in this node's copy, newest first, without the rules of
+    /// bindings. It needs no leader.
     pub async fn local_audit(&self, dates_ms: Range<u64>) -> Result<Vec<AuditEntry>, Failure> {
         let found =
             self.read_history(move |it| it.audit_of(&dates_ms, Self::LOCAL_AUDIT_MAX)).await?;
         Ok(found.into_iter().map(AuditEntry::from).collect())
     }
 
-    /// Audit records before revision `before`, newest first.
+    /// Audit records before revision `before`, newest first. Long records end a page early.
     pub async fn audit(
         &self,
         before: Option<u64>,
@@ -287,9 +288,7 @@ impl Node {
     ) -> Result<AtRevision<Page<AuditEntry>>, Failure> {
         self.confirm_read(false).await?;
         let revision = self.table().revision();
-        let mut found = self.read_history(move |history| history.audit(before, limit + 1)).await?;
-        let more = found.len() > limit;
-        found.truncate(limit);
+        let (found, more) = self.read_history(move |it| it.audit_page(before, limit)).await?;
         let next = found.last().filter(|_| more).map(|last| last.revision.to_string());
         let items = found.into_iter().map(AuditEntry::from).collect();
         Ok(AtRevision { value: Page { items, next, total: None }, revision })

@@ -9,6 +9,7 @@ use crate::change::Change;
 use crate::codec;
 use crate::runtime::dates::date_of;
 use crate::storage::fatal::{AnyError, StorageFault};
+use leasehold_core::command::Action;
 use leasehold_core::outcome::AuditRecord;
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -16,6 +17,10 @@ use std::sync::Arc;
 
 /// The most changes in one block of the file. A reader always decodes a whole block.
 pub(super) const BLOCK: usize = 256;
+/// How many audit records are read at a time. Most periods have fewer.
+const AUDIT_BATCH: usize = 64;
+/// A page of the audit ends at this size of its targets, each of which may hold 10 KiB of a rule.
+const AUDIT_PAGE_BYTES: usize = 1 << 20;
 
 /// An audit record with its revision and time.
 #[derive(Debug, Clone)]
@@ -23,6 +28,18 @@ pub(crate) struct Audited {
     pub(crate) revision: u64,
     pub(crate) at_ms: u64,
     pub(crate) record: Arc<AuditRecord>,
+}
+
+impl Audited {
+    /// The record of a binding has the rule on the second line of its target.
+    fn drop_rule(&mut self) {
+        if let Action::ChangeCatalog { target, .. } =
+            &mut Arc::make_mut(&mut self.record).order.action
+            && let Some((first, _)) = target.split_once('\n')
+        {
+            *target = first.into();
+        }
+    }
 }
 
 /// The newest changes, one batch per log entry, and the unwritten audit records.
@@ -187,22 +204,45 @@ impl History {
         Ok(found)
     }
 
-    /// Up to `limit` audit records whose dates lie in `dates_ms`, newest first. Later records are
-    /// skipped by a binary search, and not read one by one. Blocks the calling thread.
+    /// As [`Self::audit`], but bounded in bytes too. It also returns whether more records follow.
+    pub(crate) fn audit_page(
+        &self,
+        mut before: Option<u64>,
+        limit: usize,
+    ) -> Result<(Vec<Audited>, bool), StorageFault> {
+        let (mut found, mut bytes) = (Vec::new(), 0);
+        loop {
+            let batch = self.audit(before, AUDIT_BATCH)?;
+            let Some(oldest) = batch.last() else { return Ok((found, false)) };
+            before = Some(oldest.revision);
+            for audited in batch {
+                if found.len() == limit || bytes >= AUDIT_PAGE_BYTES {
+                    return Ok((found, true));
+                }
+                if let Action::ChangeCatalog { target, .. } = &audited.record.order.action {
+                    bytes += target.len();
+                }
+                found.push(audited);
+            }
+        }
+    }
+
+    /// Up to `limit` audit records whose dates lie in `dates_ms`, newest first. They lack the rules
+    /// of bindings, which could fill a node's memory. Later records are skipped by a binary search,
+    /// and not read one by one. Blocks the calling thread.
     pub(crate) fn audit_of(
         &self,
         dates_ms: &Range<u64>,
         limit: usize,
     ) -> Result<Vec<Audited>, StorageFault> {
-        /// How many audit records are read at a time. Most periods have fewer.
-        const PAGE: usize = 64;
         let mut before = self.audit_boundary(|at_ms| date_of(at_ms) >= dates_ms.end)?;
         let mut found = Vec::new();
         loop {
-            let mut page = self.audit(Some(before), PAGE.min(limit - found.len()))?;
+            let mut page = self.audit(Some(before), AUDIT_BATCH.min(limit - found.len()))?;
             page.retain(|audited| date_of(audited.at_ms) >= dates_ms.start);
             let Some(oldest) = page.last() else { return Ok(found) };
             before = oldest.revision;
+            page.iter_mut().for_each(Audited::drop_rule);
             found.append(&mut page);
         }
     }

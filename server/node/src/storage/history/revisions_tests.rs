@@ -133,6 +133,32 @@ fn a_watcher_is_woken() {
 }
 
 #[test]
+fn long_rules_end_a_page_of_the_audit_and_are_no_part_of_a_period() {
+    use leasehold_core::command::Action;
+    let disk = Disk::default();
+    let history = History::start(database(&disk, tables::create), setup()).expect("it starts");
+    let bound = |target: &str| Action::ChangeCatalog {
+        action: "set_binding".into(),
+        target: target.into(),
+    };
+    let mut record = samples::audit_records().remove(0);
+    record.order.action = bound(&format!("b\n{}", "r".repeat(400 << 10)));
+    for revision in 1..=5_u64 {
+        let audit = Audited { revision, at_ms: revision, record: Arc::new(record.clone()) };
+        history.push(Effects { audits: vec![audit], ..effects(revision, revision) }, revision);
+    }
+    let period = history.audit_of(&(0..9), 9).expect("readable");
+    assert_eq!(period.iter().filter(|it| it.record.order.action == bound("b")).count(), 5);
+    for (before, limit, expected, is_cut) in
+        [(None, 9, &[5, 4, 3][..], true), (Some(3), 2, &[2, 1], false), (Some(3), 1, &[2], true)]
+    {
+        let (found, more) = history.audit_page(before, limit).expect("readable");
+        assert_eq!(found.iter().map(|it| it.revision).collect::<Vec<_>>(), expected);
+        assert!(more == is_cut && found.iter().all(|it| *it.record == record));
+    }
+}
+
+#[test]
 fn the_newest_audit_records_are_kept_and_paged() {
     let disk = Disk::default();
     let mut history = History::start(database(&disk, tables::create), setup()).expect("it starts");
