@@ -69,7 +69,7 @@ impl Input {
         Ok(())
     }
 
-    fn find(&self, key: &str) -> Option<&str> {
+    pub(crate) fn find(&self, key: &str) -> Option<&str> {
         find(&self.form, key).or_else(|| find(&self.query, key))
     }
 

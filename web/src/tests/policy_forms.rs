@@ -172,6 +172,30 @@ fn a_trial_has_what_a_save_would_send() {
 }
 
 #[test]
+fn only_a_form_with_the_field_changes_the_exceptions() {
+    let api = api(binding(&json!({"except": ["pay/old/**"]})), Value::Null);
+    let typed = [("except", ""), ("pattern", "pay/**"), ("rule-1", "b"), ("reason", "why")];
+    for (fields, except) in [(&typed[..], json!([])), (&typed[1..], json!(["pay/old/**"]))] {
+        assert_eq!(sent(&visit(form("rules?binding=pay&seen=2", fields), &api))["except"], except);
+    }
+}
+
+#[test]
+fn long_rules_end_a_part_of_the_audit_export() {
+    let page = visit(get("audit.csv"), |call| {
+        if call.path != "/v1/audit" {
+            return sample(call, "cel", 0);
+        }
+        let mut page: Value = serde_json::from_slice(&sample(call, "cel", 0).body).expect("JSON");
+        page["items"][0]["rule"] = json!("r".repeat(1 << 20));
+        page["next_cursor"] = json!("7");
+        answer(&page)
+    });
+    assert_eq!(page.calls.iter().filter(|call| call.path == "/v1/audit").count(), 2);
+    assert!(page.body.contains("Continued in audit.csv?cursor=7"));
+}
+
+#[test]
 fn a_conflict_shows_the_other_change_and_keeps_it() {
     let theirs =
         json!({"mode": "enforce", "pattern": "pay/eu/**", "settings": {"rules": ["a", "c"]}});
@@ -212,7 +236,10 @@ fn a_conflict_shows_the_other_change_and_keeps_it() {
 
 #[test]
 fn a_form_that_is_sent_twice_ends_as_the_first_time() {
-    let api = api(binding(&json!({})), Value::Null);
+    // The visitor's principal is `cel`.
+    let colleagues = api(binding(&json!({})), Value::Null);
+    let later = api(binding(&json!({"changed_by": "cel", "revision": 3})), Value::Null);
+    let api = api(binding(&json!({"changed_by": "cel"})), Value::Null);
     let same = [("pattern", "pay/**"), ("rule-1", "a"), ("set.rules", "a"), ("reason", "why")];
     for address in [
         "bind?binding=pay&seen=1",
@@ -227,6 +254,11 @@ fn a_form_that_is_sent_twice_ends_as_the_first_time() {
             "{address}"
         );
     }
+    for other in [&colleagues, &later] {
+        let page = visit(form("mode?name=pay&mode=shadow&seen=1", &same), other);
+        assert_says(&page, "Nothing was saved");
+    }
+    assert_says(&visit(form("rules?name=pay&version=2", &same), &colleagues), "pay exists already");
     assert_says(&visit(form("rules?name=pay&version=3", &same), &api), "pay exists already");
     let gone = visit(form("unbind?name=pay&seen=2", &same), |_| problem(404, Code::NotFound));
     assert_eq!(gone.header("location"), "policies?done=unbound");

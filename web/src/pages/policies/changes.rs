@@ -16,7 +16,8 @@ pub(super) const SWITCHES: [(api::BindingMode, &str); 3] = [
 /// Sends a change that leads to `wanted`. The field `seen` is empty for a new binding.
 ///
 /// A form that is sent twice meets its own change. So a conflict is no failure if the binding is
-/// already as wanted.
+/// as wanted, and the only change since `seen` is the visitor's. Otherwise "Enforce" would report
+/// success for a rule that the visitor has never seen.
 async fn change(
     cx: &Context<'_>,
     name: &str,
@@ -32,8 +33,10 @@ async fn change(
         Err(failure) if failure.code == api::Code::PreconditionFailed => failure,
         sent => return sent.map(drop),
     };
-    let stored: api::Binding = cx.get(binding_path(name)).send().await?;
-    if wanted.is_some_and(|wanted| diff::between(&stored.current, wanted).is_empty()) {
+    let api::Binding { current, .. } = cx.get(binding_path(name)).send().await?;
+    let is_own = cx.who.as_ref().is_ok_and(|who| who.principal == current.changed_by)
+        && seen.is_none_or(|seen| seen.saturating_add(1) == current.revision);
+    if is_own && wanted.is_some_and(|wanted| diff::between(&current, wanted).is_empty()) {
         return Ok(());
     }
     let detail = match seen {

@@ -92,10 +92,13 @@ impl Subject {
         if cx.raw("pattern") != rule.pattern {
             cx.value("pattern").clone_into(&mut rule.pattern);
         }
-        rule.except = Some(match fields::read(cx, "except", "texts")? {
-            Some(api::SettingValue::Texts(patterns)) => patterns,
-            _ => Vec::new(),
-        });
+        // A form without the field must not erase exceptions that it has never shown.
+        if cx.find("except").is_some() {
+            rule.except = Some(match fields::read(cx, "except", "texts")? {
+                Some(api::SettingValue::Texts(patterns)) => patterns,
+                _ => Vec::new(),
+            });
+        }
         fields::update(cx, "on_renew", &mut rule.on_renew)?;
         rule.mode = Some(rule.mode.unwrap_or_default());
         rule.settings = settings;
