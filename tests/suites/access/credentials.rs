@@ -272,3 +272,19 @@ fn holding_tells_nothing_of_a_lock_beyond_the_scope() {
     let batch = json!({"operations": [leasehold_harness::with(acquire, json!({"op": "acquire"}))]});
     team.post("/v1/batch", &batch).problem(403, "forbidden");
 }
+
+#[test]
+fn an_idempotency_key_belongs_to_one_principal_and_one_request() {
+    let files = Files::new();
+    let server = files.node().start();
+    let mut clients = [server.client(), Credential::of(&server, "admin", "bo", "").at(&server)];
+    let mut create = |who: usize, role: &str| {
+        let (key, body) = ([("Idempotency-Key", "k")], json!({"role": role}).to_string());
+        clients[who].call("POST", "/v1/credentials", &key, body.as_bytes())
+    };
+    assert_ne!(create(0, "client").ok()["id"], create(1, "client").ok()["id"]);
+    for (role, advice) in [("client", "if you lack it, revoke"), ("viewer", "use a new key")] {
+        let problem = create(0, role).problem(409, "conflict").to_string();
+        assert!(problem.contains(advice), "{problem}");
+    }
+}

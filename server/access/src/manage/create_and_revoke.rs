@@ -29,7 +29,9 @@ impl Access {
         let reason = from_wire::reason_or_none(wanted.reason.as_deref())?;
         let settings = &self.settings;
         let (mut stored, mut secret) = validate::read(wanted, &settings.issuers, caller)?;
-        stored.request = key.map(|key| to_hex(&sha256(key.as_bytes())));
+        // Two principals may choose the same key, and neither may be told to revoke the other's.
+        let own_key = key.map(|key| format!("{}\n{key}", caller.principal));
+        stored.request = own_key.map(|key| to_hex(&sha256(key.as_bytes())));
         let mut action = "create_credential";
         if let Some(id) = &wanted.replace {
             let names_proof = secret.take().is_none();
@@ -118,6 +120,15 @@ fn check_new<'a>(
         return is_repeat(old, new, wanted).then_some(Some(old)).ok_or_else(differs);
     }
     if let Some(id) = stored.request.as_ref().and_then(|request| all.by_request.get(request)) {
+        let is_same = |old: &Credential| {
+            (old.kind, &old.subject, &old.claims) == (new.kind, &new.subject, &new.claims)
+                && is_repeat(old, new, wanted)
+        };
+        if !all.by_id.get(id).is_some_and(|(old, _)| is_same(old)) {
+            return Err(conflict(format!(
+                "this Idempotency-Key has already created a different credential, {id}: use a new key"
+            )));
+        }
         return Err(conflict(format!(
             "this request was sent before, and has created the credential {id}. A secret is shown \
              only once: if you lack it, revoke {id} and create another credential"
