@@ -298,7 +298,7 @@ fn with_budget(dir: &Path, max_bytes: u64) -> HistorySetup {
 }
 
 fn with_long_names(domain: &str, count: u64) -> Vec<Arc<GrantRecord>> {
-    let one = |n| record(n, &format!("{domain}/{n:0400}"), "a", EndedHow::Released, n + 1);
+    let one = |n: u64| record(n, &format!("{domain}/{n:0400}"), "a", EndedHow::Released, n + 1);
     (1..=count).map(one).collect()
 }
 
@@ -333,7 +333,7 @@ fn the_reserve_keeps_as_many_records_as_in_a_release_without_the_index() {
 #[test]
 fn a_search_can_be_stopped_among_runs_without_a_match() {
     let history = start(database(&Disk::default(), tables::create), setup(u64::MAX));
-    let sparse = |n| record(n * 10_000, "busy/1", "a", EndedHow::Released, n * 10_000 + 1);
+    let sparse = |n: u64| record(n * 10_000, "busy/1", "a", EndedHow::Released, n * 10_000 + 1);
     write(&history, &(1..=20).map(sparse).collect::<Vec<_>>());
     let (view, narrow) = (history.view(), Narrow { scope: scope("x/"), ..Narrow::default() });
     for (mut steps, wanted) in [(0..19, None), (0..20, Some(Vec::new()))] {
