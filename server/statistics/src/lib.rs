@@ -88,6 +88,14 @@ const JOURNAL_PATIENCE: Duration = Duration::from_secs(3);
 /// Results, newest first. Locked during a collection, so that only one runs.
 type Results<T> = Mutex<VecDeque<((Period, Selection), Instant, Arc<T>)>>;
 
+struct NoMoreTicks<'a>(&'a Recorder);
+
+impl Drop for NoMoreTicks<'_> {
+    fn drop(&mut self) {
+        self.0.expect_tick(None);
+    }
+}
+
 /// The figures of one node.
 #[expect(missing_debug_implementations, reason = "it holds thousands of histograms")]
 pub struct Statistics {
@@ -149,6 +157,8 @@ impl Statistics {
 
     /// Does the periodic work. It never returns.
     pub async fn run(&self) {
+        // The ticks end with the start of a drain, which is no freeze.
+        let _no_more_ticks = NoMoreTicks(&self.recorder);
         tokio::join!(
             self.keep_ticking(),
             self.note_elections(),
@@ -192,7 +202,11 @@ impl Statistics {
             if let Some(status) = node.gate() {
                 self.gate.lock().push(recorder.clock.steady_ms(), &status);
             }
-            tokio::time::sleep(Duration::from_millis(1_000 - recorder.now_ms() % 1_000)).await;
+            let now_ms = recorder.now_ms();
+            let wait_ms = 1_000 - now_ms % 1_000;
+            // A lone node stays the leader, and notes its freeze as a standstill.
+            recorder.expect_tick((!node.other_members().is_empty()).then_some(now_ms + wait_ms));
+            tokio::time::sleep(Duration::from_millis(wait_ms)).await;
         }
     }
 

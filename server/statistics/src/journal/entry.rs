@@ -302,8 +302,10 @@ impl Entry {
     /// Counts the events of `other` as its own, and drops what is not true of all of them.
     pub(crate) fn absorb(&mut self, other: &Self) {
         // One binding can have several rules, and only their words tell them apart.
-        if !self.is_others() && hash_form(&self.detail) != hash_form(&other.detail) {
-            self.detail.clear();
+        if !self.is_others() && self.detail != other.detail {
+            let is_same_form = hash_form(&self.detail) == hash_form(&other.detail);
+            self.detail =
+                if is_same_form { common_name(&self.detail, &other.detail) } else { String::new() };
         }
         self.behind.take_if(|holder| other.behind.as_ref() != Some(holder));
         self.at_ms = self.at_ms.min(other.at_ms);

@@ -29,18 +29,33 @@ pub(crate) struct Room {
     pub(crate) repeats: usize,
     /// So many jobs get an entry of their own that counts their events beyond `per_job`.
     pub(crate) floods: usize,
+    /// Whether a job also gets such an entry if all `entries` are taken before it has its examples.
+    pub(crate) counts_by_job: bool,
 }
 
 impl Room {
     /// A row of a minute or a quarter of an hour. It lists each attempt of an ordinary job.
-    pub(crate) const DETAILED: Self =
-        Self { entries: 256, bytes: 24 << 10, per_job: 32, repeats: 8, floods: 6 };
+    pub(crate) const DETAILED: Self = Self {
+        entries: 256,
+        bytes: 24 << 10,
+        per_job: 32,
+        repeats: 8,
+        floods: 6,
+        counts_by_job: false,
+    };
     /// A row of two hours. The list of a week reads 85 of them.
     pub(crate) const BRIEF: Self = Self { per_job: 4, repeats: 1, ..Self::DETAILED };
 
     /// An answer in which each event may have an entry.
     pub(crate) fn for_each(entries: usize) -> Self {
-        Self { entries, bytes: usize::MAX, per_job: entries, repeats: entries, floods: entries }
+        Self {
+            entries,
+            bytes: usize::MAX,
+            per_job: entries,
+            repeats: entries,
+            floods: entries,
+            counts_by_job: true,
+        }
     }
 }
 
@@ -119,7 +134,7 @@ fn subject(entry: &Entry) -> u64 {
 /// Returns the entries that have room, and after them those that count the others.
 pub(crate) fn fold(entries: Vec<Entry>, room: Room) -> Vec<Entry> {
     let (counts, named): (Vec<_>, Vec<_>) = entries.into_iter().partition(Entry::is_others);
-    // Each entry without room, and whether it is part of a flood.
+    // Each entry without room, and whether it is counted for its job.
     let mut unlisted = Vec::from_iter(counts.into_iter().map(|count| (count, true)));
 
     let mut kept: Vec<Entry> = Vec::new();
@@ -139,7 +154,8 @@ pub(crate) fn fold(entries: Vec<Entry>, room: Room) -> Vec<Entry> {
         } else if let Some(last) = repeats.last() {
             kept[*last].absorb(&entry);
         } else {
-            unlisted.push((entry, is_crowded));
+            let is_by_job = is_crowded || (room.counts_by_job && entry.kind != Kind::Concern);
+            unlisted.push((entry, is_by_job));
         }
     }
 
@@ -147,8 +163,8 @@ pub(crate) fn fold(entries: Vec<Entry>, room: Room) -> Vec<Entry> {
     let mut rest = Others::default();
     // The newest spells get the room.
     unlisted.sort_by_key(|(entry, _)| Reverse(entry.until_ms));
-    for (entry, is_in_flood) in &unlisted {
-        if !(*is_in_flood && floods.count(entry)) {
+    for (entry, is_by_job) in &unlisted {
+        if !(*is_by_job && floods.count(entry)) {
             rest.count(entry);
         }
     }
@@ -265,7 +281,7 @@ mod tests {
             fold(details.map(deny).into(), Room::BRIEF).remove(0).detail
         };
         assert_eq!(words(["Name a ticket", "Needs an approver"]), "");
-        assert!(words(["500 is too much", "700 is too much"]).ends_with("is too much"));
+        assert!(words(["500 is too much", "700 is too much"]).starts_with("* is too much"));
     }
 
     #[test]

@@ -263,7 +263,9 @@ fn examples(
         }
     }
     let room = Room { repeats: 1, per_job: EXAMPLES_PER_JOB, ..Room::for_each(limit) };
-    let mut listed = fold(entries, room);
+    // A concern without its words says nothing, so other events do not take its room.
+    let (concerns, events) = entries.into_iter().partition(|entry| entry.kind == Kind::Concern);
+    let mut listed = [fold(events, room), fold(concerns, room)].concat();
     listed.extend(by_outage.into_iter().flat_map(|counts| counts.entries));
     listed.extend(fold(beside_outages, Room::for_each(0)));
     listed

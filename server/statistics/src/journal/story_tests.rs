@@ -234,6 +234,42 @@ fn old_segments_are_joined_and_a_member_that_was_away_still_gets_each_request_on
 }
 
 #[test]
+fn a_freeze_of_the_followers_or_of_all_nodes_is_an_outage_and_of_one_follower_none() {
+    let outages = |leader_is: &dyn Fn(&Member)| {
+        let [leader, follower] = [1, 2].map(|id| member(id, 0));
+        follower.recorder.take_role(Role::FollowerOf(1), 0);
+        follower.recorder.expect_tick(Some(20_000));
+        follower.recorder.take_role(Role::FollowerOf(1), 32_000);
+        follower.recorder.stop(40_000);
+        offer(&follower, &leader);
+        leader_is(&leader);
+        leader.recorder.take_role(Role::Leader, 32_000);
+        let journal = leader.list(Period::Last(HOUR_MS), 40_000, &all());
+        let outages = of_kind(&journal, JournalKind::Outage);
+        Vec::from_iter(outages.iter().map(|it| (it.at.0 / 1_000, it.until.0 / 1_000)))
+    };
+    assert_eq!(outages(&|leader| leader.recorder.take_role(Role::Leaderless, 22_000)), [(22, 32)]);
+    assert_eq!(outages(&|leader| leader.recorder.expect_tick(Some(20_000))), [(20, 32)]);
+    assert_eq!(outages(&|_| ()), []);
+}
+
+#[test]
+fn a_full_answer_still_counts_each_flood_for_its_job() {
+    let node = member(1, 0);
+    for number in 0..100 {
+        for client in ["shop", "till", "bank"] {
+            node.recorder.note(denial(&format!("pay/{number}"), client, 1));
+        }
+    }
+    let journal = node.list(Period::Last(HOUR_MS), 10, &Filter::new(Scope::default(), 3));
+    let counts = of_kind(&journal, JournalKind::Denial).into_iter().filter(|entry| entry.others);
+    assert_eq!(
+        Vec::from_iter(counts.map(|it| (it.count, it.client_pattern.is_some()))),
+        [(99, true); 3]
+    );
+}
+
+#[test]
 fn an_idle_node_seals_each_minute_and_at_once_with_its_first_request() {
     let node = member(1, 0);
     let idle_for = |seconds: Range<u64>| {

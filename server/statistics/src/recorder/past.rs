@@ -23,6 +23,8 @@ use std::sync::atomic::Ordering::Relaxed;
 
 /// A node counts as idle after so long without a request.
 const IDLE_AFTER_MS: u64 = MINUTE_MS;
+/// A process whose tick is so late has been frozen.
+const FROZEN_AFTER_MS: u64 = 2_000;
 /// A node that still runs so long after its removal began has not been removed.
 const REMOVAL_MS: u64 = 30_000;
 /// The client of a late renewal or release is usually found in the history within this time.
@@ -45,6 +47,8 @@ pub(super) struct Past {
     pace: Pace,
     busy_until_ms: u64,
     leaving_until_ms: u64,
+    /// When the next tick is expected, if a freeze ends this node's role.
+    next_tick_ms: Option<u64>,
     /// The hold times by domain since [`Recorder::take_hold_times`].
     hold_times: BTreeMap<String, Histogram>,
 }
@@ -64,6 +68,7 @@ impl Past {
             pace: Pace::Busy,
             busy_until_ms: now_ms + IDLE_AFTER_MS,
             leaving_until_ms: 0,
+            next_tick_ms: None,
             hold_times: BTreeMap::new(),
         }
     }
@@ -127,6 +132,7 @@ impl Recorder {
     /// Seals a segment in each role, so that a reader knows in which one a crash came.
     pub(crate) fn take_role(&self, role: Role, now_ms: u64) {
         let past = &mut *self.past.lock();
+        self.end_role_if_frozen(past, now_ms);
         if past.role != role {
             self.flush(past, now_ms);
             if past.from_ms < now_ms {
@@ -165,6 +171,20 @@ impl Recorder {
         (service.locks, service.waiters) = sizes.unzip();
     }
 
+    pub(crate) fn expect_tick(&self, at_ms: Option<u64>) {
+        self.past.lock().next_tick_ms = at_ms;
+    }
+
+    /// A frozen process has neither led nor followed. If it claimed its role for that time, a freeze
+    /// of a majority would be no outage.
+    fn end_role_if_frozen(&self, past: &mut Past, now_ms: u64) {
+        let is_missed = |tick_ms: &mut u64| now_ms > *tick_ms + FROZEN_AFTER_MS;
+        if let Some(frozen_ms) = past.next_tick_ms.take_if(is_missed) {
+            self.seal(past, frozen_ms);
+            past.role = Role::Leaderless;
+        }
+    }
+
     pub(crate) fn flush_now(&self) {
         let past = &mut *self.past.lock();
         self.flush(past, self.now_ms());
@@ -182,6 +202,7 @@ impl Recorder {
 
     /// Adds what happened since the last flush to the steps in which that flush lay.
     fn flush(&self, past: &mut Past, now_ms: u64) {
+        self.end_role_if_frozen(past, now_ms);
         let service = take(&mut *self.service.lock());
         let domains = self.running.lock().drain(now_ms, self.configured());
         for (ring, step_ms) in past.rings.iter_mut().zip(STEPS_MS) {
