@@ -241,21 +241,28 @@ impl Incident<'_> {
             JournalKind::Wait if total == 1 => format!("A wait of {longest}"),
             JournalKind::Wait => format!("{}, up to {longest}", count("long wait")),
             JournalKind::Timeout => format!("{} timed out", count("wait")),
-            _ if total > 1 => format!("{}, {}", self.subject(), count("time")),
+            // Each change of leader cuts a concern in two.
+            _ if total > 1 && !is_concern(worst) => {
+                format!("{}, {}", self.subject(), count("time"))
+            }
             _ => self.subject(),
         }
     }
 
     /// The most exact words that are true of all like rows.
     fn subject(&self) -> String {
-        use JournalKind::{Action, Binding, Member};
+        use JournalKind::{Action, Binding, Concern, Member};
         let worst = self.worst();
-        let action = || {
+        let by_reason = || {
             let reason = shared(self.alike(), |row| row.reason.as_deref()).flatten()?;
-            matches!(worst.kind, Action | Binding | Member).then(|| audit::action_label(reason))
+            match worst.kind {
+                Action | Binding | Member => Some(audit::action_label(reason)),
+                Concern => Some(format!("The concern `{reason}`")),
+                _ => None,
+            }
         };
         let words = shared(self.alike(), Told::summary)
-            .or_else(action)
+            .or_else(by_reason)
             .unwrap_or_else(|| entries::plural(worst).to_owned());
         match self.topic {
             Topic::Binding(Binding, name) => format!("{words} `{name}`"),
@@ -305,7 +312,12 @@ impl Incident<'_> {
     /// The locks that were hit, or the requests that the cluster has refused.
     pub(super) fn place(&self) -> String {
         let refused = self.rows.iter().filter(|row| is_unavailable(row)).map(|row| row.count).sum();
-        let names = self.names(|row| row.resource.as_ref().or(row.domain.as_ref()));
+        let has_locks = self.rows.iter().any(|row| row.resource.is_some() && !is_concern(row));
+        let names = if has_locks {
+            self.names(|row| row.resource.as_ref())
+        } else {
+            self.names(|row| row.resource.as_ref().or(row.domain.as_ref()))
+        };
         match (refused, &self.topic) {
             (1.., Topic::Cluster) if names.is_empty() => {
                 format!("{} failed", format::count(refused, "request"))
@@ -321,12 +333,19 @@ impl Incident<'_> {
         // A concern that has joined its cause only repeats one of its names.
         let is_of_concerns = is_concern(self.worst());
         let rows = self.rows.iter().filter(|row| is_of_concerns || !is_concern(row));
+        let has_unnamed = rows.clone().any(|row| row.others && name_of(row).is_none());
         let names = rows.filter_map(name_of).map(String::as_str);
         let names = Vec::from_iter(BTreeSet::from_iter(names));
         match names.split_at_checked(NAMES_SHOWN) {
             Some((shown, [_, ..])) => format!("{} and more", shown.join(", ")),
+            _ if has_unnamed && !names.is_empty() => format!("{} and more", names.join(", ")),
             _ => names.join(", "),
         }
+    }
+
+    /// Whether its end is only the latest possible moment of a crash, and not the node's return.
+    pub(super) fn ends_vaguely(&self) -> bool {
+        self.worst().kind == JournalKind::Crash && self.worst().until == self.to
     }
 
     /// It stays the same while the incident grows.

@@ -9,6 +9,8 @@ use api::{Journal, JournalKind, Refusals};
 
 const NAMES: [&str; 2] = ["resource", "client_id"];
 const FILTERS: [&str; 4] = ["kind", "domain", "resource", "client_id"];
+/// Enough for a bad night. The page folds the rows into far fewer lines.
+const ROWS: u64 = 200;
 
 #[derive(Template)]
 #[template(path = "journal/page.html")]
@@ -22,7 +24,7 @@ struct Page<'a> {
 }
 
 pub(super) async fn page(cx: &Context<'_>) -> Reply {
-    let limit = cx.number("limit")?.unwrap_or(entries::READ);
+    let limit = cx.number("limit")?.unwrap_or(ROWS);
     let period = match Period::read(cx, format::DAY_MS) {
         Ok(period) => period,
         Err(failure) => {

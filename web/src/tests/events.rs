@@ -34,8 +34,7 @@ fn an_outage_and_a_flood_last_but_a_crash_does_not() {
     assert!(journal_with(JournalKind::Shed, 1_562).contains("1,562 times in 55 s"));
     let crash = journal_with(JournalKind::Crash, 1);
     assert!(crash.contains("at the latest"));
-    let (_, row) = crash.split_once("<tr id=\"entry-").expect("a row");
-    assert!(!crash.contains("55 s") && !row.contains("<small>to "));
+    assert!(!crash.contains("55 s") && !crash.contains("<small>to "));
 }
 
 /// An entry with these fields, at this second.
@@ -155,6 +154,14 @@ fn an_outage_takes_in_no_request_that_failed_before_or_after_it() {
     let outage = entry(JournalKind::Outage, 20, &json!({"until": Time(25_000)}));
     let page = journal_of(vec![refused(30), refused(22), outage, refused(15)]);
     assert!(page.contains("1 request failed") && page.contains("No leader, 2 times"), "{page}");
+}
+
+#[test]
+fn one_example_does_not_pass_for_all_who_were_hit() {
+    let example = json!({"domain": "sync", "resource": "sync/9", "client_id": "sync-9"});
+    let rest = json!({"domain": "sync", "others": true, "count": 19});
+    let page = journal_of([example, rest].map(|it| entry(JournalKind::Expiry, 10, &it)).into());
+    assert!(page.contains("sync-9 and more") && page.contains("sync/9 and more"), "{page}");
 }
 
 #[test]
