@@ -28,7 +28,7 @@ const FROZEN_AFTER_MS: u64 = 2_000;
 /// A node that still runs so long after its removal began has not been removed.
 const REMOVAL_MS: u64 = 30_000;
 /// The client of a late renewal or release is usually found in the history within this time.
-const NAMED_WITHIN_MS: u64 = 1_500;
+const NAMED_WITHIN_MS: u64 = 3_000;
 
 pub(super) struct Past {
     flushed_ms: u64,
@@ -239,15 +239,20 @@ impl Recorder {
         if !is_due || past.end.is_some() {
             return;
         }
-        // A sealed entry could not get its client any more. But no entry may leave its minute.
-        let goes_on = now_ms < past.minute_ends_ms();
+        // A sealed entry could not get its client any more, so it waits for the next segment.
         let awaits_client =
-            |it: &mut Entry| goes_on && lacks_client(it) && now_ms < it.at_ms + NAMED_WITHIN_MS;
-        let waiting = past.sum.entries.extract_if(.., awaits_client).collect();
+            |it: &mut Entry| lacks_client(it) && now_ms < it.at_ms + NAMED_WITHIN_MS;
+        let mut waiting: Vec<_> = past.sum.entries.extract_if(.., awaits_client).collect();
         self.seal(past, now_ms);
+        let minute_ms = Tier::Minute.floor(now_ms);
+        // Readers look for an entry in the rows of its own minute.
+        for entry in &mut waiting {
+            entry.at_ms = entry.at_ms.max(minute_ms);
+            entry.until_ms = entry.until_ms.max(minute_ms);
+        }
         past.sum.entries = waiting;
         // A process that was frozen has no record of the minutes between.
-        past.from_ms = past.from_ms.max(Tier::Minute.floor(now_ms));
+        past.from_ms = past.from_ms.max(minute_ms);
     }
 
     fn seal(&self, past: &mut Past, now_ms: u64) {
