@@ -17,8 +17,8 @@ pub(super) const SPELLS_MAX: usize = 32;
 /// Counts the events of jobs beyond their examples: one entry for each cause, job and spell.
 pub(super) struct Floods {
     pub(super) entries: Vec<Entry>,
-    /// The latest entry of each cause and job.
-    places: HashMap<u64, usize>,
+    /// The entries of each cause and job.
+    places: HashMap<u64, Vec<usize>>,
     entries_max: usize,
 }
 
@@ -31,10 +31,9 @@ impl Floods {
     pub(super) fn count(&mut self, event: &Entry) -> bool {
         let Some((lock, client)) = event.patterns() else { return false };
         let key = key((event.cause(), event.domain(), hash_form(lock), hash_form(client)));
-        if let Some(flood) = self.places.get(&key).map(|place| &mut self.entries[*place])
-            && flood.is_near(event)
-        {
-            flood.absorb_of_job(event);
+        let mut places = self.places.get(&key).into_iter().flatten();
+        if let Some(place) = places.rfind(|place| self.entries[**place].is_near(event)) {
+            self.entries[*place].absorb_of_job(event);
             return true;
         }
         if self.entries.len() >= self.entries_max {
@@ -43,7 +42,7 @@ impl Floods {
         let mut flood = Entry { rule: event.rule.clone(), ..event.empty_count(event.domain()) };
         flood.set_operation(event.operation());
         flood.absorb_of_job(event);
-        self.places.insert(key, self.entries.len());
+        self.places.entry(key).or_default().push(self.entries.len());
         self.entries.push(flood);
         true
     }

@@ -134,7 +134,7 @@ fn subject(entry: &Entry) -> u64 {
 /// Returns the entries that have room, and after them those that count the others.
 pub(crate) fn fold(entries: Vec<Entry>, room: Room) -> Vec<Entry> {
     let (counts, named): (Vec<_>, Vec<_>) = entries.into_iter().partition(Entry::is_others);
-    // Each entry without room, and whether it is counted for its job.
+    // Each entry without room, and whether it is part of a flood.
     let mut unlisted = Vec::from_iter(counts.into_iter().map(|count| (count, true)));
 
     let mut kept: Vec<Entry> = Vec::new();
@@ -154,17 +154,17 @@ pub(crate) fn fold(entries: Vec<Entry>, room: Room) -> Vec<Entry> {
         } else if let Some(last) = repeats.last() {
             kept[*last].absorb(&entry);
         } else {
-            let is_by_job = is_crowded || (room.counts_by_job && entry.kind != Kind::Concern);
-            unlisted.push((entry, is_by_job));
+            unlisted.push((entry, is_crowded));
         }
     }
 
     let mut floods = Floods::new(room.floods);
     let mut rest = Others::default();
-    // The newest spells get the room.
+    // Floods get the room first, and then the newest spells.
     unlisted.sort_by_key(|(entry, _)| Reverse(entry.until_ms));
-    for (entry, is_by_job) in &unlisted {
-        if !(*is_by_job && floods.count(entry)) {
+    unlisted.retain(|(entry, is_in_flood)| !(*is_in_flood && floods.count(entry)));
+    for (entry, _) in &unlisted {
+        if !(room.counts_by_job && entry.kind != Kind::Concern && floods.count(entry)) {
             rest.count(entry);
         }
     }

@@ -1,7 +1,8 @@
 //! Simulated nights: whatever the period and the tier, the journal tells what happened.
 
+use super::counts::SPELLS_MAX;
 use super::coverage::Role;
-use super::entry::{Entry, Kind, NO_LEADER};
+use super::entry::{Entry, Kind, NO_LEADER, Names};
 use super::list;
 use super::period::{Grid, Round};
 use super::row::Segment;
@@ -115,7 +116,7 @@ fn a_job_that_fails_all_week_ends_in_one_scattered_count_and_hides_no_flood() {
     assert_eq!(denials.iter().map(|entry| entry.count).sum::<u64>(), 1_200);
     assert_eq!(denials.iter().filter(|entry| entry.scattered).count(), 1);
     assert!(denials.iter().any(|entry| entry.client_pattern.as_deref() == Some("shop")));
-    assert!(denials.len() < 100, "{}", denials.len());
+    assert!(denials.len() <= 2 * all().limit + SPELLS_MAX + 2, "{}", denials.len());
 }
 
 /// Lets a node serve a request each second.
@@ -288,16 +289,17 @@ fn an_idle_node_seals_each_minute_and_at_once_with_its_first_request() {
 }
 
 #[test]
-fn a_late_release_on_an_idle_node_still_gets_its_client() {
-    let node = member(1, 0);
-    node.recorder.tick(2 * MINUTE_MS, None);
-    let mut late = denial("pay/1", "job", 2 * MINUTE_MS + 100);
-    late.names = super::entry::Names::Of { resource: None, client: None, node: None };
-    node.recorder.note(Entry { token: Some(7), ..late });
-    node.recorder.tick(2 * MINUTE_MS + 101, None);
-    node.recorder.name_client(Token(7), &ClientId::parse("job").expect("a name"));
-    let journal = node.list(Period::Last(HOUR_MS), 3 * MINUTE_MS, &all());
-    assert_eq!(of_kind(&journal, JournalKind::Denial)[0].client_id.as_deref(), Some("job"));
+fn a_late_release_gets_its_client_also_on_an_idle_node_and_at_the_end_of_a_minute() {
+    for late_ms in [2 * MINUTE_MS + 100, 3 * MINUTE_MS - 100] {
+        let node = member(1, 0);
+        node.recorder.tick(2 * MINUTE_MS, None);
+        let names = Names::Of { resource: None, client: None, node: None };
+        node.recorder.note(Entry { token: Some(7), names, ..denial("pay/1", "job", late_ms) });
+        node.recorder.tick(late_ms + 200, None);
+        node.recorder.name_client(Token(7), &ClientId::parse("job").expect("a name"));
+        let journal = node.list(Period::Last(HOUR_MS), 4 * MINUTE_MS, &all());
+        assert_eq!(of_kind(&journal, JournalKind::Denial)[0].client_id.as_deref(), Some("job"));
+    }
 }
 
 #[test]
