@@ -9,8 +9,8 @@ use leasehold_core::outcome::AuditResult;
 use leasehold_core::search::lower_case;
 use leasehold_node::{AuditEntry, Failure, Node};
 use leasehold_statistics::{Filter, newest_entries};
-use leasehold_wire::api::{Journal, JournalEntry, JournalKind, Window};
-use std::collections::BTreeSet;
+use leasehold_wire::api::{Journal, JournalEntry, JournalKind, Time, Window};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The audit's clock may be ahead of the journal's by less than this.
 const AHEAD_MS: u64 = 2_000;
@@ -38,7 +38,13 @@ pub(super) async fn add(
     let read_ms = journal.from.0.saturating_sub(RESULT_MS)..to_ms + RESULT_MS;
     let mut records = app.node.local_audit(read_ms).await?;
     journal.capped |= records.len() >= Node::LOCAL_AUDIT_MAX;
-    join_beginnings_and_results(&mut records);
+    let beginnings = take_completed_beginnings(&mut records);
+    // A change is listed from its beginning, so that it precedes its effects.
+    let entry = |record: &AuditEntry, is_readable| {
+        let mut entry = entry(record, is_readable);
+        entry.at = beginnings.get(&record.revision).copied().unwrap_or(entry.at);
+        entry
+    };
     records.retain(|record| {
         let entry = entry(record, false);
         (journal.from.0..to_ms).contains(&entry.at.0)
@@ -73,20 +79,21 @@ pub(super) async fn add(
 }
 
 /// A change of the cluster has a record for its beginning, and a later one for its result. This
-/// leaves the result with the time of the beginning, so that the change precedes its effects.
-fn join_beginnings_and_results(newest_first: &mut Vec<AuditEntry>) {
-    let mut results: Vec<(ClusterChange, usize)> = Vec::new();
-    for entry in std::mem::take(newest_first) {
-        if let Action::ChangeCluster { change, .. } = entry.record.order.action {
-            if entry.record.result != AuditResult::Begun {
-                results.push((change, newest_first.len()));
-            } else if let Some(index) = results.iter().rposition(|(later, _)| *later == change) {
-                newest_first[results.remove(index).1].at_ms = entry.at_ms;
-                continue;
-            }
+/// leaves only the result, and returns the times of the beginnings by the revisions of the results.
+fn take_completed_beginnings(newest_first: &mut Vec<AuditEntry>) -> BTreeMap<u64, Time> {
+    let mut results = Vec::new();
+    let mut beginnings = BTreeMap::new();
+    newest_first.retain(|audited| {
+        let Action::ChangeCluster { change, .. } = audited.record.order.action else { return true };
+        if audited.record.result != AuditResult::Begun {
+            results.push((change, audited.revision));
+            return true;
         }
-        newest_first.push(entry);
-    }
+        let Some(index) = results.iter().rposition(|it| it.0 == change) else { return true };
+        beginnings.insert(results.remove(index).1, entry(audited, false).at);
+        false
+    });
+    beginnings
 }
 
 /// Returns whether there were too many.

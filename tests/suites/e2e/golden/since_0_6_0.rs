@@ -82,7 +82,10 @@ fn assert_the_journal_has_the_recorded_actions(client: &mut Client, dir: &Path) 
         let journal = client.get(route).ok();
         let listed = journal["actions"].as_array().expect("it lists actions");
         for action in answer["actions"].as_array().expect("a list") {
-            let is_listed = listed.iter().any(|found| missing(action, found, route).is_none());
+            // Earlier releases gave the time of the result as both `at` and `until`.
+            let mut action = action.clone();
+            action.as_object_mut().expect("an entry").remove("at");
+            let is_listed = listed.iter().any(|found| missing(&action, found, route).is_none());
             assert!(is_listed, "{action} is not in {journal}");
         }
     }
