@@ -245,6 +245,11 @@ test("the refusals that a follower has lost are marked", async (t) => {
   });
   const page = await open(t, leader.ui("performance"));
   assert.equal(await page.locator("#missing").count(), 0);
+  await follower.kill();
+  await until("the gap is long enough for a notice", async () => {
+    const { gaps } = await leader.get("/v1/journal");
+    return gaps.length > 0 && Date.parse(gaps[0].to) - Date.parse(gaps[0].from) > 1000;
+  });
   await follower.restart();
   await follower.ready();
   await shows(page, "Some statistics are missing for");

@@ -19,6 +19,8 @@ pub(crate) async fn watch(hub: &Hub, confirmer: &Confirmer) {
         let looked_at = runtime::now();
         let term = hub.term();
         runtime::sleep(LOOK_EVERY).await;
+        // The node may have been elected, and frozen, since the last look.
+        let term = term.or_else(|| hub.term());
         // After a freeze, this wake-up is late. Otherwise the batches in flight tell.
         let waits_since = hub.memory().waits_for_commit_since();
         let since = waits_since.map_or(looked_at, |since| since.min(looked_at));
