@@ -25,7 +25,7 @@ GOLDEN = Path(__file__).resolve().parent
 DATA_FILES = ["format", "log.wal", "watermark", "state.redb", "history.redb", "journal.redb"]
 ISSUER_KEYS = "jwt-keys-*.json"
 HOUR_MS = 3_600_000
-PATIENCE_S = 120
+TIMEOUT_S = 120
 # The retention outlasts the project, and the log has no reserve, which would make it large.
 SERVE = """serve --history-ms 10000000000000 --remember-ms 10000000000000 --reserve-bytes 0
     --snapshot-log-bytes 1048576 --propose-delay-max-ms 1h --claim-window-ms 1h"""
@@ -160,9 +160,9 @@ def base64url(data):
 
 
 def until(what, holds):
-    deadline = time.monotonic() + PATIENCE_S
+    deadline = time.monotonic() + TIMEOUT_S
     while not holds():
-        assert time.monotonic() < deadline, f"not within {PATIENCE_S} s: {what}"
+        assert time.monotonic() < deadline, f"not within {TIMEOUT_S} s: {what}"
         time.sleep(0.05)
 
 
@@ -252,7 +252,7 @@ class Node:
 
     def __exit__(self, *_):
         self.process.terminate()
-        self.process.wait(PATIENCE_S)
+        self.process.wait(TIMEOUT_S)
 
     def command(self, words, secret_file="admin.secret"):
         return leasehold(f"{words} --server http://{self.address} --credential-file {secret_file}")
@@ -265,7 +265,7 @@ class Node:
         data = json.dumps(body).encode() if body else None
         url = f"http://{self.address}{path}"
         request = urllib.request.Request(url, data, self.headers(secret), method=method)
-        return HTTP.open(request, timeout=PATIENCE_S)
+        return HTTP.open(request, timeout=TIMEOUT_S)
 
     def call(self, path, body=None, **options):
         with self.open(path, body, **options) as answer:

@@ -13,7 +13,7 @@ from typing import Any
 from local_node import LocalNode, free_port
 
 Json = dict[str, Any]
-PATIENCE = 60
+TIMEOUT = 60
 # A client may round, or read a clock as coarse as /proc/uptime.
 CLOCK_STEP = 0.05
 CLEAN = {
@@ -24,7 +24,7 @@ CLEAN = {
 
 
 async def until(
-    what: str, ask: Callable[[], Any], within: float = PATIENCE, pause: float = 0.02
+    what: str, ask: Callable[[], Any], within: float = TIMEOUT, pause: float = 0.02
 ) -> Any:
     deadline = time.monotonic() + within
     while True:
@@ -135,7 +135,7 @@ class Driver:
         return not self.answers[id].empty()
 
     async def hear(self, id: str = "a", **expected: object) -> Json:
-        async with asyncio.timeout(2 * PATIENCE):
+        async with asyncio.timeout(2 * TIMEOUT):
             event = await self.answers[id].get()
         assert event | expected == event, f"expected {expected}, and got {event}"
         return event

@@ -7,7 +7,7 @@
 # before anybody is awake who could stop it.
 set -eu
 exec=$1
-if ! guardian=$(pgrep -P "$exec") || ! job=$(pgrep -P "$guardian"); then
+if ! watchdog=$(pgrep -P "$exec") || ! job=$(pgrep -P "$watchdog"); then
     echo "freeze.sh: no job below process $exec: is it \`leasehold exec\`, and still running?" >&2
     exit 1
 fi
@@ -16,8 +16,8 @@ running() {
     case $(ps -o stat= -p "$job") in '' | Z*) return 1 ;; esac
 }
 
-kill -STOP "$exec" "$guardian" "-$job"
+kill -STOP "$exec" "$watchdog" "-$job"
 cat >/dev/null
 kill -CONT "-$job"
 while running; do sleep 0.1; done
-kill -CONT "$guardian" "$exec"
+kill -CONT "$watchdog" "$exec"

@@ -20,7 +20,7 @@ DECLARE
     ours constant integer := 4;
     theirs integer := 0;
     path constant pg_catalog.text := pg_catalog.current_setting('search_path');
-    patience constant pg_catalog.text := pg_catalog.current_setting('lock_timeout');
+    callers_timeout constant pg_catalog.text := pg_catalog.current_setting('lock_timeout');
     one pg_catalog.record;
     -- The objects that existed before this run.
     relations pg_catalog.oid[];
@@ -791,9 +791,9 @@ BEGIN
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
     DECLARE
         one record;
-        patience constant text := current_setting('lock_timeout');
+        callers_timeout constant text := current_setting('lock_timeout');
     BEGIN
-        IF patience = '0' THEN
+        IF callers_timeout = '0' THEN
             PERFORM set_config('lock_timeout', '10s', true);
         END IF;
         FOR one IN
@@ -808,7 +808,7 @@ BEGIN
         LOOP
             EXECUTE format('DROP TRIGGER %I ON %s', one.tgname, one.place);
         END LOOP;
-        PERFORM set_config('lock_timeout', patience, true);
+        PERFORM set_config('lock_timeout', callers_timeout, true);
     END
     $body$;
 
@@ -830,7 +830,7 @@ BEGIN
         was record;
         always text[];
         one record;
-        patience constant text := current_setting('lock_timeout');
+        callers_timeout constant text := current_setting('lock_timeout');
         -- False for a row whose statement has passed already.
         memo constant text := format(
             '(current_setting(%L, true) = concat_ws(chr(10), pg_current_xact_id_if_assigned()::text,'
@@ -838,7 +838,7 @@ BEGIN
             || ' IS NOT TRUE OR coalesce(current_setting(''leasehold.mode'', true), '''') NOT IN ('''', ''exclusive'')',
             CASE WHEN protect.strict THEN 'leasehold.passed_once' ELSE 'leasehold.passed' END);
     BEGIN
-        IF patience = '0' THEN
+        IF callers_timeout = '0' THEN
             PERFORM set_config('lock_timeout', '10s', true);
         END IF;
         SELECT c.relkind, c.relispartition, n.nspname INTO kind, partition, place
@@ -930,7 +930,7 @@ BEGIN
         LOOP
             EXECUTE format('ALTER TABLE %s ENABLE ALWAYS TRIGGER %I', one.place, one.tgname);
         END LOOP;
-        PERFORM set_config('lock_timeout', patience, true);
+        PERFORM set_config('lock_timeout', callers_timeout, true);
     END
     $body$;
 
@@ -1069,6 +1069,6 @@ BEGIN
     -- Lets tools read the version without running untrusted code.
     EXECUTE format('COMMENT ON FUNCTION leasehold.version() IS %L', 'version ' || ours);
     -- Restore the settings for the rest of the caller's transaction.
-    PERFORM set_config('search_path', path, true), set_config('lock_timeout', patience, true);
+    PERFORM set_config('search_path', path, true), set_config('lock_timeout', callers_timeout, true);
 END
 $kit$;

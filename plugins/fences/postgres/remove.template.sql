@@ -16,7 +16,7 @@
 DO $kit$
 DECLARE
     path constant pg_catalog.text := pg_catalog.current_setting('search_path');
-    patience constant pg_catalog.text := pg_catalog.current_setting('lock_timeout');
+    callers_timeout constant pg_catalog.text := pg_catalog.current_setting('lock_timeout');
     unprotect boolean;
     forget boolean;
     owner pg_catalog.oid;
@@ -74,7 +74,7 @@ BEGIN
     fenced := to_regclass('leasehold.fence') IS NOT NULL;
     IF calls IS NULL AND places IS NULL AND to_regprocedure('leasehold.keep()') IS NULL THEN
         RAISE NOTICE 'the leasehold kit is not installed here';
-        PERFORM set_config('search_path', path, true), set_config('lock_timeout', patience, true);
+        PERFORM set_config('search_path', path, true), set_config('lock_timeout', callers_timeout, true);
         RETURN;
     END IF;
 
@@ -146,6 +146,6 @@ BEGIN
         RAISE NOTICE '%; there was no table leasehold.fence any more, and no token to forget', told
             USING HINT = 'Installed again, it lets whoever held a lock before write.';
     END IF;
-    PERFORM set_config('search_path', path, true), set_config('lock_timeout', patience, true);
+    PERFORM set_config('search_path', path, true), set_config('lock_timeout', callers_timeout, true);
 END
 $kit$;

@@ -6,7 +6,9 @@ use clap::{Args as _, Command};
 use std::ffi::OsString;
 use std::time::Duration;
 
-pub(crate) const GUARDIAN: &str = "exec-guardian";
+/// The hidden subcommand and the process name of the watchdog. An enclosing `exec` finds the watchdog
+/// of a nested `exec` by this name, and may be of another release. So the name must never change.
+pub(crate) const WATCHDOG: &str = "exec-guardian";
 pub(crate) const STARTER: &str = "exec-starter";
 
 const AFTER: &str = "\
@@ -45,10 +47,10 @@ looks like one if timeout or Ctrl-C has ended su; runuser -u avoids that.
     five seconds later. The lock is released after that.
   - The lock is not renewed while CMD is suspended (SIGSTOP, Ctrl-Z). CMD keeps the lock if it
     resumes in time.
-  - A watchdog process, the guardian, kills the job if exec is killed, and stops it in time if
+  - A watchdog process kills the job if exec is killed, and stops it in time if
     exec is frozen. If all of them are frozen, the job is stopped as soon as they resume.
-  - If exec and the guardian are both killed or both frozen, nothing stops the job. CMD dies with
-    a killed guardian, but its children do not.
+  - If exec and the watchdog are both killed or both frozen, nothing stops the job. CMD dies with
+    a killed watchdog, but its children do not.
   - exec cannot stop a daemon, work that a service does for the job (docker run, ssh) or a process
     that it may not signal (sudo), and a frozen process may run briefly when it resumes. Only
     storage that checks FENCING_TOKEN protects against these.
@@ -79,11 +81,11 @@ pub(crate) fn commands() -> [Command; 3] {
     let exec = Exec::augment_args(Command::new("exec")).args(service::flags());
     let part =
         |name: &'static str| Job::augment_args(Command::new(name)).hide(true).arg(output::flag());
-    [exec, part(GUARDIAN), part(STARTER)]
+    [exec, part(WATCHDOG), part(STARTER)]
 }
 
 pub(crate) fn is_part(name: &str) -> bool {
-    ["exec", GUARDIAN, STARTER].contains(&name)
+    ["exec", WATCHDOG, STARTER].contains(&name)
 }
 
 /// The command that runs under the lock.

@@ -60,9 +60,9 @@ impl Client {
 
     async fn begin_backup(&self) -> Result<Backup, Failure> {
         let choice = self.inner.servers.choice();
-        let patience = self.inner.times.attempt;
+        let timeout = self.inner.times.attempt;
         let (headers, body) =
-            self.open_stream(choice, "/v1/backup", "application/octet-stream", patience).await?;
+            self.open_stream(choice, "/v1/backup", "application/octet-stream", timeout).await?;
         let revision = transport::header(&headers, "leasehold-revision").map(str::to_owned);
         Ok(Backup { body, silence: self.inner.times.silence, revision })
     }

@@ -16,7 +16,7 @@ use tokio::sync::watch;
 /// Kubernetes replaces a token minutes before it ends.
 const READ_EVERY: Duration = Duration::from_secs(5);
 /// Several runs that hang fit into the second half of a five-minute token.
-const COMMAND_PATIENCE: Duration = Duration::from_secs(30);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
 /// Keeps the runs of a command apart, so that refused requests do not flood the issuer.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 /// The pause after a failure doubles up to this, so that an issuer that is back is soon noticed.
@@ -158,7 +158,7 @@ impl FromCommand {
 }
 
 fn fetch(command: &str) -> Result<HeaderValue, String> {
-    bearer(&credential_command::run(command, COMMAND_PATIENCE)?)
+    bearer(&credential_command::run(command, COMMAND_TIMEOUT)?)
 }
 
 /// Runs the command again when half of a token's time is over, and after a 401.

@@ -28,13 +28,13 @@ code=$?
 printf '\000%s\000' "$code""#;
 
 /// The credential that `command` prints. An error quotes neither, since both may hold a secret.
-pub(crate) fn run(command: &str, patience: Duration) -> Result<String, String> {
-    let printed = output_of(command, patience);
+pub(crate) fn run(command: &str, timeout: Duration) -> Result<String, String> {
+    let printed = output_of(command, timeout);
     let credential = printed.and_then(|printed| credential_in(&printed));
     credential.map_err(|why| format!("the credential command failed: {why}"))
 }
 
-fn output_of(command: &str, patience: Duration) -> io::Result<String> {
+fn output_of(command: &str, timeout: Duration) -> io::Result<String> {
     let mut wrapper = Command::new("/bin/sh")
         .args(["-c", WRAPPER, "sh", command])
         // A command that calls `leasehold` would otherwise run itself without end.
@@ -45,21 +45,21 @@ fn output_of(command: &str, patience: Duration) -> io::Result<String> {
         .spawn()
         .map_err(|error| io::Error::other(format!("/bin/sh cannot be started: {error}")))?;
     let mut output = wrapper.stdout.take().expect("the output is piped");
-    let printed = read_until_status(&mut output, patience);
+    let printed = read_until_status(&mut output, timeout);
     drop(wrapper.stdin.take());
     let _ = wrapper.wait();
     printed
 }
 
 /// Does not wait for the end of the pipe, which an agent that the command started may keep open.
-fn read_until_status(output: &mut ChildStdout, patience: Duration) -> io::Result<String> {
-    let deadline = Instant::now() + patience;
+fn read_until_status(output: &mut ChildStdout, timeout: Duration) -> io::Result<String> {
+    let deadline = Instant::now() + timeout;
     let mut printed = String::new();
     let mut chunk = [0; 4096];
     while printed.matches('\0').count() < 2 {
         if !is_readable_by(output, deadline)? {
             return Err(io::Error::other(format!(
-                "timed out: the command did not end within {patience:?}"
+                "timed out: the command did not end within {timeout:?}"
             )));
         }
         let length = output.read(&mut chunk)?;
@@ -107,11 +107,11 @@ fn credential_in(printed: &str) -> io::Result<String> {
 mod tests {
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_secs(60);
+    const TIMEOUT: Duration = Duration::from_secs(60);
 
     #[test]
     fn only_one_word_of_a_command_that_succeeds_is_a_credential() {
-        assert_eq!(run("cat; printf 'sesame\\r\\n'", PATIENCE), Ok("sesame".to_owned()));
+        assert_eq!(run("cat; printf 'sesame\\r\\n'", TIMEOUT), Ok("sesame".to_owned()));
         for (command, words) in [
             ("echo sesame; exit 3", "exited with status 3"),
             ("true", "no credential"),
@@ -120,7 +120,7 @@ mod tests {
             (r#"echo '{"value":"sesame"}'"#, "the credential alone"),
             ("yes sesame", "limit of 65536 bytes"),
         ] {
-            let why = run(command, PATIENCE).expect_err(command);
+            let why = run(command, TIMEOUT).expect_err(command);
             assert!(why.contains(words) && !why.contains("sesame"), "{command}: {why}");
         }
     }

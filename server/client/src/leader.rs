@@ -14,7 +14,7 @@ use tokio::time::timeout;
 
 const HEADER: &str = "leasehold-leader";
 /// The timeout of a search.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 /// The minimum pause between searches.
 const AGAIN_AFTER: Duration = Duration::from_secs(10);
 
@@ -56,6 +56,6 @@ async fn search(inner: Arc<Inner>, leader: u64) {
 /// Fetches a server's node id.
 async fn node(inner: &Inner, base: &str) -> Option<u64> {
     let request = transport::request(base, "/v1/stats").ok()?;
-    let whole = timeout(PATIENCE, inner.transport.send(request)).await.ok()?.ok()?;
+    let whole = timeout(TIMEOUT, inner.transport.send(request)).await.ok()?.ok()?;
     Some(serde_json::from_slice::<NodeIdentity>(&whole.body).ok()?.node_id)
 }

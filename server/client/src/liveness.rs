@@ -119,8 +119,8 @@ impl Client {
         transport::header(&answer.headers, LEADER_AGE)?.parse().ok().map(Duration::from_millis)
     }
 
-    /// Resolves when a probe gets no response within `patience`, and marks the server as silent.
-    pub(crate) async fn silence(&self, choice: Choice, patience: Duration) -> Failure {
+    /// Resolves when a probe gets no response within `time_limit`, and marks the server as silent.
+    pub(crate) async fn silence(&self, choice: Choice, time_limit: Duration) -> Failure {
         let servers = &self.inner.servers;
         let begun = Instant::now();
         let every = self.inner.times.attempt.mul_f64(EVERY_SHARE);
@@ -136,7 +136,7 @@ impl Client {
                 continue;
             }
             let asked = Instant::now();
-            if timeout(patience, self.probe(choice)).await.unwrap_or(false) {
+            if timeout(time_limit, self.probe(choice)).await.unwrap_or(false) {
                 servers.heard(choice);
             } else {
                 servers.fails_since(asked);

@@ -235,9 +235,9 @@ impl Reader {
         let from = self.position.as_deref().map(|position| ("from", position));
         let target = with_query("/v1/watch", filter.into_iter().chain(from));
         let (client, choice) = (&self.client, self.client.inner.servers.choice());
-        let patience = client.brief(self.failures);
+        let timeout = client.brief(self.failures);
         let (headers, body) =
-            client.open_stream(choice, &target, "text/event-stream", patience).await?;
+            client.open_stream(choice, &target, "text/event-stream", timeout).await?;
         let text = |name| transport::header(&headers, name);
         if !text("content-type").is_some_and(|kind| kind.starts_with("text/event-stream")) {
             let failure = Failure::Malformed(

@@ -204,13 +204,13 @@ impl Evaluator {
         if counted.is_empty() {
             return Ok(Vec::new());
         }
-        let (patience, failure) = if call.shares_answer {
+        let (timeout, failure) = if call.shares_answer {
             (SHARED_QUOTA_WAIT, NODE_IS_BUSY)
         } else {
             (QUOTA_WAIT, Failure::Overloaded)
         };
         let quota_mutexes =
-            tokio::time::timeout(patience, self.quota_mutexes.take_on_arrival(&counted)).await;
+            tokio::time::timeout(timeout, self.quota_mutexes.take_on_arrival(&counted)).await;
         quota_mutexes.map_err(|_| failure)
     }
 

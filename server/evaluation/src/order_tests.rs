@@ -1,6 +1,6 @@
 //! One waiter meets a release, a time-out, a denial, a hang-up and a repeat, in every order.
 
-use crate::testing::{Alone, PATIENCE, ready_for_policies};
+use crate::testing::{Alone, TIMEOUT, ready_for_policies};
 use futures_util::FutureExt as _;
 use futures_util::future::{LocalBoxFuture, MaybeDone, join_all, maybe_done};
 use leasehold_convert::ApiError;
@@ -134,7 +134,7 @@ async fn in_no_order_is_a_denied_waiter_granted_or_a_grant_taken_back() {
             for pace in paces.by_ref().take(paces_each) {
                 let resource = format!("{domain}/{number}/{pace:?}");
                 let trial =
-                    tokio::time::timeout(PATIENCE, alone.trial(&resource, order, pace)).await;
+                    tokio::time::timeout(TIMEOUT, alone.trial(&resource, order, pace)).await;
                 codes.extend(trial.unwrap_or_else(|_| panic!("{resource} hangs: {order:?}")));
             }
         }

@@ -181,7 +181,7 @@ pub(crate) fn parts(settings: Settings, node: &Node, registry: Registry) -> Part
     Parts { settings, node: node.clone(), registry, list_settings, spans: None }
 }
 
-pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(crate) struct Response {
     pub(crate) status: StatusCode,

@@ -30,7 +30,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// All is saved when `serve` returns. A read that hangs on the disk holds up the exit only this long.
-const READERS_PATIENCE: Duration = Duration::from_secs(5);
+const READERS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs a node until a signal or a fault ends it.
 #[must_use]
@@ -93,7 +93,7 @@ pub fn main_knowing(given: &ArgMatches, commands: u16, started: fn(Node)) -> Exi
     match tokio::runtime::Builder::new_multi_thread().enable_all().thread_name("node").build() {
         Ok(runtime) => {
             let served = runtime.block_on(serve(settings, &raw, started));
-            runtime.shutdown_timeout(READERS_PATIENCE);
+            runtime.shutdown_timeout(READERS_TIMEOUT);
             served.unwrap_or_else(|error| failed(&*error))
         }
         Err(error) => failed(&error),

@@ -83,7 +83,7 @@ const SHARED_MAX: usize = 16;
 /// How long a refusal's client is looked for: a follower may learn late that the grant has ended.
 const NAMING_MS: u64 = 10_000;
 /// A read of the journal that takes longer hangs on its disk. Silent members delay it less.
-const JOURNAL_PATIENCE: Duration = Duration::from_secs(3);
+const JOURNAL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Results, newest first. Locked during a collection, so that only one runs.
 type Results<T> = Mutex<VecDeque<((Period, Selection), Instant, Arc<T>)>>;
@@ -384,7 +384,7 @@ impl Statistics {
             found.entries.retain(|entry| entry.until_ms > grid.to_ms.saturating_sub(WINDOW_MS));
             Ok((found, round.missing_nodes.clone()))
         });
-        tokio::time::timeout(JOURNAL_PATIENCE, read).await.ok()?.ok()
+        tokio::time::timeout(JOURNAL_TIMEOUT, read).await.ok()?.ok()
     }
 
     /// The time of the journal, which follows the leader's clock.
@@ -467,7 +467,7 @@ impl Statistics {
         let from = Time(since.0.saturating_sub(MINUTE_MS));
         let period = Period::Between(from, Time(u64::MAX));
         let read = self.journal.read(period, |view, grid, _| Activity::read(view, &grid));
-        let read = tokio::time::timeout(JOURNAL_PATIENCE, read).await;
+        let read = tokio::time::timeout(JOURNAL_TIMEOUT, read).await;
         read.ok().and_then(Result::ok).unwrap_or_default()
     }
 

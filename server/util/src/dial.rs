@@ -57,16 +57,16 @@ pub struct Dialer {
 }
 
 impl Dialer {
-    /// A dialer that waits `patience` for a socket. `tune` sets further options of it.
+    /// A dialer that waits `timeout` for a socket. `tune` sets further options of it.
     pub fn new(
         resolver: Resolver,
-        patience: Duration,
+        timeout: Duration,
         tune: impl FnOnce(&mut HttpConnector),
     ) -> Self {
         let mut sockets = HttpConnector::new();
         sockets.enforce_http(false);
         sockets.set_nodelay(true);
-        sockets.set_connect_timeout(Some(patience));
+        sockets.set_connect_timeout(Some(timeout));
         tune(&mut sockets);
         Self { sockets, resolver }
     }

@@ -13,10 +13,10 @@ use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
 /// A healthy resolver answers sooner, and the shortest TTL leaves time for this wait.
-const PATIENCE: Duration = Duration::from_millis(100);
+const TIMEOUT: Duration = Duration::from_millis(100);
 /// After a usual TTL, an address may well have changed hands, and is worth a longer wait.
 const OLD_AFTER: Duration = Duration::from_secs(300);
-const PATIENCE_IF_OLD: Duration = Duration::from_secs(1);
+const TIMEOUT_IF_OLD: Duration = Duration::from_secs(1);
 /// An answer is not used beyond this age, the least that RFC 8767 suggests.
 const AGE_MAX: Duration = Duration::from_secs(86_400);
 /// A lookup that takes this long is reported: it has probably waited for a dead name server.
@@ -64,9 +64,9 @@ impl Resolver {
     /// The addresses of a host, with port 0.
     pub async fn resolve(&self, host: &str) -> io::Result<Vec<SocketAddr>> {
         let mut record = self.begin_lookup(host)?;
-        let patience = record.borrow().patience();
+        let timeout = record.borrow().timeout();
         // After a time-out, the last answer counts.
-        drop(tokio::time::timeout(patience, record.wait_for(|it| it.asked.is_none())).await);
+        drop(tokio::time::timeout(timeout, record.wait_for(|it| it.asked.is_none())).await);
         record.borrow().answer()
     }
 
@@ -125,10 +125,10 @@ impl Record {
     }
 
     /// How long a caller waits for the running lookup.
-    fn patience(&self) -> Duration {
-        let patience = if self.is_older_than(OLD_AFTER) { PATIENCE_IF_OLD } else { PATIENCE };
+    fn timeout(&self) -> Duration {
+        let timeout = if self.is_older_than(OLD_AFTER) { TIMEOUT_IF_OLD } else { TIMEOUT };
         match self.asked {
-            Some(at) if !self.addresses.is_empty() => patience.saturating_sub(at.elapsed()),
+            Some(at) if !self.addresses.is_empty() => timeout.saturating_sub(at.elapsed()),
             _ => Duration::MAX,
         }
     }

@@ -87,13 +87,13 @@ fn of_the_machine() -> RootCertStore {
 /// Connects to `http` and `https` URLs.
 pub type Connector<Sockets = Dialer> = HttpsConnector<Sockets>;
 
-/// A connector that waits `patience` for a socket. `tune` sets further options of it.
+/// A connector that waits `timeout` for a socket. `tune` sets further options of it.
 pub fn connector(
     tls: ClientConfig,
-    patience: Duration,
+    timeout: Duration,
     tune: impl FnOnce(&mut HttpConnector),
 ) -> Connector {
-    connector_over(Dialer::new(Resolver::default(), patience, tune), tls)
+    connector_over(Dialer::new(Resolver::default(), timeout, tune), tls)
 }
 
 /// The same for a caller that opens the sockets in its own way.

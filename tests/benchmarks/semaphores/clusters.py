@@ -11,7 +11,7 @@ from pathlib import Path
 HOST = "127.0.0.1"
 IDS = (1, 2, 3)
 # Three JVMs start slowly on a busy machine.
-PATIENCE_S = 120
+TIMEOUT_S = 120
 POLL_S = 0.2
 ENVIRONMENT = {
     name: value for name, value in os.environ.items() if not name.startswith("LEASEHOLD_")
@@ -106,11 +106,11 @@ class Clusters:
         self.servers_by_log[log] = server
 
     def _until(self, what: str, holds: Callable[[], bool]) -> None:
-        deadline = time.monotonic() + PATIENCE_S
+        deadline = time.monotonic() + TIMEOUT_S
         while not holds():
             for log, server in self.servers_by_log.items():
                 if server.poll() is not None:
                     raise SystemExit(f"{log.parent.name} has ended:\n{log.read_text()}")
             if time.monotonic() > deadline:
-                raise SystemExit(f"not within {PATIENCE_S} s: {what}")
+                raise SystemExit(f"not within {TIMEOUT_S} s: {what}")
             time.sleep(POLL_S)

@@ -2,7 +2,7 @@
 
 use leasehold_harness::{Server, ask, eventually, json, leasehold_bin};
 
-use crate::{Credential, Files, HOUR_MS, PATIENCE};
+use crate::{Credential, Files, HOUR_MS, TIMEOUT};
 
 pub(crate) fn wait_until_closed(server: &Server) {
     eventually("it closes", || {
@@ -61,7 +61,7 @@ fn a_key_that_a_member_lacks_is_named_and_a_member_that_takes_any_peer_stops() {
         files.ok(&status).contains(&format!("Node {id} presents the cluster key"))
     });
     files.write("own", format!("{}\nnone", files.read("key")));
-    assert_eq!(cluster.ended(id, PATIENCE).code(), Some(64));
+    assert_eq!(cluster.ended(id, TIMEOUT).code(), Some(64));
 
     // The others refuse it now, so it has only its own state to go by.
     let dir = cluster.node(id).data_dir().display();

@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use leasehold_harness::process::text;
 use leasehold_harness::{Server, ask, eventually, json, leasehold_bin, with, within};
 
-use crate::{Credential, Files, HOUR_MS, PATIENCE, stream};
+use crate::{Credential, Files, HOUR_MS, TIMEOUT, stream};
 
 #[test]
 fn the_first_secret_is_made_once_and_makes_one_for_a_scope() {
@@ -189,7 +189,7 @@ fn a_cut_off_node_stops_honouring_credentials_but_serves_metrics_and_its_admin()
     let on_call = Credential::of(cluster.node(1), "operator", "on-call", "");
     cluster.others(left).into_iter().for_each(|id| cluster.kill9(id));
     let node = cluster.node(left);
-    within(PATIENCE, "it stops", || {
+    within(TIMEOUT, "it stops", || {
         (viewer.at(node).get("/v1/locks?consistency=stale").json()["reason"] == "credentials")
             .then_some(())
     });
@@ -212,7 +212,7 @@ fn guesses_are_summed_and_slowed_and_write_nothing() {
     let good = Credential::of(&server, "client", "worker", "");
     let (revision, mut guesser, mut guesses) =
         (server.client().revision(), server.client().bearing(Some("guess")), 0);
-    within(PATIENCE, "a guess is slowed", || {
+    within(TIMEOUT, "a guess is slowed", || {
         guesses += 1;
         let answer = guesser.acquire(&ask("a", "b", HOUR_MS));
         answer.problem(401, "unauthenticated");

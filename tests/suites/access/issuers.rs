@@ -4,7 +4,7 @@ use leasehold_harness::{Server, ask, eventually, json, within};
 
 use crate::issuer::{DISCOVERY, Issuer};
 use crate::tokens::{Key, claims, whoami};
-use crate::{Credential, Files, HOUR_MS, PATIENCE};
+use crate::{Credential, Files, HOUR_MS, TIMEOUT};
 
 fn with_job(files: &Files, issuer: &Issuer) -> Server {
     let server = files.node().flag("--jwt-issuer", &issuer.url).start();
@@ -13,7 +13,7 @@ fn with_job(files: &Files, issuer: &Issuer) -> Server {
 }
 
 fn concern(server: &Server) -> String {
-    within(PATIENCE, "it is named", || server.client().concern("issuer_unreachable")).to_string()
+    within(TIMEOUT, "it is named", || server.client().concern("issuer_unreachable")).to_string()
 }
 
 #[test]

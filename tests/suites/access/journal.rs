@@ -2,7 +2,7 @@
 
 use leasehold_harness::{Client, Server, ask, eventually, json};
 
-use crate::{Credential, Files, HOUR_MS, PATIENCE};
+use crate::{Credential, Files, HOUR_MS, TIMEOUT};
 
 fn failures(client: &mut Client, filter: &str) -> String {
     client.get(&format!("/v1/journal?kind=access&{filter}")).ok().to_string()
@@ -95,7 +95,7 @@ fn a_503_at_the_door_counts_for_the_domain_only_if_the_caller_may_lock_there() {
     eventually("it is counted", || refusals_of_pay(node) == 1);
 
     node.begin_stop();
-    assert!(node.finish_stop(PATIENCE).success());
+    assert!(node.finish_stop(TIMEOUT).success());
     node.begin_restart();
     let is_waiting = || node.client().get("/readyz").json().to_string().contains("quorum");
     eventually("it has read its data", is_waiting);

@@ -33,7 +33,7 @@ use tempfile::TempDir;
 
 const HOUR_MS: u64 = 3_600_000;
 /// Only a hang exceeds it.
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// A directory with `admin`, `key` and the certificates in `tls`, made as an operator makes them.
 struct Files(TempDir);
@@ -114,7 +114,7 @@ impl Credential {
     /// Has the admin make it, once the cluster knows credentials.
     #[track_caller]
     fn new(server: &Server, wanted: &Value) -> Self {
-        let answer = within(PATIENCE, "credentials can be made", || {
+        let answer = within(TIMEOUT, "credentials can be made", || {
             Some(server.client().post("/v1/credentials", wanted)).filter(|it| it.status != 503)
         });
         let field = |name: &str| answer.ok()[name].as_str().unwrap_or_default().to_owned();
@@ -144,7 +144,7 @@ fn stream(
     header: &str,
 ) -> (u16, impl Iterator<Item = String> + use<>) {
     let mut socket = TcpStream::connect(server.addr()).expect("it listens");
-    socket.set_read_timeout(Some(PATIENCE)).expect("a time-out");
+    socket.set_read_timeout(Some(TIMEOUT)).expect("a time-out");
     write!(socket, "GET {path} HTTP/1.0\r\nHost: localhost\r\n{header}\r\n\r\n").expect("sent");
     let mut lines = BufReader::new(socket).lines().map(|line| line.expect("it does not hang"));
     let status = lines.next().and_then(|line| line.split(' ').nth(1)?.parse().ok());

@@ -7,7 +7,7 @@ use leasehold_harness::{
     Cluster, Nodes, Server, ask, eventually, free_ports, json, leasehold_bin, within,
 };
 
-use crate::{Credential, Files, HOUR_MS, PATIENCE};
+use crate::{Credential, Files, HOUR_MS, TIMEOUT};
 
 pub(crate) fn joiner(id: u64, cluster: &Cluster, to: u64) -> leasehold_harness::Builder {
     let address = cluster
@@ -40,7 +40,7 @@ fn a_node_joins_with_the_key_alone_and_not_without_it() {
     let lax = joiner(4, &cluster, cluster.follower())
         .flag("--cluster-key-file", files.flag("key"))
         .start();
-    let refused = within(PATIENCE, "it forwards", || {
+    let refused = within(TIMEOUT, "it forwards", || {
         Some(lax.client().acquire(&ask("a", "w", HOUR_MS))).filter(|it| it.status != 503)
     });
     refused.problem(401, "unauthenticated");
@@ -80,11 +80,11 @@ fn a_dropped_key_ends_its_open_connections() {
     cluster.node_mut(lost).set_flag("--cluster-key-file", files.flag("kept"));
     cluster.node_mut(lost).stop_and_restart();
     files.write("key", files.read("next"));
-    within(PATIENCE, "the node with the old key is cut off", || {
+    within(TIMEOUT, "the node with the old key is cut off", || {
         cluster.client(lost).concern("no_leader")
     });
     let leader = cluster.leader_among(&cluster.others(lost));
-    within(PATIENCE, "the others go on", || {
+    within(TIMEOUT, "the others go on", || {
         (cluster.client(leader).acquire(&ask("a", "w", HOUR_MS)).status == 200).then_some(())
     });
 }
@@ -138,7 +138,7 @@ fn an_open_cluster_is_closed_and_every_secret_rotated_without_one_lost_lock() {
         .concat(),
     );
     let mut stranger = cluster.client(2).bearing(Some("what-a-proxy-has-always-sent"));
-    within(PATIENCE, "it still serves all", || {
+    within(TIMEOUT, "it still serves all", || {
         (stranger.renew("pay/old", anonymous).status == 200).then_some(())
     });
     stranger.post("/v1/credentials", &json!({"role": "admin"})).problem(401, "unauthenticated");
@@ -169,7 +169,7 @@ fn an_open_cluster_is_closed_and_every_secret_rotated_without_one_lost_lock() {
     let client = client
         .credential_file(files.path("worker"))
         .client_id("w")
-        .budget(PATIENCE)
+        .budget(TIMEOUT)
         .build()
         .expect("a client");
     let (stop, cycles) = (AtomicBool::new(false), AtomicU64::new(0));
@@ -179,7 +179,7 @@ fn an_open_cluster_is_closed_and_every_secret_rotated_without_one_lost_lock() {
         while !stop.load(Relaxed) {
             client.renew("pay/old", anonymous, None).await.expect("a client in scope renews it");
             client.renew("pay/held", held.token(), None).await.expect("it is never lost");
-            let brief = client.acquire("pay/brief").wait(PATIENCE).await.expect("it is free");
+            let brief = client.acquire("pay/brief").wait(TIMEOUT).await.expect("it is free");
             brief.release().await.expect("it is released");
             cycles.fetch_add(1, Relaxed);
         }
@@ -190,7 +190,7 @@ fn an_open_cluster_is_closed_and_every_secret_rotated_without_one_lost_lock() {
         let _stop = Stop(&stop);
         let goes_on = || {
             let before = cycles.load(Relaxed);
-            within(PATIENCE, "the load goes on", || {
+            within(TIMEOUT, "the load goes on", || {
                 (cycles.load(Relaxed) > before + 2 || load.is_finished()).then_some(())
             });
         };

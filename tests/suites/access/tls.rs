@@ -277,7 +277,7 @@ fn the_shipped_prometheus_configuration_scrapes_a_closed_node() {
         free[0]
     );
     let scraped = std::panic::catch_unwind(|| {
-        leasehold_harness::within(crate::PATIENCE, "it is scraped", || {
+        leasehold_harness::within(crate::TIMEOUT, "it is scraped", || {
             text(&files.run("curl", &query).stdout).find("instance")
         })
     });

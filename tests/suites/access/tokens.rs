@@ -12,7 +12,7 @@ use leasehold_harness::{Response, Server, Value, ask, eventually, json, with, wi
 use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING as ES256, EcdsaKeyPair, KeyPair as _};
 
-use crate::{Credential, Files, HOUR_MS, PATIENCE};
+use crate::{Credential, Files, HOUR_MS, TIMEOUT};
 
 pub(crate) fn encode(bytes: impl AsRef<[u8]>) -> String {
     URL_SAFE_NO_PAD.encode(bytes)
@@ -58,7 +58,7 @@ pub(crate) fn claims(issuer: &str) -> Value {
 
 /// Asks again while the node fetches keys.
 pub(crate) fn whoami(server: &Server, token: &str) -> Response {
-    within(PATIENCE, "the keys are there", || {
+    within(TIMEOUT, "the keys are there", || {
         Some(server.client().bearing(Some(token)).get("/v1/whoami")).filter(|it| it.status != 503)
     })
 }

@@ -30,7 +30,7 @@ OWN_TARGET = ROOT / "target/bite"
 COPY = OWN_TARGET / "source"
 SWITCH = "DELIBERATE_FAULT"
 # As long as the test runner of CI waits for a test that hangs.
-PATIENCE_S = 600
+TIMEOUT_S = 600
 
 Fault = dict[str, str]
 # The file of a test binary, and the folder that cargo runs it in.
@@ -169,7 +169,7 @@ def failure(binary: Binary, test: str, env: dict[str, str]) -> str | None:
         )
         try:
             with contextlib.suppress(subprocess.TimeoutExpired):
-                process.wait(PATIENCE_S)
+                process.wait(TIMEOUT_S)
         finally:
             # A failed test may leave its nodes behind.
             with contextlib.suppress(ProcessLookupError, PermissionError):

@@ -9,7 +9,7 @@ import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
-from rig import PATIENCE_S, run, start, until
+from rig import TIMEOUT_S, run, start, until
 
 PROGRAMS = max(Path("/usr/lib/postgresql").glob("*/bin"))
 # PostgreSQL refuses to run as root.
@@ -47,4 +47,4 @@ def local_postgres(binary: str) -> Iterator[Database]:
         finally:
             # This signal waits for no client and no checkpoint.
             server.send_signal(signal.SIGQUIT)
-            server.wait(PATIENCE_S)
+            server.wait(TIMEOUT_S)

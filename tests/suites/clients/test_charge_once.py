@@ -20,7 +20,7 @@ from typing import Any
 
 from local_node import local_node
 from local_postgres import local_postgres
-from rig import PATIENCE_S, TOP, full_tier_only, run, start, until
+from rig import TIMEOUT_S, TOP, full_tier_only, run, start, until
 
 BINARY = os.environ["BINARY"]
 PYTHON = Path(os.environ.get("PYTHON_TOOLS", TOP / "target/tools/lint")) / "bin/python"
@@ -48,7 +48,7 @@ class Worker:
     """A process that has run the example up to a step, or to its end if it never got there."""
 
     def __init__(self, port: int, argument: str, halt_at: str = "", control: str = "") -> None:
-        with socket.create_connection(("127.0.0.1", port), PATIENCE_S) as connection:
+        with socket.create_connection(("127.0.0.1", port), TIMEOUT_S) as connection:
             self._stream = connection.makefile("rw")
         self._ask({"argument": argument, "halt_at": halt_at, "control": control})
 

@@ -15,7 +15,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from local_postgres import local_postgres
-from rig import PATIENCE_S, TOP, full_tier_only, get, run, start, until
+from rig import TIMEOUT_S, TOP, full_tier_only, get, run, start, until
 
 BINARY, BUILT = os.environ["BINARY"], Path(os.environ["BUILT"])
 CLIENTS = TOP / "plugins/clients"
@@ -99,7 +99,7 @@ class Workers(unittest.TestCase):
             env=os.environ | PYTHON | {"PAYMENT_ID": "first"},
             stderr=subprocess.DEVNULL,
         )
-        self.assertTrue(relay.holds.wait(PATIENCE_S))
+        self.assertTrue(relay.holds.wait(TIMEOUT_S))
         first.send_signal(signal.SIGSTOP)
         second = [*command, url.format(port), "10"]
         env = PYTHON | {"PAYMENT_ID": "second"}
@@ -107,7 +107,7 @@ class Workers(unittest.TestCase):
         relay.go.set()
         until("the fence refuses the late write", lambda: refusal in relay.answers)
         first.send_signal(signal.SIGCONT)
-        self.assertNotEqual(first.wait(PATIENCE_S), 0)
+        self.assertNotEqual(first.wait(TIMEOUT_S), 0)
         run(*command, url.format(port), "100", env=PYTHON | {"PAYMENT_ID": "first"})
         run(*second, env=env)
         return said

@@ -13,7 +13,7 @@ import unittest
 from dataclasses import dataclass
 from pathlib import Path
 
-from rig import CLEAN, PATIENCE_S, TOP
+from rig import CLEAN, TIMEOUT_S, TOP
 
 END_OF_STEP = "end of step, exit code "
 
@@ -62,7 +62,7 @@ def run_in_bash(script: str, home: Path) -> str:
             start_new_session=True,
         )
     with contextlib.suppress(subprocess.TimeoutExpired):
-        shell.wait(PATIENCE_S)
+        shell.wait(TIMEOUT_S)
     # A failed step may have left nodes behind.
     with contextlib.suppress(ProcessLookupError):
         os.killpg(shell.pid, signal.SIGKILL)

@@ -9,7 +9,7 @@ use leasehold_harness::{
 };
 use tempfile::TempDir;
 
-use crate::PATIENCE;
+use crate::TIMEOUT;
 
 struct Pods {
     nodes: Vec<Server>,
@@ -101,7 +101,7 @@ impl Pods {
     }
 
     fn until_it_waits_for(&self, at: usize, what: &str) {
-        within(PATIENCE, what, || {
+        within(TIMEOUT, what, || {
             let answer = self.nodes[at].client().get("/readyz");
             assert_eq!(answer.status, 503);
             answer.json()["detail"].as_str()?.contains(what).then_some(())
@@ -224,7 +224,7 @@ fn an_emptied_node_is_one_learner_and_not_ready_until_one_command_replaces_the_l
     assert!(!pods.nodes[2].read_log().contains(&format!("node {} is ready", learners[2])));
 
     assert!(pods.ok(0, "cluster status").contains("run `leasehold cluster replace`"));
-    let concern = within(PATIENCE, "a voter names the learner", || {
+    let concern = within(TIMEOUT, "a voter names the learner", || {
         pods.nodes[0].client().concern("learners_waiting")
     });
     assert!(concern["message"].to_string().contains(&learners[2].to_string()), "{concern}");
@@ -279,7 +279,7 @@ fn one_command_moves_all_nodes_with_their_locks() {
     assert!(pods.token(3, "next") > held);
     pods.fails(3, "acquire held --client-id rival", "held by");
     for node in &pods.nodes {
-        within(PATIENCE, "its new address is stored", || {
+        within(TIMEOUT, "its new address is stored", || {
             let answer = node.client().post("/v1/cluster/confirm-move", &json!({}));
             (answer.json()["reason"] == "no_move").then_some(())
         });

@@ -8,7 +8,7 @@ use leasehold_harness::{
     Builder, Client, Server, ask, eventually, fake_dns, free_ports, leasehold_bin, within,
 };
 
-use crate::{PATIENCE, nodes};
+use crate::{TIMEOUT, nodes};
 
 #[test]
 fn a_node_that_lost_its_data_never_comes_back_under_its_id() {
@@ -153,7 +153,7 @@ fn the_status_for_systemd_follows_the_quorum_and_the_watchdog_does_not() {
     let manager = UnixDatagram::bind(&socket).expect("a socket");
     manager.set_nonblocking(true).expect("it is open");
     let receive = |start: &str| {
-        within(PATIENCE, start, || {
+        within(TIMEOUT, start, || {
             let mut message = [0_u8; 1024];
             loop {
                 let length = manager.recv(&mut message).ok()?;

@@ -10,7 +10,7 @@ use leasehold_harness::{
 };
 use tempfile::TempDir;
 
-use crate::{PATIENCE, nodes};
+use crate::{TIMEOUT, nodes};
 
 /// A command with these nodes as its servers, in this order.
 fn leasehold(cluster: &Cluster, ids: &[u64], args: &[&str]) -> Command {
@@ -50,10 +50,10 @@ fn a_job_is_not_disturbed_when_the_leader_dies() {
     cluster.leader();
     // The marker has the job's TTL and starts later. A job that outlives it must have renewed.
     let mut roaming = Roaming::new(cluster.addresses());
-    let marker = roaming.post("/v1/acquire-lock", &ask("marker", "m", 8_000), PATIENCE);
+    let marker = roaming.post("/v1/acquire-lock", &ask("marker", "m", 8_000), TIMEOUT);
     marker.expect("a node answers").ok();
     let mut client = cluster.client(cluster.follower());
-    within(PATIENCE, "a lease that is not renewed ends", || {
+    within(TIMEOUT, "a lease that is not renewed ends", || {
         client.holders("marker").is_empty().then_some(())
     });
     assert_eq!(client.holders("job"), [token]);
@@ -83,7 +83,7 @@ fn who_waits_through_a_node_that_freezes_keeps_the_place_through_another_one() {
         leasehold(&cluster, ids, &args).spawn().expect("the binary is there")
     };
     let first = waits("first", &[follower, leader]);
-    within(PATIENCE, "it waits", || first_in_line(&client.lock("r"), "first")?.then_some(()));
+    within(TIMEOUT, "it waits", || first_in_line(&client.lock("r"), "first")?.then_some(()));
     let second = waits("second", &[leader]);
     eventually("both wait", || client.queue_length("r") == 2);
 
@@ -93,8 +93,8 @@ fn who_waits_through_a_node_that_freezes_keeps_the_place_through_another_one() {
         assert!(first_in_line(&lock, "first").is_some(), "it has lost its place: {lock}");
         (first_in_line(&lock, "first") == Some(wanted)).then_some(())
     };
-    within(PATIENCE, "its node is missed", || is_there(false));
-    within(PATIENCE, "it is there again", || is_there(true));
+    within(TIMEOUT, "its node is missed", || is_there(false));
+    within(TIMEOUT, "it is there again", || is_there(true));
     client.let_go("r", held);
     let granted: Value = serde_json::from_slice(&finish(first).stdout).expect("a grant");
     let token = granted["token"].as_u64().expect("a token");
@@ -123,7 +123,7 @@ fn a_watch_goes_on_when_its_node_dies_and_tells_everything_once() {
     for round in 0..CHANGES {
         let body = ask(&format!("w/{round}"), "a", 60_000);
         let body = with(body, json!({"request_id": round.to_string()}));
-        let answer = roaming.post("/v1/acquire-lock", &body, PATIENCE).expect("a node answers");
+        let answer = roaming.post("/v1/acquire-lock", &body, TIMEOUT).expect("a node answers");
         let token = answer.token();
         assert_eq!(next(), ("granted".to_owned(), token));
         if round == CHANGES / 2 {
@@ -162,7 +162,7 @@ fn an_operator_sees_which_nodes_are_there() {
 
     cluster.kill9(leader);
     let after = cluster.leader();
-    within(PATIENCE, "the new leader is seen", || {
+    within(TIMEOUT, "the new leader is seen", || {
         (status(&cluster)["leader"] == after).then_some(())
     });
     let result = status(&cluster);
@@ -188,7 +188,7 @@ fn an_operator_changes_who_belongs_to_the_cluster_and_who_leads() {
     assert_eq!(result, (Some(0), format!("node {heir} is the leader\n"), String::new()));
     assert_eq!(cluster.leader(), heir);
 
-    within(PATIENCE, "the new leader records the transfer", || {
+    within(TIMEOUT, "the new leader records the transfer", || {
         (cluster.client(heir).get("/v1/audit").ok()["items"][0]["result"] == "done").then_some(())
     });
     let result = outcome(&run(&cluster, &["promote", &leader.to_string()]));

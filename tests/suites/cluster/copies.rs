@@ -5,7 +5,7 @@ use leasehold_harness::{
 };
 
 use crate::membership::empty;
-use crate::{PATIENCE, nodes};
+use crate::{TIMEOUT, nodes};
 
 const BARRED: Option<i32> = Some(80);
 
@@ -26,7 +26,7 @@ fn stored_peers(node: &Server) -> String {
 fn grant(cluster: &Cluster, through: u64, resource: &str) -> u64 {
     let mut client = Roaming::new(vec![cluster.node(through).addr()]);
     client
-        .post("/v1/acquire-lock", &ask(resource, "a", 600_000), PATIENCE)
+        .post("/v1/acquire-lock", &ask(resource, "a", 600_000), TIMEOUT)
         .expect("it serves")
         .token()
 }
@@ -60,7 +60,7 @@ fn copies_of_all_nodes_with_their_own_peers_never_reach_the_originals() {
 
     grant(&staging, 3, "commits the one before");
     let leader = cluster.leader();
-    assert!(cluster.stop(leader, PATIENCE).success());
+    assert!(cluster.stop(leader, TIMEOUT).success());
     cluster.restart(leader);
     let tokens = [(1, "a"), (2, "b"), (3, "c")].map(|(id, name)| (name, grant(&cluster, id, name)));
     for id in cluster.up() {
@@ -117,11 +117,11 @@ fn a_copy_does_not_replace_an_original_that_is_only_frozen() {
     let (mut copy, _) = copy_elsewhere(&cluster, id);
     cluster.node(id).freeze();
     copy.begin_restart();
-    within(PATIENCE, "the leader has waited for the original", || {
+    within(TIMEOUT, "the leader has waited for the original", || {
         cluster.node(leader).read_log().contains("claims to be this member").then_some(())
     });
     cluster.node(id).thaw();
-    assert_eq!(copy.finish_stop(PATIENCE).code(), BARRED);
+    assert_eq!(copy.finish_stop(TIMEOUT).code(), BARRED);
     grant(&cluster, id, "after");
 }
 
@@ -187,7 +187,7 @@ fn a_node_that_only_spells_all_addresses_otherwise_stays_a_member() {
     let (held, id) = (grant(&cluster, 1, "before"), cluster.follower());
     let numbers = cluster.peers().to_owned();
     for (nth, peers) in (1..).zip([numbers.replace("127.0.0.1", "localhost"), numbers]) {
-        assert!(cluster.stop(id, PATIENCE).success());
+        assert!(cluster.stop(id, TIMEOUT).success());
         cluster.node_mut(id).set_flag("--peers", peers);
         cluster.restart(id);
         assert_eq!(grant(&cluster, id, &format!("after/{nth}")), held + nth);

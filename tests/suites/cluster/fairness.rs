@@ -8,7 +8,7 @@ use leasehold_harness::{
     Client, Cluster, Response, Roaming, Value, ask, eventually, json, leasehold_bin, with,
 };
 
-use crate::{PATIENCE, nodes};
+use crate::{TIMEOUT, nodes};
 
 const HOUR_MS: u64 = 3_600_000;
 /// The number of waiters for one exclusive lock.
@@ -20,7 +20,7 @@ fn who_stands_in_line_keeps_its_place_when_leaders_die() {
     let book = cluster.book();
     let mut holder = Roaming::by(book.clone());
     let asked = with(ask("q", "holder", HOUR_MS), json!({"request_id": "first"}));
-    let held = holder.post("/v1/acquire-lock", &asked, PATIENCE).expect("an answer").token();
+    let held = holder.post("/v1/acquire-lock", &asked, TIMEOUT).expect("an answer").token();
     std::thread::scope(|scope| {
         let waiting: Vec<_> = (0..IN_LINE)
             .map(|nth| {
@@ -29,10 +29,10 @@ fn who_stands_in_line_keeps_its_place_when_leaders_die() {
                 let waits = scope.spawn(move || {
                     let more = json!({"request_id": "once", "wait_ms": 60_000});
                     let body = with(ask("q", &format!("w{nth}"), HOUR_MS), more);
-                    let granted = waiter.post("/v1/acquire-lock", &body, PATIENCE);
+                    let granted = waiter.post("/v1/acquire-lock", &body, TIMEOUT);
                     let token = granted.expect("an answer").token();
                     let body = json!({"resource": "q", "token": token});
-                    waiter.post("/v1/release-lock", &body, PATIENCE).expect("an answer").ok();
+                    waiter.post("/v1/release-lock", &body, TIMEOUT).expect("an answer").ok();
                     token
                 });
                 let mut client = cluster.client(cluster.leader());
@@ -49,7 +49,7 @@ fn who_stands_in_line_keeps_its_place_when_leaders_die() {
         let mut client = cluster.client(cluster.leader());
         assert_eq!(client.queue_length("q"), IN_LINE);
         let body = json!({"resource": "q", "token": held});
-        holder.post("/v1/release-lock", &body, PATIENCE).expect("an answer").ok();
+        holder.post("/v1/release-lock", &body, TIMEOUT).expect("an answer").ok();
         let tokens: Vec<u64> =
             waiting.into_iter().map(|waits| waits.join().expect("it is granted")).collect();
         assert!(tokens.is_sorted_by(|before, after| before < after), "{tokens:?}");
@@ -134,7 +134,7 @@ impl Readers {
 
     fn release(&self, cluster: &Cluster) {
         let body = json!({"resource": self.resource, "token": self.token});
-        let answer = Roaming::by(cluster.book()).post("/v1/release-lock", &body, PATIENCE);
+        let answer = Roaming::by(cluster.book()).post("/v1/release-lock", &body, TIMEOUT);
         answer.expect("a node answers").ok();
     }
 }
@@ -142,7 +142,7 @@ impl Readers {
 fn try_to_join(cluster: &Cluster, resource: &str, client_id: &str, terms: &Value) -> Response {
     let request = with(ask(resource, client_id, HOUR_MS), terms.clone());
     let request = with(request, json!({"request_id": resource}));
-    let answer = Roaming::by(cluster.book()).post("/v1/acquire-lock", &request, PATIENCE);
+    let answer = Roaming::by(cluster.book()).post("/v1/acquire-lock", &request, TIMEOUT);
     answer.expect("a node answers")
 }
 

@@ -7,7 +7,7 @@ use leasehold_harness::{
 };
 use std::time::Duration;
 
-use crate::{PATIENCE, nodes};
+use crate::{TIMEOUT, nodes};
 
 const HOUR_MS: u64 = 3_600_000;
 /// Longer than the shortest outage, and the shortest wait, that the journal lists.
@@ -37,7 +37,7 @@ fn figures_and_events_survive_a_restart_of_all_nodes_and_the_loss_of_a_file() {
         entries(&mut cluster.client(id), "kind=start");
     }
     for id in 1..=3 {
-        assert!(cluster.stop(id, PATIENCE).success());
+        assert!(cluster.stop(id, TIMEOUT).success());
     }
     // The other two have a copy of its record, because it has stopped first.
     std::fs::remove_file(cluster.node(1).data_dir().join("journal.redb")).expect("it is there");
@@ -64,14 +64,14 @@ fn the_time_that_a_lone_node_has_served_and_not_saved_is_a_gap_and_no_outage() {
     let mut server = Server::builder(leasehold_bin()).start();
     let file = server.data_dir().join("journal.redb");
     server.begin_stop();
-    assert!(server.finish_stop(PATIENCE).success());
+    assert!(server.finish_stop(TIMEOUT).success());
     let older = std::fs::read(&file).expect("it is there");
     server.restart();
     // A command within three seconds of a stop counts as a part of it.
     std::thread::sleep(2 * NOTABLE);
     server.client().acquire(&ask("pay/1", "holder", HOUR_MS)).token();
     server.begin_stop();
-    assert!(server.finish_stop(PATIENCE).success());
+    assert!(server.finish_stop(TIMEOUT).success());
     std::fs::write(&file, older).expect("it is writable");
     std::thread::sleep(NOTABLE);
     server.restart();
@@ -91,7 +91,7 @@ fn the_time_before_a_recovery_is_an_outage_and_no_gap() {
     // No outage lies before the first leader on record.
     eventually("it has led", || !entries(&mut server.client(), "kind=leader").is_empty());
     server.begin_stop();
-    assert!(server.finish_stop(PATIENCE).success());
+    assert!(server.finish_stop(TIMEOUT).success());
     // A stamp within three seconds of a stop counts as a part of it.
     std::thread::sleep(2 * NOTABLE);
     let mut recover = clean_command(leasehold_bin());
@@ -199,7 +199,7 @@ fn waits_that_end_without_a_grant_are_told_with_their_holder() {
 fn a_wait_names_its_longest_holder_also_under_a_new_leader() {
     let cluster = nodes().start(3);
     let mut client = Roaming::by(cluster.book());
-    let mut post = |path: &str, body: Value| client.post(path, &body, PATIENCE).expect("it serves");
+    let mut post = |path: &str, body: Value| client.post(path, &body, TIMEOUT).expect("it serves");
     let part = |who: &str| {
         with(ask("etl", who, 600_000), json!({"wait_ms": 1, "request_id": who, "keep_place": true}))
     };
@@ -238,7 +238,7 @@ fn a_dead_member_its_removal_and_a_forced_release_are_listed() {
     cluster.kill9(dead);
     let mut operator = Roaming::by(cluster.book());
     let mut post =
-        |path: &str, body: Value| operator.post(path, &body, PATIENCE).expect("it serves");
+        |path: &str, body: Value| operator.post(path, &body, TIMEOUT).expect("it serves");
     post("/v1/cluster/remove", json!({"id": dead, "reason": "burnt"})).ok();
     let token =
         post("/v1/acquire-lock", with(ask("pay/1", "stuck", 600_000), json!({"request_id": "1"})))

@@ -44,4 +44,4 @@ fn nodes() -> Nodes {
 }
 
 /// Far above any election on a busy machine, so only a hang exceeds it.
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);

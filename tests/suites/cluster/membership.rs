@@ -5,7 +5,7 @@ use leasehold_harness::{
     json, leasehold_bin, within,
 };
 
-use crate::{PATIENCE, nodes};
+use crate::{TIMEOUT, nodes};
 
 /// The exit code of a removed node.
 const REMOVED: i32 = 77;
@@ -29,7 +29,7 @@ fn change(client: &mut Client, what: &str, body: &Value) -> Response {
 
 /// Promotes a learner once it has caught up.
 pub(crate) fn promote(client: &mut Client, id: u64) {
-    within(PATIENCE, "the learner is promoted", || {
+    within(TIMEOUT, "the learner is promoted", || {
         let answer = change(client, "promote", &json!({ "id": id }));
         assert!(matches!(answer.status, 200 | 409), "{answer:?}");
         (answer.status == 200).then_some(())
@@ -53,11 +53,11 @@ fn role(client: &mut Client, id: u64) -> Option<String> {
 
 /// Waits for the exit of a node that was removed.
 fn assert_says_removed(mut node: Server) {
-    let said = within(PATIENCE, "it says so", || {
+    let said = within(TIMEOUT, "it says so", || {
         let said = node.read_log();
         said.contains("was removed from its cluster").then_some(said)
     });
-    let status = node.finish_stop(PATIENCE);
+    let status = node.finish_stop(TIMEOUT);
     assert_eq!(status.code(), Some(REMOVED), "{said}");
 }
 
@@ -93,7 +93,7 @@ fn one_node_grows_into_three_by_the_wish_of_the_new_ones() {
     let mut first = first;
     first.kill9();
     let mut others = Roaming::new(grown.iter().map(Server::addr).collect::<Vec<_>>());
-    let granted = others.post("/v1/acquire-lock", &ask("s", "a", 600_000), PATIENCE);
+    let granted = others.post("/v1/acquire-lock", &ask("s", "a", 600_000), TIMEOUT);
     assert!(granted.expect("two of three decide").token() > held);
 }
 
@@ -135,10 +135,10 @@ fn work(addresses: Vec<std::net::SocketAddr>, done: &Stop) -> Vec<u64> {
     while !done.is_set() {
         let mut wanted = ask("hot", "a", 60_000);
         wanted["request_id"] = json!(format!("r{}", tokens.len()));
-        let answer = client.post("/v1/acquire-lock", &wanted, PATIENCE);
+        let answer = client.post("/v1/acquire-lock", &wanted, TIMEOUT);
         let token = answer.expect("a quorum is there all the time").token();
         let release = json!({ "resource": "hot", "token": token });
-        client.post("/v1/release-lock", &release, PATIENCE).expect("likewise").ok();
+        client.post("/v1/release-lock", &release, TIMEOUT).expect("likewise").ok();
         tokens.push(token);
     }
     tokens
@@ -153,7 +153,7 @@ fn a_removed_leader_hands_over_says_so_and_stops() {
     remove(&mut cluster.client(others[0]), leader);
     let next = cluster.leader_among(&others);
     assert_eq!(cluster.client(next).holders("r"), [held]);
-    let status = cluster.node_mut(leader).finish_stop(PATIENCE);
+    let status = cluster.node_mut(leader).finish_stop(TIMEOUT);
     assert_eq!(status.code(), Some(REMOVED));
     assert!(cluster.client(next).acquire(&ask("s", "a", 600_000)).token() > held);
 }
@@ -202,7 +202,7 @@ fn what_must_not_happen_to_members_is_refused_with_a_reason() {
     wipe(&mut cluster, others[0]);
     let url = cluster.node(leader).url();
     let wiped = empty(others[0]).0.flag("--join", url).begin();
-    within(PATIENCE, "it is told why", || {
+    within(TIMEOUT, "it is told why", || {
         wiped.read_log().contains("a different data directory").then_some(())
     });
     // The quorum now needs the other follower.
@@ -226,7 +226,7 @@ fn members_that_all_got_new_addresses_find_each_other() {
     let mut client = cluster.client(cluster.leader());
     assert_eq!(client.holders("r"), [held]);
     for (id, at) in (1..).zip(&at) {
-        within(PATIENCE, "the members say where it is", || {
+        within(TIMEOUT, "the members say where it is", || {
             find_member(&mut client, id).filter(|node| node["peer_addr"] == **at)
         });
     }

@@ -4,7 +4,7 @@ use leasehold_harness::{
     Client, Cluster, Response, Roaming, Value, ask, churn, encode, enforced, json, with, within,
 };
 
-use crate::PATIENCE;
+use crate::TIMEOUT;
 
 /// The reserve has a quarter of this.
 pub(crate) const HISTORY_MAX: usize = 128;
@@ -24,7 +24,7 @@ fn create(cluster: &Cluster, path: &str, body: &Value) {
     let headers = [("Content-Type", "application/json"), ("If-None-Match", "*")];
     let body = body.to_string();
     let mut roaming = Roaming::by(cluster.book());
-    let answer = within(PATIENCE, path, || {
+    let answer = within(TIMEOUT, path, || {
         roaming.attempt(|client| client.try_call("PUT", path, &headers, body.as_bytes()))
     });
     // An attempt without an answer may have created it.
@@ -35,7 +35,7 @@ fn create(cluster: &Cluster, path: &str, body: &Value) {
 pub(crate) fn acquire(cluster: &Cluster, resource: &str, run: &str) -> Response {
     let request_id = format!("{}-{run}", resource.replace('/', "-"));
     let request = with(ask(resource, "job", 600_000), json!({"request_id": request_id}));
-    Roaming::by(cluster.book()).post("/v1/acquire-lock", &request, PATIENCE).expect("it serves")
+    Roaming::by(cluster.book()).post("/v1/acquire-lock", &request, TIMEOUT).expect("it serves")
 }
 
 /// Takes and releases a lock, and returns the token.
@@ -44,7 +44,7 @@ pub(crate) fn run_job(cluster: &Cluster, resource: &str, run: &str) -> u64 {
     let token = acquire(cluster, resource, run).token();
     let release = json!({"resource": resource, "token": token});
     let mut roaming = Roaming::by(cluster.book());
-    roaming.post("/v1/release-lock", &release, PATIENCE).expect("it serves").ok();
+    roaming.post("/v1/release-lock", &release, TIMEOUT).expect("it serves").ok();
     token
 }
 
@@ -65,7 +65,7 @@ pub(crate) fn flood(cluster: &Cluster) {
     let revision = cluster.client(cluster.leader()).revision();
     run_job(cluster, UNCLAIMED, &revision.to_string());
     let has_trimmed = |id: u64| tokens_on_record(&mut cluster.client(id), UNCLAIMED).is_empty();
-    within(PATIENCE, "the history is flooded", || {
+    within(TIMEOUT, "the history is flooded", || {
         churn::bulk(&cluster.addresses(), &prefix, CHANGES);
         before.iter().all(|&(id, index)| snapshot_of(id) > index && has_trimmed(id)).then_some(())
     });

@@ -12,7 +12,7 @@ use leasehold_harness::{
 };
 
 use crate::naming::{Naming, ORDERS, Site, sample};
-use crate::{PATIENCE, nodes};
+use crate::{TIMEOUT, nodes};
 
 const BARRED: i32 = 80;
 const REFUSED: i32 = 70;
@@ -59,7 +59,7 @@ fn restored_on(count: u64, naming: Naming) -> Site {
 
 fn grant(server: &Server, resource: &str) -> u64 {
     let request = with(ask(resource, "a", 600_000), json!({"request_id": resource}));
-    let granted = Roaming::new(vec![server.addr()]).post("/v1/acquire-lock", &request, PATIENCE);
+    let granted = Roaming::new(vec![server.addr()]).post("/v1/acquire-lock", &request, TIMEOUT);
     granted.expect("it serves").token()
 }
 
@@ -88,10 +88,10 @@ impl Trial {
     /// Waits until each node has exited, serves or lacks a quorum, and one cluster serves at most.
     /// Returns a node of that one.
     fn settle(&mut self) -> Option<u64> {
-        within(PATIENCE, "one cluster serves at most", || {
+        within(TIMEOUT, "one cluster serves at most", || {
             for id in self.site.cluster.up() {
                 if self.site.cluster.node_mut(id).has_ended() {
-                    let status = self.site.cluster.ended(id, PATIENCE);
+                    let status = self.site.cluster.ended(id, TIMEOUT);
                     self.exits.insert(id, status.code().expect("it exits"));
                 }
             }
@@ -205,7 +205,7 @@ fn a_twin_that_started_unseen_gives_way_when_the_used_node_returns() {
     assert_eq!(concern["value"], 2, "{concern}");
 
     cluster.restart(1);
-    assert_eq!(cluster.ended(2, PATIENCE).code(), Some(BARRED));
+    assert_eq!(cluster.ended(2, TIMEOUT).code(), Some(BARRED));
     assert_eq!(cluster.client(1).holders("r"), [held]);
 }
 
@@ -238,7 +238,7 @@ fn naming(address: &str) -> Cluster {
 }
 
 fn other_cluster(cluster: &Cluster) -> String {
-    let concern = within(PATIENCE, "it is reported", || cluster.client(1).concern("other_cluster"));
+    let concern = within(TIMEOUT, "it is reported", || cluster.client(1).concern("other_cluster"));
     assert_eq!(concern["severity"], "critical");
     concern["message"].to_string()
 }
@@ -278,8 +278,8 @@ fn a_successor_at_an_old_url_is_reported_and_stops_the_cluster_that_returns() {
     grant(&successor, "r");
     (1..=2).for_each(|id| cluster.try_begin(id).expect("it has no quorum yet"));
     let first =
-        within(PATIENCE, "one gives way", || (1..=2).find(|id| cluster.node_mut(*id).has_ended()));
-    assert_eq!(cluster.ended(first, PATIENCE).code(), Some(REFUSED));
+        within(TIMEOUT, "one gives way", || (1..=2).find(|id| cluster.node_mut(*id).has_ended()));
+    assert_eq!(cluster.ended(first, TIMEOUT).code(), Some(REFUSED));
     assert!(cluster.node(first).read_log().contains("the real data"));
 }
 
@@ -327,7 +327,7 @@ fn a_twin_gives_way_to_a_node_that_knows_of_it_alone() {
     used.kill9();
     used.set_flag("--join", unused.url());
     used.restart();
-    assert_eq!(unused.finish_stop(PATIENCE).code(), Some(BARRED));
+    assert_eq!(unused.finish_stop(TIMEOUT).code(), Some(BARRED));
 }
 
 /// Without a peer address, neither can learn whether the other has granted anything.
@@ -414,7 +414,7 @@ fn the_commands_tell_a_copy_of_a_cluster_from_its_original() {
         let output = run_at(&[cluster.node(1), cluster.node(2), cluster.node(3)], line);
         assert!(output.status.success(), "{line}: {output:?}");
     }
-    within(PATIENCE, "the copies have stored their addresses", || {
+    within(TIMEOUT, "the copies have stored their addresses", || {
         let status = copy.client(2).get("/v1/cluster").ok().to_string();
         cluster
             .peers()

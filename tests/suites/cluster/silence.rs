@@ -6,7 +6,7 @@ use leasehold_harness::{
     Client, Cluster, Network, Response, ask, by_tier, eventually, json, with, within,
 };
 
-use crate::{PATIENCE, nodes};
+use crate::{TIMEOUT, nodes};
 
 /// The leader lease of the `wan` profile, which is longer than scheduling delays.
 const LEASE: Duration = Duration::from_secs(3);
@@ -108,7 +108,7 @@ fn who_hears_a_leader_of_the_past_is_not_younger_than_what_it_lacks() {
     cluster.node(past).freeze();
     let leader = cluster.leader_among(&others);
     let mut client = cluster.client(leader);
-    within(PATIENCE, "the next leader grants", || {
+    within(TIMEOUT, "the next leader grants", || {
         (client.acquire(&ask("late", "a", 60_000)).status == 200).then_some(())
     });
     let written_at = Instant::now();
@@ -124,7 +124,7 @@ fn who_hears_a_leader_of_the_past_is_not_younger_than_what_it_lacks() {
         assert!(age(&answer) >= without_it, "{without_it:?} without it: {answer}");
     }
     network.heal();
-    within(PATIENCE, "it hears of it", || {
+    within(TIMEOUT, "it hears of it", || {
         let answer = stale.get("/v1/locks?prefix=late&consistency=stale");
         answer.ok()["items"].as_array().is_some_and(|items| !items.is_empty()).then_some(())
     });

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use leasehold_harness::{Cluster, Relays, Roaming, ask, json, slow_sync, with, within};
 
-use crate::{PATIENCE, nodes};
+use crate::{TIMEOUT, nodes};
 
 #[track_caller]
 fn grant(cluster: &Cluster, resource: &str) -> u64 {
     let request = with(ask(resource, "a", 600_000), json!({"request_id": resource}));
-    let granted = Roaming::by(cluster.book()).post("/v1/acquire-lock", &request, PATIENCE);
+    let granted = Roaming::by(cluster.book()).post("/v1/acquire-lock", &request, TIMEOUT);
     granted.expect("it serves").token()
 }
 
@@ -71,7 +71,7 @@ fn a_leader_that_stops_last_waits_for_no_successor() {
     let mut cluster = nodes().flag("--raft-profile", "wan").start(3);
     let leader = cluster.leader();
     cluster.others(leader).into_iter().for_each(|id| cluster.kill9(id));
-    assert!(cluster.stop(leader, PATIENCE).success());
+    assert!(cluster.stop(leader, TIMEOUT).success());
     let log = cluster.node(leader).read_log();
     assert!(!log.contains("did not take over") && !log.contains("ERROR"), "{log}");
 }
@@ -94,7 +94,7 @@ fn a_leader_keeps_its_log_for_a_member_that_catches_up() {
     let mut snapshot_of = |id: u64| {
         client.get("/v1/cluster").ok()["nodes"][id as usize - 1]["snapshot_index"].as_u64()
     };
-    within(PATIENCE, "a snapshot is due", || snapshot_of(quick));
+    within(TIMEOUT, "a snapshot is due", || snapshot_of(quick));
     relays.drop_above(slow, usize::MAX);
-    assert!(within(PATIENCE, "the leader writes its own", || snapshot_of(leader)) >= ENTRIES);
+    assert!(within(TIMEOUT, "the leader writes its own", || snapshot_of(leader)) >= ENTRIES);
 }

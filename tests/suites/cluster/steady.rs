@@ -18,7 +18,7 @@ use leasehold_harness::{
 };
 use tempfile::TempDir;
 
-use crate::{PATIENCE, nodes};
+use crate::{TIMEOUT, nodes};
 
 /// How many workers acquire and release a lock, and the pause of each after a cycle.
 #[derive(Clone, Copy)]
@@ -37,7 +37,7 @@ fn with_a_key() -> (Nodes, TempDir) {
 }
 
 fn term(cluster: &Cluster) -> u64 {
-    within(PATIENCE, "the cluster is described", || {
+    within(TIMEOUT, "the cluster is described", || {
         cluster.client(1).get("/v1/cluster").json()["term"].as_u64()
     })
 }
@@ -107,7 +107,7 @@ fn when_two_packets_in_a_hundred_are_lost() {
 fn when_a_firewall_forgets_all_connections_at_a_round_trip_of_50_ms() {
     with_uplinks(|cluster, uplinks| {
         uplinks.iter().for_each(|uplink| uplink.set_round_trip(Duration::from_millis(50)));
-        within(PATIENCE, "each member knows its round trip", || {
+        within(TIMEOUT, "each member knows its round trip", || {
             let network = &cluster.client(1).get("/v1/cluster").json()["network"];
             (0..3).all(|nth| network[nth]["round_trip_us"].as_u64() >= Some(50_000)).then_some(())
         });

@@ -8,7 +8,7 @@ use leasehold_harness::{
     slow_sync, within,
 };
 
-use crate::PATIENCE;
+use crate::TIMEOUT;
 use crate::membership::empty;
 
 const TTL_MS: u64 = 600_000;
@@ -26,7 +26,7 @@ fn start() -> Cluster {
 }
 
 fn post(cluster: &Cluster, path: &str, body: &Value) -> leasehold_harness::Response {
-    Roaming::new(cluster.addresses()).post(path, body, PATIENCE).expect("it serves")
+    Roaming::new(cluster.addresses()).post(path, body, TIMEOUT).expect("it serves")
 }
 
 /// Returns when every running node has synced the grant.
@@ -266,11 +266,11 @@ fn a_copy_from_the_days_of_one_node_does_not_lead_beside_its_cluster() {
     let held = first.client().acquire(&ask("lost", "a", TTL_MS)).token();
     first.kill9();
     let mut roaming = Roaming::new(others.iter().map(Server::addr).collect());
-    roaming.post("/v1/acquire-lock", &ask("next", "a", TTL_MS), PATIENCE).expect("two serve");
+    roaming.post("/v1/acquire-lock", &ask("next", "a", TTL_MS), TIMEOUT).expect("two serve");
 
     alone.put(first.data_dir());
     first.restart();
-    let answer = within(PATIENCE, "it serves", || {
+    let answer = within(TIMEOUT, "it serves", || {
         Some(first.client().acquire(&ask("lost", "b", TTL_MS))).filter(|it| it.status != 503)
     });
     assert_eq!(answer.problem(409, "held")["holders"][0]["token"], held);

@@ -9,7 +9,7 @@ use leasehold_harness::{
     with,
 };
 
-use crate::PATIENCE;
+use crate::TIMEOUT;
 use crate::reserve::{self, HISTORY_MAX, JOB, QUIET, run_job, tokens_on_record};
 
 /// A binding shortens every TTL to this, which no test outlasts.
@@ -37,7 +37,7 @@ fn a_cluster_of_the_last_release_upgrades_node_by_node() {
             tokens.push(acquire_capped(&cluster, tokens.len()));
             match kills {
                 true => cluster.kill9(id),
-                false => assert!(cluster.stop(id, PATIENCE).success()),
+                false => assert!(cluster.stop(id, TIMEOUT).success()),
             }
             cluster.node_mut(id).run_from(leasehold_bin());
             cluster.restart(id);
@@ -185,7 +185,7 @@ fn a_cluster_that_is_held_at_version_6_is_let_go_first_and_keeps_its_locks() {
     let kept_permit = acquire_permit(&cluster, 1, "keeper").token();
 
     // An operator who has not read the notes is told what to do, and loses nothing.
-    assert!(cluster.stop(1, PATIENCE).success());
+    assert!(cluster.stop(1, TIMEOUT).success());
     cluster.node_mut(1).run_from(leasehold_bin());
     let refused = cluster.node_mut(1).try_restart().expect_err("it is held at version 6");
     assert_eq!(refused.status.code(), Some(64), "{}", refused.output);
@@ -247,7 +247,7 @@ fn a_cluster_beyond_loopback_upgrades_with_the_variable_and_keeps_its_locks() {
         let held = cluster.client(1).acquire(&ask("held", "keeper", TTL_CAP_MS)).token();
 
         // An operator who has not read the notes is told what to do, and loses nothing.
-        assert!(cluster.stop(1, PATIENCE).success());
+        assert!(cluster.stop(1, TIMEOUT).success());
         cluster.node_mut(1).run_from(leasehold_bin());
         cluster.node_mut(1).set_env("LEASEHOLD_INSECURE", "false");
         let refused = cluster.node_mut(1).try_restart().expect_err("it is open");
@@ -273,7 +273,7 @@ fn await_released_command_version(cluster: &Cluster) {
 }
 
 fn restart_as_leader(cluster: &mut Cluster, id: u64, binary: &str) {
-    assert!(cluster.stop(id, PATIENCE).success());
+    assert!(cluster.stop(id, TIMEOUT).success());
     cluster.node_mut(id).run_from(binary);
     cluster.restart(id);
     cluster.hand_over(Some(id));
@@ -325,7 +325,7 @@ fn grant_to_a_called_waiter(cluster: &Cluster, nth: usize) -> (String, u64) {
     let resource = format!("turns/{nth}");
     let request_id = format!("turn-{nth}");
     let holder = with(ask(&resource, "holder", TTL_CAP_MS), json!({"request_id": request_id}));
-    let granted = Roaming::by(cluster.book()).post("/v1/acquire-lock", &holder, PATIENCE);
+    let granted = Roaming::by(cluster.book()).post("/v1/acquire-lock", &holder, TIMEOUT);
     let token = granted.expect("it serves").token();
     let mut client = cluster.client(cluster.leader());
     let mut waiter = cluster.client(cluster.follower());
@@ -342,14 +342,14 @@ fn withdrawn_request() -> Value {
 /// Withdraws a request before it has arrived.
 fn withdraw_early(cluster: &Cluster) {
     let mut client = Roaming::by(cluster.book());
-    client.post("/v1/withdraw", &withdrawn_request(), PATIENCE).expect("it serves").ok();
+    client.post("/v1/withdraw", &withdrawn_request(), TIMEOUT).expect("it serves").ok();
 }
 
 fn assert_all_refuse_the_withdrawn_request(cluster: &Cluster) {
     let request = with(withdrawn_request(), json!({"ttl_ms": TTL_CAP_MS}));
     for id in cluster.up() {
         let mut client = Roaming::new(vec![cluster.node(id).addr()]);
-        let answer = client.post("/v1/acquire-lock", &request, PATIENCE).expect("it serves");
+        let answer = client.post("/v1/acquire-lock", &request, TIMEOUT).expect("it serves");
         answer.problem(410, "grant_ended");
     }
 }
@@ -358,7 +358,7 @@ fn assert_all_refuse_the_withdrawn_request(cluster: &Cluster) {
 fn acquire_capped(cluster: &Cluster, nth: usize) -> u64 {
     let request = ask(&format!("r/{nth}"), "a", 2 * TTL_CAP_MS);
     let mut client = Roaming::by(cluster.book());
-    let grant = client.post("/v1/acquire-lock", &request, PATIENCE).expect("it serves");
+    let grant = client.post("/v1/acquire-lock", &request, TIMEOUT).expect("it serves");
     assert_eq!(grant.ok()["ttl_ms"], TTL_CAP_MS);
     grant.token()
 }
@@ -368,7 +368,7 @@ fn acquire_permit(cluster: &Cluster, id: u64, client_id: &str) -> Response {
     let more = json!({"mode": "shared", "permits": 2, "request_id": "permit"});
     let request = with(ask("pool", client_id, TTL_CAP_MS), more);
     let mut client = Roaming::new(vec![cluster.node(id).addr()]);
-    client.post("/v1/acquire-lock", &request, PATIENCE).expect("it serves")
+    client.post("/v1/acquire-lock", &request, TIMEOUT).expect("it serves")
 }
 
 /// Takes and frees it through each node, and returns the last token. `round` keeps the requests from
@@ -382,7 +382,7 @@ fn assert_all_grant_only_the_second_permit(cluster: &Cluster, round: &str) -> u6
         token = second.token();
         let release = json!({"resource": "pool", "token": token});
         let mut client = Roaming::by(cluster.book());
-        client.post("/v1/release-lock", &release, PATIENCE).expect("it serves").ok();
+        client.post("/v1/release-lock", &release, TIMEOUT).expect("it serves").ok();
     }
     token
 }

@@ -9,7 +9,7 @@ use leasehold_harness::{Server, Value, ask, eventually, json, leasehold_bin, wit
 
 use crate::server;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The commands that call the service.
 const COMMANDS: [&str; 19] = [
@@ -232,7 +232,7 @@ fn a_watch_whose_reader_has_gone_ends_although_nothing_happens() {
     let stdout = child.stdout.take().expect("a pipe");
     let first = BufReader::new(stdout).lines().next();
     assert!(first.expect("a line").expect("it is text").contains("granted"));
-    let ended = within(PATIENCE, "watch ends", || child.try_wait().expect("it is ours"));
+    let ended = within(TIMEOUT, "watch ends", || child.try_wait().expect("it is ours"));
     assert_eq!(ended.code(), Some(0));
 }
 
@@ -258,7 +258,7 @@ fn a_lock_is_got_on_a_lease_and_with_what_is_held_named() {
     let ask = ["acquire", "b", "--wait", "50s", "--client-id", "me", "--holding", &mine];
     assert!(expect_exit(&server, &ask, 75).starts_with("leasehold: would_deadlock: "));
     expect_ok(&server, &["leases", "end", id]);
-    let ended = within(PATIENCE, "it is granted", || waiter.try_wait().expect("it is ours"));
+    let ended = within(TIMEOUT, "it is granted", || waiter.try_wait().expect("it is ours"));
     assert_eq!(ended.code(), Some(0));
     expect_exit(&server, &["acquire", "b", "--holding", "a"], 64);
     expect_exit(&server, &["acquire", "b", "--holding", "a=b"], 64);
@@ -294,7 +294,7 @@ fn every_command_explains_itself_with_an_example() {
     for command in COMMANDS.iter().chain(&["serve", "restore", "recover", "completions"]) {
         assert!(all.lines().any(|line| line.trim_start().starts_with(command)), "{command}: {all}");
     }
-    assert!(!all.contains("guardian"), "what is not for people is not shown: {all}");
+    assert!(!all.contains("exec-guardian"), "what is not for people is not shown: {all}");
 }
 
 #[test]

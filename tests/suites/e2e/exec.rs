@@ -385,7 +385,7 @@ fn a_killed_exec_takes_its_job_with_it_and_the_lock_lasts_its_ttl() {
     let flags = ["--resource", "r", "--ttl", "2s"];
     let (mut child, dir) = start_job(&server, &flags, "sleep 600 & wait");
     let job = job(&dir);
-    // The kernel ends the job's first process, and only the guardian its child.
+    // The kernel ends the job's first process, and only the watchdog its child.
     eventually("the job has a child", || !children(job).is_empty());
     let step = children(job)[0];
     child.kill().expect("the process is ours");
@@ -476,14 +476,14 @@ fn a_job_that_ignores_the_request_to_end_is_killed_in_time() {
 }
 
 #[test]
-fn a_guardian_that_dies_takes_the_job_with_it() {
+fn a_watchdog_that_dies_takes_the_job_with_it() {
     let server = server();
     let (child, dir) = start_job(&server, &["--resource", "r"], "sleep 600 & wait");
-    let guardian = *children(child.id()).first().expect("there is a guardian");
-    signal(guardian, Signal::KILL);
+    let watchdog = *children(child.id()).first().expect("there is a watchdog");
+    signal(watchdog, Signal::KILL);
     let output = finish(child);
     assert_eq!(output.status.code(), Some(76));
-    assert!(text(&output.stderr).contains("guardian"), "{}", text(&output.stderr));
+    assert!(text(&output.stderr).contains("watchdog"), "{}", text(&output.stderr));
     assert!(!lives(job(&dir)));
 }
 

@@ -77,7 +77,7 @@ enum End {
     Drained,
     ExecKilled,
     ExecFrozen,
-    GuardianKilled,
+    WatchdogKilled,
 }
 
 fn only_daemons_outlive(server: &Server, end: End) {
@@ -101,7 +101,7 @@ fn only_daemons_outlive(server: &Server, end: End) {
         End::Drained => force(server, &name, "drain"),
         End::ExecKilled => signal(exec, Signal::KILL),
         End::ExecFrozen => signal(exec, Signal::STOP),
-        End::GuardianKilled => signal(children(exec)[0], Signal::KILL),
+        End::WatchdogKilled => signal(children(exec)[0], Signal::KILL),
     }
     if end == End::Forced {
         assert_eq!(run.exit_code(), Some(76));
@@ -123,7 +123,7 @@ fn however_a_job_ends_only_its_daemons_outlive_the_lock() {
     use End::*;
     let server = &server();
     std::thread::scope(|scope| {
-        for end in [ByItself, Terminated, Forced, Drained, ExecKilled, ExecFrozen, GuardianKilled] {
+        for end in [ByItself, Terminated, Forced, Drained, ExecKilled, ExecFrozen, WatchdogKilled] {
             scope.spawn(move || only_daemons_outlive(server, end));
         }
     });
@@ -158,7 +158,7 @@ fn a_process_that_drains_without_its_parent_is_still_the_job() {
     let mut run = Run::start(&server, &["-r", "killed"], &script);
     let drainer = run.ask_to_stop("linked");
     run.exec.kill().expect("it is ours");
-    eventually("the guardian kills it", || !lives(drainer));
+    eventually("the watchdog kills it", || !lives(drainer));
 
     let mut run = Run::start(&server, &["-r", "lost", "--ttl", "3s"], &script);
     let drainer = run.ask_to_stop("linked");

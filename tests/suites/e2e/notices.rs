@@ -74,7 +74,7 @@ fn a_job_ends_when_the_service_says_that_its_grant_has_ended() {
     let (script, mark) = (dir.path().join("job"), dir.path().join("mark"));
     std::fs::write(&script, format!(": > {}; exec /bin/sleep 3600", mark.display()))
         .expect("written");
-    // A renewal is due in seconds, and the validity outlasts the patience of `finish`.
+    // A renewal is due in seconds, and the validity outlasts the timeout of `finish`.
     let (_runtime, fake) = fake(move |received| match received.path() {
         "/v1/acquire-lock" => Reply::grant(received, 1, 87_000),
         _ if mark.exists() => Reply::code(410, Code::GrantEnded),

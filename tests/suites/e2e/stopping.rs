@@ -7,7 +7,7 @@ use leasehold_harness::{Client, Server, Value, ask, eventually, json, with};
 use crate::{HOUR_MS, configured};
 
 /// Only a stop that hangs reaches this.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A node on which a stop that waits for a connection, or a lock that waits for a departed client,
 /// waits for an hour.
@@ -39,7 +39,7 @@ fn after_a_stop_a_named_waiter_finds_its_place_again_and_a_nameless_one_has_left
     for waiter in [&mut first, &mut second, &mut third] {
         waiter.finish().problem(503, "shutting_down");
     }
-    let status = server.finish_stop(PATIENCE);
+    let status = server.finish_stop(TIMEOUT);
     assert!(status.success(), "{status}");
 
     server.restart();
@@ -69,7 +69,7 @@ fn a_release_right_after_a_restart_grants_to_no_departed_waiter() {
     for waiter in &mut waiters {
         waiter.finish().problem(503, "shutting_down");
     }
-    server.finish_stop(PATIENCE);
+    server.finish_stop(TIMEOUT);
 
     server.restart();
     let mut client = server.client();
@@ -102,7 +102,7 @@ fn a_release_during_the_stop_is_done_or_refused_and_grants_to_nobody_who_was_sen
             _ => drop(answer.problem(503, "shutting_down")),
         }
     }
-    let status = server.finish_stop(PATIENCE);
+    let status = server.finish_stop(TIMEOUT);
     assert!(status.success(), "{status}");
 
     server.restart();
@@ -167,7 +167,7 @@ fn a_drain_answers_waiters_and_exits_with_success() {
         waiter.finish().problem(503, "shutting_down");
     }
     // Idle connections must not delay the exit.
-    let status = server.finish_stop(PATIENCE);
+    let status = server.finish_stop(TIMEOUT);
     assert!(status.success(), "{status}");
 
     server.restart();
@@ -180,7 +180,7 @@ fn a_stop_does_not_wait_for_idle_connections() {
     let (_silent, mut idle) = (server.client(), server.client());
     idle.lock("r");
     server.begin_stop();
-    let status = server.finish_stop(PATIENCE);
+    let status = server.finish_stop(TIMEOUT);
     assert!(status.success(), "{status}");
 }
 

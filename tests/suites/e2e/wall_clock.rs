@@ -29,9 +29,9 @@ fn holding(server: &Server, clock: &WallClock, resource: &str) -> (Child, u32) {
 
 #[test]
 #[ignore = "needs libfaketime"]
-fn exec_and_its_guardian_each_end_the_job_after_a_jump_past_the_validity() {
+fn exec_and_its_watchdog_each_end_the_job_after_a_jump_past_the_validity() {
     let server = server();
-    for frozen in ["exec", "guardian"] {
+    for frozen in ["exec", "watchdog"] {
         let clock = WallClock::default();
         let (child, job) = holding(&server, &clock, frozen);
         let frozen = if frozen == "exec" { child.id() } else { children(child.id())[0] };

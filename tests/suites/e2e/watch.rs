@@ -11,7 +11,7 @@ use leasehold_harness::{Client, Value, WatchItem, Watcher, ask, by_tier, churn, 
 use crate::{configured, server};
 
 /// Longer than a stop takes on a loaded machine.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[test]
 fn a_watcher_that_is_cut_repeatedly_gets_every_event_once_and_in_order() {
@@ -264,5 +264,5 @@ fn streams_are_bounded_and_end_when_the_server_stops() {
     Watcher::new(server.addr(), "", None).connect();
     // Open streams do not delay a stop.
     server.begin_stop();
-    assert!(server.finish_stop(PATIENCE).success());
+    assert!(server.finish_stop(TIMEOUT).success());
 }

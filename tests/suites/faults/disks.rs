@@ -10,7 +10,7 @@ use leasehold_harness::{Disk, Files, Server, ask, eventually, json, leasehold_bi
 use crate::server;
 
 const MIB: u64 = 1 << 20;
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const DISK_FAILED: Option<i32> = Some(74);
 
 #[test]
@@ -22,7 +22,7 @@ fn a_directory_that_is_exchanged_for_an_older_copy_acknowledges_nothing_more() {
     copy.put(server.data_dir());
     let answer = client.try_post("/v1/acquire-lock", &ask("other", "a", 600_000));
     assert!(!answer.is_ok_and(|answer| answer.status == 200));
-    assert_eq!(server.finish_stop(PATIENCE).code(), DISK_FAILED);
+    assert_eq!(server.finish_stop(TIMEOUT).code(), DISK_FAILED);
     assert!(server.read_log().contains("was moved, replaced or deleted"), "{}", server.read_log());
 
     let refused = server.try_restart().expect_err("the copy lacks a grant");
@@ -37,7 +37,7 @@ fn a_directory_that_is_exchanged_for_a_complete_copy_restarts_with_its_locks() {
     Files::read(server.data_dir()).put(server.data_dir());
     let answer = client.try_post("/v1/acquire-lock", &ask("other", "a", 600_000));
     assert!(!answer.is_ok_and(|answer| answer.status == 200));
-    assert_eq!(server.finish_stop(PATIENCE).code(), DISK_FAILED);
+    assert_eq!(server.finish_stop(TIMEOUT).code(), DISK_FAILED);
     server.restart();
     assert_eq!(server.client().holders("ledger"), [token]);
 }
@@ -51,7 +51,7 @@ fn an_idle_node_whose_directory_is_moved_stops_and_does_not_begin_at_token_one()
     let dir = server.data_dir().to_owned();
     fs::rename(dir.parent().expect("a parent"), root.path().join("moved")).expect("it is moved");
     let moved = root.path().join("moved/data");
-    assert_eq!(server.finish_stop(PATIENCE).code(), DISK_FAILED);
+    assert_eq!(server.finish_stop(TIMEOUT).code(), DISK_FAILED);
     let refused = server.try_restart().expect_err("it is no new node");
     assert!(refused.output.contains("Move them back"), "{refused:?}");
 
@@ -96,7 +96,7 @@ fn assert_recovers_from_a_failed_sync(while_full: impl FnOnce(&Path)) {
     let releases: Vec<_> = tokens.iter().enumerate().map(release).collect();
     releases.chunks(256).for_each(|chunk| drop(client.batch(chunk)));
     pool.fill(0);
-    assert_eq!(server.finish_stop(PATIENCE).code(), DISK_FAILED);
+    assert_eq!(server.finish_stop(TIMEOUT).code(), DISK_FAILED);
     assert!(server.read_log().contains("history.redb"), "{}", server.read_log());
 
     while_full(server.data_dir());
@@ -104,7 +104,7 @@ fn assert_recovers_from_a_failed_sync(while_full: impl FnOnce(&Path)) {
     pool.clear();
     server.restart();
     server.begin_stop();
-    assert!(server.finish_stop(PATIENCE).success());
+    assert!(server.finish_stop(TIMEOUT).success());
     volume.remount(&pool);
     server.restart();
     let mut client = server.client();

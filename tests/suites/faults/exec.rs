@@ -18,7 +18,7 @@ use Fault::*;
 
 const TTL: Duration = Duration::from_millis(1_200);
 const LANES: u64 = 4;
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// Longer than any round takes.
 const ENDLESS: Duration = Duration::from_secs(300);
 
@@ -30,16 +30,16 @@ enum Fault {
     KillAll,
     /// The job is killed.
     KillJob,
-    /// The guardian is killed.
-    KillGuardian,
+    /// The watchdog is killed.
+    KillWatchdog,
     /// `exec` is stopped until the second job has run.
     FreezeExec,
     /// The job is stopped.
     FreezeJob,
     /// `exec` and the job are stopped until the second job has run.
     FreezeBoth,
-    /// Guardian and job are stopped: `exec` alone is left.
-    FreezeGuardianAndJob,
+    /// Watchdog and job are stopped: `exec` alone is left.
+    FreezeWatchdogAndJob,
     /// All three are stopped until the second job has run.
     FreezeAll,
     /// The server is stopped briefly, so a renewal still succeeds.
@@ -52,11 +52,11 @@ const FAULTS: [Fault; 11] = [
     KillExec,
     KillAll,
     KillJob,
-    KillGuardian,
+    KillWatchdog,
     FreezeExec,
     FreezeJob,
     FreezeBoth,
-    FreezeGuardianAndJob,
+    FreezeWatchdogAndJob,
     FreezeAll,
     ServerShort,
     ServerLong,
@@ -102,7 +102,7 @@ impl Exec {
 
     #[track_caller]
     fn code(&mut self) -> Option<i32> {
-        within(PATIENCE, "exec ends", || self.ended()).code()
+        within(TIMEOUT, "exec ends", || self.ended()).code()
     }
 
     fn read_log(&self) -> String {
@@ -113,7 +113,7 @@ impl Exec {
 impl Drop for Exec {
     fn drop(&mut self) {
         let family = children(self.pid());
-        let jobs: Vec<u32> = family.iter().flat_map(|&guardian| children(guardian)).collect();
+        let jobs: Vec<u32> = family.iter().flat_map(|&watchdog| children(watchdog)).collect();
         for pid in family.into_iter().chain(jobs) {
             signal(pid, Signal::KILL);
         }
@@ -129,7 +129,7 @@ struct Round<'a> {
     fault: Fault,
     first: Exec,
     second: Exec,
-    guardian: u32,
+    watchdog: u32,
     job: u32,
     /// The earliest expiry that the service reported.
     not_before: u64,
@@ -140,17 +140,15 @@ impl<'a> Round<'a> {
         let resource = format!("round/{number}");
         let dir = TempDir::new().expect("a directory");
         let mut first = Exec::start(server, &resource, dir.path(), "first", ENDLESS);
-        let records = within(PATIENCE, "the first job runs", || {
+        let records = within(TIMEOUT, "the first job runs", || {
             assert_eq!(first.ended(), None, "{}", first.read_log());
             some(read(&dir.path().join("record")))
         });
         let second =
             Exec::start(server, &resource, dir.path(), "second", Duration::from_millis(40));
         let mut client = server.client();
-        within(PATIENCE, "the second waits", || {
-            (client.queue_length(&resource) == 1).then_some(())
-        });
-        let guardian = *children(first.pid()).first().expect("a guardian");
+        within(TIMEOUT, "the second waits", || (client.queue_length(&resource) == 1).then_some(()));
+        let watchdog = *children(first.pid()).first().expect("a watchdog");
         // Anywhere between two renewals.
         std::thread::sleep(Duration::from_millis(random.below(TTL.as_millis() as u64)));
         let asked = now();
@@ -159,7 +157,7 @@ impl<'a> Round<'a> {
         let not_before = asked + (left.expect("the first holds") - 1) * 1_000_000;
         let job = records[0].pid;
         assert!(lives(job), "it runs until something happens: {}", first.read_log());
-        Self { server, dir, fault, first, second, guardian, job, not_before }
+        Self { server, dir, fault, first, second, watchdog, job, not_before }
     }
 
     fn records(&self) -> Vec<Record> {
@@ -171,7 +169,7 @@ impl<'a> Round<'a> {
             signal(pid, Signal::STOP);
         }
         for &pid in pids {
-            within(PATIENCE, "a process stops", || (state(pid) == Some('T')).then_some(()));
+            within(TIMEOUT, "a process stops", || (state(pid) == Some('T')).then_some(()));
         }
     }
 
@@ -183,7 +181,7 @@ impl<'a> Round<'a> {
 
     /// Injects the fault and checks the exit codes and the records.
     fn run(&mut self, random: &mut Random) {
-        let (exec, guardian, job) = (self.first.pid(), self.guardian, self.job);
+        let (exec, watchdog, job) = (self.first.pid(), self.watchdog, self.job);
         let mut thaw: Vec<u32> = Vec::new();
         match self.fault {
             KillExec => signal(exec, Signal::KILL),
@@ -193,12 +191,12 @@ impl<'a> Round<'a> {
                 signal_group(job, Signal::KILL);
             }
             KillJob => signal_group(job, Signal::KILL),
-            KillGuardian => signal(guardian, Signal::KILL),
+            KillWatchdog => signal(watchdog, Signal::KILL),
             FreezeExec => thaw = vec![exec],
             FreezeJob => self.freeze(&[job]),
             FreezeBoth => thaw = vec![exec, job],
-            FreezeGuardianAndJob => self.freeze(&[job, guardian]),
-            FreezeAll => thaw = vec![exec, guardian, job],
+            FreezeWatchdogAndJob => self.freeze(&[job, watchdog]),
+            FreezeAll => thaw = vec![exec, watchdog, job],
             ServerShort => self.server_short(),
             ServerLong => self.server_long(),
         }
@@ -215,8 +213,8 @@ impl<'a> Round<'a> {
         if !thaw.is_empty() {
             assert_eq!(self.first.code(), Some(76), "{}", self.first.read_log());
         }
-        within(PATIENCE, "the first job is gone", || (!lives(job)).then_some(()));
-        self.thaw(&[guardian]);
+        within(TIMEOUT, "the first job is gone", || (!lives(job)).then_some(()));
+        self.thaw(&[watchdog]);
         self.judge();
     }
 
@@ -284,7 +282,7 @@ impl Drop for Round<'_> {
         // A round that failed must not leave a job that runs for minutes, or a stopped process.
         if std::thread::panicking() {
             signal(self.job, Signal::KILL);
-            signal(self.guardian, Signal::KILL);
+            signal(self.watchdog, Signal::KILL);
         }
     }
 }

@@ -13,7 +13,7 @@ use leasehold_harness::{Server, eventually, leasehold_bin, repository, within};
 
 use crate::proxy::process::Proxy;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn example(name: &str) -> PathBuf {
     repository().join("plugins/fences/examples").join(name)
@@ -53,7 +53,7 @@ impl Store<'_> {
 
         // The end of its input lets A go on.
         drop(freeze.stdin.take());
-        let a_ended = within(PATIENCE, "a ends", || a.try_wait().expect("the process is ours"));
+        let a_ended = within(TIMEOUT, "a ends", || a.try_wait().expect("the process is ours"));
         freeze.wait().expect("the process is ours");
         assert_eq!(a_ended.code(), Some(76), "the lock was lost");
         let a = a.wait_with_output().expect("the process is ours");
@@ -74,7 +74,7 @@ fn thinks(exec: u32) -> bool {
 }
 
 fn ended(mut child: Child) -> Output {
-    within(PATIENCE, "it ends", || child.try_wait().expect("the process is ours"));
+    within(TIMEOUT, "it ends", || child.try_wait().expect("the process is ours"));
     child.wait_with_output().expect("the process is ours")
 }
 

@@ -38,7 +38,7 @@ REFUSED_BATCHES = 40
 WAITERS_MAX = 16_000
 # A node refuses some of a flood's connections, so a holder needs time for several attempts.
 HOLDER_TTL_MS = 20_000
-PATIENCE_SECONDS = 60
+TIMEOUT_SECONDS = 60
 
 
 def room_by_formula(limit: int) -> int:
@@ -107,13 +107,13 @@ class Scene:
             await self.report("a flood of waiters")
 
     async def flood_of_locks(self) -> None:
-        await until("it granted again", self.grants, PATIENCE_SECONDS)
+        await until("it granted again", self.grants, TIMEOUT_SECONDS)
         self.refusals = 0
         grants = await self.take(self.limit)
         await self.report("a flood of locks")
         await self.flood_of_waiters()
         await self.release_all(grants)
-        await until("it granted again", self.grants, PATIENCE_SECONDS)
+        await until("it granted again", self.grants, TIMEOUT_SECONDS)
 
     async def load_of_formula(self, locks_share: float, waiters_share: float) -> None:
         self.refusals = 0
@@ -138,7 +138,7 @@ class Scene:
         await in_parallel(work)
         await self.report("a flood of client ids")
         await until("the ids were forgotten", are_forgotten, self.remember_seconds + 30)
-        await until("it granted again", self.grants, PATIENCE_SECONDS)
+        await until("it granted again", self.grants, TIMEOUT_SECONDS)
 
     async def hold(self) -> None:
         """Renews one lock and repeats its acquire, until it is cancelled."""
@@ -195,7 +195,7 @@ class Scene:
                 if nth % BATCH == 0:
                     # This keeps the flood within the kernel's backlog of connections.
                     await self.insist("/v1/stats")
-            await until("the waiters arrived", have_arrived, PATIENCE_SECONDS)
+            await until("the waiters arrived", have_arrived, TIMEOUT_SECONDS)
             # The node gives a refused client a second to read its answer.
             await asyncio.sleep(2)
             self.is_connecting = False
@@ -203,7 +203,7 @@ class Scene:
             yield
             for task in waits:
                 task.cancel()
-        await until("the waiters left", have_left, PATIENCE_SECONDS)
+        await until("the waiters left", have_left, TIMEOUT_SECONDS)
 
     async def take(self, count: int) -> list[Grant]:
         """Takes so many locks, or fewer if it is refused again and again."""
@@ -255,7 +255,7 @@ class Scene:
 
     async def insist(self, path: str, body: Json | None = None) -> Json:
         """Tries again after a 503 or a closed connection, as the clients do."""
-        async with asyncio.timeout(PATIENCE_SECONDS):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             while True:
                 with suppress(ConnectionError):
                     status, answer = await self.entry.call(path, body)

@@ -39,7 +39,7 @@ from leasehold_client.api.policies import test_policy as try_policy
 from leasehold_client.types import File
 
 TTL_MS = 30_000
-PATIENCE_S = 60.0
+TIMEOUT_S = 60.0
 
 
 @pytest.fixture(scope="module")
@@ -72,7 +72,7 @@ def state(client, resource):
 
 def until(holds):
     """Polls until the condition holds."""
-    deadline = time.monotonic() + PATIENCE_S
+    deadline = time.monotonic() + TIMEOUT_S
     while not holds():
         assert time.monotonic() < deadline, "it never came to be"
         time.sleep(0.01)
@@ -164,7 +164,7 @@ def test_a_waiter_gets_the_lock_when_the_holder_gives_it_back(client, resource):
     assert waiting.client_id == "w2" and waiting.position == 1 and waiting.attached
     assert not got, "nobody gets what is held"
     give_back(client, holder)
-    waiter.join(PATIENCE_S)
+    waiter.join(TIMEOUT_S)
     assert isinstance(got[0], models.Grant) and got[0].token > holder.token
 
 
@@ -180,7 +180,7 @@ def test_a_wait_ends_by_time_or_by_wish(client, resource):
     until(lambda: state(client, resource).queue_length == 1)
     asked = models.CancelWait(client_id="w3", request_id="r-1")
     assert cancel_wait.sync(client=client, body=asked).cancelled
-    waiter.join(PATIENCE_S)
+    waiter.join(TIMEOUT_S)
     assert isinstance(got[0], models.Problem)
 
 

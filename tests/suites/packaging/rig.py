@@ -14,7 +14,7 @@ from typing import Any, TypeVar
 Found = TypeVar("Found")
 
 TOP = Path(__file__).resolve().parents[3]
-PATIENCE_S = 120
+TIMEOUT_S = 120
 CLEAN = {"PATH": os.environ["PATH"], "HOME": os.environ.get("HOME", "/")}
 
 # Marks a test, or a class of them.
@@ -36,9 +36,9 @@ def run(*words: object, code: int = 0, env: dict[str, str] | None = None, **opti
 
 
 def until(what: str, ask: Callable[[], Found]) -> Found:
-    deadline = time.monotonic() + PATIENCE_S
+    deadline = time.monotonic() + TIMEOUT_S
     while not (found := ask()):
-        assert time.monotonic() < deadline, f"not within {PATIENCE_S} s: {what}"
+        assert time.monotonic() < deadline, f"not within {TIMEOUT_S} s: {what}"
         time.sleep(0.05)
     return found
 
@@ -64,7 +64,7 @@ def start(log: Path, *words: object, env: dict[str, str] | None = None) -> subpr
 
 def stop(process: subprocess.Popen[bytes]) -> None:
     process.terminate()
-    assert process.wait(PATIENCE_S) == 0
+    assert process.wait(TIMEOUT_S) == 0
 
 
 def unpack_image(packages: Path, into: Path) -> tuple[Path, dict[str, Any]]:

@@ -14,7 +14,7 @@ import unittest
 from pathlib import Path
 
 from rig import (
-    PATIENCE_S,
+    TIMEOUT_S,
     TOP,
     contained,
     first_use,
@@ -163,7 +163,7 @@ class Files(Case):
         first_use([*inside, "leasehold"])
         run(*health)
         os.kill(int(run("pgrep", "-P", node.pid)), 15)
-        self.assertEqual(node.wait(PATIENCE_S), 0)
+        self.assertEqual(node.wait(TIMEOUT_S), 0)
 
         # The manual's set-up: one container fills a volume with secrets, and the node mounts it.
         secrets = self.own_directory("secrets", 65532)
@@ -242,7 +242,7 @@ class Debian(Case):
         self.assertEqual(made, "leasehold:leasehold 700\n")
         manager = self.enterContext(socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM))
         manager.bind("\0manager")
-        manager.settimeout(PATIENCE_S)
+        manager.settimeout(TIMEOUT_S)
         traced = ["strace", "-fqq", "-e", "raw=all", "-o", "/var/lib/leasehold/calls"]
         command = values(unit, "ExecStart")[0].split()
         node = self.serve(*self.user, *traced, *command, env={"NOTIFY_SOCKET": "@manager"})
@@ -261,7 +261,7 @@ class Debian(Case):
         self.assertEqual(len(list(backups.glob("leasehold-*.backup"))), 1)
         os.kill(int(run("pgrep", "-P", node.pid)), 15)
         until("it says that it stops", lambda: manager.recv(4096) == b"STOPPING=1")
-        self.assertEqual(node.wait(PATIENCE_S), 0)
+        self.assertEqual(node.wait(TIMEOUT_S), 0)
 
         for file, trace in [(unit, "calls"), (backup, "more")]:
             used = set(re.findall(r"(?m)^\d+ +(\w+)\(", (data / trace).read_text()))

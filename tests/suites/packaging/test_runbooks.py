@@ -15,7 +15,7 @@ import unittest
 from pathlib import Path
 from typing import Any
 
-from rig import CLEAN, PATIENCE_S, TOP, full_tier_only, run, start, until
+from rig import CLEAN, TIMEOUT_S, TOP, full_tier_only, run, start, until
 from runbooks import BLOCK, OPENING, Step, blocks, commands, steps
 
 PACKAGES = Path(os.environ["PACKAGES"])
@@ -77,12 +77,12 @@ class Cluster:
             env=CLEAN | {"PATH": f"{self.home}/bin:{CLEAN['PATH']}"},
             capture_output=True,
             text=True,
-            timeout=PATIENCE_S,
+            timeout=TIMEOUT_S,
         )
 
     def sh(self, script: str) -> str:
         """Tries again after a failure that an election may have caused."""
-        deadline = time.monotonic() + PATIENCE_S
+        deadline = time.monotonic() + TIMEOUT_S
         while (done := self.attempt(script)).returncode != 0:
             is_final = done.returncode == EXIT_USAGE or "forbidden" in done.stderr
             is_late = time.monotonic() > deadline

@@ -24,7 +24,7 @@ from recipes import TOP
 TOOLS = TOP / "target/tools"
 HOST = "127.0.0.1"
 # MySQL can take a minute to make its files on a busy machine.
-PATIENCE_S = 300
+TIMEOUT_S = 300
 POLL_S = 0.1
 # The SDK must not look for the user's credentials, nor for a cloud's metadata service.
 SDK_ENVIRONMENT = {
@@ -57,11 +57,11 @@ class Server:
 
     def shut_down(self) -> None:
         self._process.terminate()
-        self._process.wait(PATIENCE_S)
+        self._process.wait(TIMEOUT_S)
 
     def wait_for(self, probe: Callable[[], object]) -> None:
         """Repeats a call until it raises no error."""
-        deadline = time.monotonic() + PATIENCE_S
+        deadline = time.monotonic() + TIMEOUT_S
         while True:
             try:
                 probe()
@@ -88,7 +88,7 @@ def serve_mysql_protocol(home: Path, *command: str | Path) -> Iterator[Callable[
         user="root",
         autocommit=True,
         client_flag=CLIENT.FOUND_ROWS,
-        read_timeout=PATIENCE_S,
+        read_timeout=TIMEOUT_S,
         ssl_disabled=True,
     )
     addresses = [f"--bind-address={HOST}", f"--port={port}", f"--socket={home}/socket"]
@@ -103,7 +103,7 @@ def serve_mysql_protocol(home: Path, *command: str | Path) -> Iterator[Callable[
 
 def mysql(home: Path) -> contextlib.AbstractContextManager[Callable[..., Any]]:
     command = mysql_command(TOOLS / "mysql/bin/mysqld", home)
-    subprocess.run([*command, "--initialize-insecure"], check=True, timeout=PATIENCE_S)
+    subprocess.run([*command, "--initialize-insecure"], check=True, timeout=TIMEOUT_S)
     # The X plugin would listen on every interface.
     return serve_mysql_protocol(home, *command, "--mysqlx=OFF")
 
@@ -118,7 +118,7 @@ def mariadb(home: Path, *settings: str) -> contextlib.AbstractContextManager[Cal
 @contextlib.contextmanager
 def sqlite(home: Path) -> Iterator[Callable[..., Any]]:
     file = home / "shop.db"
-    connect = functools.partial(sqlite3.connect, file, isolation_level=None, timeout=PATIENCE_S)
+    connect = functools.partial(sqlite3.connect, file, isolation_level=None, timeout=TIMEOUT_S)
     with contextlib.closing(connect()) as connection:
         connection.execute("PRAGMA journal_mode=WAL")
         yield connect
@@ -131,7 +131,7 @@ def mongodb(home: Path) -> Iterator[Any]:
     replica_set = {"_id": "shop", "members": [{"_id": 0, "host": f"{HOST}:{port}"}]}
     with Server(home, TOOLS / "mongodb/bin/mongod", *flags, "--replSet=shop") as server:
         server.wait_for(lambda: socket.create_connection((HOST, port)).close())
-        client = pymongo.MongoClient(HOST, port, directConnection=True, timeoutMS=PATIENCE_S * 1000)
+        client = pymongo.MongoClient(HOST, port, directConnection=True, timeoutMS=TIMEOUT_S * 1000)
         with client:
             client.admin.command("replSetInitiate", replica_set)
             server.wait_for(lambda: client.shop.elected.insert_one({}))
@@ -154,7 +154,7 @@ def s3(home: Path) -> Iterator[Any]:
         client = boto3.Session("tests", password, region_name="us-east-1").client(
             "s3",
             endpoint_url=f"http://{address}",
-            config=botocore.config.Config(proxies={}, read_timeout=PATIENCE_S),
+            config=botocore.config.Config(proxies={}, read_timeout=TIMEOUT_S),
         )
     with Server(home, TOOLS / "minio/bin/minio", "server", *flags, **settings) as server:
         server.wait_for(client.list_buckets)

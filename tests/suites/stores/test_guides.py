@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 from recipes import TOP
-from servers import HOST, PATIENCE_S, Server
+from servers import HOST, TIMEOUT_S, Server
 
 PROXY_GUIDE = (TOP / "plugins/fences/proxy/README.md").read_text()
 REDIS_GUIDE = (TOP / "plugins/fences/redis/README.md").read_text()
@@ -58,7 +58,7 @@ def test_the_worker_of_the_proxy_writes_only_after_a_read(
     with FakeProxy(read_status) as proxy:
         threading.Thread(target=proxy.serve_forever, daemon=True).start()
         script = script.replace("127.0.0.1:7080", f"{HOST}:{proxy.server_port}")
-        done = subprocess.run(["sh", flags, script], cwd=tmp_path, env=env, timeout=PATIENCE_S)
+        done = subprocess.run(["sh", flags, script], cwd=tmp_path, env=env, timeout=TIMEOUT_S)
         proxy.shutdown()
     assert proxy.written == written
     assert (done.returncode == 0) == bool(written)
@@ -66,7 +66,7 @@ def test_the_worker_of_the_proxy_writes_only_after_a_read(
 
 def redis_cli(home: Path, command: str) -> str:
     words = ["redis-cli", "-e", "-s", "socket", *command.split()]
-    return subprocess.check_output(words, cwd=home, text=True, timeout=PATIENCE_S).strip()
+    return subprocess.check_output(words, cwd=home, text=True, timeout=TIMEOUT_S).strip()
 
 
 @contextlib.contextmanager

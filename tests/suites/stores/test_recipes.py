@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from recipes import Recipe
-from servers import PATIENCE_S
+from servers import TIMEOUT_S
 
 pytestmark = pytest.mark.parametrize("name", ["mysql", "mariadb", "sqlite", "mongodb", "s3"])
 
@@ -51,7 +51,7 @@ def test_holders_that_pause_in_any_order_lose_no_update(store: Recipe) -> None:
 
 def test_racing_holders_lose_no_update(store: Recipe) -> None:
     store.create(1)
-    start = threading.Barrier(RACERS, timeout=PATIENCE_S)
+    start = threading.Barrier(RACERS, timeout=TIMEOUT_S)
 
     def deposit(token: int) -> bool:
         start.wait()

@@ -13,7 +13,7 @@ CGROUPS = [Path(path) for path in os.environ["CGROUPS"].split()]
 DISKS = SCRATCH / "disks"
 BRIDGE = "machines"
 # Twice the longest wait of the product: the watchdog's 30 s, and the 5 s before a restart.
-PATIENCE_S = 70
+TIMEOUT_S = 70
 ENVIRONMENT = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin"}
 # The names are those in the packaged settings.
 HOSTS = "127.0.0.1 localhost\n" + "".join(
@@ -30,16 +30,16 @@ def run(*words: str | Path, fails: bool = False) -> str:
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
         text=True,
-        timeout=PATIENCE_S,
+        timeout=TIMEOUT_S,
     )
     assert bool(done.returncode) == fails, f"{words[-1]}: exit {done.returncode}\n{done.stdout}"
     return done.stdout.strip()
 
 
 def until(what: str, holds: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + PATIENCE_S
+    deadline = time.monotonic() + TIMEOUT_S
     while not holds():
-        assert time.monotonic() < deadline, f"not within {PATIENCE_S} s: {what}"
+        assert time.monotonic() < deadline, f"not within {TIMEOUT_S} s: {what}"
         time.sleep(0.2)
 
 
@@ -122,7 +122,7 @@ class Machine:
     def destroy(self) -> None:
         if self._nspawn.poll() is None:
             run("kill", "-KILL", self._init or str(self._nspawn.pid))
-            self._nspawn.wait(PATIENCE_S)
+            self._nspawn.wait(TIMEOUT_S)
             run("umount", "--recursive", "--lazy", self._disk)
 
     def sh(self, script: str, fails: bool = False) -> str:

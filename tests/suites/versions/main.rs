@@ -14,7 +14,7 @@ use leasehold_harness::{Cluster, Nodes, Refused, ask, next_bin, within};
 const RELEASE: &str = "RELEASE";
 const THIS: &str = "this";
 const NEXT: &str = "next";
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 /// The exit code of an outdated node.
 const OUTDATED: Option<i32> = Some(78);
 
@@ -57,15 +57,13 @@ fn depose(cluster: &mut Cluster, id: u64) -> u64 {
 
 #[track_caller]
 fn await_log(cluster: &Cluster, id: u64, what: &str) {
-    within(PATIENCE, what, || cluster.node(id).read_log().contains(what).then_some(()));
+    within(TIMEOUT, what, || cluster.node(id).read_log().contains(what).then_some(()));
 }
 
 /// Waits for the gauge, which lags by up to a second.
 fn at_level(cluster: &Cluster, id: u64, level: u64) {
     let found = || cluster.client(id).metric("leasehold_command_level ");
-    within(PATIENCE, &format!("node {id} is at level {level}"), || {
-        (found() == level).then_some(())
-    });
+    within(TIMEOUT, &format!("node {id} is at level {level}"), || (found() == level).then_some(()));
 }
 
 /// Takes a lock through one node and sees it on all.

@@ -3,7 +3,7 @@
 use leasehold_harness::{Cluster, Value, ask, json, with};
 
 use super::{
-    OUTDATED, PATIENCE, RELEASE, THIS, assert_too_old, at_level, await_log, files, nodes,
+    OUTDATED, RELEASE, THIS, TIMEOUT, assert_too_old, at_level, await_log, files, nodes,
     restart_as, take, this_level,
 };
 
@@ -77,7 +77,7 @@ fn one_new_node_does_not_disturb_the_old_ones_and_can_go_back() {
         cluster.kill9(id);
         begin_as(&mut cluster, id, THIS);
     }
-    assert_eq!(cluster.ended(old[1], PATIENCE).code(), OUTDATED);
+    assert_eq!(cluster.ended(old[1], TIMEOUT).code(), OUTDATED);
     cluster.node_mut(new).ready();
     assert_eq!(cluster.client(new).holders("between"), [between]);
 }

@@ -1,7 +1,7 @@
 # The temporary directory of a run, and the clean-up that leaves nothing behind.
 
 # Time for test runners to stop their servers, in tenths of a second.
-STOP_PATIENCE=30
+STOP_TIMEOUT=30
 may_use_root=true
 
 make_scratch() {
@@ -64,7 +64,7 @@ stop_processes() {
     local pids tick
     mapfile -t pids < <(processes_of_the_run)
     [ ${#pids[@]} = 0 ] || signal TERM "${pids[@]}"
-    for ((tick = 0; tick < STOP_PATIENCE; tick++)); do
+    for ((tick = 0; tick < STOP_TIMEOUT; tick++)); do
         mapfile -t pids < <(still_running "${pids[@]}")
         [ ${#pids[@]} != 0 ] || return 0
         sleep 0.1

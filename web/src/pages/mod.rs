@@ -284,11 +284,8 @@ fn error_page(cx: &Context<'_>, failure: Failure) -> Response {
     let failure = cx.failure.get_or_init(|| failure);
     // The server refuses a file that is too large before the form's handler runs.
     let is_bad_file = cx.name == "upload" && failure.code == api::Code::InvalidPolicy;
-    let page = if is_bad_file {
-        policies::upload_page(cx)
-    } else {
-        cx.page(ErrorPage { cx, failure })
-    };
+    let page =
+        if is_bad_file { policies::upload_page(cx) } else { cx.page(ErrorPage { cx, failure }) };
     page.unwrap_or_else(|broken| Response::new(500, "text/plain; charset=utf-8", broken.detail))
 }
 

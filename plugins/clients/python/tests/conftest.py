@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 import pytest
 from leasehold_client import Client
 from leasehold_client._leftovers import Leftover, Leftovers
-from scripted import PATIENCE, Scripted
+from scripted import TIMEOUT, Scripted
 
 
 @pytest.fixture(autouse=True)
@@ -62,12 +62,12 @@ def long_limits(monkeypatch: pytest.MonkeyPatch) -> None:
     """Tests count requests, so a slow machine must not make one time out."""
     attempts = [f"{module}.ATTEMPT_MAX" for module in ("_keeper", "_leftovers", "_transport")]
     for limit in ("_acquisition.CLEAN_UP", "_runtime.CLEAN_UP_WAIT", *attempts):
-        monkeypatch.setattr(f"leasehold_client.{limit}", PATIENCE / 2)
+        monkeypatch.setattr(f"leasehold_client.{limit}", TIMEOUT / 2)
 
 
 @pytest.fixture
 def client(server: Scripted, long_limits: None) -> Iterator[Client]:
-    client = Client(server.url, timeout=PATIENCE)
+    client = Client(server.url, timeout=TIMEOUT)
     yield client
     client.close()
 

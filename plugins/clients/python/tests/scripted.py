@@ -17,7 +17,7 @@ from typing import Any
 Json = dict[str, Any]
 
 # Only a failing test waits so long.
-PATIENCE = 30
+TIMEOUT = 30
 HOUR = 3600
 
 
@@ -69,12 +69,12 @@ class Gate:
         self._opened.set()
 
     def __call__(self, seen: Seen) -> bytes | None:
-        self._opened.wait(PATIENCE)
+        self._opened.wait(TIMEOUT)
         return self._rule(seen)
 
 
 def wait_until(is_so: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + PATIENCE
+    deadline = time.monotonic() + TIMEOUT
     while not is_so():
         assert time.monotonic() < deadline
         time.sleep(0.01)
@@ -130,7 +130,7 @@ class Scripted(ThreadingHTTPServer):
 
     def wait_for(self, verb: str, count: int = 1) -> None:
         with self._arrived:
-            assert self._arrived.wait_for(lambda: len(self.seen[verb]) >= count, PATIENCE), verb
+            assert self._arrived.wait_for(lambda: len(self.seen[verb]) >= count, TIMEOUT), verb
 
     def answer(self, handler: Handler, body: Json) -> bytes | None:
         verb = handler.path.partition("?")[0].rpartition("/")[2].removesuffix("-lock")

@@ -25,7 +25,7 @@ from leasehold_client import (
 from leasehold_client._clock import boot
 from leasehold_client._steps import Flag, Steps, Wait
 from leasehold_client._worker import run_async
-from scripted import HOUR, PATIENCE, Gate, Json, Rule, Scripted, Seen, altered, http, problem, reply
+from scripted import HOUR, TIMEOUT, Gate, Json, Rule, Scripted, Seen, altered, http, problem, reply
 
 T = TypeVar("T")
 
@@ -52,7 +52,7 @@ class Rig:
 
     def __init__(self, *servers: Scripted, is_proven: bool = True, **options: Any) -> None:
         self.server = servers[0]
-        self.client = Client([each.url for each in servers], **{"timeout": PATIENCE, **options})
+        self.client = Client([each.url for each in servers], **{"timeout": TIMEOUT, **options})
         self.transport: Any = self.client._runtime()._service
         self.transport._has_batch_succeeded = is_proven
         self._loop = asyncio.new_event_loop()
@@ -85,7 +85,7 @@ class Rig:
             for _ in range(2):
                 await run_async(nothing(), self.client._runtime().process.calls.spawn)
 
-        asyncio.run_coroutine_threadsafe(round_trips(), self._loop).result(PATIENCE)
+        asyncio.run_coroutine_threadsafe(round_trips(), self._loop).result(TIMEOUT)
 
     def start(self, coroutine: Coroutine[Any, Any, T]) -> "Future[T]":
         future = asyncio.run_coroutine_threadsafe(coroutine, self._loop)
@@ -109,7 +109,7 @@ class Rig:
         future = self.acquire(name, **options)
         is_queued = bool(self.transport._queue)
         self.flush()
-        future.result(PATIENCE)
+        future.result(TIMEOUT)
         return is_queued
 
     def sent(self, verb: str) -> list[str]:
@@ -121,7 +121,7 @@ class Rig:
 
 
 def outcomes(futures: list["Future[Any]"]) -> list[type]:
-    return [type(each.exception(PATIENCE) or each.result()) for each in futures]
+    return [type(each.exception(TIMEOUT) or each.result()) for each in futures]
 
 
 @pytest.fixture(autouse=True)
@@ -162,7 +162,7 @@ def test_calls_go_alone_until_enough_locks_are_busy(
     rig.server.wait_for("acquire", 2)
     assert rig.is_queued("b")
     gate.open()
-    other.result(PATIENCE)
+    other.result(TIMEOUT)
     assert rig.is_queued("just afterwards")
     rig.transport._has_company_until -= _combiner.COMPANY_FOR
     assert not rig.is_queued("later")
@@ -218,7 +218,7 @@ def test_a_thread_does_not_depend_on_a_stuck_thread_of_the_calls(
     monkeypatch.setattr(_combiner, "BLOCKED_MAX", 0.01)
     rig.plug()
     rig.client._runtime().process.calls.spawn(acquire_on_that_thread())
-    assert acquired.result(PATIENCE / 2).resource == "a"
+    assert acquired.result(TIMEOUT / 2).resource == "a"
 
 
 def test_a_full_batch_leaves_without_room(rig: Rig, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -249,7 +249,7 @@ def test_at_the_bound_of_open_batches_only_releases_leave(
     gate = Gate()
     rig.server.script("combined", gate)
     futures = rig.batch("a", "b") + [rig.acquire("c"), rig.acquire("d")]
-    rig.start(held.release_async()).result(PATIENCE)
+    rig.start(held.release_async()).result(TIMEOUT)
     assert len(rig.transport._queue) == 2
     gate.open()
     assert outcomes(futures) == [Guard] * 4
@@ -271,7 +271,7 @@ def test_the_validity_counts_from_the_sending_of_the_batch(rig: Rig) -> None:
     rig.server.wait_for("combined")
     arrived = boot()
     gate.open()
-    assert futures[0].result(PATIENCE)._holds[0].grant.validity.sent.boot < arrived
+    assert futures[0].result(TIMEOUT)._holds[0].grant.validity.sent.boot < arrived
 
 
 def test_special_calls_go_alone(rig: Rig) -> None:
@@ -283,7 +283,7 @@ def test_special_calls_go_alone(rig: Rig) -> None:
     rig.server.script("acquire", altered(slot=0))
     assert not rig.is_queued("semaphore", permits=2)
     rig.plug()
-    assert rig.start(rig.client.release_async("other", 7)).result(PATIENCE)
+    assert rig.start(rig.client.release_async("other", 7)).result(TIMEOUT)
 
 
 def test_the_option_turns_it_off(server: Scripted) -> None:
@@ -364,7 +364,7 @@ def test_a_repeat_after_a_refusal_goes_alone(rig: Rig) -> None:
     futures = rig.batch("a", "b")
     rig.plug()
     gate.open()
-    assert futures[0].result(PATIENCE / 3).resource == "a"
+    assert futures[0].result(TIMEOUT / 3).resource == "a"
 
 
 def test_a_second_call_for_a_lock_flushes_the_first(rig: Rig) -> None:
@@ -379,9 +379,9 @@ def test_a_hand_over_does_not_linger(rig: Rig) -> None:
     rig.server.script("acquire", gate)
     waiter = rig.acquire("a", wait=HOUR)
     rig.plug()
-    rig.start(guard.release_async()).result(PATIENCE / 3)
+    rig.start(guard.release_async()).result(TIMEOUT / 3)
     gate.open()
-    waiter.result(PATIENCE)
+    waiter.result(TIMEOUT)
 
 
 def test_a_try_does_not_overtake_a_queued_release(rig: Rig) -> None:
@@ -542,7 +542,7 @@ def test_a_batch_moves_the_client_on_by_one_server(
 ) -> None:
     servers = [serve(), serve(), serve()]
     rig = make_rig(*servers)
-    rig.transport._attempt_timeout = lambda _: PATIENCE
+    rig.transport._attempt_timeout = lambda _: TIMEOUT
     servers[0].script("combined", rule)
     assert outcomes(rig.batch("a", "b")) == [Guard, Guard]
     assert str(rig.transport._current.url) == servers[1].url
@@ -586,7 +586,7 @@ def test_a_call_keeps_its_own_deadline(make_rig: Callable[..., Rig], server: Scr
     patient = rig.acquire("patient", wait=HOUR)
     hasty = rig.acquire("hasty")
     rig.flush()
-    assert isinstance(hasty.exception(PATIENCE / 3), Unavailable)
+    assert isinstance(hasty.exception(TIMEOUT / 3), Unavailable)
     gate.open()
     assert outcomes([patient]) == [Guard]
     rig.client.close()

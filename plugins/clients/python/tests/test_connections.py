@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 from leasehold_client import Client, Guard, Unavailable
 from leasehold_client._connection import Address, Connection
-from scripted import HOUR, PATIENCE, Scripted, due_soon, http, problem, reply
+from scripted import HOUR, TIMEOUT, Scripted, due_soon, http, problem, reply
 
 
 @pytest.fixture
@@ -51,12 +51,12 @@ def test_https_to_a_plain_port_is_not_retried() -> None:
     def answer_in_plain_http() -> None:
         with listener.accept()[0] as connection:
             connection.sendall(http(400, "Bad Request"))
-            has_failed.wait(PATIENCE)
+            has_failed.wait(TIMEOUT)
 
     has_failed = threading.Event()
     with socket.create_server(("127.0.0.1", 0)) as listener:
         threading.Thread(target=answer_in_plain_http).start()
-        client = Client(f"https://127.0.0.1:{listener.getsockname()[1]}", timeout=PATIENCE)
+        client = Client(f"https://127.0.0.1:{listener.getsockname()[1]}", timeout=TIMEOUT)
         with pytest.raises(Unavailable, match="use http://"):
             client.lock("a").acquire()
         has_failed.set()
@@ -107,7 +107,7 @@ def test_renewals_go_on_with_a_dead_first_address_and_silent_dns(
     dns_answers = threading.Event()
 
     def look_up(*_: object, **__: object) -> list[tuple[object, ...]]:
-        dns_answers.wait(2 * PATIENCE)
+        dns_answers.wait(2 * TIMEOUT)
         ports = (dead_port, server.server_port)
         return [(socket.AF_INET, socket.SOCK_STREAM, 0, "", ("127.0.0.1", port)) for port in ports]
 
@@ -166,6 +166,6 @@ def test_a_refused_proxy_login_needs_no_clean_up_of_its_own(
     client = Client(server.url, proxy=server.url)
     with pytest.raises(Unavailable, match="the proxy refuses the login"):
         client.lock("a").acquire()
-    client.shutdown(PATIENCE)
+    client.shutdown(TIMEOUT)
     assert len(server.seen["withdraw"]) == doubts
     assert caplog.text.count("cannot withdraw") == doubts

@@ -7,7 +7,7 @@ from collections.abc import Callable
 import pytest
 from leasehold_client import Client, Denied, Guard, Leader, LockLost, NotAcquired, Unavailable
 from leasehold_client.testing import FakeClient
-from scripted import PATIENCE, Rule, Scripted, altered, problem, reply
+from scripted import TIMEOUT, Rule, Scripted, altered, problem, reply
 
 Lead = Callable[[Client, str, Callable[[Guard], object]], object]
 
@@ -125,11 +125,11 @@ def test_a_loss_and_a_shutdown_cancel_the_task_and_wait_for_its_end() -> None:
         assert await events.get() == Leader("fake", 2, {"url": "here"})
         standby = asyncio.create_task(locks.lead_async("a", task))
         await asyncio.sleep(0)
-        assert await locks.shutdown_async(PATIENCE)
+        assert await locks.shutdown_async(TIMEOUT)
         assert await events.get() == {"a"}
         assert await asyncio.gather(leading, standby) == [None, None]
 
-    asyncio.run(asyncio.wait_for(main(), PATIENCE))
+    asyncio.run(asyncio.wait_for(main(), TIMEOUT))
     assert not locks.held()
 
 
@@ -142,7 +142,7 @@ def test_a_cancellation_that_meets_a_loss_ends_the_call() -> None:
         locks.lose("a")
         caller.cancel()
         try:
-            await asyncio.sleep(PATIENCE)
+            await asyncio.sleep(TIMEOUT)
         finally:
             raise OSError("the clean-up has failed")
 

@@ -17,7 +17,7 @@ import time_machine
 from leasehold_client import Denied, Guard, LockLost, NotAcquired, Unavailable
 from leasehold_client._clock import boot
 from leasehold_client.testing import FakeClient
-from scripted import HOUR, PATIENCE
+from scripted import HOUR, TIMEOUT
 
 
 @pytest.fixture
@@ -28,7 +28,7 @@ def fake() -> FakeClient:
 def test_a_decorated_function_excludes_itself_with_rising_tokens(fake: FakeClient) -> None:
     tokens = []
 
-    @fake.lock("a", wait=timedelta(seconds=PATIENCE))
+    @fake.lock("a", wait=timedelta(seconds=TIMEOUT))
     def work(_: int) -> None:
         guard = fake.current_guard()
         tokens.append(guard.token)
@@ -42,7 +42,7 @@ def test_a_decorated_function_excludes_itself_with_rising_tokens(fake: FakeClien
 
 
 def test_asynchronous_waiters_are_served_in_order(fake: FakeClient) -> None:
-    @fake.lock("a", wait=PATIENCE)
+    @fake.lock("a", wait=TIMEOUT)
     async def work() -> int:
         return fake.current_guard().token
 
@@ -94,7 +94,7 @@ def test_a_loss_reaches_the_guard_its_callback_and_its_block(fake: FakeClient) -
         fake.lose("a")
         assert guard.state == "lost"
         assert not fake.held()
-    assert losses.get(timeout=PATIENCE).code == "grant_ended"
+    assert losses.get(timeout=TIMEOUT).code == "grant_ended"
     with pytest.raises(ValueError, match="'a' is not held"):
         fake.lose("a")
 
@@ -107,7 +107,7 @@ def test_an_error_of_the_block_goes_before_a_loss(fake: FakeClient) -> None:
 
 def test_no_block_runs_under_a_guard_that_is_lost(fake: FakeClient) -> None:
     guard = fake.lock("a", max_hold=0.001).acquire()
-    assert guard.wait_lost(PATIENCE)
+    assert guard.wait_lost(TIMEOUT)
     with pytest.raises(LockLost), guard:
         pytest.fail("the block has run")
     fake.close()
@@ -117,7 +117,7 @@ def test_no_block_runs_under_a_guard_that_is_lost(fake: FakeClient) -> None:
 def test_a_loss_cancels_an_asynchronous_task_and_a_release_does_not(fake: FakeClient) -> None:
     async def loses(_: Guard) -> None:
         fake.lose("a")
-        await asyncio.sleep(PATIENCE)
+        await asyncio.sleep(TIMEOUT)
         pytest.fail("it was not cancelled")
 
     async def main() -> None:
@@ -131,7 +131,7 @@ def test_a_loss_cancels_an_asynchronous_task_and_a_release_does_not(fake: FakeCl
 def test_at_least_keeps_the_lock_and_then_frees_it(fake: FakeClient) -> None:
     assert fake.run_if_free("long", Guard.check, at_least=HOUR)
     assert fake.run_if_free("short", Guard.check, at_least=0.05)
-    assert fake.run_if_free("short", Guard.check, at_least=0, wait=PATIENCE)
+    assert fake.run_if_free("short", Guard.check, at_least=0, wait=TIMEOUT)
     assert fake.shutdown()
     assert fake.held() == {"long"}
 
@@ -140,7 +140,7 @@ def test_the_end_of_one_job_leaves_the_next_its_at_least(fake: FakeClient) -> No
     assert fake.run_if_free("first", Guard.check, at_least=0.1)
     with fake.lock("second", ttl=100 * HOUR, at_least=HOUR):
         pass
-    assert fake.run_if_free("first", Guard.check, at_least=0, wait=PATIENCE)
+    assert fake.run_if_free("first", Guard.check, at_least=0, wait=TIMEOUT)
     assert fake.held() == {"second"}
 
 
@@ -171,7 +171,7 @@ def clock_token() -> int:
 def test_clock_tokens_are_microseconds_of_the_real_clock(travel: Any) -> None:
     with travel("2100-01-01", tick=False):
         token = clock_token()
-    assert token / 1_000_000 == pytest.approx(time.time(), abs=PATIENCE)
+    assert token / 1_000_000 == pytest.approx(time.time(), abs=TIMEOUT)
 
 
 def test_clock_tokens_rise_across_fakes_within_one_tick(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -191,7 +191,7 @@ def test_it_opens_no_socket_and_reads_no_variable(monkeypatch: pytest.MonkeyPatc
         "guard.wait_lost()",
     ]
     command = [sys.executable, "-B", "-c", "\n".join(lines)]
-    subprocess.run(command, cwd=Path(__file__).parents[1], check=True, timeout=PATIENCE)
+    subprocess.run(command, cwd=Path(__file__).parents[1], check=True, timeout=TIMEOUT)
 
 
 @pytest.mark.parametrize("wait", [0, 0.01])

@@ -6,7 +6,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 
 import pytest
 from leasehold_client import Client, Guard, _server, _transport
-from scripted import HOUR, PATIENCE, Gate, Rule, Scripted, due_soon, reply, silence
+from scripted import HOUR, TIMEOUT, Gate, Rule, Scripted, due_soon, reply, silence
 
 MANY = 1000
 
@@ -20,7 +20,7 @@ class Cluster:
 
     def __init__(self, serve: Callable[..., Scripted], threads: ThreadPoolExecutor) -> None:
         self.first, self.second, self.third = serve(), serve(), serve()
-        self.client = Client([self.first.url, self.second.url, self.third.url], timeout=PATIENCE)
+        self.client = Client([self.first.url, self.second.url, self.third.url], timeout=TIMEOUT)
         self._threads = threads
 
     def acquire(self, wait: float = 0) -> "Future[Guard]":
@@ -38,8 +38,8 @@ class Cluster:
 def cluster(
     serve: Callable[..., Scripted], long_limits: None, monkeypatch: pytest.MonkeyPatch
 ) -> Iterator[Cluster]:
-    monkeypatch.setattr(_transport, "ATTEMPT_FIRST", PATIENCE / 2)
-    monkeypatch.setattr(_server, "PROBE", PATIENCE / 2)
+    monkeypatch.setattr(_transport, "ATTEMPT_FIRST", TIMEOUT / 2)
+    monkeypatch.setattr(_server, "PROBE", TIMEOUT / 2)
     monkeypatch.setattr(_server, "QUIET_AFTER", 0.15)
     with ThreadPoolExecutor() as threads:
         cluster = Cluster(serve, threads)
@@ -54,7 +54,7 @@ def test_a_call_goes_on_at_the_server_that_tells_of_a_new_leader(
     cluster.freeze("acquire")
     # The election takes longer than the first question.
     cluster.third.script("livez", leader_age(HOUR * 1000), leader_age(0))
-    cluster.acquire(wait).result(PATIENCE)
+    cluster.acquire(wait).result(TIMEOUT)
     assert cluster.acquires() == [1, 0, 1]
     first, repeat = cluster.first.seen["acquire"][0], cluster.third.seen["acquire"][0]
     assert first.body["request_id"] == repeat.body["request_id"]
@@ -65,7 +65,7 @@ def test_a_renewal_follows_the_new_leader(cluster: Cluster) -> None:
     cluster.first.script("acquire", due_soon)
     cluster.freeze("renew")
     cluster.third.script("livez", *[leader_age(0)] * MANY)
-    with cluster.acquire().result(PATIENCE):
+    with cluster.acquire().result(TIMEOUT):
         cluster.third.wait_for("renew")
     assert not cluster.second.seen["renew"]
 
@@ -81,7 +81,7 @@ def test_without_a_new_leader_no_call_is_sent_twice(
     acquired = cluster.acquire(wait)
     cluster.second.wait_for("livez", 2)
     slow.open()
-    acquired.result(PATIENCE)
+    acquired.result(TIMEOUT)
     assert cluster.acquires() == [1, 0, 0]
 
 
@@ -89,7 +89,7 @@ def test_a_silent_server_has_only_one_open_question(cluster: Cluster) -> None:
     cluster.freeze("acquire")
     cluster.second.script("livez", *[silence] * MANY)
     cluster.third.script("livez", reply(200, "ok"), reply(200, "ok"), leader_age(0))
-    cluster.acquire().result(PATIENCE)
+    cluster.acquire().result(TIMEOUT)
     assert len(cluster.second.seen["livez"]) == 1
 
 
@@ -102,7 +102,7 @@ def test_the_time_out_of_a_probe_ends_no_attempt_without_a_wait(
     acquired = cluster.acquire()
     cluster.first.wait_for("livez", 2)
     slow.open()
-    acquired.result(PATIENCE)
+    acquired.result(TIMEOUT)
     assert cluster.acquires() == [1, 0, 0]
 
 
@@ -119,7 +119,7 @@ def test_a_server_that_has_answered_since_the_question_is_not_left(
     question.open()
     time.sleep(0.1)
     slow.open()
-    acquired.result(PATIENCE)
+    acquired.result(TIMEOUT)
     assert cluster.acquires() == [2, 0, 0]
 
 
@@ -137,7 +137,7 @@ def test_a_probe_that_has_timed_out_is_repeated_at_once(
     cluster.first.wait_for("livez", 4)
     took = time.monotonic() - began
     slow.open()
-    acquired.result(PATIENCE)
+    acquired.result(TIMEOUT)
     assert took < 2 * quiet_after
 
 
@@ -160,7 +160,7 @@ def test_a_probe_keeps_its_connection_only_after_a_clean_answer(
     acquired = cluster.acquire(HOUR)
     cluster.first.wait_for("livez", 2)
     held.open()
-    acquired.result(PATIENCE)
+    acquired.result(TIMEOUT)
     assert len({probe.port for probe in cluster.first.seen["livez"][:2]}) == connections
 
 
@@ -176,5 +176,5 @@ def test_a_healthy_waiter_asks_no_other_server(cluster: Cluster) -> None:
     # A stall of the machine can delay a probe's answer, and then a question is right.
     assert any(is_alone_for_three_probes() for _ in range(10))
     held.open()
-    acquired.result(PATIENCE)
+    acquired.result(TIMEOUT)
     assert cluster.acquires() == [1, 0, 0]

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 from leasehold_client import Client, Unavailable
-from scripted import HOUR, PATIENCE, Scripted, due_soon, problem, reply, silence
+from scripted import HOUR, TIMEOUT, Scripted, due_soon, problem, reply, silence
 
 pytestmark = pytest.mark.usefixtures("long_limits")
 trace: ContextVar[str] = ContextVar("trace")
@@ -113,13 +113,13 @@ def test_a_function_that_blocks_delays_no_report_of_a_loss(server: Scripted) -> 
 
     def block_in_the_background(_: dict[str, str]) -> None:
         if threading.current_thread() is not caller:
-            is_lost.wait(2 * PATIENCE)
+            is_lost.wait(2 * TIMEOUT)
 
     server.script("acquire", due_soon)
     client = Client(server.url, headers=block_in_the_background)
     guard = client.lock("a", ttl=HOUR, max_hold=0.5).acquire()
     guard.on_lost(lambda _: is_lost.set())
-    assert is_lost.wait(PATIENCE)
+    assert is_lost.wait(TIMEOUT)
     client.shutdown(timeout=0)
 
 

@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 import leasehold_client
 import pytest
 from leasehold_client import Client, Guard, NotAcquired
-from scripted import HOUR, PATIENCE, Scripted, problem
+from scripted import HOUR, TIMEOUT, Scripted, problem
 
 
 def may_wait(client: Client, shared: bool = False) -> bool:
@@ -120,7 +120,7 @@ def test_what_a_block_starts_has_its_guard(client: Client) -> None:
 
     async def main() -> None:
         async with client.lock("a", ttl=HOUR) as outer, client.lock("b", ttl=HOUR) as inner:
-            assert await asyncio.wait_for(ask(), PATIENCE) is inner
+            assert await asyncio.wait_for(ask(), TIMEOUT) is inner
             assert await asyncio.gather(ask("a"), ask("b")) == [outer, inner]
             assert await asyncio.to_thread(client.current_guard) is inner
 

@@ -14,7 +14,7 @@ import time_machine
 from leasehold_client import Client, LockLost, Unavailable
 from scripted import (
     HOUR,
-    PATIENCE,
+    TIMEOUT,
     Rule,
     Scripted,
     Seen,
@@ -65,7 +65,7 @@ def test_a_cancellation_returns_before_its_clean_up(server: Scripted, client: Cl
     has_returned = threading.Event()
 
     def after_the_return(_: Seen) -> bytes:
-        has_returned.wait(PATIENCE)
+        has_returned.wait(TIMEOUT)
         return http(200, {"cancelled": False})
 
     async def main() -> None:
@@ -127,7 +127,7 @@ def test_a_jump_of_the_wall_clock_is_reported_unasked_and_named(
     keeper = client._runtime().keeper
     wait_until(lambda: bool(keeper._timers))
     with time_machine.travel(time.time() + 2 * HOUR):
-        assert "the wall clock has jumped" in str(loss.result(PATIENCE))
+        assert "the wall clock has jumped" in str(loss.result(TIMEOUT))
 
 
 def test_max_hold_frees_the_lock_of_work_that_hangs(server: Scripted, client: Client) -> None:

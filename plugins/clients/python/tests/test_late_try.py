@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from leasehold_client import Client, Denied, Guard, Unavailable
 from leasehold_client.testing import FakeClient
-from scripted import HOUR, PATIENCE, Rule, Scripted, altered, problem, reply, silence
+from scripted import HOUR, TIMEOUT, Rule, Scripted, altered, problem, reply, silence
 
 Run = Callable[..., bool]
 
@@ -107,7 +107,7 @@ def test_a_shutdown_during_the_read_leaves_no_lock(server: Scripted, client: Cli
     async def main() -> None:
         job = asyncio.create_task(asyncio.to_thread(run, client, forbidden_task))
         await asyncio.to_thread(server.wait_for, "grants")
-        assert await client.shutdown_async(PATIENCE)
+        assert await client.shutdown_async(TIMEOUT)
         with pytest.raises(Unavailable, match="shut down"):
             await job
 

@@ -4,7 +4,7 @@ import threading
 
 import pytest
 from leasehold_client import Client, LockLost, Unavailable
-from scripted import HOUR, PATIENCE, Rule, Scripted, Seen, altered, http, problem, reply
+from scripted import HOUR, TIMEOUT, Rule, Scripted, Seen, altered, http, problem, reply
 
 NOT_FOUND = reply(404, "<h1>Not Found</h1>")
 NO_SUCH_ROUTE = problem(404, "not_found")
@@ -16,7 +16,7 @@ def released(server: Scripted) -> list[str]:
 
 def held_back(until: threading.Event, rule: Rule) -> Rule:
     def answer(seen: Seen) -> bytes | None:
-        until.wait(PATIENCE)
+        until.wait(TIMEOUT)
         return rule(seen)
 
     return answer
@@ -37,7 +37,7 @@ def test_a_release_is_repeated_with_one_warning(
 ) -> None:
     server.script("release", failure, failure, failure)
     client.lock("a", ttl=HOUR).acquire().release()
-    assert client.shutdown(PATIENCE)
+    assert client.shutdown(TIMEOUT)
     assert released(server) == ["a"] * 4
     assert caplog.text.count("the lock 'a'") == 1
 
@@ -75,7 +75,7 @@ def test_the_release_after_at_least_is_repeated_alone(server: Scripted, client: 
     with client.lock("a", ttl=HOUR, at_least=0.2):
         pass
     server.wait_for("release", 2)
-    assert client.shutdown(PATIENCE)
+    assert client.shutdown(TIMEOUT)
     assert server.seen["release"][1].body == {"resource": "a", "token": 1}
 
 
@@ -85,7 +85,7 @@ def test_a_block_that_has_lost_its_lock_releases_it_after_at_least(
     server.script("acquire", *[altered(valid_for_ms=1000)] * 100)
     server.script("renew", *[NOT_FOUND] * 100)
     with pytest.raises(LockLost), client.lock("a", ttl=HOUR, at_least=1.5) as guard:
-        assert guard.wait_lost(PATIENCE)
+        assert guard.wait_lost(TIMEOUT)
     server.wait_for("release")
 
 
@@ -97,7 +97,7 @@ def test_a_clean_up_goes_on_from_the_step_that_has_failed(server: Scripted, clie
     server.script("release", NOT_FOUND)
     with pytest.raises(Unavailable):
         client.lock("a", ttl=HOUR).acquire()
-    assert client.shutdown(PATIENCE)
+    assert client.shutdown(TIMEOUT)
     assert len({seen.body["request_id"] for seen in server.seen["acquire"]}) == 1
     assert [seen.body["token"] for seen in server.seen["release"]] == [4, 4]
 
@@ -108,7 +108,7 @@ def test_a_clean_up_is_not_repeated_at_a_wrong_address(server: Scripted, client:
     server.script("cancel-wait", NOT_FOUND)
     with pytest.raises(Unavailable):
         client.lock("a", ttl=HOUR).acquire()
-    assert client.shutdown(PATIENCE)
+    assert client.shutdown(TIMEOUT)
     assert len(server.seen["withdraw"]) == 1
 
 
@@ -138,7 +138,7 @@ def test_a_shutdown_ends_the_repeats_and_tells_of_them(
     client.lock("a", ttl=HOUR).acquire().release()
     server.wait_for("release", 2)
     assert not client.shutdown(timeout=0)
-    assert has_hung_up.wait(PATIENCE)
+    assert has_hung_up.wait(TIMEOUT)
     assert not client.shutdown(timeout=HOUR)
     assert released(server) == ["a", "a"]
     assert caplog.text.count("the shutdown leaves") == 1

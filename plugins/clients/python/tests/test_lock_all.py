@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from leasehold_client import Client, LockLost, MultiGuard, MultiLock, NotAcquired, Unavailable
 from leasehold_client.testing import FakeClient
-from scripted import HOUR, PATIENCE, Scripted, altered, problem, silence
+from scripted import HOUR, TIMEOUT, Scripted, altered, problem, silence
 
 Take = Callable[[MultiLock], MultiGuard]
 both_styles = pytest.mark.parametrize(
@@ -62,7 +62,7 @@ def test_the_loss_of_an_earlier_lock_ends_the_wait(take: Take) -> None:
     locks = FakeClient()
     other = locks.lock("b").acquire()
     with pytest.raises(LockLost, match="a is lost"):
-        take(locks.lock_all(["a", "b"], wait=PATIENCE, max_hold=0.05))
+        take(locks.lock_all(["a", "b"], wait=TIMEOUT, max_hold=0.05))
     other.release()
     assert not locks.held()
 
@@ -75,7 +75,7 @@ def test_a_cancellation_or_shutdown_frees_the_earlier_locks(
         call = asyncio.create_task(client.lock_all(["a", "b"], wait=HOUR).acquire_async())
         await asyncio.to_thread(server.wait_for, "acquire", 2)
         if error is Unavailable:
-            assert await client.shutdown_async(PATIENCE)
+            assert await client.shutdown_async(TIMEOUT)
         else:
             call.cancel()
         await call
@@ -103,7 +103,7 @@ def test_losses_cancel_the_block_once() -> None:
             locks.lose("b")
             locks.lose("c")
             assert (held.state, held["a"].state) == ("lost", "held")
-            await asyncio.sleep(PATIENCE)
+            await asyncio.sleep(TIMEOUT)
             pytest.fail("the block was not cancelled")
 
     with pytest.raises(LockLost, match="b is lost"):

@@ -5,9 +5,9 @@ from collections.abc import Iterator
 
 import pytest
 from leasehold_client import Client, Guard
-from scripted import HOUR, PATIENCE, Scripted, Seen, due_soon, http, silence, wait_until
+from scripted import HOUR, TIMEOUT, Scripted, Seen, due_soon, http, silence, wait_until
 
-TIMEOUT = 0.05
+SHORT_TIMEOUT = 0.05
 # More attempts than fit into the time that a test waits.
 SILENCE = [silence] * 1000
 
@@ -15,10 +15,10 @@ SILENCE = [silence] * 1000
 @pytest.fixture
 def hasty(server: Scripted, client: Client, monkeypatch: pytest.MonkeyPatch) -> Iterator[Client]:
     """Its lock with a TTL of an hour is renewed at once, and each attempt is soon overdue."""
-    monkeypatch.setattr("leasehold_client._keeper.TIMEOUT_SHARE", TIMEOUT / HOUR)
+    monkeypatch.setattr("leasehold_client._keeper.TIMEOUT_SHARE", SHORT_TIMEOUT / HOUR)
     monkeypatch.setattr("leasehold_client._keeper.SILENCE_MAX", HOUR)
     monkeypatch.setattr("leasehold_client._renewal.BACKOFF_MAX", 0)
-    monkeypatch.setattr("leasehold_client._connection.OVERDUE_TURN", TIMEOUT)
+    monkeypatch.setattr("leasehold_client._connection.OVERDUE_TURN", SHORT_TIMEOUT)
     server.script("acquire", due_soon)
     yield client
     # Attempts that are still under way would write to the log of a later test.
@@ -57,7 +57,7 @@ def test_it_ends_when_a_later_attempt_has_succeeded(server: Scripted, hasty: Cli
     first = Unanswered()
     server.script("renew", first)
     with hasty.lock("a", ttl=HOUR) as guard:
-        assert first.hung_up.wait(PATIENCE)
+        assert first.hung_up.wait(TIMEOUT)
         assert is_renewed(guard)
 
 
@@ -69,6 +69,6 @@ def test_beyond_the_bound_the_oldest_is_cut_and_a_release_ends_all(
     second = Unanswered()
     server.script("renew", first, second, *SILENCE)
     with hasty.lock("a", ttl=HOUR):
-        assert first.hung_up.wait(PATIENCE)
+        assert first.hung_up.wait(TIMEOUT)
         server.wait_for("renew", 3)
-    assert second.hung_up.wait(PATIENCE)
+    assert second.hung_up.wait(TIMEOUT)

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 from leasehold_client import Client, NotAcquired, Unavailable
 from leasehold_client.testing import FakeClient
-from scripted import PATIENCE, Rule, Scripted, altered
+from scripted import TIMEOUT, Rule, Scripted, altered
 
 
 def test_a_permit_is_shared_and_has_a_slot(server: Scripted, client: Client) -> None:
@@ -47,7 +47,7 @@ def test_the_fake_counts_all_holders_and_gives_the_lowest_slot() -> None:
         pool.acquire() as second,
     ):
         assert (reader.slot, first.slot, second.slot) == (None, 0, 1)
-        for wait, code in [(0, "held"), (PATIENCE, "would_deadlock")]:
+        for wait, code in [(0, "held"), (TIMEOUT, "would_deadlock")]:
             with pytest.raises(NotAcquired) as raised:
                 locks.lock("pool", permits=3, wait=wait).acquire()
             assert raised.value.code == code

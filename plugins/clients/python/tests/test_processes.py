@@ -10,7 +10,7 @@ from signal import SIGINT, SIGTERM
 
 import leasehold_client
 import pytest
-from scripted import PATIENCE, Scripted, due_soon, problem, reply, silence
+from scripted import TIMEOUT, Scripted, due_soon, problem, reply, silence
 
 GEVENT = "import gevent.monkey; gevent.monkey.patch_all()"
 NO_FORK_HOOKS = "import os; os.register_at_fork = lambda **_: None"
@@ -38,7 +38,7 @@ def running(server: Scripted, code: str, first: str = "") -> Iterator["subproces
 
 
 def output(process: "subprocess.Popen[str]") -> str:
-    return process.communicate("\n", PATIENCE)[0].strip()
+    return process.communicate("\n", TIMEOUT)[0].strip()
 
 
 @pytest.mark.parametrize("first", ["", NO_FORK_HOOKS, GEVENT])

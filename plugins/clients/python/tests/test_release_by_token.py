@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from leasehold_client import Client, Denied, LockLost, Unavailable
 from leasehold_client.testing import FakeClient
-from scripted import HOUR, PATIENCE, Scripted, Seen, altered, http, problem
+from scripted import HOUR, TIMEOUT, Scripted, Seen, altered, http, problem
 
 Release = Callable[[Client, str, int], bool]
 
@@ -79,7 +79,7 @@ def test_a_block_that_releases_its_own_token_is_cancelled_and_the_release_is_not
     has_ended = threading.Event()
 
     def busy_until_the_end(seen: Seen) -> bytes:
-        has_ended.wait(PATIENCE)
+        has_ended.wait(TIMEOUT)
         return http(502, "")
 
     async def main() -> None:

@@ -10,16 +10,16 @@ from typing import Any, TypeVar
 import pytest
 from leasehold_client import Client, Guard, Lock, LockLost, MultiLock, NotAcquired, Reentered
 from leasehold_client.testing import FakeClient
-from scripted import PATIENCE
+from scripted import TIMEOUT
 
 T = TypeVar("T")
 Request = Callable[[Client], Lock | MultiLock]
 
 CALLERS = 6
 EXCLUSIVE: list[Request] = [
-    lambda locks: locks.lock("a", wait=PATIENCE),
-    lambda locks: locks.lock("a", wait=PATIENCE, permits=1),
-    lambda locks: locks.lock_all(["a", "b"], wait=PATIENCE),
+    lambda locks: locks.lock("a", wait=TIMEOUT),
+    lambda locks: locks.lock("a", wait=TIMEOUT, permits=1),
+    lambda locks: locks.lock_all(["a", "b"], wait=TIMEOUT),
 ]
 
 
@@ -61,7 +61,7 @@ def test_threads_take_turns(fake: FakeClient, make: Request) -> None:
     with ThreadPoolExecutor(CALLERS) as pool, lock, inside:
         turns = [pool.submit(work) for _ in range(CALLERS)]
         for _ in range(1 + CALLERS):
-            assert begun.acquire(timeout=PATIENCE)
+            assert begun.acquire(timeout=TIMEOUT)
     assert [turn.exception() for turn in turns] == [None] * CALLERS
     assert not fake.held()
 
@@ -97,7 +97,7 @@ def test_a_thread_that_is_refused_frees_nothing(fake: FakeClient, wait: float) -
 
 
 def test_a_task_that_is_refused_or_cancelled_frees_nothing(fake: FakeClient) -> None:
-    lock = fake.lock("a", wait=PATIENCE)
+    lock = fake.lock("a", wait=TIMEOUT)
 
     async def main() -> None:
         async with lock as guard:

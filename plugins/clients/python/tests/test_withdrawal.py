@@ -6,14 +6,14 @@ from unittest.mock import patch
 import pytest
 from leasehold_client import Client, Unavailable
 from leasehold_client._requests import new_request_id
-from scripted import HOUR, PATIENCE, Rule, Scripted, altered, http, problem, reply
+from scripted import HOUR, TIMEOUT, Rule, Scripted, altered, http, problem, reply
 
 
 def fail_and_clean_up(server: Scripted, client: Client) -> None:
     server.script("acquire", problem(500, "internal"))
     with pytest.raises(Unavailable):
         client.lock("a", ttl=HOUR).acquire()
-    assert client.shutdown(PATIENCE)
+    assert client.shutdown(TIMEOUT)
 
 
 def test_request_ids_are_23_letters_and_digits() -> None:

@@ -9,14 +9,14 @@ from collections.abc import Callable
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
-PATIENCE_S = 180
+TIMEOUT_S = 180
 
 
 def until(what: str, has_happened: Callable[[], object]) -> None:
-    deadline = time.monotonic() + PATIENCE_S
+    deadline = time.monotonic() + TIMEOUT_S
     while not has_happened():
         if time.monotonic() > deadline:
-            raise TimeoutError(f"not within {PATIENCE_S} s: {what}")
+            raise TimeoutError(f"not within {TIMEOUT_S} s: {what}")
         time.sleep(0.1)
 
 

@@ -10,7 +10,7 @@ from abc import ABC, abstractmethod
 from pathlib import Path
 from typing import Any
 
-from application import PATIENCE_S, until
+from application import TIMEOUT_S, until
 
 
 def free_port() -> int:
@@ -20,7 +20,7 @@ def free_port() -> int:
 
 def get_json(url: str) -> Any:
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-    with opener.open(url, timeout=PATIENCE_S) as answer:
+    with opener.open(url, timeout=TIMEOUT_S) as answer:
         return json.load(answer)
 
 
@@ -53,7 +53,7 @@ class Store(ABC):
     def stop(self) -> None:
         if self.process is not None:
             self.process.send_signal(self.stop_signal)
-            self.process.wait(PATIENCE_S)
+            self.process.wait(TIMEOUT_S)
 
 
 class Leasehold(Store):
@@ -123,5 +123,5 @@ class Postgres(Store):
     def locked(self) -> set[str] | None:
         url = f"postgres://postgres@127.0.0.1:{self.port}/postgres"
         psql = [f"{self.programs}/psql", url, "-XAtq", "-c", self.TABLE, "-c", self.LOCKED]
-        done = subprocess.run(psql, capture_output=True, text=True, timeout=PATIENCE_S)
+        done = subprocess.run(psql, capture_output=True, text=True, timeout=TIMEOUT_S)
         return set(done.stdout.split()) if done.returncode == 0 else None

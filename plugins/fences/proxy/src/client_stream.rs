@@ -33,10 +33,10 @@ impl Drop for ClientStream {
 impl ClientStream {
     pub(crate) fn new(
         stream: TcpStream,
-        patience: Duration,
+        timeout: Duration,
         close_delimited: Arc<AtomicBool>,
     ) -> Self {
-        Self { stream: TokioIo::new(stream), stall: Stall::new(patience), close_delimited }
+        Self { stream: TokioIo::new(stream), stall: Stall::new(timeout), close_delimited }
     }
 
     fn judge<V>(

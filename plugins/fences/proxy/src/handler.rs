@@ -32,7 +32,7 @@ pub(crate) type AnswerBody = Either<Full<Bytes>, ResponseBody>;
 
 /// How much of a refused body is drained, so that the client can read the refusal before the close.
 const LEFTOVER_BYTES_MAX: usize = 4 * 1024 * 1024;
-const LEFTOVER_PATIENCE: Duration = Duration::from_secs(5);
+const LEFTOVER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// State shared by all requests.
 #[derive(Debug)]
@@ -231,7 +231,7 @@ impl Handler {
         exchange: Arc<Exchange>,
     ) -> impl Future<Output = Result<Response<ResponseBody>, Failure>> + use<> {
         let upstream = Arc::clone(&self.upstream);
-        let patience = self.limits.upstream_timeout;
+        let time_limit = self.limits.upstream_timeout;
         let of_head = sent.method() == Method::HEAD;
         async move {
             let (answer, line) = upstream.send(sent, &exchange).await?;
@@ -245,7 +245,7 @@ impl Handler {
                 of_head || head.status == StatusCode::NOT_MODIFIED,
             );
             head.version = Version::HTTP_11;
-            let body = ResponseBody::new(body, line, &exchange, &upstream, patience);
+            let body = ResponseBody::new(body, line, &exchange, &upstream, time_limit);
             Ok(Response::from_parts(head, body))
         }
     }
@@ -281,7 +281,7 @@ fn read_leftover(head: &Parts, mut body: Incoming) {
     if head.headers.contains_key(EXPECT) {
         return;
     }
-    drop(tokio::spawn(timeout(LEFTOVER_PATIENCE, async move {
+    drop(tokio::spawn(timeout(LEFTOVER_TIMEOUT, async move {
         let mut left = LEFTOVER_BYTES_MAX;
         while let Some(Ok(frame)) = body.frame().await {
             left = left.saturating_sub(frame.data_ref().map_or(0, Bytes::len));

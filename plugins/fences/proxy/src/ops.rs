@@ -16,7 +16,7 @@ use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
 const CONNECTIONS_MAX: usize = 32;
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) async fn serve(listener: TcpListener, handler: Arc<Handler>) {
     let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
@@ -33,7 +33,7 @@ pub(crate) async fn serve(listener: TcpListener, handler: Arc<Handler>) {
                 async move { Ok::<_, Infallible>(answer) }
             });
             let mut http = Builder::new();
-            http.timer(TokioTimer::new()).header_read_timeout(PATIENCE);
+            http.timer(TokioTimer::new()).header_read_timeout(TIMEOUT);
             // A client may disconnect at any time.
             let _ = http.serve_connection(TokioIo::new(stream), service).await;
             drop(place);

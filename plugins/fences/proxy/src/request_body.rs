@@ -30,11 +30,11 @@ pub(crate) enum Broken {
 }
 
 impl RequestBody {
-    pub(crate) fn new(body: Incoming, exchange: &Arc<Exchange>, patience: Duration) -> Self {
+    pub(crate) fn new(body: Incoming, exchange: &Arc<Exchange>, timeout: Duration) -> Self {
         if body.is_end_stream() {
             exchange.body_done();
         }
-        Self { body, exchange: Arc::clone(exchange), stall: Stall::new(patience) }
+        Self { body, exchange: Arc::clone(exchange), stall: Stall::new(timeout) }
     }
 
     fn end(&self, why: Cut, error: Broken) -> Poll<Option<Result<Frame<Bytes>, Broken>>> {

@@ -41,11 +41,11 @@ impl ResponseBody {
         connection: UpstreamConnection,
         exchange: &Arc<Exchange>,
         upstream: &Arc<Upstream>,
-        patience: Duration,
+        timeout: Duration,
     ) -> Self {
         let exchange = Arc::clone(exchange);
         let upstream = Arc::clone(upstream);
-        let stall = Stall::new(patience);
+        let stall = Stall::new(timeout);
         let mut reading = Reading { body, connection: Some(connection), exchange, upstream, stall };
         reading.look_for_the_end();
         Self(Some(reading))

@@ -23,7 +23,7 @@ use tokio_postgres::error::SqlState;
 
 /// "lh fence" in ASCII: one test at a time in a database, as its resources have fixed names.
 const LOCK: i64 = 0x6c68_2066_656e_6365;
-const LOCK_PATIENCE: &str = "5s";
+const LOCK_TIMEOUT: &str = "5s";
 const PREFIX: &str = "leasehold_fence_test_";
 const RESOURCE: &str = "leasehold-fence-test";
 
@@ -128,7 +128,7 @@ fn not_ours(owner: &str) -> Error {
 /// Waits briefly, since the session of a finished test may still hold the lock.
 async fn lock_database(admin: &Client) -> Result<(), Error> {
     let lock = format!(
-        "BEGIN; SET LOCAL lock_timeout = '{LOCK_PATIENCE}'; SELECT pg_advisory_lock({LOCK}); COMMIT"
+        "BEGIN; SET LOCAL lock_timeout = '{LOCK_TIMEOUT}'; SELECT pg_advisory_lock({LOCK}); COMMIT"
     );
     admin.batch_execute(&lock).await.map_err(|error| match error.code() {
         Some(&SqlState::LOCK_NOT_AVAILABLE) => Error::Refused(

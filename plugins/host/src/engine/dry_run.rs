@@ -88,7 +88,7 @@ impl Policies {
         name: &str,
         version: u64,
         settings: &Settings,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<(Arc<Policy>, Prepared, Needs), Refusal> {
         let settings = prepare(settings)?;
         let snapshot = self.snapshot();
@@ -98,7 +98,7 @@ impl Policies {
                 .map_err(|why| format!("this node could not compile the policy: {why}")),
             None => {
                 let module = snapshot.module(name, version)?;
-                module.wait(patience).cloned().ok_or_else(|| module.why_not_ready())
+                module.wait(timeout).cloned().ok_or_else(|| module.why_not_ready())
             }
         };
         let title = format!("version {version} of the policy `{name}`");

@@ -77,10 +77,10 @@ impl Module {
         }
     }
 
-    /// Blocks until the first attempt or the patience ends.
-    pub(super) fn wait(&self, patience: Duration) -> Option<&Arc<Policy>> {
+    /// Blocks until the first attempt or the timeout ends.
+    pub(super) fn wait(&self, timeout: Duration) -> Option<&Arc<Policy>> {
         let compiling = |failed: &mut Option<Failed>| failed.is_none() && self.policy().is_none();
-        self.threads.wait_while_for(&mut self.failed.lock(), compiling, patience);
+        self.threads.wait_while_for(&mut self.failed.lock(), compiling, timeout);
         self.policy()
     }
 

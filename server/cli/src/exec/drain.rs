@@ -13,7 +13,7 @@ pub(crate) struct Drain {
     /// Somebody has asked the job to stop. Otherwise nothing drains.
     pub(crate) is_requested: bool,
     asked: BTreeSet<Identity>,
-    /// The process groups to which `exec` or the guardian has sent a SIGTERM of its own.
+    /// The process groups to which `exec` or the watchdog has sent a SIGTERM of its own.
     pub(crate) terminated: BTreeSet<i32>,
     /// The processes to which `exec` has sent one apart from their group.
     pub(crate) terminated_alone: BTreeSet<Identity>,

@@ -13,12 +13,12 @@ const CLOCK_SKEW_MAX: Duration = Duration::from_secs(60);
 /// While the service's clock is behind ours.
 const ASK_EVERY: Duration = Duration::from_secs(1);
 
-/// Whether the credential could no longer renew a lock. The service has `patience` to say so.
-pub(crate) async fn has_passed(client: &Client, patience: Duration) -> bool {
+/// Whether the credential could no longer renew a lock. The service has `timeout` to say so.
+pub(crate) async fn has_passed(client: &Client, timeout: Duration) -> bool {
     if client.credential_expires_in().await.is_none_or(|left| left > CLOCK_SKEW_MAX) {
         return false;
     }
-    let hurried = client.with_budget(patience);
+    let hurried = client.with_budget(timeout);
     match hurried.get::<IgnoredAny>("/v1/whoami", &[]).await {
         Ok(_) => false,
         Err(error) if error.code() == Some(Code::Unauthenticated) => true,
@@ -27,11 +27,11 @@ pub(crate) async fn has_passed(client: &Client, patience: Duration) -> bool {
 }
 
 /// Ends when the credential has expired and no new one has come.
-pub(crate) async fn passes(client: &Client, patience: Duration) {
+pub(crate) async fn passes(client: &Client, timeout: Duration) {
     while let Some(left) = client.credential_expires_in().await {
         tokio::time::sleep(left.max(ASK_EVERY)).await;
         // In an outage of the service there is still time for a new one.
-        let asked = client.with_budget(patience).get::<IgnoredAny>("/v1/whoami", &[]).await;
+        let asked = client.with_budget(timeout).get::<IgnoredAny>("/v1/whoami", &[]).await;
         if asked.is_err_and(|error| error.code() == Some(Code::Unauthenticated)) {
             return;
         }

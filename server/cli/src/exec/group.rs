@@ -1,7 +1,7 @@
 //! The process group in which a job starts.
 //!
-//! The group id stays reserved until its first process is reaped. Neither the guardian nor `exec`,
-//! which inherits that process if the guardian dies, reaps it. So a signal cannot hit a reused id.
+//! The group id stays reserved until its first process is reaped. Neither the watchdog nor `exec`,
+//! which inherits that process if the watchdog dies, reaps it. So a signal cannot hit a reused id.
 
 use super::process::{self, Process};
 use rustix::process::{Pid, Signal, getpid, kill_process_group};

@@ -1,4 +1,4 @@
-//! The socket between `exec` and its guardian. It carries whole messages with descriptors, and
+//! The socket between `exec` and its watchdog. It carries whole messages with descriptors, and
 //! closes at once when one side dies.
 
 use rustix::cmsg_space;

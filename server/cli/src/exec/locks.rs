@@ -116,8 +116,8 @@ impl Locks {
     pub(crate) async fn release_at(self, client: &Client, end: BootInstant) {
         self.end_each(client, |client, Lock { grant, until }| async move {
             // The outage may be a restart, after which the lock has its whole TTL again.
-            let patience = Duration::from_millis(grant.ttl_ms / 2).clamp(GRACE, RELEASE_MAX);
-            let releaser = client.with_budget(patience);
+            let timeout = Duration::from_millis(grant.ttl_ms / 2).clamp(GRACE, RELEASE_MAX);
+            let releaser = client.with_budget(timeout);
             let resource = grant.resource.into_owned();
             let mut rest = Linger { client, resource, token: grant.token, until, end };
             let was_kept = rest.keep().await;

@@ -1,4 +1,4 @@
-//! The messages between `exec` and its guardian.
+//! The messages between `exec` and its watchdog.
 
 use leasehold_client::BootInstant;
 use serde::{Deserialize, Serialize};
@@ -29,7 +29,7 @@ impl Schedule {
     }
 }
 
-/// From `exec` to the guardian, which forwards `Start` to the starter.
+/// From `exec` to the watchdog, which forwards `Start` to the starter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Order {
     /// Start the job with the three descriptors that come along.
@@ -38,18 +38,18 @@ pub(crate) enum Order {
         schedule: Schedule,
         /// Whether its group gets the terminal.
         terminal: bool,
-        /// The guardian's pid. The job starts only if this is still its parent.
-        guardian: i32,
+        /// The watchdog's pid. The job starts only if this is still its parent.
+        watchdog: i32,
     },
     /// The lock was renewed.
     Until(Schedule),
     /// `exec` has claimed this session for the job.
     Claim(i32),
-    /// The job has ended, and the guardian may exit.
+    /// The job has ended, and the watchdog may exit.
     Farewell,
 }
 
-/// From the guardian to `exec`.
+/// From the watchdog to `exec`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Report {
     /// The job's process group; its first process has the same number.
@@ -59,7 +59,7 @@ pub(crate) enum Report {
     /// The job's first process was stopped by the signal with this number.
     Stopped(i32),
     Continued,
-    /// The guardian has claimed this session for the job.
+    /// The watchdog has claimed this session for the job.
     Claim(i32),
     TermSent,
     Killed,
@@ -67,7 +67,7 @@ pub(crate) enum Report {
     Ended {
         /// The exit status, or 128 plus the signal number.
         code: u8,
-        /// When the guardian saw it.
+        /// When the watchdog saw it.
         at: BootInstant,
         /// Whether SIGINT ended it.
         interrupted: bool,

@@ -4,7 +4,7 @@
 //!
 //! ```text
 //! exec       gets and renews the lock, passes signals on, gives the lock back
-//!   guardian   ends the job if exec dies or falls silent
+//!   watchdog   ends the job if exec dies or falls silent
 //!     starter -> the job, first process of a process group of its own
 //! ```
 //!
@@ -15,7 +15,7 @@
 //! | `environment` | the variables of the job |
 //! | `expiry` | checks a credential that expires |
 //! | `supervisor` | watches job, lock and signals, and decides the outcome |
-//! | `guardian`, `starter` | the other two processes |
+//! | `watchdog`, `starter` | the other two processes |
 //! | `link`, `message` | their socket and messages |
 //! | `job`, `drain`, `readers` | which processes belong to the job, and how they end |
 //! | `process`, `group`, `signals`, `terminal` | processes and the terminal |
@@ -23,9 +23,9 @@
 //! Invariants:
 //!
 //! - The job is gone when the validity ends, as long as either `exec` or the
-//!   guardian can run. A hypervisor pause counts only once the wall clock has jumped ahead.
+//!   watchdog can run. A hypervisor pause counts only once the wall clock has jumped ahead.
 //! - With several locks, the validity is the one that ends first.
-//! - The job starts only after its guardian, and only if validity is left.
+//! - The job starts only after its watchdog, and only if validity is left.
 //! - The lock is released only if the job ended by itself and none of its processes is left.
 //! - No signal goes to a group id that may have been reused.
 //!
@@ -36,7 +36,6 @@ mod drain;
 mod environment;
 mod expiry;
 mod group;
-mod guardian;
 mod job;
 mod link;
 mod locks;
@@ -49,8 +48,9 @@ mod signals;
 mod starter;
 mod supervisor;
 mod terminal;
+mod watchdog;
 
-use crate::exec_args::{GUARDIAN, STARTER};
+use crate::exec_args::{STARTER, WATCHDOG};
 use crate::failure::Failure;
 use crate::service::{Credential, Service, own_label};
 use crate::{exit, nesting, notice, waiting};
@@ -75,7 +75,7 @@ use tokio::io::unix::AsyncFd;
 /// Runs `exec` or one of its parts.
 pub(crate) fn main(name: &str, given: &ArgMatches) -> ExitCode {
     match name {
-        GUARDIAN => guardian::main(&command_of(given)),
+        WATCHDOG => watchdog::main(&command_of(given)),
         STARTER => starter::main(&command_of(given)),
         _ => run(given),
     }
@@ -103,7 +103,7 @@ fn register<T: AsRawFd>(owner: T) -> io::Result<AsyncFd<T>> {
 
 fn run(given: &ArgMatches) -> ExitCode {
     let outcome = ExecOptions::from(given).and_then(|options| {
-        // If the guardian dies, we must inherit its child. Another parent would reap it.
+        // If the watchdog dies, we must inherit its child. Another parent would reap it.
         set_child_subreaper(Some(getpid())).map_err(|error| Failure::Local(error.to_string()))?;
         crate::block_on(lock_and_run(&options, given))?
     });
@@ -128,7 +128,7 @@ fn run(given: &ArgMatches) -> ExitCode {
 
 async fn lock_and_run(options: &ExecOptions, given: &ArgMatches) -> Result<ExitCode, Failure> {
     // A renewal must time out before the next one is due.
-    let patience = renewal::timeout(options.ttl);
+    let timeout = renewal::timeout(options.ttl);
     let own = || format!("{}/{}", own_label(), std::process::id());
     let label = options.client_id.clone().unwrap_or_else(own);
     let credential = Credential::of(given)?;
@@ -136,7 +136,7 @@ async fn lock_and_run(options: &ExecOptions, given: &ArgMatches) -> Result<ExitC
     let mut signals =
         Signals::catch(hang_up(options)).map_err(|error| Failure::Local(error.to_string()))?;
     let mut client = tokio::select! {
-        client = build_client(given.clone(), label, patience) => client?,
+        client = build_client(given.clone(), label, timeout) => client?,
         () = signals.end() => return Ok(interrupted(&options.names())),
     };
     let outers = nesting::check(&client, &options.resources, options.mode).await?;
@@ -150,7 +150,7 @@ async fn lock_and_run(options: &ExecOptions, given: &ArgMatches) -> Result<ExitC
     let outcome = tokio::select! {
         outcome = waiting::report_outages(&client, !options.wait.is_zero(), asking) => outcome,
         // A later grant could be neither renewed nor released.
-        () = expiry::passes(&client, patience) => return Ok(expired(&options.names())),
+        () = expiry::passes(&client, timeout) => return Ok(expired(&options.names())),
     };
     match outcome {
         Ok(WaitOutcome::Granted) => {}
@@ -166,7 +166,7 @@ async fn lock_and_run(options: &ExecOptions, given: &ArgMatches) -> Result<ExitC
         }
     }
     // The check must be over before the first renewal is due.
-    if expiry::has_passed(&client, patience.min(locks.until().remaining() / 4)).await {
+    if expiry::has_passed(&client, timeout.min(locks.until().remaining() / 4)).await {
         return Ok(expired(&options.names()));
     }
     expiry::warn(&client, &credential).await;
@@ -192,9 +192,9 @@ fn hang_up(options: &ExecOptions) -> HangUp {
 async fn build_client(
     given: ArgMatches,
     label: String,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<Client, Failure> {
-    let built = tokio::task::spawn_blocking(move || Service::new(&given, Some(label), patience));
+    let built = tokio::task::spawn_blocking(move || Service::new(&given, Some(label), timeout));
     let service = built.await.map_err(|error| Failure::Local(error.to_string()))??;
     Ok(service.client)
 }

@@ -1,6 +1,6 @@
 //! The starter: the job's process before it executes the command.
 //!
-//! It waits for the guardian's message with the job's standard streams, so the job never runs
+//! It waits for the watchdog's message with the job's standard streams, so the job never runs
 //! unguarded.
 
 use super::link::Link;
@@ -75,25 +75,23 @@ fn open_program(program: &Path) -> Option<File> {
 }
 
 fn protect_and_ask() -> io::Result<Option<[OwnedFd; 3]>> {
-    // If both `exec` and the guardian are killed, the kernel kills at least this process.
+    // If both `exec` and the watchdog are killed, the kernel kills at least this process.
     set_parent_process_death_signal(Some(Signal::KILL))?;
     permission(&Link::inherited()?)
 }
 
 /// The job's descriptors; none if it must not begin.
 fn permission(link: &Link) -> io::Result<Option<[OwnedFd; 3]>> {
-    let guardian_died = || io::Error::other("the job's guardian (watchdog) process died");
-    let (order, descriptors) = link.receive()?.ok_or_else(guardian_died)?;
-    let (Order::Start { schedule, terminal, guardian }, Ok(descriptors)) =
+    let watchdog_died = || io::Error::other("the job's watchdog process died");
+    let (order, descriptors) = link.receive()?.ok_or_else(watchdog_died)?;
+    let (Order::Start { schedule, terminal, watchdog }, Ok(descriptors)) =
         (order, <[OwnedFd; 3]>::try_from(descriptors))
     else {
-        return Err(io::Error::other(
-            "the job's guardian (watchdog) process did not send a start request",
-        ));
+        return Err(io::Error::other("the job's watchdog process did not send a start request"));
     };
-    // The guardian may have sent its order and died before the death signal was set.
-    if getppid().map(Pid::as_raw_pid) != Some(guardian) {
-        return Err(guardian_died());
+    // The watchdog may have sent its order and died before the death signal was set.
+    if getppid().map(Pid::as_raw_pid) != Some(watchdog) {
+        return Err(watchdog_died());
     }
     if terminal {
         // While SIGTTOU is still blocked: this group is in the background until the call is done.
@@ -111,23 +109,23 @@ mod tests {
     use std::os::fd::AsFd as _;
     use std::time::Duration;
 
-    fn permission_from(guardian: i32) -> io::Result<Option<[OwnedFd; 3]>> {
+    fn permission_from(watchdog: i32) -> io::Result<Option<[OwnedFd; 3]>> {
         let until = BootInstant::now().saturating_add(Duration::from_secs(60));
         let schedule = Schedule::new(until, Duration::from_secs(1));
         let (ours, theirs) = Link::pair()?;
         let input = io::stdin();
         let descriptors = [input.as_fd(); 3];
-        ours.send(&Order::Start { schedule, terminal: false, guardian }, &descriptors)?;
-        // Simulates a guardian that died after sending.
+        ours.send(&Order::Start { schedule, terminal: false, watchdog }, &descriptors)?;
+        // Simulates a watchdog that died after sending.
         drop(ours);
         permission(&Link(theirs))
     }
 
     #[test]
-    fn an_order_that_outlived_its_guardian_starts_nothing() {
+    fn an_order_that_outlived_its_watchdog_starts_nothing() {
         let parent = getppid().expect("a test has a parent").as_raw_pid();
-        assert!(permission_from(parent).expect("the guardian lives").is_some());
+        assert!(permission_from(parent).expect("the watchdog lives").is_some());
         let refused = permission_from(parent + 1).expect_err("somebody else is the parent");
-        assert_eq!(refused.to_string(), "the job's guardian (watchdog) process died");
+        assert_eq!(refused.to_string(), "the job's watchdog process died");
     }
 }

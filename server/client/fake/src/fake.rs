@@ -17,7 +17,7 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::timeout;
 
 /// Only a hung test reaches this.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// One request as it came.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -218,7 +218,7 @@ impl Fake {
     /// Waits until `enough` accepts the requests, and returns them. Panics after a minute.
     pub async fn until(&self, enough: impl Fn(&[Received]) -> bool) -> Vec<Received> {
         let mut received = self.shared.received.subscribe();
-        match timeout(PATIENCE, received.wait_for(|received| enough(received))).await {
+        match timeout(TIMEOUT, received.wait_for(|received| enough(received))).await {
             Ok(seen) => seen.map(|received| received.clone()).unwrap_or_default(),
             Err(_) => panic!("not enough came: {:#?}", self.received()),
         }

@@ -12,7 +12,7 @@ use tokio::sync::futures::Notified;
 use tokio::time::{Instant, timeout, timeout_at};
 
 /// The timeout for the storage. A slower disk counts as failed.
-const STORAGE_PATIENCE: Duration = Duration::from_secs(30);
+const STORAGE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Where rows are kept.
 pub(super) trait Store: Send + Sync + 'static {
@@ -114,7 +114,7 @@ impl<S: Store> Engine<S> {
                 Next::Store(job, reply) => {
                     let change = job.change;
                     self.store.submit(job);
-                    let reply = timeout(STORAGE_PATIENCE, reply).await.map_err(|_| slow())?;
+                    let reply = timeout(STORAGE_TIMEOUT, reply).await.map_err(|_| slow())?;
                     let before = reply.map_err(|_| slow())??;
                     call.before.get_or_insert(before.highest());
                     call.used_up |= change.use_up;
@@ -137,10 +137,10 @@ impl<S: Store> Engine<S> {
         changed: Pin<&mut Notified<'_>>,
     ) -> Result<(), Refused> {
         let wait_max = self.lanes.options().wait_max;
-        let patience =
-            if wait == Wait::Storage { wait_max.max(STORAGE_PATIENCE) } else { wait_max };
+        let time_limit =
+            if wait == Wait::Storage { wait_max.max(STORAGE_TIMEOUT) } else { wait_max };
         // A `wait_max` that overflows means no deadline.
-        let deadline = since.checked_add(patience);
+        let deadline = since.checked_add(time_limit);
         let hold = if let Wait::Hold(until) = wait { Some(until) } else { None };
         if deadline.is_some_and(|deadline| deadline <= Instant::now()) {
             return Err(user.too_long(call, wait));

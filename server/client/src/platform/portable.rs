@@ -121,7 +121,7 @@ mod tests {
     /// No test lasts this long.
     const HOUR: Duration = Duration::from_secs(3_600);
     /// Enough for a thread to get its turn on a busy machine.
-    const PATIENCE: Duration = Duration::from_secs(30);
+    const TIMEOUT: Duration = Duration::from_secs(30);
 
     fn has_fired(timer: &Timer) -> bool {
         timer.0.take_expiry().expect("the socket is open")
@@ -131,7 +131,7 @@ mod tests {
     fn eventually(is_done: impl Fn() -> bool) {
         let began = Instant::now();
         while !is_done() {
-            assert!(began.elapsed() < PATIENCE, "it did not happen");
+            assert!(began.elapsed() < TIMEOUT, "it did not happen");
             thread::sleep(Duration::from_millis(1));
         }
     }

@@ -11,7 +11,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 
 /// Only a hung test reaches this.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// Short enough for a test that has to wait for it, and long enough for a busy machine.
 const ATTEMPT: Duration = Duration::from_secs(2);
 const FOREVER: Duration = Duration::from_secs(600);
@@ -43,7 +43,7 @@ async fn a_wait_at_a_frozen_server_goes_on_at_the_next_under_its_id() {
     let (frozen, living) = (frozen().await, granting().await);
     let client = client_of([frozen.url(), living.url()]);
     let waiting = client.acquire("r").wait(FOREVER).grant();
-    let granted = timeout(PATIENCE, waiting).await.expect("not for the whole wait");
+    let granted = timeout(TIMEOUT, waiting).await.expect("not for the whole wait");
     assert_eq!(granted.expect("a grant").token, 7);
     assert_eq!((acquires(&frozen).len(), acquires(&living).len()), (1, 1));
     assert_eq!(request_ids([&frozen, &living]).len(), 1);
@@ -73,7 +73,7 @@ async fn a_wait_that_is_long_because_the_lock_is_held_stays_where_it_is() {
     let other = granting().await;
     let client = client_of([patient.url(), other.url()]);
     let waiting = client.acquire("r").wait(FOREVER).grant();
-    timeout(PATIENCE, waiting).await.expect("it is asked whether it is there").expect("a grant");
+    timeout(TIMEOUT, waiting).await.expect("it is asked whether it is there").expect("a grant");
     assert_eq!((acquires(&patient).len(), acquires(&other).len()), (1, 0));
 }
 
@@ -84,7 +84,7 @@ async fn many_waits_at_one_server_ask_after_it_together() {
     // With its own request id, each has a request of its own.
     let wait = |name: String| client.acquire(&name).request_id(&name).wait(FOREVER).grant();
     let waits = (0..20).map(|n| wait(format!("r/{n}")));
-    let granted = timeout(PATIENCE, futures_util::future::join_all(waits)).await;
+    let granted = timeout(TIMEOUT, futures_util::future::join_all(waits)).await;
     assert!(granted.expect("in time").iter().all(Result::is_ok));
     // One probe comes before the questions for a new leader, and one has the time-out.
     assert!(requests_to(&frozen, "/livez").len() <= 2);
@@ -112,7 +112,7 @@ async fn calls_and_waits_leave_a_frozen_server_for_the_one_that_knows_a_new_lead
     let client = patient_client_of([&frozen, &also_frozen, &informed]);
     let acquire = |name: &str| client.acquire(name).request_id(name);
     let both = async { tokio::join!(acquire("a").grant(), acquire("b").wait(FOREVER).grant()) };
-    let (tried, waited) = timeout(PATIENCE, both).await.expect("before any time-out");
+    let (tried, waited) = timeout(TIMEOUT, both).await.expect("before any time-out");
     assert!(tried.is_ok() && waited.is_ok(), "{tried:?} {waited:?}");
     assert_eq!(acquires(&informed).len(), 2);
     assert_eq!((requests_to(&frozen, "/livez").len(), also_frozen.received().len()), (1, 1));
@@ -222,7 +222,7 @@ async fn until_asked(client: &Client, server: &Fake) {
             client.acquire("r").grant().await.expect("any node answers");
         }
     };
-    timeout(PATIENCE, asking).await.expect("the hint is taken");
+    timeout(TIMEOUT, asking).await.expect("the hint is taken");
 }
 
 #[tokio::test]
@@ -296,7 +296,7 @@ async fn a_watch_at_a_frozen_server_resumes_elsewhere_after_its_last_event() {
         .expect("legal settings");
     let mut watch = client.watch(WatchFilter::All, None);
     for expected in ["5", "6"] {
-        let seen = timeout(PATIENCE, watch.next()).await.expect("in time").expect("it goes on");
+        let seen = timeout(TIMEOUT, watch.next()).await.expect("in time").expect("it goes on");
         let WatchItem::Event(event) = seen.expect("an event") else { panic!("a gap") };
         assert_eq!(event.revision, expected);
     }
@@ -312,7 +312,7 @@ async fn a_watch_is_not_delayed_by_servers_that_cannot_tell() {
         problem.retry_after_ms = Some(3_600_000);
         fake(move |_| Reply::problem(&problem))
     };
-    // A watch cuts the pause that they ask for to ten seconds. Twelve would outlast the patience.
+    // A watch cuts the pause that they ask for to ten seconds. Twelve would outlast the time_limit.
     let refusing = futures_util::future::join_all((0..12).map(|_| refusing())).await;
     let (sender, pieces) = mpsc::unbounded_channel();
     sender.send(granted_event(1)).expect("the receiver is here");
@@ -324,7 +324,7 @@ async fn a_watch_is_not_delayed_by_servers_that_cannot_tell() {
     .await;
     let client = client_of(refusing.iter().chain([&telling]).map(Fake::url));
     let mut watch = client.watch(WatchFilter::All, None);
-    let seen = timeout(PATIENCE, watch.next()).await.expect("no pause in between");
+    let seen = timeout(TIMEOUT, watch.next()).await.expect("no pause in between");
     assert!(matches!(seen, Some(Ok(WatchItem::Event(_)))), "{seen:?}");
 }
 
@@ -348,10 +348,10 @@ async fn a_slow_renewal_is_hedged_and_outlasts_the_refusal_of_another_server() {
     });
     let (slow, third) = (slow.await, third.await);
     let client = Client::builder().servers([slow.url(), refusing.url(), third.url()]);
-    let client = client.attempt_timeout(PATIENCE).build().expect("legal settings");
+    let client = client.attempt_timeout(TIMEOUT).build().expect("legal settings");
     let grant = client.acquire("r").grant().await.expect("a grant");
     let mut renewer = Renewer::for_grant(&client, &grant).expect("it can be encoded");
-    renewer.timeout = PATIENCE;
+    renewer.timeout = TIMEOUT;
 
     let renewal = renewer.renew().await;
     assert!(matches!(renewal, Renewal::Confirmed(_)), "{renewal:?}");
@@ -404,7 +404,7 @@ async fn what_must_not_be_repeated_waits_for_an_election_away_from_a_frozen_serv
         _ => Reply::code(403, Code::Forbidden),
     })
     .await;
-    let client = client_of([frozen.url(), electing.url()]).with_budget(PATIENCE);
+    let client = client_of([frozen.url(), electing.url()]).with_budget(TIMEOUT);
     client.acquire("r").grant().await.expect("a grant");
     let error = client.open_lease(Duration::from_secs(9)).await.expect_err("forbidden");
     assert!(matches!(error, Error::Denied(_)), "{error:?}");

@@ -255,8 +255,8 @@ impl PolicyStore {
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
         /// The change is made already, and its author waits for the answer.
-        const PATIENCE: Duration = Duration::from_millis(500);
-        let pass = tokio::time::timeout(PATIENCE, self.tests.enter()).await.ok()?.ok()?;
+        const TIMEOUT: Duration = Duration::from_millis(500);
+        let pass = tokio::time::timeout(TIMEOUT, self.tests.enter()).await.ok()?.ok()?;
         pass.run(work).await.ok()
     }
 

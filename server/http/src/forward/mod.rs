@@ -79,7 +79,7 @@ impl Forwarder for Node {
 }
 
 /// How long a draining node waits for the answers to forwarded requests.
-const STOP_PATIENCE: Duration = Duration::from_secs(1);
+const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a request waits for the next leader: above most elections, below client time-outs.
 const NEXT_LEADER_WITHIN: Duration = Duration::from_secs(3);
 
@@ -120,7 +120,7 @@ pub(crate) async fn to_leader(
     let mut counted = metrics.count_forward();
     let stopped = async {
         bounds.draining().await;
-        tokio::time::sleep(STOP_PATIENCE).await;
+        tokio::time::sleep(STOP_TIMEOUT).await;
     };
     let result = tokio::select! {
         biased;
@@ -159,7 +159,7 @@ async fn send(
                 return Ok(Relayed::Answered(answer.led_by(Some(leader))));
             }
             Err(Failure::OutcomeUnknown { .. }) if is_safe_to_repeat(request) => {
-                retry_until = Some(Instant::now() + patience(request));
+                retry_until = Some(Instant::now() + timeout(request));
             }
             Err(failure @ Failure::OutcomeUnknown { .. }) => return Err(failure),
             Err(_) if retry_until.is_some() => {}
@@ -186,7 +186,7 @@ async fn send(
 }
 
 /// How long to wait for a leader.
-fn patience(request: &Request<'_>) -> Duration {
+fn timeout(request: &Request<'_>) -> Duration {
     let deadline = request.call.deadline;
     let left = deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
     left.map_or(NEXT_LEADER_WITHIN, |left| left.min(NEXT_LEADER_WITHIN))

@@ -3,7 +3,7 @@
 use super::*;
 use crate::router::{AnsweredBy, Gives};
 use crate::server;
-use crate::testing::{Alone, Leader, PATIENCE, PeerEvent, alone, alone_with, api, exchange};
+use crate::testing::{Alone, Leader, PeerEvent, TIMEOUT, alone, alone_with, api, exchange};
 use actix_web::http::{Method, StatusCode};
 use actix_web::test::TestRequest;
 use bytes::Bytes;
@@ -220,7 +220,7 @@ async fn an_unanswered_request_reports_what_is_known_of_its_outcome() {
 async fn no_request_waits_for_a_silent_leader_beyond_its_deadline() {
     let mut alone = alone(Leader::Silent(7)).await;
     let hasty = post("/v1/acquire-lock", ACQUIRE).insert_header(("Leasehold-Timeout-Ms", "50"));
-    let response = timeout(PATIENCE, exchange(&alone, hasty)).await.expect("in time");
+    let response = timeout(TIMEOUT, exchange(&alone, hasty)).await.expect("in time");
     let problem = response.problem();
     let expected = (Code::OutcomeUnknown, Some("q1"));
     assert_eq!((problem.code, problem.request_id.as_deref()), expected);
@@ -388,10 +388,10 @@ async fn a_client_that_hangs_up_is_gone_for_the_leader_too() {
     let head = "POST /v1/acquire-lock HTTP/1.1\r\nHost: localhost\r\n";
     let request = format!("{head}Content-Length: {}\r\n\r\n{ACQUIRE}", ACQUIRE.len());
     client.write_all(request.as_bytes()).await.expect("the server reads");
-    let request = timeout(PATIENCE, alone.events.recv()).await.expect("in time");
+    let request = timeout(TIMEOUT, alone.events.recv()).await.expect("in time");
     assert!(matches!(request, Some(PeerEvent::Received(_))));
     drop(client);
-    let dropped = timeout(PATIENCE, alone.events.recv()).await.expect("in time");
+    let dropped = timeout(TIMEOUT, alone.events.recv()).await.expect("in time");
     assert_eq!(dropped, Some(PeerEvent::Dropped));
     server.stop(Duration::from_secs(5)).await;
     assert_eq!(count(&alone, "hung_up"), 1);
@@ -404,7 +404,7 @@ async fn a_stopping_node_says_that_it_does_not_know() {
     let response = {
         let asking = exchange(&alone, post("/v1/renew-lock", ACQUIRE));
         alone.app.bounds.drain();
-        timeout(PATIENCE, asking).await.expect("in time")
+        timeout(TIMEOUT, asking).await.expect("in time")
     };
     assert_eq!(response.problem().code, Code::OutcomeUnknown);
     assert!(matches!(alone.events.try_recv(), Ok(PeerEvent::Received(_))));

@@ -2,7 +2,7 @@
 
 use crate::answer::{self, Answer, Answered};
 use crate::app::App;
-use crate::request::asked::{Asked, Patience};
+use crate::request::asked::{Asked, WaitKind};
 use crate::request::{Request, head, ignored};
 use leasehold_access::{Caller, Denied};
 use leasehold_convert::{ApiError, from_wire, to_wire};
@@ -43,7 +43,7 @@ pub(super) fn check(
 ) -> Result<Validated, ApiError> {
     let note_names = || {
         let subject = Subject::parse(&shape.resource, &shape.client_id);
-        request.note(Asked::One(subject, Patience::default()));
+        request.note(Asked::One(subject, WaitKind::default()));
     };
     check_scope(&request.caller, &shape).inspect_err(|_denied| note_names())?;
     let key = key?;
@@ -162,7 +162,7 @@ fn render(granted: &Granted) -> Answer {
 
 fn asked(command: &Acquire) -> Asked {
     let subject = Subject::new(Some(&command.resource), Some(&command.owner.client));
-    let patience =
-        Patience { keep_place: command.keep_place, is_candidacy: command.is_candidacy() };
-    Asked::One(subject, patience)
+    let wait_kind =
+        WaitKind { keep_place: command.keep_place, is_candidacy: command.is_candidacy() };
+    Asked::One(subject, wait_kind)
 }

@@ -15,14 +15,14 @@ use serde::de::IgnoredAny;
 use std::collections::BTreeMap;
 
 pub(crate) enum Asked {
-    One(Subject, Patience),
+    One(Subject, WaitKind),
     /// The operations of a batch, or the leases of a keep-alive.
     Many(Vec<Subject>),
 }
 
 /// What tells that an acquire will be sent again, however long it takes.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Patience {
+pub(crate) struct WaitKind {
     pub(crate) keep_place: bool,
     pub(crate) is_candidacy: bool,
 }
@@ -54,7 +54,7 @@ impl<'de, T: Deserialize<'de> + Default> Deserialize<'de> for Lenient<T> {
 impl Asked {
     /// One operation that does not wait.
     pub(crate) fn one(resource: Option<&ResourceName>, client: Option<&ClientId>) -> Self {
-        Self::One(Subject::new(resource, client), Patience::default())
+        Self::One(Subject::new(resource, client), WaitKind::default())
     }
 
     /// Reads a body that may be invalid. It has at least one subject.
@@ -76,7 +76,7 @@ impl Asked {
             return Self::Many(vec![subject(&body); leases]);
         }
         let is_candidacy = body.metadata.0.get(ELECTION).is_some_and(|value| value == "true");
-        Self::One(subject(&body), Patience { keep_place: body.keep_place.0, is_candidacy })
+        Self::One(subject(&body), WaitKind { keep_place: body.keep_place.0, is_candidacy })
     }
 
     /// Names the operation of a request to this route. Those of a batch have their own.
@@ -103,11 +103,11 @@ impl Asked {
     /// that its client has asked for, or a standby that finds no room behind the others.
     pub(crate) fn refused_by<'a>(&self, problem: &'a Problem<'a>) -> Option<Cause<'a>> {
         let cause = Cause::of(problem);
-        let Self::One(_, patience) = self else { return Some(cause) };
+        let Self::One(_, wait_kind) = self else { return Some(cause) };
         let is_part_of_waiting = match problem.code {
-            Code::WaitTimeout => patience.keep_place && problem.policy.is_none(),
+            Code::WaitTimeout => wait_kind.keep_place && problem.policy.is_none(),
             Code::NotFound => problem.reason.as_deref() == Some("not_waiting"),
-            _ => patience.is_candidacy && cause.is_full_queue(),
+            _ => wait_kind.is_candidacy && cause.is_full_queue(),
         };
         (!is_part_of_waiting).then_some(cause)
     }

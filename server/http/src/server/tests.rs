@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 /// What a wrong outcome would have to wait for.
 const HOUR: Duration = Duration::from_secs(3_600);
 const HEAD_TIMEOUT: Duration = Duration::from_millis(400);
@@ -108,7 +108,7 @@ impl Client {
     }
 
     async fn answer(&mut self) -> Response {
-        tokio::time::timeout(PATIENCE, self.read()).await.expect("an answer in time")
+        tokio::time::timeout(TIMEOUT, self.read()).await.expect("an answer in time")
     }
 
     async fn read(&mut self) -> Response {
@@ -145,7 +145,7 @@ impl Client {
 
     /// Asserts that the server closes the connection without sending more.
     async fn is_closed(&mut self) {
-        let read = tokio::time::timeout(PATIENCE, self.0.read_u8()).await.expect("closed in time");
+        let read = tokio::time::timeout(TIMEOUT, self.0.read_u8()).await.expect("closed in time");
         assert!(read.is_err(), "closed, and nothing said");
     }
 }
@@ -181,7 +181,7 @@ fn acquire(resource: &str, wait_ms: u64) -> String {
 async fn until(what: &str, mut check: impl AsyncFnMut() -> bool) {
     let begun = Instant::now();
     while !check().await {
-        assert!(begun.elapsed() < PATIENCE, "never: {what}");
+        assert!(begun.elapsed() < TIMEOUT, "never: {what}");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
@@ -383,7 +383,7 @@ async fn an_idle_connection_is_closed_and_a_waiting_one_is_not() {
         client.send(acquire("r", 1_000)).await;
 
         let mut rest = String::new();
-        let closed = tokio::time::timeout(PATIENCE, client.0.read_to_string(&mut rest)).await;
+        let closed = tokio::time::timeout(TIMEOUT, client.0.read_to_string(&mut rest)).await;
         closed.expect("it is closed").expect("no reset");
         assert!(rest.contains("wait_timeout") && rest.matches("HTTP/1.1").count() == 1, "{rest}");
         assert!(sent.elapsed() >= Duration::from_secs(1) + IDLE, "it counts from the answer");
@@ -407,7 +407,7 @@ async fn a_stop_answers_everybody_and_takes_nothing_new() {
     assert_eq!(other.exchange(&release).await.status, 409, "giving back is still taken");
     running.node.refuse();
     waiter.answer().await.is_problem(503, "shutting_down");
-    let stopped = tokio::time::timeout(PATIENCE, running.server.stop(HOUR)).await;
+    let stopped = tokio::time::timeout(TIMEOUT, running.server.stop(HOUR)).await;
     stopped.expect("idle connections do not hold it up");
     assert!(TcpStream::connect(running.address).await.is_err(), "nobody listens");
     running.node.shutdown().await;
@@ -488,7 +488,7 @@ async fn livez_fails_while_a_thread_is_stuck() {
     let (go_on, gate) = std::sync::mpsc::channel::<()>();
     let gate = Arc::new(std::sync::Mutex::new(gate));
     let block = move || {
-        let _ = gate.lock().expect("no panic").recv_timeout(PATIENCE * 2);
+        let _ = gate.lock().expect("no panic").recv_timeout(TIMEOUT * 2);
     };
     let in_worker = block.clone();
     let list_settings = Arc::new(move |_: &_| {
@@ -527,7 +527,7 @@ async fn livez_fails_while_a_thread_is_stuck() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_end_of_a_thread_or_task_that_serving_needs_is_noticed() {
     let broken = async |server: &Server| {
-        tokio::time::timeout(PATIENCE, server.broken()).await.expect("it is noticed")
+        tokio::time::timeout(TIMEOUT, server.broken()).await.expect("it is noticed")
     };
     let running = running().await;
     let any = SocketAddr::from(([127, 0, 0, 1], 0));
@@ -585,7 +585,7 @@ async fn a_long_pipeline_gets_all_its_answers() {
     client.send((0..30).map(round).collect::<String>() + &get("/nowhere")).await;
     let mut bytes = Vec::new();
     while !String::from_utf8_lossy(&bytes).contains("HTTP/1.1 404") {
-        let read = tokio::time::timeout(PATIENCE, client.0.read_buf(&mut bytes)).await;
+        let read = tokio::time::timeout(TIMEOUT, client.0.read_buf(&mut bytes)).await;
         assert_ne!(read.expect("more in time").expect("no reset"), 0);
     }
     assert_eq!(String::from_utf8_lossy(&bytes).matches("HTTP/1.1 200").count(), 90);

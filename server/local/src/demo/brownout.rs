@@ -5,7 +5,7 @@
 
 use super::ledger::Ledger;
 use super::narrator::Narrator;
-use super::{Failure, PATIENCE, POLL_EVERY, workers};
+use super::{Failure, POLL_EVERY, TIMEOUT, workers};
 use leasehold_client::{Client, Error};
 use leasehold_wire::api::SetDomain;
 use std::sync::Arc;
@@ -62,9 +62,7 @@ pub(super) async fn play(
     narrator.event("The ledger is quick again.");
     let Tally { in_time, shed, .. } = sale.run(2).await?;
     narrator.event(&format!("It takes {in_time} more payments, and {shed} are refused."));
-    timeout(PATIENCE, until_the_limit_lifts(client))
-        .await
-        .map_err(|_| "the limit has stayed")??;
+    timeout(TIMEOUT, until_the_limit_lifts(client)).await.map_err(|_| "the limit has stayed")??;
     narrator.event("The limit on holders has lifted by itself.");
     narrator.link(&format!("domain?domain={DOMAIN}&window_ms=60000"));
     Ok(())

@@ -2,7 +2,7 @@
 
 use super::cleanup::{Process, Workspace};
 use super::port::Port;
-use super::{Failure, PATIENCE, POLL_EVERY};
+use super::{Failure, POLL_EVERY, TIMEOUT};
 use leasehold_client::Client;
 use leasehold_wire::api::TransferLeadership;
 use std::collections::BTreeMap;
@@ -70,12 +70,12 @@ impl Cluster {
     /// A client of all nodes, which fails over as that of an application does.
     pub(super) fn client(&self) -> Result<Client, Failure> {
         let urls = NODES.map(|id| self.url(id));
-        Ok(Client::builder().servers(urls).budget(PATIENCE).build()?)
+        Ok(Client::builder().servers(urls).budget(TIMEOUT).build()?)
     }
 
     /// A client of one node. That node counts its refusals, in memory.
     pub(super) fn client_of(&self, id: u64) -> Result<Client, Failure> {
-        Ok(Client::builder().server(self.url(id)).budget(PATIENCE).build()?)
+        Ok(Client::builder().server(self.url(id)).budget(TIMEOUT).build()?)
     }
 
     /// Starts a node, on its earlier data if it has some.
@@ -114,7 +114,7 @@ impl Cluster {
                 if let Some(ended) = self.take_ended()? {
                     return Err(ended.into());
                 }
-                if began.elapsed() > PATIENCE {
+                if began.elapsed() > TIMEOUT {
                     return Err(format!("node {id} is not ready: {error}").into());
                 }
                 sleep(POLL_EVERY).await;
@@ -130,7 +130,7 @@ impl Cluster {
         let began = Instant::now();
         while self.leader().await? != id {
             let transferred = operator.transfer_leadership(&request).await;
-            if began.elapsed() > PATIENCE {
+            if began.elapsed() > TIMEOUT {
                 transferred?;
                 return Err(format!(
                     "node {id} did not become the leader in time, despite repeated leadership \
@@ -147,7 +147,7 @@ impl Cluster {
     pub(super) async fn leader(&self) -> Result<u64, Failure> {
         let operator = self.client_of(DASHBOARD_NODE)?;
         let began = Instant::now();
-        while began.elapsed() < PATIENCE {
+        while began.elapsed() < TIMEOUT {
             if let Some(leader) = operator.cluster().await?.leader {
                 return Ok(leader);
             }

@@ -7,7 +7,7 @@ use super::cluster::Cluster;
 use super::ledger::Ledger;
 use super::narrator::Narrator;
 use super::workers::{STORY_ACCOUNT, Worker};
-use super::{Failure, PATIENCE, jobs, pause, policies};
+use super::{Failure, TIMEOUT, jobs, pause, policies};
 use leasehold_client::Client;
 use leasehold_wire::api::NodeRole;
 use std::sync::Arc;
@@ -50,7 +50,7 @@ impl Encore {
                 }
             };
             // The user may interfere at any moment, and the jobs report what fails then.
-            let _ = timeout(PATIENCE, scene).await;
+            let _ = timeout(TIMEOUT, scene).await;
         }
     }
 

@@ -1,7 +1,7 @@
 //! The background jobs of the demo's company. Each is a real client that holds real locks.
 
 use super::narrator::Narrator;
-use super::{Failure, PATIENCE};
+use super::{Failure, TIMEOUT};
 use leasehold_client::Client;
 use std::hash::{BuildHasher as _, RandomState};
 use std::time::Duration;
@@ -99,7 +99,7 @@ impl Job {
     }
 
     async fn run(&self, client: &Client, resource: &str) -> Result<(), Failure> {
-        let request = client.acquire(resource).ttl(TTL).wait(PATIENCE).metadata("ticket", "OPS-7");
+        let request = client.acquire(resource).ttl(TTL).wait(TIMEOUT).metadata("ticket", "OPS-7");
         let guard = match self.sharing {
             Sharing::Exclusive => request.await?,
             Sharing::Shared => request.shared().await?,

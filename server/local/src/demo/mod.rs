@@ -49,7 +49,7 @@ Example:
 Exit codes: 0 clean shutdown, 64 usage error, 70 the demo could not start or a step failed.";
 
 /// The bound of each step. It is generous, so that a slow machine only makes the story longer.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// How often the demo looks at what has no event to wait for.
 const POLL_EVERY: Duration = Duration::from_millis(100);
 

@@ -3,7 +3,7 @@
 use super::jobs::about;
 use super::ledger::Ledger;
 use super::narrator::Narrator;
-use super::{Failure, PATIENCE};
+use super::{Failure, TIMEOUT};
 use leasehold_client::{Acquire, Client};
 use std::sync::Arc;
 use std::time::Duration;
@@ -58,5 +58,5 @@ impl Worker {
 
 /// Asks for the lock of an account, with the ticket that the policy requires.
 pub(super) fn lock(client: &Client, account: &str) -> Acquire {
-    client.acquire(account).wait(PATIENCE).metadata("ticket", "PAY-42")
+    client.acquire(account).wait(TIMEOUT).metadata("ticket", "PAY-42")
 }

@@ -95,13 +95,13 @@ impl Failover {
     }
 
     fn may_stand(&self) -> bool {
-        let yields = self.yielded.lock().is_some_and(|at| runtime::since(at) < self.patience());
+        let yields = self.yielded.lock().is_some_and(|at| runtime::since(at) < self.timeout());
         !yields && self.replica.is_voter(self.replica.id) && self.replica.guard.lets_stand()
     }
 
     /// How long to wait for a pre-vote: one heartbeat interval, which is the longest round trip
     /// that the timing allows.
-    fn patience(&self) -> Duration {
+    fn timeout(&self) -> Duration {
         Duration::from_millis(self.replica.timing.heartbeat_ms)
     }
 
@@ -135,7 +135,7 @@ impl Failover {
     /// Returns the voter's id if it grants the pre-vote.
     async fn ask(&self, id: u64, member: &Member, request: &VoteRequest) -> Option<u64> {
         let mut client = PeerClient::new(self.replica.identity.clone(), id, member);
-        let reply = client.call(codec::encode_vote_request(request, true), self.patience()).await;
+        let reply = client.call(codec::encode_vote_request(request, true), self.timeout()).await;
         client.release();
         matches!(reply, Ok(Reply::Vote(response)) if response.vote_granted).then_some(id)
     }

@@ -67,8 +67,8 @@ impl Collector {
 
 impl Line {
     async fn ask(self, request: Vec<u8>) -> Option<Vec<u8>> {
-        let patience = if self.silent.load(Ordering::Relaxed) { BRIEFLY } else { ANSWERED_WITHIN };
-        let until = runtime::now() + patience;
+        let timeout = if self.silent.load(Ordering::Relaxed) { BRIEFLY } else { ANSWERED_WITHIN };
+        let until = runtime::now() + timeout;
         let mut client = runtime::timeout_at(until, self.client.lock_owned()).await?;
         let (sender, report) = oneshot::channel();
         // The call runs in its own task, so that it continues after the caller has stopped waiting,

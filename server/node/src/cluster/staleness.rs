@@ -204,9 +204,9 @@ mod tests {
     #[test]
     fn a_silent_leader_is_not_named() {
         let (contact, start) = (Contact::new(), Instant::now());
-        let patience = Timing::LAN.election_begins();
+        let timeout = Timing::LAN.election_begins();
         contact.note_heartbeat(start, LEADER, None, 0);
-        assert!(contact.hears(start, 2, patience) && !contact.hears(start, 1, patience));
-        assert!(!contact.hears(start + patience, 2, patience));
+        assert!(contact.hears(start, 2, timeout) && !contact.hears(start, 1, timeout));
+        assert!(!contact.hears(start + timeout, 2, timeout));
     }
 }

@@ -11,13 +11,13 @@ use std::future::Future;
 use std::time::Duration;
 
 /// Generous: a loaded machine takes seconds for what takes a tenth of one.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Polls until the condition holds.
 async fn until<F: Future<Output = bool>>(what: &str, mut look: impl FnMut() -> F) {
-    let give_up_at = runtime::now() + PATIENCE;
+    let give_up_at = runtime::now() + TIMEOUT;
     while !look().await {
-        assert!(runtime::now() < give_up_at, "{what}: not within {PATIENCE:?}");
+        assert!(runtime::now() < give_up_at, "{what}: not within {TIMEOUT:?}");
         runtime::sleep(Duration::from_millis(50)).await;
     }
 }
@@ -139,7 +139,7 @@ async fn a_removed_follower_hears_of_it_and_the_rest_goes_on() {
     let leader = cluster.leader().await;
     let gone = *cluster.nodes.keys().find(|id| **id != leader).expect("three nodes");
     cluster.nodes[&leader].remove(gone).await.expect("two are left");
-    let result = runtime::timeout_at(runtime::now() + PATIENCE, cluster.nodes[&gone].removed());
+    let result = runtime::timeout_at(runtime::now() + TIMEOUT, cluster.nodes[&gone].removed());
     let result = result.await.expect("it hears of it");
     assert_eq!(result.id, gone);
     let removed = cluster.nodes.remove(&gone).expect("it is one of them");
@@ -169,7 +169,7 @@ async fn a_removed_leader_sees_to_it_that_another_one_is_there() {
     let leader = cluster.leader().await;
     let held = token(&cluster.nodes[&leader], "r/1").await;
     cluster.nodes[&leader].remove(leader).await.expect("two are left");
-    let result = runtime::timeout_at(runtime::now() + PATIENCE, cluster.nodes[&leader].removed());
+    let result = runtime::timeout_at(runtime::now() + TIMEOUT, cluster.nodes[&leader].removed());
     assert_eq!(result.await.expect("it hears of it").id, leader);
     let old = cluster.nodes.remove(&leader).expect("it is one of them");
     let next = cluster.leader().await;
@@ -222,7 +222,7 @@ async fn a_member_that_moves_is_found_again() {
     (peers.listen, peers.advertise) = (elsewhere.clone(), elsewhere.clone());
     config.http = "10.0.0.9:7070".to_owned();
     // It finishes starting only if the leader finds its new address.
-    let starting = runtime::timeout_at(runtime::now() + PATIENCE, start(config));
+    let starting = runtime::timeout_at(runtime::now() + TIMEOUT, start(config));
     let node = starting.await.expect("the leader finds it");
     until("the members say where it is", || async {
         let view = cluster.nodes[&leader].cluster_view().await;
@@ -249,7 +249,7 @@ async fn members_that_all_changed_places_find_each_other() {
     let old = cluster.initial_members.clone();
     cluster.initial_members =
         [(1, 2), (2, 3), (3, 1)].map(|(id, at)| (id, old[&at].clone())).into();
-    let starting = runtime::timeout_at(runtime::now() + PATIENCE, cluster.start_again());
+    let starting = runtime::timeout_at(runtime::now() + TIMEOUT, cluster.start_again());
     starting.await.expect("they find each other");
     let leader = cluster.leader().await;
     assert!(token(&cluster.nodes[&leader], "r/2").await > held);

@@ -13,7 +13,7 @@ use std::collections::HashSet;
 const STREAK_MIN: u64 = 3;
 /// Within a minute, fewer refusals can be the retries of one call, or somebody who tries a rule out.
 const BURST_MIN: u64 = 10;
-/// A rival that polls gets as much patience as one that waits.
+/// A rival that polls is judged by the same time as a rival that waits.
 const STUCK_MS: u64 = 15 * MINUTE_MS;
 /// The concern of a nightly job lasts until its next run.
 const LASTS_MS_MAX: u64 = 25 * 60 * MINUTE_MS;

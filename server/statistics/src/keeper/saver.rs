@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 /// How long a reader, a member or a shutdown waits for the disk.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) struct Saver {
     orders: Mutex<Orders>,
@@ -109,7 +109,7 @@ impl Saver {
     /// Waits briefly until an order has been tried.
     pub(crate) async fn tried(&self, order: u64) {
         let mut done = self.done.subscribe();
-        let _ = tokio::time::timeout(PATIENCE, done.wait_for(|done| *done >= order)).await;
+        let _ = tokio::time::timeout(TIMEOUT, done.wait_for(|done| *done >= order)).await;
     }
 
     /// Waits briefly until the first try to open the file is over.

@@ -15,7 +15,7 @@ use crate::drive::Service;
 use crate::session::Target;
 use crate::zookeeper::SESSION_MS;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The first line that a program prints for `--version`.
 pub(crate) fn version(binary: &Path) -> anyhow::Result<String> {
@@ -157,7 +157,7 @@ impl Peer {
 
     /// Asks until a line of the answer begins with `start`, and returns the rest of that line.
     fn answers(&self, question: &str, start: &str) -> String {
-        within(PATIENCE, &format!("the peer answers {start:?}"), || {
+        within(TIMEOUT, &format!("the peer answers {start:?}"), || {
             let mut stream = TcpStream::connect(self.addr).ok()?;
             stream.set_read_timeout(Some(Duration::from_secs(2))).ok()?;
             stream.write_all(question.as_bytes()).ok()?;
@@ -212,7 +212,7 @@ impl Peer {
     }
 
     fn ready(&self, path: &str) {
-        within(PATIENCE, "the peer is ready", || {
+        within(TIMEOUT, "the peer is ready", || {
             let answer = Client::try_new(self.addr).ok()?.try_call("GET", path, &[], b"").ok()?;
             (answer.status == 200).then_some(())
         });

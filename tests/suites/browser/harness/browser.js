@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import axe from "axe-core";
 import { chromium } from "playwright-core";
-import { PATIENCE_MS, findProgram, until } from "./process.js";
+import { TIMEOUT_MS, findProgram, until } from "./process.js";
 
 /** @typedef {import("playwright-core").Page} Page */
 /** @typedef {import("playwright-core").Locator} Locator */
@@ -38,7 +38,7 @@ export async function newTab(browser, { js = true, dark = false, width = 1440, a
     colorScheme: dark ? "dark" : "light",
     viewport: { width, height: 900 },
   });
-  context.setDefaultTimeout(PATIENCE_MS);
+  context.setDefaultTimeout(TIMEOUT_MS);
   /** @type {string[]} */
   const faults = [];
   /** @param {string} fault */

@@ -12,7 +12,7 @@ import { fileURLToPath } from "node:url";
 
 export const ROOT = fileURLToPath(new URL("../../../..", import.meta.url));
 /** The bound of every wait. It is generous, since no test asserts a time. */
-export const PATIENCE_MS = 45_000;
+export const TIMEOUT_MS = 45_000;
 
 const scratch = mkdtempSync(join(tmpdir(), "leasehold-browser-"));
 /** @type {import("node:child_process").ChildProcess[]} */
@@ -89,7 +89,7 @@ export function freePort() {
  * @returns {Promise<NonNullable<T>>}
  */
 export async function until(what, probe) {
-  for (const end = performance.now() + PATIENCE_MS; performance.now() < end; await sleep(100)) {
+  for (const end = performance.now() + TIMEOUT_MS; performance.now() < end; await sleep(100)) {
     const result = await probe();
     if (result) return result;
   }

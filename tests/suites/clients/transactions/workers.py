@@ -16,7 +16,7 @@ import threading
 from collections.abc import Callable
 from pathlib import Path
 
-from rig import CLEAN, PATIENCE_S, until
+from rig import CLEAN, TIMEOUT_S, until
 from tools import CLIENTS, Command
 
 # Chooses a message.
@@ -76,7 +76,7 @@ class Worker:
         self._place = place
 
     def wait_until_stopped(self) -> None:
-        assert self._stopped.wait(PATIENCE_S), f"it did not get there: {self._log.read_text()}"
+        assert self._stopped.wait(TIMEOUT_S), f"it did not get there: {self._log.read_text()}"
 
     def resume(self) -> None:
         self._resumed.set()

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use leasehold_harness::{Cluster, WallClock, ahead, by_tier, json, within};
 
 use super::trial::{Trial, nodes, trial};
-use crate::PATIENCE;
+use crate::TIMEOUT;
 
 /// One step, in seconds.
 const HOUR: i64 = 3_600;
@@ -68,7 +68,7 @@ fn only_the_wall_clock_moved(clock: &WallClock, step: i64) {
 /// Waits until the node's `Date` header shows the step.
 #[track_caller]
 fn await_step(cluster: &Cluster, id: u64, step: i64) {
-    within(PATIENCE, "the node has seen its clock jump", || {
+    within(TIMEOUT, "the node has seen its clock jump", || {
         let ahead = ahead(cluster.client(id).get("/livez").header("date")?)?;
         (ahead.abs_diff(step) < CLOSE.as_secs()).then_some(())
     });
@@ -90,7 +90,7 @@ impl Unrenewed {
 
     fn end(&self, cluster: &Cluster) {
         let path = format!("/v1/leases/{}", self.id);
-        within(PATIENCE, "the lease is ended", || {
+        within(TIMEOUT, "the lease is ended", || {
             let answer = cluster.client(cluster.leader()).call("DELETE", &path, &[], b"");
             (answer.status != 503).then(|| answer.ok())
         });
@@ -100,7 +100,7 @@ impl Unrenewed {
     #[track_caller]
     fn left(&self, cluster: &Cluster) -> Duration {
         let path = format!("/v1/leases/{}", self.id);
-        within(PATIENCE, "the service tells of a lease", || {
+        within(TIMEOUT, "the service tells of a lease", || {
             let answer = cluster.client(cluster.leader()).get(&path);
             if answer.status == 503 {
                 return None;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use leasehold_harness::{Client, Cluster, Disk, Nodes, ask, json, slow_sync, with, within};
 
 use super::trial::{Trial, is_long, nodes, trial};
-use crate::PATIENCE;
+use crate::TIMEOUT;
 
 const MIB: u64 = 1 << 20;
 const DISK: u64 = 48 * MIB;
@@ -40,14 +40,14 @@ fn a_majority_with_writers_that_do_not_stop_releases_restarts_and_elects() {
     let mut release_some = |mut client: Client| {
         refused_for_want_of_space(&mut client);
         for (name, token) in held.by_ref().take(150) {
-            within(PATIENCE, "a release", || {
+            within(TIMEOUT, "a release", || {
                 (client.release(&name, token).status == 200).then_some(())
             });
             assert_eq!(client.holders(&name), [0; 0]);
         }
     };
     let floods = full.map(|id| disk(&disks, id).flood());
-    within(PATIENCE, "the node with space leads", || (cluster.leader() == roomy).then_some(()));
+    within(TIMEOUT, "the node with space leads", || (cluster.leader() == roomy).then_some(()));
     release_some(cluster.client(roomy));
 
     (1..=3).for_each(|id| cluster.kill9(id));
@@ -57,7 +57,7 @@ fn a_majority_with_writers_that_do_not_stop_releases_restarts_and_elects() {
     release_some(cluster.client(leader));
 
     drop(floods);
-    within(PATIENCE, "acquires work again", || granted(&mut cluster.client(leader), "after"));
+    within(TIMEOUT, "acquires work again", || granted(&mut cluster.client(leader), "after"));
 }
 
 #[test]
@@ -69,7 +69,7 @@ fn a_leader_that_stops_or_is_removed_passes_over_a_voter_with_a_full_disk() {
         cluster.hand_over(Some(1));
         disk(&disks, full).fill(SHORT);
         disk(&disks, roomy).clear();
-        within(PATIENCE, "both notice", || {
+        within(TIMEOUT, "both notice", || {
             let is_full =
                 [full, roomy].map(|id| cluster.client(id).metric("leasehold_storage_full"));
             (is_full == [1, 0]).then_some(())
@@ -79,9 +79,9 @@ fn a_leader_that_stops_or_is_removed_passes_over_a_voter_with_a_full_disk() {
         let before = terms_led(&cluster);
         if is_removed {
             cluster.client(1).post("/v1/cluster/remove", &json!({"id": 1})).ok();
-            cluster.ended(1, PATIENCE);
+            cluster.ended(1, TIMEOUT);
         } else {
-            assert!(cluster.stop(1, PATIENCE).success());
+            assert!(cluster.stop(1, TIMEOUT).success());
             cluster.restart(1);
         }
         assert_eq!((cluster.leader(), terms_led(&cluster)), (roomy, before));
@@ -96,15 +96,15 @@ fn a_full_follower_outlasts_more_entries_than_its_reserve_holds_and_catches_up()
     let (mut client, full) = (cluster.client(cluster.leader()), cluster.follower());
     let flood = disk(&disks, full).flood();
     let metric = |name| cluster.client(full).metric(name);
-    within(PATIENCE, "it notices", || (metric("leasehold_storage_full") == 1).then_some(()));
+    within(TIMEOUT, "it notices", || (metric("leasehold_storage_full") == 1).then_some(()));
     let note = json!({"metadata": {"note": "x".repeat(900)}});
     for nth in 0..2_000 {
         let body = with(ask(&format!("r/{nth}"), "a", 600_000), note.clone());
-        within(PATIENCE, "a grant", || (client.acquire(&body).status < 500).then_some(()));
+        within(TIMEOUT, "a grant", || (client.acquire(&body).status < 500).then_some(()));
     }
     assert!(metric("leasehold_locks ") < 2_000);
     drop(flood);
-    within(PATIENCE, "it catches up", || (metric("leasehold_locks ") == 2_000).then_some(()));
+    within(TIMEOUT, "it catches up", || (metric("leasehold_locks ") == 2_000).then_some(()));
     assert!(!cluster.node_mut(full).has_ended());
 }
 
@@ -131,7 +131,7 @@ fn disk(disks: &[Disk], id: u64) -> &Disk {
 fn the_leader_is_short(trial: &mut Trial<'_>, disks: &[Disk]) {
     let leader = trial.cluster.leader();
     disk(disks, leader).fill(SHORT);
-    within(PATIENCE, "another node leads", || (trial.cluster.leader() != leader).then_some(()));
+    within(TIMEOUT, "another node leads", || (trial.cluster.leader() != leader).then_some(()));
     trial.progress("while the former leader is short");
     disk(disks, leader).clear();
 }
@@ -140,8 +140,7 @@ fn the_leader_is_short(trial: &mut Trial<'_>, disks: &[Disk]) {
 fn all_but_the_leader_are_short(trial: &mut Trial<'_>, disks: &[Disk]) {
     let leader = trial.cluster.leader();
     let mut client = trial.cluster.client(leader);
-    let token =
-        within(PATIENCE, "there is something to give back", || granted(&mut client, "kept"));
+    let token = within(TIMEOUT, "there is something to give back", || granted(&mut client, "kept"));
     let others = trial.cluster.others(leader);
     others.iter().for_each(|id| disk(disks, *id).fill(SHORT));
     refused_for_want_of_space(&mut client);
@@ -152,7 +151,7 @@ fn all_but_the_leader_are_short(trial: &mut Trial<'_>, disks: &[Disk]) {
 
 #[track_caller]
 fn refused_for_want_of_space(client: &mut Client) {
-    within(PATIENCE, "acquires are refused for want of space", || {
+    within(TIMEOUT, "acquires are refused for want of space", || {
         let answer = client.acquire(&ask("new", "short", 2_000));
         (answer.status == 503 && answer.json()["code"] == "storage_full").then_some(())
     });
@@ -192,7 +191,7 @@ fn writes_fill_what_is_left(trial: &mut Trial<'_>, disks: &[Disk]) {
 
 fn write_until_refused(client: &mut Client, writer: usize) {
     let note = json!({"metadata": {"note": "x".repeat(500)}});
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     for nth in (0..).take_while(|_| Instant::now() < deadline) {
         let body = ask(&format!("fill/{writer}/{nth}"), "writes", 2_000);
         let answer = client.acquire(&with(body, note.clone()));
@@ -229,7 +228,7 @@ fn renewals_do_not_wait_for_a_sync() {
     let token = leader.acquire(&ask("held", "a", 60_000)).token();
     std::fs::write(&delay, "3600000").expect("the file can be written");
     leader.begin_acquire(&ask("stuck", "b", 60_000));
-    within(PATIENCE, "it is proposed", || {
+    within(TIMEOUT, "it is proposed", || {
         (follower.get("/v1/gate").ok()["now"]["in_flight"] == 1).then_some(())
     });
     for _ in 0..20 {

@@ -8,7 +8,7 @@ use leasehold_harness::{
 
 use super::trial::{Trial, for_each_seed, nodes, run, trial};
 use super::workload::{Feature, PREFIX, Workload};
-use crate::PATIENCE;
+use crate::TIMEOUT;
 
 /// From one kill of a leader to the next.
 const EVERY: Duration = Duration::from_secs(4);
@@ -71,7 +71,7 @@ fn nodes_are_stopped_and_started_one_after_the_other() {
     trial(&nodes(), |trial| {
         while trial.goes_on() {
             for id in trial.cluster.up() {
-                let status = trial.cluster.stop(id, PATIENCE);
+                let status = trial.cluster.stop(id, TIMEOUT);
                 assert!(status.success(), "node {id} was asked to stop: {status}");
                 trial.progress("while one is away");
                 trial.cluster.restart(id);
@@ -121,8 +121,8 @@ fn assert_releases_are_remembered(trial: &Trial<'_>) {
     let mut roaming = Roaming::by(trial.cluster.book());
     for operations in repeats.chunks(BATCH_MAX) {
         // On a busy machine the leader can change meanwhile.
-        let results = within(PATIENCE, "each repeated release has an outcome", || {
-            let answer = roaming.post("/v1/batch", &json!({"operations": operations}), PATIENCE)?;
+        let results = within(TIMEOUT, "each repeated release has an outcome", || {
+            let answer = roaming.post("/v1/batch", &json!({"operations": operations}), TIMEOUT)?;
             let results = answer.ok()["results"].as_array().expect("a list").clone();
             results.iter().all(|result| result["status"] != 503).then_some(results)
         });
@@ -147,7 +147,7 @@ impl Keeper {
     fn new(trial: &Trial<'_>) -> Self {
         let mut roaming = Roaming::by(trial.cluster.book());
         let body = json!({"client_id": KEEPER, "ttl_ms": KEPT_TTL_MS});
-        let opened = roaming.post("/v1/leases", &body, PATIENCE).expect("an answer").ok();
+        let opened = roaming.post("/v1/leases", &body, TIMEOUT).expect("an answer").ok();
         let lease = opened["lease_id"].as_str().expect("an id").to_owned();
         Self { roaming, lease, held: Vec::new() }
     }
@@ -162,7 +162,7 @@ impl Keeper {
                 ask(&resource, KEEPER, KEPT_TTL_MS)
             };
             let body = with(body, json!({"request_id": resource}));
-            let answer = self.roaming.post("/v1/acquire-lock", &body, PATIENCE);
+            let answer = self.roaming.post("/v1/acquire-lock", &body, TIMEOUT);
             self.held.push((resource, answer.expect("an answer").token()));
         }
     }
@@ -172,7 +172,7 @@ impl Keeper {
         for (resource, token) in &self.held {
             self.roaming.next_node();
             let path = format!("/v1/lock?resource={}", encode(resource));
-            let answer = within(PATIENCE, "a node shows the lock", || {
+            let answer = within(TIMEOUT, "a node shows the lock", || {
                 self.roaming.attempt(|client| client.try_call("GET", &path, &[], b""))
             });
             assert_eq!(answer.ok()["holders"][0]["token"], *token, "{answer}");
@@ -183,10 +183,10 @@ impl Keeper {
     fn release_all(mut self) {
         for (resource, token) in &self.held {
             let body = json!({"resource": resource, "token": token});
-            self.roaming.post("/v1/release-lock", &body, PATIENCE).expect("an answer").ok();
+            self.roaming.post("/v1/release-lock", &body, TIMEOUT).expect("an answer").ok();
         }
         let path = format!("/v1/leases/{}", self.lease);
-        let answer = within(PATIENCE, "a node ends the lease", || {
+        let answer = within(TIMEOUT, "a node ends the lease", || {
             self.roaming.attempt(|client| client.try_call("DELETE", &path, &[], b""))
         });
         // An attempt without an answer may have ended it already.

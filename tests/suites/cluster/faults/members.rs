@@ -3,7 +3,7 @@
 use leasehold_harness::{Cluster, Server, json, within};
 
 use super::trial::{nodes, trial};
-use crate::PATIENCE;
+use crate::TIMEOUT;
 
 #[test]
 fn one_member_after_the_other_is_replaced() {
@@ -48,7 +48,7 @@ pub(super) fn change(
     id: u64,
     is_done: impl Fn(Option<&str>) -> bool,
 ) {
-    within(PATIENCE, &format!("{what} {id} is done"), || {
+    within(TIMEOUT, &format!("{what} {id} is done"), || {
         let mut client = cluster.node(cluster.leader()).try_client().ok()?;
         client.try_post(&format!("/v1/cluster/{what}"), &json!({ "id": id })).ok()?;
         let answer = client.try_call("GET", "/v1/cluster", &[], b"").ok()?;

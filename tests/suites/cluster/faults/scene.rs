@@ -9,7 +9,7 @@ use std::time::Instant;
 use leasehold_harness::{AddressBook, History};
 
 use super::workload::{Feature, Workload};
-use crate::PATIENCE;
+use crate::TIMEOUT;
 
 pub(super) struct Scene {
     pub(super) book: AddressBook,
@@ -56,7 +56,7 @@ impl Scene {
     /// Whether workers abandon open requests, after a panic or a hang.
     pub(super) fn is_given_up(&self) -> bool {
         self.abandoned.load(Ordering::Relaxed)
-            || self.over.get().is_some_and(|since| since.elapsed() > PATIENCE)
+            || self.over.get().is_some_and(|since| since.elapsed() > TIMEOUT)
     }
 
     pub(super) fn count_grant(&self) {

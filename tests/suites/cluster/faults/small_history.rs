@@ -8,7 +8,7 @@ use leasehold_harness::{About, Breach, Cluster, History, Roaming, Value, ask, js
 use super::scene::Scene;
 use super::verdict;
 use super::workload::{END, Feature};
-use crate::PATIENCE;
+use crate::TIMEOUT;
 use crate::reserve::{self, HISTORY_MAX, JOB, QUIET, UNCLAIMED};
 
 /// The job's "day" outlasts the 400 days by which a trial sets the clocks ahead.
@@ -140,7 +140,7 @@ fn excused_absences(events: &[Value], records: &[Value]) -> BTreeSet<String> {
 }
 
 fn trimmed_records(cluster: &Cluster, id: u64) -> Vec<Value> {
-    within(PATIENCE, &format!("node {id} has the last grant, and has trimmed the first"), || {
+    within(TIMEOUT, &format!("node {id} has the last grant, and has trimmed the first"), || {
         let records = verdict::records_of(cluster, id)?;
         let has = |lock: &str| records.iter().any(|it| it["resource"] == lock && has_ended(it));
         let is_due = has(END) && !has(UNCLAIMED);

@@ -14,7 +14,7 @@ use super::load::{self, combining, readers};
 use super::scene::Scene;
 use super::workload::{Feature, Kind, PREFIX, URGENT, Workload, priority_of};
 use super::{rules, small_history, verdict};
-use crate::PATIENCE;
+use crate::TIMEOUT;
 
 /// The grants that prove progress: more than can be in flight when a fault begins.
 const PROGRESS: u64 = 20;
@@ -72,7 +72,7 @@ impl Trial<'_> {
     /// Lets the load run until a condition holds. It fails at once if a promise has been broken.
     #[track_caller]
     pub(super) fn until(&self, what: &str, holds: impl Fn() -> bool) {
-        within(PATIENCE, what, || {
+        within(TIMEOUT, what, || {
             let is_reached = holds();
             if let Some(breach) = self.scene.history.first_breach() {
                 panic!("{breach}");
@@ -270,7 +270,7 @@ fn bind_priorities(cluster: &Cluster) {
     let settings = json!({"classes": [format!("client:{URGENT}*=1")]});
     let binding = enforced("priority-class", &format!("{PREFIX}**"), settings);
     // On a busy machine the leader can change meanwhile.
-    let answer = within(PATIENCE, "the binding has an answer", || {
+    let answer = within(TIMEOUT, "the binding has an answer", || {
         let answer = cluster.client(cluster.leader()).bind("priorities", &binding);
         (answer.status != 503).then_some(answer)
     });

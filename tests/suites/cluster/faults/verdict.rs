@@ -10,7 +10,7 @@ use leasehold_harness::{
 use super::scene::Scene;
 use super::small_history;
 use super::workload::{END, Feature, PREFIX};
-use crate::PATIENCE;
+use crate::TIMEOUT;
 
 const RECORDS_GAUGE: &str = "leasehold_history_records";
 const POLL: Duration = Duration::from_millis(200);
@@ -20,7 +20,7 @@ const POLL: Duration = Duration::from_millis(200);
 pub(super) fn everything_ends(cluster: &Cluster) {
     let held = format!("/v1/locks?state=held&prefix={PREFIX}");
     let waited = format!("/v1/locks?state=contended&prefix={PREFIX}");
-    within(PATIENCE, "all that was held or waited for has ended", || {
+    within(TIMEOUT, "all that was held or waited for has ended", || {
         let mut client = connect(cluster, cluster.leader())?;
         let none = |page: Value| page["items"].as_array().is_some_and(Vec::is_empty);
         (none(get(&mut client, &held)?) && none(get(&mut client, &waited)?)).then_some(())
@@ -32,9 +32,9 @@ pub(super) fn everything_ends(cluster: &Cluster) {
 pub(super) fn mark_the_end(book: &AddressBook) {
     let mut client = Roaming::by(book.clone());
     let asked = with(ask(END, "last", 60_000), json!({"request_id": "last"}));
-    let token = client.post("/v1/acquire-lock", &asked, PATIENCE).expect("an answer").token();
+    let token = client.post("/v1/acquire-lock", &asked, TIMEOUT).expect("an answer").token();
     let body = json!({"resource": END, "token": token});
-    client.post("/v1/release-lock", &body, PATIENCE).expect("an answer").ok();
+    client.post("/v1/release-lock", &body, TIMEOUT).expect("an answer").ok();
 }
 
 /// Checks the history, the watch stream and the nodes against each other.
@@ -90,10 +90,10 @@ fn metrics_agree(cluster: &Cluster, scene: &Scene) {
     let mut client = Roaming::by(cluster.book());
     for kept in ["end/1", "end/2"] {
         let asked = with(ask(kept, "last", 600_000), json!({"request_id": kept}));
-        client.post("/v1/acquire-lock", &asked, PATIENCE).expect("an answer").token();
+        client.post("/v1/acquire-lock", &asked, TIMEOUT).expect("an answer").token();
     }
     for id in cluster.up() {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let counted = connect(cluster, id).and_then(|mut client| read_counts(&mut client));
             // The leader lists the records, and each node trims its own at other moments.
@@ -141,7 +141,7 @@ fn await_agreement(
     what: &str,
     ask: impl Fn(u64) -> Option<Vec<Value>>,
 ) -> Vec<Value> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let mut views: Vec<_> = cluster.up().into_iter().filter_map(&ask).collect();
         let differ = differences(&views);

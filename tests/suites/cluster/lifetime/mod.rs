@@ -14,7 +14,7 @@ use leasehold_harness::{
     within,
 };
 
-use crate::{PATIENCE, nodes};
+use crate::{TIMEOUT, nodes};
 use judge::{Ends, Leaderships, Lifetime, Sample, TTL, breaches};
 
 /// The sampling interval.
@@ -65,7 +65,7 @@ fn an_unrenewed_lease_lives_its_ttl_and_ends_soon_after_it_under_any_leader() {
         open(format!("life/{count}"), false);
         open(format!("short/{count}"), true);
         cluster.hand_over(None);
-        within(PATIENCE, "every lease ends", || scene.all_ended().then_some(()));
+        within(TIMEOUT, "every lease ends", || scene.all_ended().then_some(()));
         drop(ending);
     });
     scene.assert_right(count);

@@ -8,7 +8,7 @@ use leasehold_harness::{
 };
 
 use super::{apart, status, wait_until_measured};
-use crate::{PATIENCE, nodes};
+use crate::{TIMEOUT, nodes};
 
 /// With a round trip for each, the last of these locks would expire before its turn.
 #[test]
@@ -102,7 +102,7 @@ fn a_restarted_follower_becomes_ready_while_the_writes_go_on() {
         let request = with(ask("r", "a", 6_000), json!({"mode": "shared"}));
         // The pauses spread the entries over the round trip.
         while !stop.wait(Duration::from_millis(random.below(ROUND_TRIP_MS))) {
-            client.post("/v1/acquire-lock", &request, PATIENCE).expect("an answer");
+            client.post("/v1/acquire-lock", &request, TIMEOUT).expect("an answer");
         }
     };
     std::thread::scope(|scope| {

@@ -4,7 +4,7 @@ use leasehold_harness::firewall::{Block, Connections, Port, Verdict};
 use leasehold_harness::{Cluster, Network, Roaming, ask, eventually, json, with, within};
 
 use super::{has_logged, status, wait_until_measured};
-use crate::{PATIENCE, nodes};
+use crate::{TIMEOUT, nodes};
 
 const HANDED_OVER: &str = "they cannot connect to this leader";
 
@@ -22,15 +22,15 @@ fn peer_port(verdict: Verdict) -> Block {
 fn grant_through(cluster: &Cluster, id: u64, resource: &str) -> u64 {
     let request = with(ask(resource, "a", 600_000), json!({"request_id": resource}));
     let mut client = Roaming::new(vec![cluster.node(id).addr()]);
-    client.post("/v1/acquire-lock", &request, PATIENCE).expect("it serves").token()
+    client.post("/v1/acquire-lock", &request, TIMEOUT).expect("it serves").token()
 }
 
 #[track_caller]
 fn wait_until_it_says_why(cluster: &Cluster, id: u64) {
     let mut client = cluster.client(id);
-    let concern = within(PATIENCE, "it is reported", || client.concern("leader_unreachable"));
+    let concern = within(TIMEOUT, "it is reported", || client.concern("leader_unreachable"));
     assert_eq!(concern["severity"], "critical");
-    within(PATIENCE, "it is not ready", || {
+    within(TIMEOUT, "it is not ready", || {
         let detail = client.get("/readyz").json()["detail"].to_string();
         detail.contains("a connection to the leader").then_some(())
     });
@@ -172,7 +172,7 @@ fn a_leader_that_accepts_no_new_connections_hands_over_once_its_followers_need_s
 /// The hand-over may come before anybody has asked the node.
 fn wait_until_it_says_why_or_leads(cluster: &Cluster, id: u64) {
     let mut client = cluster.client(id);
-    within(PATIENCE, "it is ready, or says why not", || {
+    within(TIMEOUT, "it is ready, or says why not", || {
         let answer = client.get("/readyz");
         let says_why = answer.json()["detail"].to_string().contains("a connection to the leader");
         (says_why || answer.status == 200).then_some(())

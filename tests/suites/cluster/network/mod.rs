@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use leasehold_harness::{Cluster, Relays, Roaming, Value, ask};
 
-use crate::{PATIENCE, nodes};
+use crate::{TIMEOUT, nodes};
 
 const EARLY_ELECTION: &str = "a quorum has lost contact with the leader";
 
@@ -36,7 +36,7 @@ fn wait_until_measured(cluster: &Cluster) {
 fn assert_grants(cluster: &Cluster) {
     let mut body = ask("afterwards", "a", 60_000);
     body["request_id"] = "once".into();
-    let answer = Roaming::new(cluster.addresses()).post("/v1/acquire-lock", &body, PATIENCE);
+    let answer = Roaming::new(cluster.addresses()).post("/v1/acquire-lock", &body, TIMEOUT);
     assert!(answer.expect("some node serves").token() > 0);
 }
 

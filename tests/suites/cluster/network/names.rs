@@ -65,5 +65,5 @@ fn a_name_that_leads_to_a_copy_does_not_let_it_replace_its_frozen_original() {
     copy.begin_restart();
     eventually("it has to wait", || has_logged(&cluster, "claims to be this member"));
     cluster.node(id).thaw();
-    assert_eq!(copy.finish_stop(crate::PATIENCE).code(), Some(80));
+    assert_eq!(copy.finish_stop(crate::TIMEOUT).code(), Some(80));
 }

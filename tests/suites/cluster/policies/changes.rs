@@ -9,7 +9,7 @@ use leasehold_harness::{
 };
 
 use super::{TTL_MS, await_ready};
-use crate::{PATIENCE, nodes};
+use crate::{TIMEOUT, nodes};
 
 #[test]
 #[ignore = "needs example policies"]
@@ -63,11 +63,11 @@ fn shadow_under_two_leaders(cluster: &Cluster) {
     old.acquire(&ask("tried/salaries", "payroll", TTL_MS - 1)).token();
     cluster.hand_over(None);
     let request = ask("tried/1", "shop", TTL_MS);
-    let grant = Roaming::by(cluster.book()).post("/v1/acquire-lock", &request, PATIENCE);
+    let grant = Roaming::by(cluster.book()).post("/v1/acquire-lock", &request, TIMEOUT);
     grant.expect("a node leads").token();
 
     let mut new = cluster.client(cluster.leader());
-    let binding = within(PATIENCE, "all members report", || {
+    let binding = within(TIMEOUT, "all members report", || {
         let binding = new.get("/v1/bindings/tried").ok();
         (binding["coverage"]["gaps"] == json!([])).then_some(binding)
     });
@@ -84,7 +84,7 @@ fn change_leaders(cluster: &Cluster) {
         cluster.client(cluster.leader()).enforce("raced", "gate", "raced/**", settings);
         cluster.hand_over(None);
         let request = ask(&format!("raced/{cap}"), "a", TTL_MS);
-        let grant = Roaming::by(cluster.book()).post("/v1/acquire-lock", &request, PATIENCE);
+        let grant = Roaming::by(cluster.book()).post("/v1/acquire-lock", &request, TIMEOUT);
         assert_eq!(grant.expect("a node leads").ok()["ttl_ms"], cap);
     }
 }

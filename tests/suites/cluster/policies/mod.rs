@@ -7,7 +7,7 @@ mod survival;
 
 use leasehold_harness::{Client, Value, ask, json, with, within};
 
-use crate::PATIENCE;
+use crate::TIMEOUT;
 
 const TTL_MS: u64 = 600_000;
 
@@ -17,7 +17,7 @@ fn with_ticket(resource: &str) -> Value {
 
 /// Waits until `members` nodes have compiled the newest version.
 pub(crate) fn await_ready(client: &mut Client, policy: &str, members: usize) {
-    within(PATIENCE * 3, &format!("{policy} is ready on {members} nodes"), || {
+    within(TIMEOUT * 3, &format!("{policy} is ready on {members} nodes"), || {
         let states = client.policy_states(policy);
         assert!(!states.contains(&json!("failed")), "{policy}: {states:?}");
         (states == vec!["ready"; members]).then_some(())

@@ -11,7 +11,7 @@ use leasehold_harness::{
 use tempfile::TempDir;
 
 use super::{TTL_MS, await_ready, with_ticket};
-use crate::{PATIENCE, nodes};
+use crate::{TIMEOUT, nodes};
 
 const GUEST: &str = "required-metadata";
 const SETTING: &str = "MemoryDenyWriteExecute";
@@ -98,7 +98,7 @@ fn a_node_that_compiles_a_new_policy_stays_ready_and_as_the_leader_grants_nothin
     assert_eq!(refused["reason"], "policy");
 
     elect_the_third(&mut cluster);
-    let answer = within(PATIENCE, "a leader judges", || {
+    let answer = within(TIMEOUT, "a leader judges", || {
         Some(cluster.client(3).acquire(&without_ticket())).filter(|answer| answer.status != 503)
     });
     answer.problem(403, "policy_denied");
@@ -121,7 +121,7 @@ fn a_node_that_cannot_run_wasm_says_why_and_leads_only_if_no_other_can() {
     let mut client = cluster.client(1);
     guard(&mut client);
     let settled = |client: &mut Client| {
-        within(PATIENCE, "each node has tried", || {
+        within(TIMEOUT, "each node has tried", || {
             (client.policy_states(GUEST) == ["ready", "ready", "failed"]).then_some(())
         });
     };
@@ -135,14 +135,14 @@ fn a_node_that_cannot_run_wasm_says_why_and_leads_only_if_no_other_can() {
     // Neither a transfer without a target nor a stop chooses it.
     assert_eq!(client.post("/v1/cluster/transfer", &json!({})).ok()["leader"], 2);
     // A stop hands over only once the leader has begun its term, to a voter that follows it.
-    let token = within(PATIENCE, "the new leader serves", || {
+    let token = within(TIMEOUT, "the new leader serves", || {
         let answer = cluster.client(2).acquire(&with_ticket("pay/new"));
         (answer.status == 200).then(|| answer.token())
     });
     eventually("node 1 follows", || {
         client.get("/v1/lock?resource=pay/new&consistency=stale").json()["last_token"] == token
     });
-    assert!(cluster.stop(2, PATIENCE).success());
+    assert!(cluster.stop(2, TIMEOUT).success());
     assert_eq!(cluster.leader(), 1, "{}", cluster.node(2).read_log());
     cluster.restart(2);
     // A failed compile does not keep it from becoming ready.
@@ -154,7 +154,7 @@ fn a_node_that_cannot_run_wasm_says_why_and_leads_only_if_no_other_can() {
     assert!(!handed_over(&cluster));
 
     elect_the_third(&mut cluster);
-    within(PATIENCE, "it hands over", || handed_over(&cluster).then_some(()));
+    within(TIMEOUT, "it hands over", || handed_over(&cluster).then_some(()));
     assert_eq!(cluster.leader(), 2);
     cluster.client(2).acquire(&without_ticket()).problem(403, "policy_denied");
 }

@@ -12,7 +12,7 @@ use rustix::process::Signal;
 
 use super::{TTL_MS, await_ready, with_ticket};
 use crate::membership::empty;
-use crate::{PATIENCE, nodes};
+use crate::{TIMEOUT, nodes};
 
 const GUEST: &str = "required-metadata";
 
@@ -37,7 +37,7 @@ fn catalog(client: &mut Client) -> (Vec<Value>, Value) {
 /// Until a node can evaluate, it may only answer 503.
 fn assert_guards(node: &Server) {
     let mut client = node.client();
-    let answer = within(PATIENCE, "the policy answers", || {
+    let answer = within(TIMEOUT, "the policy answers", || {
         Some(client.acquire(&ask("pay/x", "a", TTL_MS))).filter(|answer| answer.status != 503)
     });
     answer.problem(403, "policy_denied");
@@ -53,7 +53,7 @@ fn stop_compiler(node: u32) -> Option<u32> {
             .is_ok_and(|line| text(&line).contains("compile-policy"))
     };
     let give_up_at = Instant::now() + Duration::from_secs(8);
-    let child = within(PATIENCE, "the search ends", || {
+    let child = within(TIMEOUT, "the search ends", || {
         let child = process::children(node).into_iter().find(compiles);
         (child.is_some() || Instant::now() > give_up_at).then_some(child)
     })?;

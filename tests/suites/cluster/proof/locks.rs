@@ -13,7 +13,7 @@ use leasehold_harness::{
 use tempfile::TempDir;
 
 use super::TTL_MS;
-use crate::PATIENCE;
+use crate::TIMEOUT;
 use crate::faults::records;
 
 const WAIT: Duration = Duration::from_secs(5);
@@ -73,11 +73,11 @@ impl Leasehold {
             .start(3);
         let mut admin = cluster.client(cluster.leader());
         let wanted = json!({"role": "client", "principal": "teller", "scopes": ["account/"]});
-        let made = within(PATIENCE, "the cluster knows credentials", || {
+        let made = within(TIMEOUT, "the cluster knows credentials", || {
             Some(admin.post("/v1/credentials", &wanted)).filter(|it| it.status != 503)
         });
         let rule = enforced("ttl-limits", "account/**", json!({"max_ttl_ms": 30_000}));
-        within(PATIENCE, "the policy is bound", || {
+        within(TIMEOUT, "the policy is bound", || {
             (admin.bind("short", &rule).status == 200).then_some(())
         });
         let secret = made.ok()["secret"].as_str().expect("a secret").to_owned();
@@ -117,7 +117,7 @@ impl Service for Leasehold {
     }
 
     fn judge(&self) {
-        let records = within(PATIENCE, "every grant has ended", || {
+        let records = within(TIMEOUT, "every grant has ended", || {
             let records = records(&mut self.cluster.client(self.cluster.leader()))?;
             records.iter().all(|record| !record["how"].is_null()).then_some(records)
         });
@@ -144,7 +144,7 @@ impl Teller {
             json!({"request_id": request, "wait_ms": 0, "mode": "shared", "permits": PERMITS});
         let body = with(ask(POOL, &self.who, TTL_MS), more);
         self.history.asking(&self.who, &request);
-        let answer = self.roaming.post("/v1/acquire-lock", &body, PATIENCE).expect("it serves");
+        let answer = self.roaming.post("/v1/acquire-lock", &body, TIMEOUT).expect("it serves");
         let token = self.history.answered(&self.who, &request, &answer)?;
         assert_eq!(answer.json()["permits"], PERMITS, "{answer}");
         Some(token)
@@ -164,7 +164,7 @@ impl Locker for Teller {
         let more = json!({"request_id": request, "wait_ms": WAIT.as_millis() as u64});
         let body = with(ask(resource, &self.who, TTL_MS), more);
         self.history.asking(&self.who, &request);
-        let answer = self.roaming.post("/v1/acquire-lock", &body, PATIENCE).expect("it serves");
+        let answer = self.roaming.post("/v1/acquire-lock", &body, TIMEOUT).expect("it serves");
         let token = self.history.answered(&self.who, &request, &answer);
         match token {
             Some(_) => assert_eq!(answer.json()["policies"][0]["name"], "ttl-limits", "{answer}"),
@@ -176,7 +176,7 @@ impl Locker for Teller {
     fn release(&mut self, resource: &str, token: u64) {
         self.history.releasing(resource, token);
         let body = json!({"resource": resource, "token": token, "client_id": self.who});
-        let answer = self.roaming.post("/v1/release-lock", &body, PATIENCE).expect("it serves");
+        let answer = self.roaming.post("/v1/release-lock", &body, TIMEOUT).expect("it serves");
         match answer.status {
             200 => self.history.released(resource, token),
             410 => self.history.ended(resource, token, &answer),

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use leasehold_harness::{Random, by_tier, rounds, within};
 
-use crate::PATIENCE;
+use crate::TIMEOUT;
 use bank::{Audit, Bank};
 use locks::{Leasehold, Locker, PlainRedis, Service};
 
@@ -149,7 +149,7 @@ impl Contest {
     /// Waits for more grants than a leader that is gone can have sent.
     fn progress(&self) {
         let enough = self.tally.grants.load(Relaxed) + 2 * ACCOUNTS as u64;
-        within(PATIENCE, "locks are granted", || {
+        within(TIMEOUT, "locks are granted", || {
             assert!(!self.is_over.load(Relaxed), "a client has failed");
             (self.tally.grants.load(Relaxed) > enough).then_some(())
         });

@@ -10,7 +10,7 @@ use leasehold_harness::{Builder, Cluster, Files, Roaming, Server, ask, json, lea
 use leasehold_harness::{WallClock, free_ports};
 
 use crate::naming::Naming;
-use crate::{PATIENCE, nodes};
+use crate::{TIMEOUT, nodes};
 use sweep::{Between, Case, Place, Third};
 
 const YEAR_SECONDS: i64 = 365 * 24 * 3_600;
@@ -42,7 +42,7 @@ fn a_frozen_leader_does_not_go_on_with_followers_who_forgot_its_successor() {
 
 fn grant(cluster: &Cluster, resource: &str) -> u64 {
     let request = with(ask(resource, "a", 600_000), json!({"request_id": resource}));
-    let granted = Roaming::by(cluster.book()).post("/v1/acquire-lock", &request, PATIENCE);
+    let granted = Roaming::by(cluster.book()).post("/v1/acquire-lock", &request, TIMEOUT);
     granted.expect("it serves").token()
 }
 
@@ -50,7 +50,7 @@ fn never_jumps(size: u64) {
     let mut cluster = nodes().start(size);
     let mut tokens = vec![grant(&cluster, "first")];
     for id in cluster.ids() {
-        assert!(cluster.stop(id, PATIENCE).success());
+        assert!(cluster.stop(id, TIMEOUT).success());
         cluster.restart(id);
         tokens.push(grant(&cluster, &format!("restarted/{id}")));
     }
@@ -163,7 +163,7 @@ async fn a_lease_keeps_its_locks_through_a_restart_but_not_one_that_the_node_has
     server.restart();
     let later = lease.acquire("later").await.expect("a grant");
 
-    let lost = tokio::time::timeout(PATIENCE, forgotten.lost()).await.expect("it is given up");
+    let lost = tokio::time::timeout(TIMEOUT, forgotten.lost()).await.expect("it is given up");
     assert!(matches!(lost, Lost::Ended { .. }), "{lost:?}");
     assert!(!earlier.remaining().is_zero() && !later.remaining().is_zero());
 }

@@ -7,7 +7,7 @@ use leasehold_harness::process::client_of;
 use leasehold_harness::{Files, Roaming, ask, json, leasehold_bin, with, within};
 
 use crate::naming::{Naming, ORDERS, Site, sample};
-use crate::{PATIENCE, nodes};
+use crate::{TIMEOUT, nodes};
 
 const BARRED: Option<i32> = Some(80);
 /// Longer than a leader's lease, which an early election does not wait for.
@@ -112,7 +112,7 @@ impl Trial {
         let request = with(ask(&name, "a", 600_000), json!({"request_id": name}));
         let addresses = self.awake.iter().map(|id| self.site.cluster.node(*id).addr());
         let mut client = Roaming::new(addresses.collect());
-        let granted = client.post("/v1/acquire-lock", &request, PATIENCE);
+        let granted = client.post("/v1/acquire-lock", &request, TIMEOUT);
         let token = granted.unwrap_or_else(|| panic!("nobody serves: {:?}", self.case)).token();
         let rises = self.tokens.last().is_none_or(|last| token > *last);
         assert!(rises, "token {token} came after {:?}: {:?}", self.tokens, self.case);
@@ -178,7 +178,7 @@ impl Trial {
     fn wait_until_all_are_ready_or_barred(&mut self) {
         for id in self.awake.clone() {
             let last = self.tokens.len() - 1;
-            let is_barred = within(PATIENCE, "it has caught up, or is barred", || {
+            let is_barred = within(TIMEOUT, "it has caught up, or is barred", || {
                 let node = self.site.cluster.node_mut(id);
                 if node.has_ended() {
                     return Some(true);
@@ -188,7 +188,7 @@ impl Trial {
                 (lock.json()["holders"][0]["token"] == self.tokens[last]).then_some(false)
             });
             if is_barred {
-                assert_eq!(self.site.cluster.ended(id, PATIENCE).code(), BARRED);
+                assert_eq!(self.site.cluster.ended(id, TIMEOUT).code(), BARRED);
                 self.awake.remove(&id);
             }
         }

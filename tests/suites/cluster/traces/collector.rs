@@ -5,7 +5,7 @@ use std::net::{TcpListener, TcpStream};
 
 use leasehold_harness::{Value, within};
 
-use crate::PATIENCE;
+use crate::TIMEOUT;
 
 pub(super) struct Collector(TcpListener);
 
@@ -29,8 +29,8 @@ impl Collector {
     }
 
     pub(super) fn accept(&self) -> Export {
-        let (stream, _) = within(PATIENCE, "an export", || self.0.accept().ok());
-        stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
+        let (stream, _) = within(TIMEOUT, "an export", || self.0.accept().ok());
+        stream.set_read_timeout(Some(TIMEOUT)).expect("a socket");
         let (mut reader, mut head) = (BufReader::new(stream), String::new());
         while reader.read_line(&mut head).expect("a head") > 2 {}
         let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));

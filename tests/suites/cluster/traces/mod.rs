@@ -9,7 +9,7 @@ use leasehold_harness::{
     Builder, Client, Response, Server, Value, ask, eventually, json, leasehold_bin, with, within,
 };
 
-use crate::{PATIENCE, nodes};
+use crate::{TIMEOUT, nodes};
 use collector::Collector;
 
 const TRACE: &str = "0af7651916cd43dd8448eb211c80319c";
@@ -46,7 +46,7 @@ fn follower_and_leader_log_a_request_with_the_same_id() {
     let token = cluster.client(follower).acquire(&ask("r", "a", 600_000)).token();
     let problem = cluster.client(follower).acquire(&ask("r", "b", 600_000)).problem(409, "held");
     let line = |id, client: &str| {
-        within(PATIENCE, "a line", || {
+        within(TIMEOUT, "a line", || {
             let log = cluster.node(id).read_log();
             let lines = log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
             lines.map(|line| line["fields"].clone()).find(|line| line["client_id"] == client)
@@ -163,14 +163,14 @@ fn a_silent_collector_holds_up_neither_requests_nor_the_stop() {
     let collector = Collector::start();
     let mut server = exporting_to(&collector).start();
     let mut client = server.client();
-    within(PATIENCE, "the queue overflows", || {
+    within(TIMEOUT, "the queue overflows", || {
         (0..1_000).for_each(|_| assert_eq!(client.get("/nowhere").status, 404));
         (count(&mut client, "dropped") > 0).then_some(())
     });
     client.acquire(&ask("r", "a", 600_000)).token();
     drop(client);
     server.begin_stop();
-    assert_eq!(server.finish_stop(PATIENCE).code(), Some(0));
+    assert_eq!(server.finish_stop(TIMEOUT).code(), Some(0));
     eventually("the log says so", || server.read_log().contains("the last spans are lost"));
 }
 
@@ -185,5 +185,5 @@ fn a_stop_sends_what_is_queued() {
     eventually("all else has stopped", || server.read_log().contains("sending the last spans"));
     unanswered.answer(200, "{}");
     assert_eq!(collector.take(1)[0]["leasehold.resource"], "last");
-    assert_eq!(server.finish_stop(PATIENCE).code(), Some(0));
+    assert_eq!(server.finish_stop(TIMEOUT).code(), Some(0));
 }

@@ -73,8 +73,8 @@ impl Demo {
     }
 
     fn wait(&mut self) -> ExitStatus {
-        let patience = Duration::from_secs(30);
-        within(patience, "the demo ends", || self.child.try_wait().expect("it is ours"))
+        let timeout = Duration::from_secs(30);
+        within(timeout, "the demo ends", || self.child.try_wait().expect("it is ours"))
     }
 
     /// Checks that everything is gone by the time that the demo exits.

@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use super::{TTL_MS, caller, closed_server, denial, plain};
 use crate::cli::expect_ok;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The node's only child.
 fn compiler_of(server: &Server) -> Option<String> {
@@ -38,7 +38,7 @@ fn the_controls_work_while_a_large_policy_compiles_and_a_restart_does_not_compil
 
     let mut uploader = server.client().bearing(leaked["secret"].as_str());
     let upload = std::thread::spawn(move || uploader.upload("big", &padded_guest("cel", 1 << 20)));
-    let compiler = within(PATIENCE, "the compiler starts", || compiler_of(&server));
+    let compiler = within(TIMEOUT, "the compiler starts", || compiler_of(&server));
     signal("STOP", &compiler);
 
     admin.enforce("freeze", "hours", "pay/**", json!({"maintenance": ["00:00-24:00"]}));
@@ -90,7 +90,7 @@ fn a_rollback_leaves_a_record_of_whom_the_bad_rule_refused() {
         refusals["recent"].as_array().expect("a list").len()
     };
     assert!(recent("gate") > 0 && recent("other") == 0);
-    let log = within(PATIENCE, "a denial is logged", || {
+    let log = within(TIMEOUT, "a denial is logged", || {
         Some(server.read_log()).filter(|log| log.contains("a policy denied a request"))
     });
     let lines: Vec<_> = log.lines().filter(|it| it.contains("a policy denied a request")).collect();

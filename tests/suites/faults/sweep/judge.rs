@@ -13,7 +13,7 @@ use leasehold_harness::{
     within,
 };
 
-use super::{PATIENCE, Scene, TTL_MS};
+use super::{Scene, TIMEOUT, TTL_MS};
 
 /// Two elections, in which a victim without its witness must not help to grant.
 const TEMPTED_FOR: Duration = Duration::from_millis(3_500);
@@ -90,13 +90,12 @@ fn check(scene: &Scene, spares: &[&Server]) {
     let nodes: Vec<&Server> = cluster.up().into_iter().map(|id| cluster.node(id)).collect();
     let nodes = [&nodes[..], spares].concat();
     for node in &nodes {
-        within(PATIENCE, "it is ready", || {
+        within(TIMEOUT, "it is ready", || {
             (node.client().get("/readyz").status == 200).then_some(())
         });
     }
     let mut roaming = Roaming::new(cluster.addresses());
-    let mut post =
-        |path: &str, body: Value| roaming.post(path, &body, PATIENCE).expect("it serves");
+    let mut post = |path: &str, body: Value| roaming.post(path, &body, TIMEOUT).expect("it serves");
     let is_on_hold = nodes[0].client().concern("on_hold").is_some();
     if is_on_hold {
         assert!(scene.witness.is_none(), "a witness has it all");

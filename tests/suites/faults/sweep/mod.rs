@@ -14,7 +14,7 @@ use leasehold_harness::{
     with,
 };
 
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 /// No lock expires during a case.
 const TTL_MS: u64 = 3_600_000;
 /// Nearly enough for a snapshot. They have no deadline, since a slow disk needs minutes for them.
@@ -73,7 +73,7 @@ impl Scene {
             held.insert(name, client.acquire(&ask(name, "a", TTL_MS)).token());
         };
         hold(&mut cluster.client(cluster.leader()), "early");
-        assert!(cluster.stop(victim, PATIENCE).success());
+        assert!(cluster.stop(victim, TIMEOUT).success());
         let older = Files::read(cluster.node(victim).data_dir());
         cluster.restart(victim);
 
@@ -93,7 +93,7 @@ impl Scene {
         // The witness first, so that no handover writes another entry.
         for id in witness.into_iter().chain([victim]) {
             match stop {
-                Stop::Clean if id == victim => assert!(cluster.stop(id, PATIENCE).success()),
+                Stop::Clean if id == victim => assert!(cluster.stop(id, TIMEOUT).success()),
                 _ => cluster.kill9(id),
             }
         }

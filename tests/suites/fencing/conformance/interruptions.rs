@@ -12,7 +12,7 @@ use rustix::process::Signal;
 
 use super::{fence, left_over, refused, run_json, sql, with_kit};
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A long `fence test` that has finished its first race.
 struct Running {
@@ -43,7 +43,7 @@ impl Running {
     fn end(mut self) -> (Value, ExitStatus) {
         signal(self.child.id(), Signal::CONT);
         let status =
-            within(PATIENCE, "the test ends", || self.child.try_wait().expect("it is ours"));
+            within(TIMEOUT, "the test ends", || self.child.try_wait().expect("it is ours"));
         let mut printed = String::new();
         self.child.stdout.take().expect("it is piped").read_to_string(&mut printed).expect("text");
         let mut rest = String::new();
@@ -149,7 +149,7 @@ fn a_test_waits_a_moment_for_the_one_before() {
     let mut next = fence(&args);
     let next = next.args(["--rounds", "20", "--race", "paused-holder"]);
     let mut next = next.stdout(Stdio::null()).spawn().expect("the binary is there");
-    within(PATIENCE, "it waits for the lock", || {
+    within(TIMEOUT, "it waits for the lock", || {
         let waits = "SELECT 1 FROM pg_locks WHERE locktype = 'advisory' AND NOT granted";
         (!sql(&server, waits).is_empty()).then_some(())
     });
@@ -176,7 +176,7 @@ fn a_port_that_takes_a_connection_and_says_nothing_is_given_up() {
         })
         .collect();
     for (args, mut child) in calls {
-        within(PATIENCE, "it gives up", || child.try_wait().expect("it is ours"));
+        within(TIMEOUT, "it gives up", || child.try_wait().expect("it is ours"));
         let output = child.wait_with_output().expect("it has ended");
         let output_text = String::from_utf8_lossy(&output.stderr).into_owned();
         assert_eq!(output.status.code(), Some(69), "{args:?}: {output_text}");

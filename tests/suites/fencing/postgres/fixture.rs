@@ -16,7 +16,7 @@ pub(super) static REMOVE: LazyLock<String> =
     LazyLock::new(leasehold_fences::postgres::remove_script);
 
 /// How long a session may take to block, on a loaded machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A server with the kit, and a session of its superuser.
 pub(super) async fn installed() -> (Postgres, Client) {
@@ -123,7 +123,7 @@ pub(super) async fn backend(client: &Client) -> i32 {
 
 /// Waits until a session blocks on a lock.
 pub(super) async fn until_blocked(admin: &Client, backend: i32) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let sql = "SELECT cardinality(pg_blocking_pids($1)) > 0";
     while !admin.query_one(sql, &[&backend]).await.expect("it answers").get::<_, bool>(0) {
         assert!(Instant::now() < deadline, "the session does not wait for anybody");

@@ -295,7 +295,7 @@ async fn a_right_that_was_handed_on_for_a_column_is_taken_back() {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn the_path_and_the_patience_of_a_migration_are_as_they_were() {
+async fn the_path_and_the_timeout_of_a_migration_are_as_they_were() {
     let server = Postgres::start();
     let admin = session(&server).await;
     for script in [INSTALL, INSTALL, &super::fixture::REMOVE, &super::fixture::REMOVE] {
@@ -303,8 +303,8 @@ async fn the_path_and_the_patience_of_a_migration_are_as_they_were() {
         run(&admin, script).await;
         let path = admin.query_one("SHOW search_path", &[]).await.expect("it is one");
         assert_eq!(path.get::<_, String>(0), "\"$user\", mine, public");
-        let patience = admin.query_one("SHOW lock_timeout", &[]).await.expect("it is one");
-        assert_eq!(patience.get::<_, String>(0), "0");
+        let timeout = admin.query_one("SHOW lock_timeout", &[]).await.expect("it is one");
+        assert_eq!(timeout.get::<_, String>(0), "0");
         run(&admin, "COMMIT").await;
     }
 }

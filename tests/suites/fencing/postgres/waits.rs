@@ -8,7 +8,7 @@ use super::fixture::{
 };
 
 /// Far more than the scripts wait on their own.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// An exclusive lock on a protected table is held, or queued behind a reader.
 #[tokio::test]
@@ -128,20 +128,20 @@ async fn protecting_a_table_that_is_in_use_is_given_up() {
             other.batch_execute("SELECT leasehold.unprotect('bill')")
         )
     };
-    let (protect, unprotect) = tokio::time::timeout(PATIENCE, both).await.expect("they give up");
+    let (protect, unprotect) = tokio::time::timeout(TIMEOUT, both).await.expect("they give up");
     for outcome in [protect, unprotect] {
         assert_eq!(state(&outcome.expect_err("somebody uses it")), "55P03");
     }
     run(&busy, "COMMIT").await;
-    for patience in ["0", "3s"] {
-        let set = format!("BEGIN; SET LOCAL lock_timeout = '{patience}'");
+    for timeout in ["0", "3s"] {
+        let set = format!("BEGIN; SET LOCAL lock_timeout = '{timeout}'");
         run(
             &admin,
             &format!("{set}; SELECT leasehold.protect('invoice'), leasehold.unprotect('invoice')"),
         )
         .await;
         let after = admin.query_one("SHOW lock_timeout", &[]).await.expect("it is one");
-        assert_eq!(after.get::<_, String>(0), patience);
+        assert_eq!(after.get::<_, String>(0), timeout);
         run(&admin, "COMMIT").await;
     }
 }
@@ -154,7 +154,7 @@ async fn installer_and_remover_give_up_waiting_for_another_one() {
     run(&admin, "BEGIN; SELECT pg_advisory_xact_lock(7810758011010182508)").await;
     let (one, other) = (session(&server).await, session(&server).await);
     let both = async { tokio::join!(one.batch_execute(INSTALL), other.batch_execute(&REMOVE)) };
-    let (install, remove) = tokio::time::timeout(PATIENCE, both).await.expect("they give up");
+    let (install, remove) = tokio::time::timeout(TIMEOUT, both).await.expect("they give up");
     for outcome in [install, remove] {
         assert_eq!(state(&outcome.expect_err("somebody else is at it")), "55P03");
     }

@@ -1,9 +1,9 @@
 //! After any stop the fence keeps its tokens and waits for writes in flight.
 
 use super::lock::{grants, held};
-use super::process::{PATIENCE, Proxy};
+use super::process::{Proxy, TIMEOUT};
 use super::scripted::Scripted;
-use super::short_ttl::{self, assert_stored, with_patience, with_short_waits, write};
+use super::short_ttl::{self, assert_stored, with_settle_time, with_short_waits, write};
 use super::succession::{lock_of, release, waits};
 use super::{begin_put, put, service, trusting};
 use leasehold_harness::nginx::Nginx;
@@ -189,7 +189,7 @@ fn a_successor_on_another_directory_trusts_no_earlier_token() {
     assert_stored(write(&proxy, 33, "older"));
     proxy.kill9();
     proxy.forget();
-    let began = within(PATIENCE, "the lock of the dead is over", || {
+    let began = within(TIMEOUT, "the lock of the dead is over", || {
         let began = Instant::now();
         proxy.try_start_again().is_ok().then_some(began)
     });
@@ -261,7 +261,7 @@ fn a_start_after_a_kill_says_what_it_found_and_raises_no_alarm() {
 #[test]
 fn a_frozen_proxy_passes_nothing_on_when_it_wakes_up_without_its_lock() {
     let (service, upstream) = (service(), Scripted::start());
-    let proxy = short_ttl::start(with_patience(trusting(&service, &upstream.url()), "1ms"));
+    let proxy = short_ttl::start(with_settle_time(trusting(&service, &upstream.url()), "1ms"));
     let whole = put("/a", "r", 33, "0123456789");
     let (begin, rest) = whole.split_at(whole.len() - 5);
     let (mut client, mut link) = short_ttl::forward(&proxy, &upstream, begin, b"01234");

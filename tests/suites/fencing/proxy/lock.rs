@@ -1,8 +1,8 @@
 //! One proxy per upstream.
 
-use super::process::PATIENCE;
+use super::process::TIMEOUT;
 use super::scripted::Scripted;
-use super::short_ttl::{self, assert_stored, with_patience, with_short_waits, write};
+use super::short_ttl::{self, assert_stored, with_settle_time, with_short_waits, write};
 use super::{begin_put, put, service, trusting};
 use leasehold_harness::nginx::Nginx;
 use leasehold_harness::{Client, eventually, json, process, within};
@@ -139,7 +139,7 @@ fn the_original_does_not_take_the_lock_back_from_its_copy() {
 #[test]
 fn a_write_that_waited_while_the_lock_was_lost_is_not_begun_in_the_next_tenure() {
     let (service, upstream) = (service(), Scripted::start());
-    let builder = with_patience(trusting(&service, &upstream.url()), "4s");
+    let builder = with_settle_time(trusting(&service, &upstream.url()), "4s");
     let proxy = short_ttl::start(builder.flag("--wait-max", "10m"));
     let forward = |path: &str, token: u64| {
         short_ttl::forward(&proxy, &upstream, &put(path, "r", token, "body"), b"body")
@@ -148,12 +148,12 @@ fn a_write_that_waited_while_the_lock_was_lost_is_not_begun_in_the_next_tenure()
     // Both writes must arrive in one tenure. If a stall ends it between them, the proxy cuts the
     // older write off, and rightly lets the newer one through once the older has settled.
     let mut newer_token = 32;
-    let (_older, mut link, mut newer) = within(PATIENCE, "one write waits for another", || {
+    let (_older, mut link, mut newer) = within(TIMEOUT, "one write waits for another", || {
         newer_token += 2;
         let tenure = held(&service, &resource)?;
         let (older, link) = forward("/older", newer_token - 1);
         let mut newer = begin_put(&proxy, "/newer", "r", newer_token);
-        let waits = within(PATIENCE, "it waits, is refused or is forwarded", || {
+        let waits = within(TIMEOUT, "it waits, is refused or is forwarded", || {
             let is_refused = newer.has_answer();
             let is_forwarded = upstream.try_accept().is_some();
             let waits = proxy.metric("waiting") == 1.0;
@@ -164,7 +164,7 @@ fn a_write_that_waited_while_the_lock_was_lost_is_not_begun_in_the_next_tenure()
         }
         // This leaves no write behind that the next round could take for its own.
         drop(link);
-        within(PATIENCE, "the newer write ends", || {
+        within(TIMEOUT, "the newer write ends", || {
             drop(upstream.try_accept());
             newer.has_answer().then_some(())
         });
@@ -274,7 +274,7 @@ fn a_restart_gets_the_lock_at_once_and_may_change_its_ttl() {
 #[test]
 fn without_its_lock_it_begins_no_write_and_cuts_those_under_way_and_reads_go_on() {
     let (mut service, upstream) = (service(), Scripted::start());
-    let proxy = short_ttl::start(with_patience(trusting(&service, &upstream.url()), "1ms"));
+    let proxy = short_ttl::start(with_settle_time(trusting(&service, &upstream.url()), "1ms"));
     eventually("it is ready", || proxy.ops("/readyz").status == 200);
     let request = put("/a", "r", 33, "body");
     let (mut writing, mut link) = short_ttl::forward(&proxy, &upstream, &request, b"body");
@@ -315,7 +315,7 @@ fn a_lock_that_was_taken_away_is_got_again() {
 
 /// Releases the proxy's lock by force, and returns its token. After a stall it may be free for a moment.
 fn take_away(service: &leasehold_harness::Server, resource: &str) -> u64 {
-    within(PATIENCE, "the lock is taken away", || {
+    within(TIMEOUT, "the lock is taken away", || {
         let token = held(service, resource)?;
         let body = json!({"resource": resource, "token": token, "reason": "a test", "when": "now"});
         let forced = service.client().post("/v1/lock/force-release", &body);

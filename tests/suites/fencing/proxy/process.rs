@@ -10,7 +10,7 @@ use std::process::{Child, ExitStatus, Stdio};
 use std::time::{Duration, UNIX_EPOCH};
 use tempfile::TempDir;
 
-pub(super) const PATIENCE: Duration = Duration::from_secs(60);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Clone)]
 pub(crate) struct Builder {
@@ -142,7 +142,7 @@ impl Proxy {
     #[track_caller]
     pub(super) fn ended(&mut self) -> ExitStatus {
         let mut running = self.running.take().expect("it runs");
-        within(PATIENCE, "the proxy exits", || {
+        within(TIMEOUT, "the proxy exits", || {
             running.child.try_wait().expect("the process is ours")
         })
     }
@@ -254,7 +254,7 @@ impl Running {
             .stdout(file.try_clone().expect("a file handle can be shared"))
             .stderr(file);
         let mut child = command.spawn().expect("the binary is there");
-        let addresses = within(PATIENCE, "the proxy listens or exits", || {
+        let addresses = within(TIMEOUT, "the proxy listens or exits", || {
             if let Some(status) = child.try_wait().expect("the process is ours") {
                 return Some(Err(Refused { status, output: log(output) }));
             }

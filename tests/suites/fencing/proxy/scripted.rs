@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use leasehold_harness::within;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Accepts a connection only when the test asks.
 pub(super) struct Scripted(TcpListener);
@@ -40,7 +40,7 @@ impl Scripted {
     /// The next connection.
     #[track_caller]
     pub(super) fn accept(&self) -> Link {
-        within(PATIENCE, "the proxy connects", || self.try_accept())
+        within(TIMEOUT, "the proxy connects", || self.try_accept())
     }
 
     /// Answers the write on the next connection, and checks that `client` gets that answer.
@@ -56,7 +56,7 @@ impl Scripted {
     pub(super) fn try_accept(&self) -> Option<Link> {
         let (stream, _) = self.0.accept().ok()?;
         stream.set_nonblocking(false).expect("a socket can be made blocking");
-        stream.set_read_timeout(Some(PATIENCE)).expect("a time");
+        stream.set_read_timeout(Some(TIMEOUT)).expect("a time");
         stream.set_nodelay(true).expect("an option");
         Some(Link { stream, unread: Vec::new() })
     }

@@ -3,7 +3,7 @@
 //! On a busy machine such a proxy can lose its lock at any moment, and then acquires it again. So
 //! these functions repeat what a stall has spoilt. A test that can do with a long TTL uses one.
 
-use super::process::{Builder, PATIENCE, Proxy};
+use super::process::{Builder, Proxy, TIMEOUT};
 use super::put;
 use super::scripted::{Link, Scripted};
 use leasehold_harness::{Client, Response, eventually, within};
@@ -21,7 +21,7 @@ pub(super) fn with_short_waits(builder: Builder) -> Builder {
 
 /// Gives the upstream a time-out that outlasts a stall. The default would be too long, because a
 /// repeated start waits it out.
-pub(super) fn with_patience(builder: Builder, settle: &str) -> Builder {
+pub(super) fn with_settle_time(builder: Builder, settle: &str) -> Builder {
     builder.flag("--upstream-settle", settle).flag("--upstream-timeout", "10s")
 }
 
@@ -36,14 +36,14 @@ pub(super) fn start(builder: Builder) -> Proxy {
 /// grant expires before the proxy has read it.
 #[allow(clippy::print_stderr, reason = "a failed test shows why the starts were refused")]
 pub(super) fn start_again(proxy: &mut Proxy) {
-    within(PATIENCE, "the proxy starts", || {
+    within(TIMEOUT, "the proxy starts", || {
         proxy.try_start_again().inspect_err(|refused| eprintln!("{}", refused.output)).ok()
     });
 }
 
 /// Stops the proxy in order and starts it again, so that the new process has no reason to wait.
 pub(super) fn restart_in_order(proxy: &mut Proxy) {
-    within(PATIENCE, "no stall spoils the stop or the start", || {
+    within(TIMEOUT, "no stall spoils the stop or the start", || {
         eventually("the wait after the takeover is over", || proxy.metric("held_seconds") == 0.0);
         assert!(proxy.stop().success(), "{}", proxy.log());
         let has_stopped_in_order = !proxy.log().contains("the next start waits");
@@ -57,7 +57,7 @@ pub(super) fn restart_in_order(proxy: &mut Proxy) {
 
 /// Repeats a request until the fence or the upstream has answered it.
 pub(super) fn send(proxy: &Proxy, request: &[u8]) -> Response {
-    within(PATIENCE, "the fence or the upstream answers", || {
+    within(TIMEOUT, "the fence or the upstream answers", || {
         let mut client = proxy.client();
         client.send(request).expect("the proxy reads");
         let answer = client.finish();
@@ -85,10 +85,10 @@ pub(super) fn forward(
     request: &[u8],
     end: &[u8],
 ) -> (Client, Link) {
-    within(PATIENCE, "the request reaches the upstream", || {
+    within(TIMEOUT, "the request reaches the upstream", || {
         let mut client = proxy.client();
         client.send(request).expect("the proxy reads");
-        let mut link = within(PATIENCE, "the proxy connects or refuses", || {
+        let mut link = within(TIMEOUT, "the proxy connects or refuses", || {
             // In this order, no connection of a refused attempt is left for the next attempt.
             let is_refused = client.has_answer();
             let link = upstream.try_accept();

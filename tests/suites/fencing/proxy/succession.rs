@@ -1,7 +1,7 @@
 //! When a proxy waits for its predecessor's writes.
 
 use super::lock::held;
-use super::process::{Builder, PATIENCE, Proxy};
+use super::process::{Builder, Proxy, TIMEOUT};
 use super::scripted::Scripted;
 use super::{begin_put, service, short_ttl, trusting};
 use leasehold_harness::{Response, Server, eventually, json, process, within};
@@ -121,7 +121,7 @@ fn one_that_waits_in_line_is_not_let_in_by_the_restart_of_one_that_was_killed() 
     let before = held(&service, &lock);
     process::signal(waiting.pid(), Signal::CONT);
     // If the waiting proxy stalls, its new grant expires and the restart succeeds.
-    let refused = within(PATIENCE, "the one in line is first", || {
+    let refused = within(TIMEOUT, "the one in line is first", || {
         eventually("it stands in line", || service.client().queue_length(&lock) == 1);
         begin_put(&waiting, "/a", "r", 33).finish().problem(503, "not_ready");
         killed.kill9();

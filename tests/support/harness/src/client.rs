@@ -14,10 +14,10 @@ use serde_json::Value;
 use crate::Response;
 
 /// Longer than the longest `wait_ms`, so only a hang exceeds it.
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// It allows for three lost packets.
-const CONNECT_PATIENCE: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A node closes a connection that sends nothing in its first 5 s, and a busy test may take longer.
 const UNUSED_MAX: Duration = Duration::from_secs(3);
@@ -46,15 +46,15 @@ impl Client {
 
     /// Connects, for tests in which the server may be gone.
     pub fn try_new(addr: SocketAddr) -> io::Result<Self> {
-        Self::connect_within(addr, CONNECT_PATIENCE)
+        Self::connect_within(addr, CONNECT_TIMEOUT)
     }
 
-    /// Like `try_new`, but gives up earlier if `patience` is shorter than the usual time.
-    pub fn connect_within(addr: SocketAddr, patience: Duration) -> io::Result<Self> {
-        let stream = TcpStream::connect_timeout(&addr, patience.min(CONNECT_PATIENCE))?;
+    /// Like `try_new`, but gives up earlier if `timeout` is shorter than the usual time.
+    pub fn connect_within(addr: SocketAddr, timeout: Duration) -> io::Result<Self> {
+        let stream = TcpStream::connect_timeout(&addr, timeout.min(CONNECT_TIMEOUT))?;
         stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(PATIENCE))?;
-        stream.set_write_timeout(Some(PATIENCE))?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
+        stream.set_write_timeout(Some(TIMEOUT))?;
         Ok(Self {
             stream,
             addr,
@@ -190,8 +190,8 @@ impl Client {
 
     fn send_request(&mut self, bytes: &[u8]) -> io::Result<()> {
         if self.is_unused && self.sent.elapsed() > UNUSED_MAX {
-            let patience = self.stream.read_timeout()?.unwrap_or(PATIENCE);
-            self.stream = Self::try_new(self.addr)?.patient_for(patience)?.stream;
+            let timeout = self.stream.read_timeout()?.unwrap_or(TIMEOUT);
+            self.stream = Self::try_new(self.addr)?.patient_for(timeout)?.stream;
         }
         self.send(bytes)
     }
@@ -199,8 +199,8 @@ impl Client {
     /// Sends bytes as they are.
     pub fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
         if self.must_dial_again {
-            let patience = self.stream.read_timeout()?.unwrap_or(PATIENCE);
-            let new = Self::try_new(self.addr)?.patient_for(patience)?;
+            let timeout = self.stream.read_timeout()?.unwrap_or(TIMEOUT);
+            let new = Self::try_new(self.addr)?.patient_for(timeout)?;
             let authorization = self.authorization.take();
             *self = Self { authorization, ..new.trusting(self.authority.as_deref()) };
         }

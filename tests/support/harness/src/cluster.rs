@@ -9,9 +9,9 @@ use std::time::Duration;
 use crate::{AddressBook, Client, Network, Refused, Relays, Server, free_ports, json, within};
 
 /// An election takes two seconds at most on an idle machine.
-const LEADER_PATIENCE: Duration = Duration::from_secs(60);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(60);
 /// The timeout of one leadership probe.
-const PROBE_PATIENCE: Duration = Duration::from_secs(2);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Nodes with ids from 1, running or down.
 #[derive(Debug)]
@@ -216,15 +216,15 @@ impl Cluster {
 
     /// Stops a node with SIGTERM and waits for its exit.
     #[track_caller]
-    pub fn stop(&mut self, id: u64, patience: Duration) -> ExitStatus {
+    pub fn stop(&mut self, id: u64, timeout: Duration) -> ExitStatus {
         self.node(id).begin_stop();
-        self.ended(id, patience)
+        self.ended(id, timeout)
     }
 
     /// Waits for a node to exit.
     #[track_caller]
-    pub fn ended(&mut self, id: u64, patience: Duration) -> ExitStatus {
-        let status = self.node_mut(id).finish_stop(patience);
+    pub fn ended(&mut self, id: u64, timeout: Duration) -> ExitStatus {
+        let status = self.node_mut(id).finish_stop(timeout);
         self.down.insert(id);
         self.note_addresses();
         status
@@ -300,7 +300,7 @@ impl Cluster {
     /// Like `leader`, but probes only these nodes.
     #[track_caller]
     pub fn leader_among(&self, ids: &[u64]) -> u64 {
-        within(LEADER_PATIENCE, "a node leads", || ids.iter().copied().find(|id| self.leads(*id)))
+        within(LEADER_TIMEOUT, "a node leads", || ids.iter().copied().find(|id| self.leads(*id)))
     }
 
     /// Transfers leadership to `to`, or to any other node.
@@ -309,7 +309,7 @@ impl Cluster {
         let before = self.leader();
         let is_done = |leader| to.map_or(leader != before, |to| leader == to);
         let body = to.map_or_else(|| json!({}), |to| json!({ "to": to }));
-        within(LEADER_PATIENCE, "leadership is handed over", || {
+        within(LEADER_TIMEOUT, "leadership is handed over", || {
             let leader = self.leader();
             if is_done(leader) {
                 return Some(());
@@ -341,7 +341,7 @@ impl Cluster {
 
     /// Whether a running node reports that it leads.
     pub fn leads(&self, id: u64) -> bool {
-        let client = self.node(id).try_client().and_then(|it| it.patient_for(PROBE_PATIENCE));
+        let client = self.node(id).try_client().and_then(|it| it.patient_for(PROBE_TIMEOUT));
         let answer = client.and_then(|mut client| client.try_call("GET", "/metrics", &[], b""));
         answer.is_ok_and(|answer| {
             String::from_utf8_lossy(&answer.body).contains("\nleasehold_leading 1\n")

@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use crate::ports::free_port;
 use crate::{certificate, within};
 
-const START_PATIENCE: Duration = Duration::from_secs(30);
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Writes the content of the `http` block for a directory and an address.
 type Site<'a> = &'a dyn Fn(&str, SocketAddr) -> String;
@@ -74,7 +74,7 @@ impl Nginx {
             .spawn()
             .unwrap_or_else(|error| panic!("nginx is needed for this test: {error}"));
         let mut nginx = Self { child, home, addr, scheme };
-        let up = within(START_PATIENCE, "nginx answers or exits", || {
+        let up = within(START_TIMEOUT, "nginx answers or exits", || {
             if nginx.child.try_wait().expect("the process is ours").is_some() {
                 return Some(false);
             }

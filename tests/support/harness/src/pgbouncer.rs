@@ -12,7 +12,7 @@ use crate::postgres::{Postgres, as_its_user, give_away};
 use crate::within;
 
 const PROGRAM: &str = "/usr/sbin/pgbouncer";
-const START_PATIENCE: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// Another process may take a free port first.
 const START_ATTEMPTS: usize = 5;
 
@@ -31,7 +31,7 @@ impl PgBouncer {
         let mut output = String::new();
         for _ in 0..START_ATTEMPTS {
             let mut pooler = Self::spawn(server, settings);
-            let ready = within(START_PATIENCE, "PgBouncer is ready or exits", || {
+            let ready = within(START_TIMEOUT, "PgBouncer is ready or exits", || {
                 if pooler.child.try_wait().expect("the process is ours").is_some() {
                     return Some(false);
                 }

@@ -18,7 +18,7 @@ use crate::process::{children, clean_command, lives, signal};
 use crate::{eventually, within};
 
 /// Recovery after a crash on a loaded machine included.
-const START_PATIENCE: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The log line of a ready server.
 const READY: &str = "database system is ready to accept connections";
@@ -122,7 +122,7 @@ impl Postgres {
     fn try_start(&mut self) -> bool {
         let logged_before = self.output().len();
         let mut child = self.command().spawn().expect("PostgreSQL can be started");
-        let ready = within(START_PATIENCE, "PostgreSQL is ready or exits", || {
+        let ready = within(START_TIMEOUT, "PostgreSQL is ready or exits", || {
             if child.try_wait().expect("the process is ours").is_some() {
                 return Some(false);
             }

@@ -16,7 +16,7 @@ use crate::process;
 use crate::within;
 
 /// A loaded machine may take seconds for a start that takes a tenth of one when it is idle.
-const START_PATIENCE: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Names the server to run when it is not the `redis-server` of the machine.
 const BINARY: &str = "LEASEHOLD_REDIS_BIN";
@@ -160,7 +160,7 @@ impl Process {
     fn start(builder: &Builder, home: &Path) -> Self {
         let output = home.join("output.log");
         let mut process = Self::spawn(builder, home, &output);
-        let is_ready = within(START_PATIENCE, "Redis answers or exits", || process.settled());
+        let is_ready = within(START_TIMEOUT, "Redis answers or exits", || process.settled());
         assert!(is_ready, "Redis did not start:\n{}", process.output());
         process
     }
@@ -222,7 +222,7 @@ impl Drop for Process {
 fn answers(addr: SocketAddr) -> bool {
     let ask = || {
         let mut stream = TcpStream::connect(addr)?;
-        stream.set_read_timeout(Some(START_PATIENCE))?;
+        stream.set_read_timeout(Some(START_TIMEOUT))?;
         stream.write_all(b"PING\r\n")?;
         let mut answer = [0; 5];
         stream.read_exact(&mut answer)?;

@@ -91,9 +91,9 @@ impl Roaming {
         self.at = self.at.wrapping_add(1);
     }
 
-    /// Posts an idempotent request until the status is not 503 or `patience` runs out.
-    pub fn post(&mut self, path: &str, body: &Value, patience: Duration) -> Option<Response> {
-        let give_up_at = Instant::now() + patience;
+    /// Posts an idempotent request until the status is not 503 or `timeout` runs out.
+    pub fn post(&mut self, path: &str, body: &Value, timeout: Duration) -> Option<Response> {
+        let give_up_at = Instant::now() + timeout;
         self.tries = 0;
         while Instant::now() < give_up_at {
             self.tries += 1;

@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use crate::{Client, Files, Value, eventually, json, process, with, within};
 
 /// Generous, for a loaded machine.
-const START_PATIENCE: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How to start a server.
 #[derive(Debug, Clone, Default)]
@@ -204,9 +204,9 @@ impl Server {
 
     /// Waits for the server to exit.
     #[track_caller]
-    pub fn finish_stop(&mut self, patience: Duration) -> ExitStatus {
+    pub fn finish_stop(&mut self, timeout: Duration) -> ExitStatus {
         let process = self.process.as_mut().expect("the server runs");
-        let status = within(patience, "the server exits", || process.exited());
+        let status = within(timeout, "the server exits", || process.exited());
         process.assert_no_panic();
         self.process = None;
         status
@@ -302,7 +302,7 @@ impl Server {
     pub fn ready(&mut self) {
         let process = self.process.as_mut().expect("the server runs");
         let settled =
-            within(START_PATIENCE, "the server is ready", || process.poll_start(0, Until::Ready));
+            within(START_TIMEOUT, "the server is ready", || process.poll_start(0, Until::Ready));
         settled.unwrap_or_else(|refused| panic!("it ended instead: {refused:?}"));
     }
 
@@ -368,7 +368,7 @@ impl Process {
         let child = command.spawn().unwrap_or_else(|e| panic!("{}: {e}", builder.binary.display()));
         let addr = SocketAddr::from(([127, 0, 0, 1], 0));
         let mut process = Self { child, addr, output: output.to_owned() };
-        within(START_PATIENCE, "the server is there or exits", || {
+        within(START_TIMEOUT, "the server is there or exits", || {
             process.poll_start(log_offset, until)
         })?;
         Ok(process)

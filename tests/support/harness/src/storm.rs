@@ -20,7 +20,7 @@ const LIVE: usize = 4;
 /// Above the minimum TTL of a cluster.
 const TTL_LEAST: Duration = Duration::from_secs(2);
 /// Exceeded only if expiry hangs.
-const PATIENCE: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_secs(180);
 
 /// The parameters of a storm.
 #[derive(Debug, Clone)]
@@ -86,7 +86,7 @@ impl Storm {
             let live: Vec<_> = (0..LIVE).map(live).collect();
             self.await_deadline(addresses[0], ends_at);
             let mut client = Client::new(addresses[0]);
-            within(PATIENCE, "all that is left alone ends", || {
+            within(TIMEOUT, "all that is left alone ends", || {
                 let all_work = keepers.iter().all(|one| !one.is_finished());
                 assert!(all_work && live.iter().all(|one| !one.is_finished()), "one gave up");
                 none_left(&mut client).then_some(())

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 
 /// Far above the heartbeat interval of an idle stream.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A watch and its position.
 #[derive(Debug)]
@@ -96,12 +96,12 @@ impl Watcher {
         self.try_connect().unwrap_or_else(|error| panic!("watch at {}: {error}", self.addr));
         // A stream begins with its revision.
         while self.seen.is_none() {
-            self.read(Instant::now() + PATIENCE).expect("the stream says where it is");
+            self.read(Instant::now() + TIMEOUT).expect("the stream says where it is");
         }
     }
 
     fn try_connect(&mut self) -> io::Result<()> {
-        let socket = TcpStream::connect_timeout(&self.addr, PATIENCE)?;
+        let socket = TcpStream::connect_timeout(&self.addr, TIMEOUT)?;
         if self.narrow {
             rustix::net::sockopt::set_socket_recv_buffer_size(&socket, 4 << 10)?;
         }
@@ -136,7 +136,7 @@ impl Watcher {
     /// Waits for the next item, reconnecting as needed.
     #[track_caller]
     pub fn wait(&mut self) -> WatchItem {
-        self.next_within(PATIENCE).expect("something is told in time")
+        self.next_within(TIMEOUT).expect("something is told in time")
     }
 
     /// Collects the events up to the revision `last`. Panics on a gap.

@@ -65,9 +65,9 @@ async fn after_a_restart_enforced_versions_compile_first() -> Test {
         refused(node.ask(json!({})), 503, "still compiling");
     }
     node.policies.compiler.start(queue);
-    tokio::time::timeout(PATIENCE, chain.compiled()).await.expect("it compiles");
+    tokio::time::timeout(TIMEOUT, chain.compiled()).await.expect("it compiles");
     assert_eq!(verdicts(&node.ask(json!({}))?), ["p@1 allow"]);
-    assert!(snapshot.module("unbound", 1)?.wait(PATIENCE).is_some());
+    assert!(snapshot.module("unbound", 1)?.wait(TIMEOUT).is_some());
     Ok(())
 }
 
@@ -80,7 +80,7 @@ fn a_cut_list_of_concerns_says_so() -> Test {
         node.bind(&format!("b{index}"), json!({"policy": "p", "pattern": format!("d{index}/*")}));
     }
     // The versions compile in turn, so `p` has failed by then.
-    assert!(node.policies.snapshot().module("q", 1)?.wait(PATIENCE).is_some());
+    assert!(node.policies.snapshot().module("q", 1)?.wait(TIMEOUT).is_some());
     let concerns = node.policies.concerns(node.now);
     assert_eq!(concerns.len(), 32);
     assert!(concerns[31].message.ends_with("leaves out 3 more"), "{}", concerns[31].message);
@@ -94,7 +94,7 @@ fn a_version_that_does_not_compile_is_visible_and_stops_no_other() -> Test {
     node.store.upload("p", b"no wasm")?;
     node.store.upload("q", &guest::allow())?;
     node.bind("p", json!({}));
-    assert!(node.policies.snapshot().module("q", 1)?.wait(PATIENCE).is_some());
+    assert!(node.policies.snapshot().module("q", 1)?.wait(TIMEOUT).is_some());
     assert_eq!([node.state("p"), node.state("q")], [PolicyState::Failed, PolicyState::Ready]);
     assert_eq!(node.concerns(), [(Severity::Critical, "policy_not_compiled".into())]);
     refused(node.ask(json!({})), 503, "could not compile");
@@ -120,7 +120,7 @@ fn a_failed_compilation_is_tried_again_after_a_growing_pause() -> Test {
     snapshot.module("p", 1)?.fail("killed".into(), node.now - Duration::from_secs(1));
     node.policies.compiler.start(snapshot.uncompiled());
     while node.state("p") != PolicyState::Ready {
-        assert!(node.now.elapsed() < PATIENCE);
+        assert!(node.now.elapsed() < TIMEOUT);
         std::thread::yield_now();
     }
     assert_eq!(node.state("last"), PolicyState::Ready, "a first attempt goes before a repeat");
@@ -175,7 +175,7 @@ fn other_bytes_than_the_uploaded_ones_never_run() -> Test {
     let key = format!("wasm/{}/0", sandbox::sha256(&guest::trap()));
     node.store.write(vec![(key.into(), Some(guest::allow().into()))]);
     node.bind("p", json!({}));
-    assert!(node.policies.snapshot().module("p", 1)?.wait(PATIENCE).is_none());
+    assert!(node.policies.snapshot().module("p", 1)?.wait(TIMEOUT).is_none());
     refused(node.ask(json!({})), 503, "SHA-256");
     Ok(())
 }

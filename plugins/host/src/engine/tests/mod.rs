@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 type Test = Result<(), Refusal>;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 struct Node {
     store: Store,

@@ -44,7 +44,7 @@ fn stopped(bomb: &[u8], limits: Limits, says: &str) -> Rejection {
 }
 
 fn patient() -> Limits {
-    Limits { compile_wall: PATIENCE, compile_cpu_seconds: 1, ..STANDARD }
+    Limits { compile_wall: TIMEOUT, compile_cpu_seconds: 1, ..STANDARD }
 }
 
 #[test]

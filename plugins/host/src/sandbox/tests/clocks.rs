@@ -14,9 +14,9 @@ fn spinning(cpu: Duration, wall: Duration) -> Policy {
 fn each_clock_ends_a_loop() {
     alone(|| {
         let limit = STANDARD.evaluate.cpu;
-        fails(&spinning(limit, PATIENCE), FailureKind::Cpu, "ms of CPU time; the limit is 4 ms");
+        fails(&spinning(limit, TIMEOUT), FailureKind::Cpu, "ms of CPU time; the limit is 4 ms");
         fails(
-            &spinning(PATIENCE, limit),
+            &spinning(TIMEOUT, limit),
             FailureKind::Busy,
             "ms on a busy machine; the limit is 4 ms",
         );
@@ -34,7 +34,7 @@ fn fuel_ends_a_loop_when_the_ticker_is_dead() {
         .expect("starts");
         // The panic must be over before the test measures memory, because it allocates some.
         drop(ticker.wake());
-        assert_eq!(ended.recv_timeout(PATIENCE), Err(mpsc::RecvTimeoutError::Disconnected));
+        assert_eq!(ended.recv_timeout(TIMEOUT), Err(mpsc::RecvTimeoutError::Disconnected));
         let runtime = Runtime { ticker, ..Runtime::start(STANDARD).expect("starts") };
         fails(&load_into(&spin(), runtime), FailureKind::Cpu, "fuel; the limit is 5000000");
     });
@@ -46,7 +46,7 @@ fn the_ticker_runs_only_while_a_call_does() {
     let ticker = Ticker::start(move || _ = sender.send(())).expect("starts");
     for _ in 0..2 {
         let awake = ticker.wake();
-        (0..160).for_each(|_| ticks.recv_timeout(PATIENCE).expect("a tick"));
+        (0..160).for_each(|_| ticks.recv_timeout(TIMEOUT).expect("a tick"));
         drop(awake);
         eventually("the ticks end", || ticks.recv_timeout(Duration::from_millis(100)).is_err());
     }
@@ -54,7 +54,7 @@ fn the_ticker_runs_only_while_a_call_does() {
 
 #[test]
 fn time_off_the_cpu_is_not_charged() {
-    let budget = Budget { wall: PATIENCE, ..STANDARD.setup };
+    let budget = Budget { wall: TIMEOUT, ..STANDARD.setup };
     let paused = load(&allow()).code.call(budget, |guest, store| {
         (0..3).try_for_each(|_| {
             thread::sleep(budget.cpu);
@@ -68,7 +68,7 @@ fn time_off_the_cpu_is_not_charged() {
 fn a_busy_machine_cuts_no_innocent_call() {
     let work = "(local $n i32) (loop (local.tee $n (i32.add (local.get $n) (i32.const 1)))
                   i32.const 5000 i32.lt_u br_if 0)";
-    let evaluate = Budget { wall: PATIENCE, ..STANDARD.evaluate };
+    let evaluate = Budget { wall: TIMEOUT, ..STANDARD.evaluate };
     let policy = load_apart(&Guest::running(work, "").build(), Limits { evaluate, ..STANDARD });
     let threads = thread::available_parallelism().map_or(8, |cores| 4 * cores.get()).min(64);
     thread::scope(|scope| {
@@ -83,7 +83,7 @@ fn a_busy_machine_cuts_no_innocent_call() {
 #[test]
 fn a_call_is_blamed_only_if_a_clock_ends_it_twice() {
     let policy = load(&allow());
-    let budget = Budget { wall: PATIENCE, ..STANDARD.evaluate };
+    let budget = Budget { wall: TIMEOUT, ..STANDARD.evaluate };
     let with_stalls = |stalls: u32| {
         let attempts = std::cell::Cell::new(0);
         let result = policy.code.call(budget, |guest, store| {

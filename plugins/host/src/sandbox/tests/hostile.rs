@@ -5,7 +5,7 @@ use super::*;
 
 /// Time does not race with the limit that a test is about.
 fn unhurried(limits: Limits) -> Limits {
-    Limits { evaluate: Budget { cpu: PATIENCE, wall: PATIENCE, ..limits.evaluate }, ..limits }
+    Limits { evaluate: Budget { cpu: TIMEOUT, wall: TIMEOUT, ..limits.evaluate }, ..limits }
 }
 
 #[test]

@@ -17,7 +17,7 @@ use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 const STANDARD: Limits = *Tier::Standard.limits();
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(super) fn count<T>(short: T, full: T) -> T {
     leasehold_harness::by_tier(short, full)
@@ -81,7 +81,7 @@ fn rejected(upload: &[u8], step: Step, says: &str) -> Rejection {
 fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
     let began = Instant::now();
     while !holds() {
-        assert!(began.elapsed() < PATIENCE, "{what}");
+        assert!(began.elapsed() < TIMEOUT, "{what}");
         std::thread::sleep(Duration::from_millis(2));
     }
 }

@@ -56,7 +56,7 @@ fn random_bytes_are_an_answer_or_a_bad_value() {
     let evaluate = (0..64).map(byte).collect::<String>() + ANSWER;
     let guest = Guest { evaluate, ..Guest::with("") }.build();
     // Among millions of calls, a stall of a virtual machine can exceed the usual CPU limit.
-    let evaluate = Budget { cpu: PATIENCE, wall: PATIENCE, ..STANDARD.evaluate };
+    let evaluate = Budget { cpu: TIMEOUT, wall: TIMEOUT, ..STANDARD.evaluate };
     let policy = load_apart(&guest, Limits { evaluate, ..STANDARD });
     let mut component = load_apart(&guest, Limits { evaluate, ..STANDARD });
     assert!(component.code.direct.take().is_some());

@@ -17,9 +17,9 @@ use tokio::time::{Instant, sleep_until};
 /// `tee` about to write its last line.
 const LEFTOVER_GRACE: Duration = Duration::from_millis(100);
 /// The delay from their SIGTERM to SIGKILL.
-const LEFTOVER_PATIENCE: Duration = Duration::from_secs(5);
+const LEFTOVER_TIMEOUT: Duration = Duration::from_secs(5);
 /// After SIGKILL, how long to wait for processes that we may not signal.
-const OUT_OF_REACH_PATIENCE: Duration = Duration::from_secs(1);
+const OUT_OF_REACH_TIMEOUT: Duration = Duration::from_secs(1);
 /// The growing poll interval while a job ends. No event reports the exit of a non-child.
 const LOOK_AGAIN: RangeInclusive<Duration> = Duration::from_millis(5)..=Duration::from_millis(100);
 /// A look at thousands of processes blocks the thread that renews. So the rest after a look is this
@@ -92,7 +92,7 @@ impl Supervisor<'_> {
     pub(super) async fn clear_away(&mut self) -> Option<String> {
         let begun = BootInstant::now();
         let grace = begun.saturating_add(LEFTOVER_GRACE);
-        let mut kill_at = grace.saturating_add(LEFTOVER_PATIENCE);
+        let mut kill_at = grace.saturating_add(LEFTOVER_TIMEOUT);
         let mut explain_at = Some(kill_at);
         let mut pause = *LOOK_AGAIN.start();
         loop {
@@ -113,10 +113,10 @@ impl Supervisor<'_> {
                 self.terminate_leftovers(&members);
             }
             if spared.len() == members.len() {
-                kill_at = now.saturating_add(LEFTOVER_PATIENCE);
+                kill_at = now.saturating_add(LEFTOVER_TIMEOUT);
             }
             if members.iter().any(|it| self.drain.is_draining(it)) {
-                kill_at = now.saturating_add(LEFTOVER_PATIENCE);
+                kill_at = now.saturating_add(LEFTOVER_TIMEOUT);
                 if explain_at.take_if(|at| now >= *at).is_some() {
                     explain_wait(&members);
                     for process in self.drain.overlooked(&members) {
@@ -130,7 +130,7 @@ impl Supervisor<'_> {
             if now >= kill_at {
                 self.kill_all_but(&spared, &members);
             }
-            let has_waited = now >= kill_at.saturating_add(OUT_OF_REACH_PATIENCE);
+            let has_waited = now >= kill_at.saturating_add(OUT_OF_REACH_TIMEOUT);
             if has_waited && spared.is_empty() && members.iter().any(Process::is_out_of_reach) {
                 return Some(format!(
                     "the job has processes of other users, which `exec` may not signal: {}",
@@ -204,7 +204,7 @@ impl Supervisor<'_> {
         self.job.as_ref().map(Job::members).unwrap_or_default()
     }
 
-    /// Tells the guardian too, which has to find the same processes if `exec` is killed.
+    /// Tells the watchdog too, which has to find the same processes if `exec` is killed.
     fn claim(&mut self, members: &[Process]) {
         for session in self.job.iter_mut().flat_map(|job| job.claim(members)) {
             let _ = self.line.get_ref().send(&Order::Claim(session), &[]);

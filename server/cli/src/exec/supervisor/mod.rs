@@ -14,7 +14,7 @@ use super::readers::Readers;
 use super::renewal::News;
 use super::signals::{Caught, Signals, Target};
 use super::terminal::Terminal;
-use super::{GUARDIAN, environment, myself, register};
+use super::{WATCHDOG, environment, myself, register};
 use crate::duration::human;
 use crate::exec_args::ForwardTo;
 use crate::{args, exit, notice, service};
@@ -28,7 +28,7 @@ use std::os::unix::process::CommandExt as _;
 use std::time::Duration;
 use tokio::io::unix::AsyncFd;
 
-/// With more unacknowledged schedules for one lock, the guardian counts as frozen.
+/// With more unacknowledged schedules for one lock, the watchdog counts as frozen.
 const UNACKNOWLEDGED_MAX: u32 = 1;
 
 #[derive(Debug)]
@@ -50,11 +50,11 @@ pub(crate) enum Verdict {
 }
 
 enum Event {
-    /// `None` if the guardian died.
+    /// `None` if the watchdog died.
     Report(Option<Report>),
     News(News),
     Signal(Caught),
-    /// The guardian should have killed the job by now.
+    /// The watchdog should have killed the job by now.
     Overdue,
 }
 
@@ -70,7 +70,7 @@ enum FirstProcess {
 /// How the renewals of one lock are going.
 #[derive(Clone, Default)]
 struct Status {
-    /// Schedules sent since the guardian's last acknowledgement.
+    /// Schedules sent since the watchdog's last acknowledgement.
     unacknowledged: u32,
     warned: bool,
     /// Why renewals stopped, if known.
@@ -85,17 +85,17 @@ pub(crate) struct Supervisor<'a> {
     ended: Option<usize>,
     margin: Duration,
     line: AsyncFd<Link>,
-    guardian: Pid,
+    watchdog: Pid,
     /// It is read at its start, because it may be gone by its first report.
-    guardian_process: Option<Process>,
-    guardian_lives: bool,
+    watchdog_process: Option<Process>,
+    watchdog_lives: bool,
     /// Whether the children of this process may be reaped.
     reaping: bool,
     /// [`Event::Overdue`] has happened.
     was_overdue: bool,
     signals: &'a mut Signals,
     terminal: Option<Terminal>,
-    /// Known as soon as the guardian has prepared it.
+    /// Known as soon as the watchdog has prepared it.
     job: Option<Job>,
     forward_to: ForwardTo,
     drain: Drain,
@@ -111,7 +111,7 @@ pub(crate) struct Supervisor<'a> {
 }
 
 impl<'a> Supervisor<'a> {
-    /// Starts the guardian and lets it start the job.
+    /// Starts the watchdog and lets it start the job.
     pub(crate) fn start(
         options: &ExecOptions,
         locks: &'a mut Locks,
@@ -122,28 +122,28 @@ impl<'a> Supervisor<'a> {
         let margin = options.margin(locks.shortest_ttl());
         let terminal = Terminal::open();
         let (link, theirs) = Link::pair()?;
-        let mut guardian = myself(GUARDIAN);
+        let mut watchdog = myself(WATCHDOG);
         if options.has_own_credential {
-            guardian.env_remove(service::CREDENTIAL_FILE);
-            guardian.env_remove(service::CREDENTIAL_COMMAND);
+            watchdog.env_remove(service::CREDENTIAL_FILE);
+            watchdog.env_remove(service::CREDENTIAL_COMMAND);
         }
         // Without the credential that `exec` keeps from it, the job would act as the admin.
         if options.has_own_credential || std::env::var_os(service::CREDENTIAL).is_some() {
-            guardian.env_remove(service::SECRETS_DIR);
+            watchdog.env_remove(service::SECRETS_DIR);
         }
-        environment::set(&mut guardian, &options.named, &locks.held)?;
-        let guardian = guardian
+        environment::set(&mut watchdog, &options.named, &locks.held)?;
+        let watchdog = watchdog
             .arg("--")
             .args(&options.command)
             .env_remove(service::CREDENTIAL)
             .process_group(0)
             .stdin(theirs)
             .spawn()?;
-        let guardian = Pid::from_child(&guardian);
+        let watchdog = Pid::from_child(&watchdog);
         let order = Order::Start {
             schedule: Schedule::new(until, margin),
             terminal: terminal.as_ref().is_some_and(Terminal::goes_to_job),
-            guardian: guardian.as_raw_pid(),
+            watchdog: watchdog.as_raw_pid(),
         };
         let (input, output, error) = (io::stdin(), io::stdout(), io::stderr());
         link.send(&order, &[input.as_fd(), output.as_fd(), error.as_fd()])?;
@@ -154,9 +154,9 @@ impl<'a> Supervisor<'a> {
             ended: None,
             margin,
             line: register(link)?,
-            guardian,
-            guardian_process: Process::read(guardian.as_raw_pid()),
-            guardian_lives: true,
+            watchdog,
+            watchdog_process: Process::read(watchdog.as_raw_pid()),
+            watchdog_lives: true,
             reaping: true,
             was_overdue: false,
             signals,
@@ -195,7 +195,7 @@ impl<'a> Supervisor<'a> {
         if let Some(terminal) = &self.terminal {
             terminal.take_back();
         }
-        // The guardian's daemons must not become our children: an outer `exec` would take them for steps.
+        // The watchdog's daemons must not become our children: an outer `exec` would take them for steps.
         let _ = rustix::process::set_child_subreaper(None);
         let _ = self.line.get_ref().send(&Order::Farewell, &[]);
         match (verdict, out_of_reach) {
@@ -212,9 +212,9 @@ impl<'a> Supervisor<'a> {
     async fn next(&mut self) -> Event {
         let overdue = self.overdue();
         tokio::select! {
-            // Guardian reports come first: it may have acted on time while we were frozen.
+            // Watchdog reports come first: it may have acted on time while we were frozen.
             biased;
-            report = report(&self.line), if self.guardian_lives => Event::Report(report),
+            report = report(&self.line), if self.watchdog_lives => Event::Report(report),
             () = overdue.reached(), if !self.was_overdue => Event::Overdue,
             signal = self.signals.next() => Event::Signal(signal),
             Some(news) = self.locks.news.recv() => Event::News(news),
@@ -228,7 +228,7 @@ impl<'a> Supervisor<'a> {
             Event::News(news) => self.handle_renewal(news),
             Event::Signal(signal) => self.handle_signal(signal),
             Event::Overdue => {
-                // The guardian is or was frozen. The job must die before another client gets the
+                // The watchdog is or was frozen. The job must die before another client gets the
                 // lock.
                 self.was_overdue = true;
                 self.stop();
@@ -242,8 +242,8 @@ impl<'a> Supervisor<'a> {
     fn handle_report(&mut self, report: Option<Report>) -> Option<Verdict> {
         match report {
             Some(Report::Group(number)) => {
-                let guardian = self.guardian_process.take();
-                self.job = Group::from_raw(number).map(|first| Job::new(first, guardian));
+                let watchdog = self.watchdog_process.take();
+                self.job = Group::from_raw(number).map(|first| Job::new(first, watchdog));
                 for signal in std::mem::take(&mut self.early) {
                     match signal {
                         Signal::KILL => self.kill(),
@@ -282,18 +282,16 @@ impl<'a> Supervisor<'a> {
                 return Some(verdict);
             }
             None => {
-                self.guardian_lives = false;
+                self.watchdog_lives = false;
                 self.stop();
                 self.kill();
                 return Some(match self.job {
                     Some(_) => Verdict::Lost(
-                        "the job's guardian (watchdog) process died, and could no longer stop the \
+                        "the job's watchdog process died, and could no longer stop the \
                          job before its lock expires, so the job was killed"
                             .to_owned(),
                     ),
-                    None => Verdict::NotStarted(
-                        "the job's guardian (watchdog) process exited".to_owned(),
-                    ),
+                    None => Verdict::NotStarted("the job's watchdog process exited".to_owned()),
                 });
             }
         }
@@ -428,7 +426,7 @@ impl<'a> Supervisor<'a> {
         self.update_pause();
     }
 
-    /// Renews only while the job runs and the guardian responds. A frozen guardian could not end
+    /// Renews only while the job runs and the watchdog responds. A frozen watchdog could not end
     /// the job if we were killed.
     fn update_pause(&mut self) {
         let unguarded = self.statuses.iter().position(|it| it.unacknowledged > UNACKNOWLEDGED_MAX);
@@ -436,10 +434,10 @@ impl<'a> Supervisor<'a> {
             self.warn(
                 index,
                 "unguarded",
-                "the job's guardian (watchdog) process does not answer, so renewal is paused",
+                "the job's watchdog process does not answer, so renewal is paused",
             );
             self.set_reasons(
-                "the job's guardian (watchdog) process did not answer, so the lock was not renewed",
+                "the job's watchdog process did not answer, so the lock was not renewed",
             );
         }
         let is_asleep = self.first_process == FirstProcess::Asleep;
@@ -459,25 +457,25 @@ impl<'a> Supervisor<'a> {
         self.job.as_ref().map(|job| job.first)
     }
 
-    /// Reaps inherited orphans. Stops once the guardian is dead, because its child may then be
+    /// Reaps inherited orphans. Stops once the watchdog is dead, because its child may then be
     /// among them, and that pid must stay reserved.
     fn reap(&mut self) {
         while self.reaping {
             match wait(WaitOptions::NOHANG) {
-                Ok(Some((dead, _))) if dead == self.guardian => self.reaping = false,
+                Ok(Some((dead, _))) if dead == self.watchdog => self.reaping = false,
                 Ok(Some(_)) => {}
                 Ok(None) | Err(_) => return,
             }
         }
     }
 
-    /// When the guardian counts as late. This leaves a quarter of the margin for our own kill.
+    /// When the watchdog counts as late. This leaves a quarter of the margin for our own kill.
     fn overdue(&self) -> BootInstant {
         self.until.saturating_sub(self.margin / 4)
     }
 }
 
-/// The next report; `None` if the guardian died.
+/// The next report; `None` if the watchdog died.
 async fn report(line: &AsyncFd<Link>) -> Option<Report> {
     loop {
         let Ok(mut ready) = line.readable().await else { return None };

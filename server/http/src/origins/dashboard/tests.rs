@@ -3,7 +3,7 @@
 use super::*;
 use crate::origins::socket::Listener;
 use crate::request::upload::FORM_MAX;
-use crate::testing::{Alone, Leader, PATIENCE, PeerEvent, Response, alone, exchange, starting};
+use crate::testing::{Alone, Leader, PeerEvent, Response, TIMEOUT, alone, exchange, starting};
 use actix_web::body::MessageBody as _;
 use actix_web::test::TestRequest;
 use leasehold_access::{Caller, Identity};
@@ -159,7 +159,7 @@ async fn streams_are_bounded_and_end_when_the_node_stops() {
     let tick = std::future::poll_fn(|cx| body.as_mut().poll_next(cx)).await;
     assert!(tick.expect("a tick").expect("bytes").starts_with(b"data: "));
     alone.app.bounds.drain();
-    let rest = tokio::time::timeout(PATIENCE, actix_web::body::to_bytes(body)).await;
+    let rest = tokio::time::timeout(TIMEOUT, actix_web::body::to_bytes(body)).await;
     assert_eq!(rest.expect("it ends").expect("bytes"), "");
     alone.app.node.shutdown().await;
 }

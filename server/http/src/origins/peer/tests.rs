@@ -1,7 +1,7 @@
 //! A forwarded request gets the same answer as a direct one.
 
 use super::*;
-use crate::testing::{Alone, Leader, PATIENCE, alone, from_peer, starting};
+use crate::testing::{Alone, Leader, TIMEOUT, alone, from_peer, starting};
 use bytes::Bytes;
 use leasehold_node::{ChangeKind, Watch, WatchFilter, Watched};
 use serde_json::Value;
@@ -127,7 +127,7 @@ async fn a_dropped_application_gives_no_answer() {
 /// Waits for a change of a kind.
 async fn until(watch: &mut Watch, wanted: impl Fn(&ChangeKind) -> bool) {
     loop {
-        let reply = timeout(PATIENCE, watch.next()).await.expect("in time").expect("it is read");
+        let reply = timeout(TIMEOUT, watch.next()).await.expect("in time").expect("it is read");
         let Watched::Changes(changes) = reply else { panic!("no gap") };
         if changes.iter().any(|change| wanted(&change.kind)) {
             return;

@@ -291,7 +291,7 @@ impl<S: Stream<Item = AppendRequest> + Unpin> Pipeline<S> {
             if self.sent.is_empty() && !self.more {
                 return None;
             }
-            let patience = self.patience();
+            let timeout = self.timeout();
             // While the follower has not answered the log's newest entry, `input` can only yield an
             // append without entries that updates the commit index. `input` is not polled then,
             // which saves a message: the next entry will probably carry that index anyway.
@@ -314,7 +314,7 @@ impl<S: Stream<Item = AppendRequest> + Unpin> Pipeline<S> {
                     }
                     None => self.more = false,
                 },
-                response = receive(&mut self.connection, self.silent_since, patience), if !self.sent.is_empty() => {
+                response = receive(&mut self.connection, self.silent_since, timeout), if !self.sent.is_empty() => {
                     self.silent_since = runtime::now();
                     let sent = self.sent.pop_front()?;
                     match response.map(|response| interpret(response, &sent)) {
@@ -340,7 +340,7 @@ impl<S: Stream<Item = AppendRequest> + Unpin> Pipeline<S> {
     /// gets only the shortest election time-out. openraft sends no further heartbeat while one is
     /// outstanding, so a longer wait on a dead connection would make the follower start an
     /// election.
-    fn patience(&self) -> Duration {
+    fn timeout(&self) -> Duration {
         match self.sent.front() {
             Some(oldest) if oldest.last > oldest.prev => SYNCED_WITHIN,
             _ => Duration::from_millis(self.peers.timing.election_min_ms),
@@ -371,14 +371,14 @@ impl<S: Stream<Item = AppendRequest> + Unpin> Pipeline<S> {
 async fn receive(
     connection: &mut Connection,
     silent_since: Instant,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<Reply, PeerError> {
     let abandoned = connection.abandoned.clone();
     tokio::select! {
         biased;
         response = connection.receive() => response,
         () = abandoned.wait() => Err(connection.broken(std::io::ErrorKind::ConnectionAborted.into())),
-        () = runtime::sleep_until(silent_since + patience) => Err(connection.silent(patience)),
+        () = runtime::sleep_until(silent_since + timeout) => Err(connection.silent(timeout)),
     }
 }
 

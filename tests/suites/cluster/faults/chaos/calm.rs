@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use leasehold_harness::{Value, ask, within};
 
 use super::Chaos;
-use crate::PATIENCE;
+use crate::TIMEOUT;
 
 /// Long enough for most workers to begin a request.
 const CALM: Duration = Duration::from_millis(1_500);
@@ -34,7 +34,7 @@ impl Chaos<'_, '_> {
             self.older[&id].put(self.trial.cluster.node(id).data_dir());
             self.demand_service(&BTreeSet::new(), self.bounds.recovery, "with an older copy");
         }
-        while let Some(id) = within(PATIENCE, "all voters are fit, or one is refused", || {
+        while let Some(id) = within(TIMEOUT, "all voters are fit, or one is refused", || {
             self.supervise(&BTreeSet::new());
             self.unfit.pop_first().map(Some).or_else(|| self.are_all_fit().then_some(None))
         }) {
@@ -43,7 +43,7 @@ impl Chaos<'_, '_> {
         self.sick_disks.clear();
         for mut clone in std::mem::take(&mut self.clones) {
             if clone.has_ended() {
-                self.tell_end_of_clone(clone.finish_stop(PATIENCE));
+                self.tell_end_of_clone(clone.finish_stop(TIMEOUT));
             }
         }
         self.harmed = None;
@@ -68,7 +68,7 @@ impl Chaos<'_, '_> {
         self.supervise(broken);
         let began = Instant::now();
         let mut awaited = self.trial.cluster.ids();
-        within(PATIENCE, "the members can be asked", || {
+        within(TIMEOUT, "the members can be asked", || {
             let is_last_chance = began.elapsed() > bound;
             self.supervise(broken);
             awaited.retain(|id| !broken.contains(id) && !self.unfit.contains(id));
@@ -146,7 +146,7 @@ impl Chaos<'_, '_> {
     pub(super) fn runs(&mut self, id: u64) -> bool {
         let cluster = &mut *self.trial.cluster;
         if cluster.up().contains(&id) && cluster.node_mut(id).has_ended() {
-            let (code, log) = (cluster.ended(id, PATIENCE).code(), cluster.node(id).read_log());
+            let (code, log) = (cluster.ended(id, TIMEOUT).code(), cluster.node(id).read_log());
             self.heed(id, code, &log);
         }
         self.trial.cluster.up().contains(&id)

@@ -6,7 +6,7 @@ use leasehold_harness::{Response, Roaming, Stop, ask, json, with};
 
 use super::Chaos;
 use super::storm::Fault;
-use crate::PATIENCE;
+use crate::TIMEOUT;
 use crate::job::Job;
 
 /// A holder's validity exceeds the time of a failover by about this much. It covers the pause between
@@ -52,7 +52,7 @@ impl Chaos<'_, '_> {
         let request = ask("holder/operation", "holder", ttl.as_millis() as u64);
         let request = with(request, json!({"request_id": self.unique_name()}));
         let mut roaming = Roaming::by(self.trial.cluster.book());
-        let grant = roaming.post("/v1/acquire-lock", &request, PATIENCE).expect("an answer");
+        let grant = roaming.post("/v1/acquire-lock", &request, TIMEOUT).expect("an answer");
 
         // An attempt that hangs leaves time for others.
         roaming.try_for(ttl / 4);
@@ -89,6 +89,6 @@ fn hold(mut roaming: Roaming, grant: Response, stop: &Stop) -> Duration {
         longest_gap = longest_gap.max(answer.received - last.sent);
         last = answer;
     }
-    roaming.post("/v1/release-lock", &body, PATIENCE).expect("an answer").ok();
+    roaming.post("/v1/release-lock", &body, TIMEOUT).expect("an answer").ok();
     longest_gap
 }

@@ -24,7 +24,7 @@ use leasehold_harness::{Files, Server, leasehold_bin};
 
 use super::trial::{self, Trial, for_each_seed, is_long};
 use super::workload::Workload;
-use crate::PATIENCE;
+use crate::TIMEOUT;
 use bounds::Bounds;
 use mix::Mix;
 use operations::Operation;
@@ -268,7 +268,7 @@ impl Chaos<'_, '_> {
             self.set_round_trip(round_trip);
             self.tell("Upgrade", format_args!("node {id}"));
             let cluster = &mut *self.trial.cluster;
-            assert!(cluster.stop(id, PATIENCE).success());
+            assert!(cluster.stop(id, TIMEOUT).success());
             cluster.node_mut(id).run_from(leasehold_bin());
             self.recover(None);
             let choices = [

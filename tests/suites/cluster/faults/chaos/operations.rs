@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::Chaos;
 use super::site::MEMBERS_MAX;
-use crate::PATIENCE;
+use crate::TIMEOUT;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Operation {
@@ -78,7 +78,7 @@ impl Chaos<'_, '_> {
 
     pub(super) fn stop(&mut self, id: u64) {
         let logged = self.trial.cluster.node(id).read_log().len();
-        let status = self.trial.cluster.stop(id, PATIENCE);
+        let status = self.trial.cluster.stop(id, TIMEOUT);
         assert!(status.success(), "node {id} was stopped, and ended with {status}");
         let log = self.trial.cluster.node(id).read_log().split_off(logged);
         assert!(!log.contains(" ERROR "), "node {id} was stopped, and logged: {log}");

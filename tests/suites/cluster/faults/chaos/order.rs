@@ -6,13 +6,13 @@
 use leasehold_harness::{Client, Value, ask, json, with, within};
 
 use super::Chaos;
-use crate::PATIENCE;
+use crate::TIMEOUT;
 
 const ACQUIRE: &str = "/v1/acquire-lock";
 
 impl Chaos<'_, '_> {
     pub(super) fn assert_order_of_waiters(&mut self) {
-        let [first, second] = within(PATIENCE, "two waiters are served within one term", || {
+        let [first, second] = within(TIMEOUT, "two waiters are served within one term", || {
             // An election detaches all waiters, and a detached waiter may be passed.
             let term = self.term()?;
             let tokens = self.serve_two_waiters()?;
@@ -26,7 +26,7 @@ impl Chaos<'_, '_> {
     fn serve_two_waiters(&self) -> Option<[u64; 2]> {
         let resource = format!("order/{}", self.unique_name());
         let mut holder = self.client_of_leader()?;
-        let request = ask(&resource, "holder", PATIENCE.as_millis() as u64);
+        let request = ask(&resource, "holder", TIMEOUT.as_millis() as u64);
         let token = holder.try_post(ACQUIRE, &request).ok()?.json()["token"].as_u64()?;
         let first = self.join_queue(&resource, "first")?;
         let second = self.join_queue(&resource, "second")?;
@@ -49,7 +49,7 @@ impl Chaos<'_, '_> {
             let lock = self.read(&format!("/v1/lock?resource={resource}"))?;
             lock["queue"].as_array()?.iter().any(|it| it["client_id"] == client_id).then_some(true)
         };
-        let has_joined = within(PATIENCE, "the waiter is queued or answered", || {
+        let has_joined = within(TIMEOUT, "the waiter is queued or answered", || {
             if waiter.has_answer() { Some(false) } else { is_queued() }
         });
         has_joined.then_some(waiter)

@@ -7,7 +7,7 @@ use leasehold_client::wire::Time;
 use leasehold_harness::{Roaming, Server, ask, json, leasehold_bin, with};
 
 use super::Chaos;
-use crate::PATIENCE;
+use crate::TIMEOUT;
 
 const SLOW_SYNC: Duration = Duration::from_millis(300);
 /// Two elections and the token jump save up to twelve votes and entries in a row, with three syncs each.
@@ -88,7 +88,7 @@ impl Chaos<'_, '_> {
         let request = with(ask(&name, "probe", 60_000), json!({"request_id": name}));
         let asked_ms = now_ms();
         let grant =
-            Roaming::by(self.trial.cluster.book()).post("/v1/acquire-lock", &request, PATIENCE);
+            Roaming::by(self.trial.cluster.book()).post("/v1/acquire-lock", &request, TIMEOUT);
         let grant = grant.expect("it serves").ok();
         let date = grant["granted_at"].as_str().and_then(Time::read).expect("a time");
         let right_ms = asked_ms - DATE_TOLERANCE_MS..now_ms() + DATE_TOLERANCE_MS;

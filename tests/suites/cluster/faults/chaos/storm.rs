@@ -12,7 +12,7 @@ use leasehold_harness::{
 
 use super::Chaos;
 use super::site::new_key;
-use crate::PATIENCE;
+use crate::TIMEOUT;
 use crate::faults::workload::PREFIX;
 
 const FLOODERS: usize = 48;
@@ -344,7 +344,7 @@ fn change_policy(chaos: &mut Chaos<'_, '_>, id: u64) {
     let settings = json!({"max_ttl_ms": 60_000 + chaos.below(1_000)});
     let body = enforced("limits", &format!("{PREFIX}**"), settings).to_string();
     let calls = |cluster: &leasehold_harness::Cluster| -> std::io::Result<bool> {
-        let mut client = cluster.node(id).try_client()?.patient_for(PATIENCE / 10)?;
+        let mut client = cluster.node(id).try_client()?.patient_for(TIMEOUT / 10)?;
         let wasm = [("Content-Type", "application/wasm")];
         client.try_call("POST", "/v1/policies/limits/versions", &wasm, &bytes)?;
         let exists = client.try_call("GET", "/v1/bindings/limits", &[], b"")?.status == 200;

@@ -44,8 +44,8 @@ impl Worker<'_> {
 
     /// Some hang up in the queue, and some while their acquire is on its way through the log.
     pub(super) fn acquire_or_hang_up(&mut self, request: &Request, body: &Value) -> Option<Held> {
-        let patience_ms = self.caller.random.pick(&[1..10, 10..300, 300..1_000]);
-        self.roaming.try_for(self.caller.time(patience_ms));
+        let timeout_ms = self.caller.random.pick(&[1..10, 10..300, 300..1_000]);
+        self.roaming.try_for(self.caller.time(timeout_ms));
         self.scene.history.asking(&request.client, &request.id);
         let Some(answer) = self.roaming.attempt(|client| attempt(self.scene, client, body)) else {
             self.scene.history.gave_up(&request.client, &request.id);

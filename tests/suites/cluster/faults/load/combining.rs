@@ -12,7 +12,7 @@ use tokio::time::{sleep, timeout};
 use super::caller::{Caller, Request};
 use super::library::{BUDGET, Work, is_ordinary};
 use super::worker::{SLACK, persist};
-use crate::PATIENCE;
+use crate::TIMEOUT;
 use crate::faults::scene::Scene;
 use crate::faults::workload::Feature;
 
@@ -40,7 +40,7 @@ pub(in crate::faults) fn compete(scene: &Scene, random: Random) {
 pub(in crate::faults) fn prove_batches(cluster: &Cluster, scene: &Scene, random: Random) {
     let mut callers = callers(scene, FIRST_AFTER_LOAD, random);
     let before = batches(cluster);
-    within(PATIENCE, "the Rust client combines its calls", || {
+    within(TIMEOUT, "the Rust client combines its calls", || {
         run_process(scene, &mut callers);
         (batches(cluster) > before).then_some(())
     });
@@ -116,15 +116,15 @@ async fn run_job(caller: &mut Caller<'_>, client: &Client) -> Option<Request> {
     let acquire = acquire.ttl(request.ttl).wait(request.wait).metadata(CALL, &request.id);
 
     let asked = Instant::now();
-    let patience = draw_patience(caller);
-    let guard = match timeout(patience, acquire.guard()).await {
+    let time_limit = draw_timeout(caller);
+    let guard = match timeout(time_limit, acquire.guard()).await {
         Ok(Ok(guard)) => guard,
         Ok(Err(error)) => {
             judge_error(scene, &request, &error);
             return None;
         }
         Err(_) => {
-            judge_time_out(scene, &request, patience);
+            judge_time_out(scene, &request, time_limit);
             return Some(request);
         }
     };
@@ -133,11 +133,11 @@ async fn run_job(caller: &mut Caller<'_>, client: &Client) -> Option<Request> {
     Work::begin(scene, &request, asked, &guard).go_on_for(hold).await;
 
     let token = guard.token();
-    let patience = draw_patience(caller);
-    match timeout(patience, guard.release()).await {
+    let time_limit = draw_timeout(caller);
+    match timeout(time_limit, guard.release()).await {
         Ok(Ok(_)) => scene.history.released(&request.resource, token),
         Ok(Err(error)) => judge_error(scene, &request, &error),
-        Err(_) => judge_time_out(scene, &request, patience),
+        Err(_) => judge_time_out(scene, &request, time_limit),
     }
     None
 }
@@ -149,9 +149,9 @@ fn draw_request(caller: &mut Caller<'_>) -> Request {
 }
 
 /// When a call is cancelled. The scales meet it in the client's queue, in its batch and in a wait.
-fn draw_patience(caller: &mut Caller<'_>) -> Duration {
+fn draw_timeout(caller: &mut Caller<'_>) -> Duration {
     if !caller.random.chance(25) {
-        return PATIENCE;
+        return TIMEOUT;
     }
     let most_ms = caller.random.pick(&[2, 10, 100]);
     caller.time(0..most_ms)
@@ -163,8 +163,8 @@ fn judge_error(scene: &Scene, request: &Request, error: &Error) {
     }
 }
 
-fn judge_time_out(scene: &Scene, request: &Request, patience: Duration) {
-    if patience == PATIENCE {
+fn judge_time_out(scene: &Scene, request: &Request, time_limit: Duration) {
+    if time_limit == TIMEOUT {
         scene.history.broken(request.about(), format!("the client never finished {request:?}"));
     }
 }

@@ -7,7 +7,7 @@ use leasehold_harness::{Response, json};
 use tokio::time::{sleep, timeout};
 
 use super::caller::{Caller, Request};
-use crate::PATIENCE;
+use crate::TIMEOUT;
 use crate::faults::scene::Scene;
 use crate::faults::workload::{Feature, Kind, priority_of};
 
@@ -84,10 +84,10 @@ async fn lock(caller: &mut Caller<'_>, client: &Client, request: &Request) -> Re
         acquire = acquire.metadata("priority", priority_of(&request.client).to_string());
     }
     let cancels = caller.uses(Feature::Cancellations, 25);
-    let patience = if cancels { caller.time(0..300) } else { PATIENCE };
+    let time_limit = if cancels { caller.time(0..300) } else { TIMEOUT };
 
     let asked = Instant::now();
-    let Ok(outcome) = timeout(patience, acquire.guard()).await else {
+    let Ok(outcome) = timeout(time_limit, acquire.guard()).await else {
         if !cancels {
             history.broken(request.about(), format!("the client never finished {request:?}"));
         }

@@ -8,7 +8,7 @@ use leasehold_harness::{Client, Cluster, Random, Value, ask, json, with, within}
 
 use super::log::{Action, Call, Log, Outcome, Span, Wait, now_ms};
 use super::{STRANGER, last_word};
-use crate::PATIENCE;
+use crate::TIMEOUT;
 
 /// So many waiters fill a queue.
 pub(super) const QUEUE_MAX: u64 = 3;
@@ -133,7 +133,7 @@ impl Jobs<'_> {
         let mut call = self.hold("sleeper", LAPSE_TTL_MS);
         let token = call.token?;
         let path = format!("/v1/lock?resource={}", self.lock);
-        within(PATIENCE, "the grant expires", || {
+        within(TIMEOUT, "the grant expires", || {
             std::thread::sleep(PAUSE);
             let lock = self.connect().1.get(&path);
             (lock.status == 200 && lock.json()["holders"][0]["token"] != token).then_some(())
@@ -164,7 +164,7 @@ impl Jobs<'_> {
     }
 
     fn hold(&mut self, job: &str, ttl_ms: u64) -> Call {
-        within(PATIENCE, "the lock is granted", || {
+        within(TIMEOUT, "the lock is granted", || {
             std::thread::sleep(PAUSE);
             let body = with(self.request(job), json!({"ttl_ms": ttl_ms}));
             self.call(ACQUIRE, &body).filter(|it| it.outcome == Outcome::Granted)
@@ -176,7 +176,7 @@ impl Jobs<'_> {
         let (node, connection) = self.connect();
         let mut waiter = self.begin(node, connection, ACQUIRE, &body)?;
         let path = format!("/v1/lock?resource={}", self.lock);
-        let is_queued = within(PATIENCE, "the waiter is queued or answered", || {
+        let is_queued = within(TIMEOUT, "the waiter is queued or answered", || {
             let is_queued = self.cluster.client(node).get(&path).json()["queue_length"] == length;
             (is_queued || waiter.connection.has_answer()).then_some(is_queued)
         });

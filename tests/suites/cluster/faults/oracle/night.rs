@@ -20,7 +20,7 @@ use super::log::{
 use super::periods::MINUTE_MS;
 use super::steps::Step;
 use super::{LOCKS, PERIOD, QUIET_LOCK};
-use crate::PATIENCE;
+use crate::TIMEOUT;
 use crate::faults::{members, trial};
 
 /// Some of it remains when the checker has allowed for the sampling at both ends.
@@ -185,7 +185,7 @@ impl Night {
     }
 
     fn note_leader(&self) {
-        let leader = within(PATIENCE, "the nodes name a leader", || {
+        let leader = within(TIMEOUT, "the nodes name a leader", || {
             let view = self.as_admin(|client| client.get("/v1/cluster")).ok();
             let node = view["leader"].as_u64()?;
             Some(Leader { node, term: count(&view["term"]), seen_ms: now_ms() })
@@ -363,7 +363,7 @@ impl Night {
         let answer =
             self.cluster.client(asked).try_post("/v1/cluster/remove", &json!({"id": gone}));
         eprintln!("{}   node {gone} is removed: {:?}", Time(began_ms), answer.map(|it| it.status));
-        self.cluster.ended(gone, PATIENCE);
+        self.cluster.ended(gone, TIMEOUT);
         self.note("remove_node", began_ms);
         self.cluster.forget(gone);
         self.add_member(ids[ids.len() - 1] + 1);
@@ -414,7 +414,7 @@ impl Night {
 
     fn stop(&mut self, id: u64) {
         self.last_metrics.push(self.scrape(id));
-        assert!(self.cluster.stop(id, PATIENCE).success(), "node {id} stops");
+        assert!(self.cluster.stop(id, TIMEOUT).success(), "node {id} stops");
         eprintln!("{}   node {id} has stopped", Time(now_ms()));
     }
 
@@ -432,7 +432,7 @@ impl Night {
     fn probe_until(&mut self, what: &str, is_done: impl Fn(&Call) -> bool) {
         // The number of probes must not change what the seed draws later.
         let mut random = self.random.fork();
-        within(PATIENCE, what, || {
+        within(TIMEOUT, what, || {
             std::thread::sleep(PAUSE);
             let call = self.jobs(random.pick(&LOCKS), random.fork()).probe()?;
             is_done(&call).then_some(())
@@ -452,7 +452,7 @@ impl Night {
 
     /// Repeats a request while an election hinders it.
     fn as_admin(&self, send: impl Fn(&mut Client) -> Response) -> Response {
-        within(PATIENCE, "the admin gets an answer", || {
+        within(TIMEOUT, "the admin gets an answer", || {
             let answer = send(&mut self.cluster.client(self.cluster.leader()));
             (answer.status < 500).then_some(answer)
         })

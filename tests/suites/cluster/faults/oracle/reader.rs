@@ -8,7 +8,7 @@ use leasehold_harness::{Response, Server, Value, json, within};
 use super::log::items;
 use super::night::Night;
 use super::{LOCKS, PERIOD, STRANGER, last_word};
-use crate::PATIENCE;
+use crate::TIMEOUT;
 
 pub(super) struct Reader {
     pub(super) name: &'static str,
@@ -89,7 +89,7 @@ impl<'a> Reading<'a> {
             counts.retain(|row| row["kind"] == "leader" || row["kind"] == "outage");
             counts
         };
-        within(PATIENCE, "a reading is undisturbed", || {
+        within(TIMEOUT, "a reading is undisturbed", || {
             let cookie = sign_in(node, &reader.secret)?;
             let mut this =
                 Self { reader, journal: Value::Null, node, cookie, findings: Vec::new() };

@@ -17,7 +17,7 @@ use leasehold_harness::{Random, Roaming, Value, enforced, json, with, within};
 
 use super::scene::Scene;
 use super::workload::Feature;
-use crate::PATIENCE;
+use crate::TIMEOUT;
 
 pub(super) use checker::judge;
 
@@ -148,12 +148,12 @@ pub(super) fn bind_all(scene: &Scene) {
     let file = include_bytes!("../../../../../plugins/builtin/built/cel.wasm");
     let path = format!("/v1/policies/{TODAYS_CEL}/versions");
     let headers = [("Content-Type", "application/wasm")];
-    within(PATIENCE, "the policy is stored", || {
+    within(TIMEOUT, "the policy is stored", || {
         let answer = roaming.attempt(|client| client.try_call("POST", &path, &headers, file))?;
         (answer.status < 300).then_some(())
     });
     for rule in Rule::ALL {
-        within(PATIENCE, "a rule is bound", || {
+        within(TIMEOUT, "a rule is bound", || {
             (rule.revision(&mut roaming)? > 0 || rule.advance(0, &mut roaming, scene)).then_some(())
         });
     }

@@ -1,4 +1,4 @@
-//! The guardian: a process that ends the job when `exec` cannot.
+//! The watchdog: a process that ends the job when `exec` cannot.
 //!
 //! | event | action |
 //! | --- | --- |
@@ -15,7 +15,7 @@ use super::job::Job;
 use super::link::Link;
 use super::message::{Order, Report, Schedule};
 use super::process::{self, Process};
-use super::{GUARDIAN, STARTER, myself};
+use super::{STARTER, WATCHDOG, myself};
 use crate::notice;
 use leasehold_client::{Alarm, BootInstant};
 use nix::sys::signal::{SigSet, Signal as Number};
@@ -38,7 +38,7 @@ pub(crate) fn main(command: &[OsString]) -> ExitCode {
         Err(error) => {
             notice::plain(
                 "local_failure",
-                &format!("the guardian (the watchdog process of `leasehold exec`) failed: {error}"),
+                &format!("the watchdog (a process of `leasehold exec`) failed: {error}"),
             );
             ExitCode::FAILURE
         }
@@ -61,11 +61,11 @@ fn guard(command: &[OsString]) -> io::Result<()> {
     let alarm = Alarm::new()?;
     if process::is_visible() {
         set_child_subreaper(Some(getpid()))?;
-        // An enclosing `exec` knows a guardian by its name.
-        let _ = std::fs::write("/proc/self/comm", GUARDIAN);
+        // An enclosing `exec` knows a watchdog by its name.
+        let _ = std::fs::write("/proc/self/comm", WATCHDOG);
     }
     let (group, starter) = prepare(command)?;
-    let mut guardian = Guardian {
+    let mut watchdog = Watchdog {
         link,
         children,
         alarm,
@@ -77,12 +77,12 @@ fn guard(command: &[OsString]) -> io::Result<()> {
         reports: VecDeque::from([Report::Group(group.number())]),
     };
     // `exec` has to know the group before the job can run.
-    guardian.report();
+    watchdog.report();
     begin(&starter, order, &descriptors)?;
     drop((starter, descriptors));
-    let register = guardian.run();
+    let register = watchdog.run();
     // Kill on every exit path, so that nothing runs unguarded.
-    guardian.job.kill();
+    watchdog.job.kill();
     register
 }
 
@@ -98,7 +98,7 @@ fn begin(starter: &Link, order: Order, descriptors: &[OwnedFd]) -> io::Result<()
     starter.send(&order, &descriptors)
 }
 
-struct Guardian {
+struct Watchdog {
     link: Link,
     children: SignalFd,
     alarm: Alarm,
@@ -112,7 +112,7 @@ struct Guardian {
     reports: VecDeque<Report>,
 }
 
-impl Guardian {
+impl Watchdog {
     /// Returns when `exec` has finished or died.
     fn run(&mut self) -> io::Result<()> {
         loop {
@@ -243,7 +243,7 @@ impl Guardian {
         self.job.kill();
         notice::coded(
             "lost",
-            "`leasehold exec` died, so its guardian (watchdog process) killed the job's remaining \
+            "`leasehold exec` died, so its watchdog killed the job's remaining \
              processes",
         );
     }
