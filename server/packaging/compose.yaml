@@ -7,7 +7,7 @@
 name: leasehold
 
 x-node: &node
-  image: localhost/leasehold:0.8.0-dev
+  image: localhost/leasehold:0.8.0
   pull_policy: never
   read_only: true
   cap_drop: [ALL]
