@@ -107,14 +107,14 @@ pub fn escape(text: &str) -> String {
     }
     let mut escaped = String::with_capacity(text.len());
     for c in text.chars() {
-        if steers(c) { escaped.extend(c.escape_default()) } else { escaped.push(c) }
+        if needs_escape(c) { escaped.extend(c.escape_default()) } else { escaped.push(c) }
     }
     // A space at an end cannot be seen otherwise.
     if text.starts_with(' ') || text.ends_with(' ') { format!("\"{escaped}\"") } else { escaped }
 }
 
 /// Control characters, and invisible or bidirectional ones that could disguise a name.
-pub(crate) fn steers(c: char) -> bool {
+pub(crate) fn needs_escape(c: char) -> bool {
     c.is_control()
         || (c.is_whitespace() && c != ' ')
         || matches!(c,

@@ -61,8 +61,9 @@ impl Drain {
     /// The orphans that have ignored an interrupt. A process that drains may wait for their output.
     pub(crate) fn overlooked<'a>(&self, members: &'a [Process]) -> Vec<&'a Process> {
         let is_orphan = |process: &&Process| members.iter().all(|it| it.id.pid != process.parent);
-        let is_deaf = |it: &&Process| it.ignores(Signal::INT) && !self.asked.contains(&it.id);
-        members.iter().filter(is_deaf).filter(is_orphan).collect()
+        let ignores_interrupt =
+            |it: &&Process| it.ignores(Signal::INT) && !self.asked.contains(&it.id);
+        members.iter().filter(ignores_interrupt).filter(is_orphan).collect()
     }
 
     /// The groups that get SIGTERM now.

@@ -14,7 +14,7 @@ const CLOCK_SKEW_MAX: Duration = Duration::from_secs(60);
 const ASK_EVERY: Duration = Duration::from_secs(1);
 
 /// Whether the credential could no longer renew a lock. The service has `timeout` to say so.
-pub(crate) async fn has_passed(client: &Client, timeout: Duration) -> bool {
+pub(crate) async fn has_expired(client: &Client, timeout: Duration) -> bool {
     if client.credential_expires_in().await.is_none_or(|left| left > CLOCK_SKEW_MAX) {
         return false;
     }
@@ -27,7 +27,7 @@ pub(crate) async fn has_passed(client: &Client, timeout: Duration) -> bool {
 }
 
 /// Ends when the credential has expired and no new one has come.
-pub(crate) async fn passes(client: &Client, timeout: Duration) {
+pub(crate) async fn until_expired(client: &Client, timeout: Duration) {
     while let Some(left) = client.credential_expires_in().await {
         tokio::time::sleep(left.max(ASK_EVERY)).await;
         // In an outage of the service there is still time for a new one.

@@ -150,7 +150,7 @@ async fn lock_and_run(options: &ExecOptions, given: &ArgMatches) -> Result<ExitC
     let outcome = tokio::select! {
         outcome = waiting::report_outages(&client, !options.wait.is_zero(), asking) => outcome,
         // A later grant could be neither renewed nor released.
-        () = expiry::passes(&client, timeout) => return Ok(expired(&options.names())),
+        () = expiry::until_expired(&client, timeout) => return Ok(expired(&options.names())),
     };
     match outcome {
         Ok(WaitOutcome::Granted) => {}
@@ -166,7 +166,7 @@ async fn lock_and_run(options: &ExecOptions, given: &ArgMatches) -> Result<ExitC
         }
     }
     // The check must be over before the first renewal is due.
-    if expiry::has_passed(&client, timeout.min(locks.until().remaining() / 4)).await {
+    if expiry::has_expired(&client, timeout.min(locks.until().remaining() / 4)).await {
         return Ok(expired(&options.names()));
     }
     expiry::warn(&client, &credential).await;

@@ -80,10 +80,10 @@ fn guard(command: &[OsString]) -> io::Result<()> {
     watchdog.report();
     begin(&starter, order, &descriptors)?;
     drop((starter, descriptors));
-    let register = watchdog.run();
+    let outcome = watchdog.run();
     // Kill on every exit path, so that nothing runs unguarded.
     watchdog.job.kill();
-    register
+    outcome
 }
 
 /// Starts the process that becomes the job once it gets its descriptors.
@@ -141,10 +141,10 @@ impl Watchdog {
     }
 
     fn wait(&self) -> io::Result<()> {
-        let mut line = PollFlags::IN;
-        line.set(PollFlags::OUT, !self.reports.is_empty());
+        let mut link_events = PollFlags::IN;
+        link_events.set(PollFlags::OUT, !self.reports.is_empty());
         let mut descriptors = [
-            PollFd::new(&self.link, line),
+            PollFd::new(&self.link, link_events),
             PollFd::new(&self.children, PollFlags::IN),
             PollFd::new(&self.alarm, PollFlags::IN),
         ];

@@ -21,10 +21,10 @@ pub(super) async fn run(
     stop_on_signals(&stop)?;
     stop_in_time(&stop, args.time_limit);
     let tell = |row: &Row| complain(&progress(row));
-    let wish = wish(store, args)?;
+    let plan = test_plan(store, args)?;
     let report = match store {
-        Store::Postgres(database) => postgres::test(database, &wish, &stop, &tell).await?,
-        Store::Redis(server) => redis::test(server, &wish, &stop, &tell).await?,
+        Store::Postgres(database) => postgres::test(database, &plan, &stop, &tell).await?,
+        Store::Redis(server) => redis::test(server, &plan, &stop, &tell).await?,
     };
     format.show(&report, human)?;
     Ok(ExitCode::from(code(&report)))
@@ -71,7 +71,7 @@ fn stop_in_time(stop: &Stop, limit: Duration) {
 }
 
 /// Refuses PostgreSQL-only flags for Redis.
-fn wish(store: &Store, args: TestArgs) -> Result<TestPlan, Failure> {
+fn test_plan(store: &Store, args: TestArgs) -> Result<TestPlan, Failure> {
     let of_postgres = args.autocommit || !args.isolation.is_empty();
     if of_postgres && matches!(store, Store::Redis(_)) {
         return Err(Failure::Usage("--autocommit and --isolation are for PostgreSQL".to_owned()));

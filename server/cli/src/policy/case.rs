@@ -4,7 +4,7 @@ use super::args::Case;
 use super::versions::not_found;
 use crate::failure::Failure;
 use crate::notice;
-use crate::output::{self, escape, steers};
+use crate::output::{self, escape, needs_escape};
 use crate::service::Service;
 use leasehold_wire::api::{Binding, DeniedRequest};
 use serde_json::json;
@@ -34,7 +34,7 @@ pub(super) async fn print(given: &Case, service: &Service) -> Result<(), Failure
 /// JSON leaves some characters as they are that a terminal would obey.
 fn for_terminal(json: &str) -> String {
     let safe = |letter: char| {
-        if letter == '\n' || !steers(letter) {
+        if letter == '\n' || !needs_escape(letter) {
             return letter.to_string();
         }
         letter.encode_utf16(&mut [0; 2]).iter().map(|unit| format!("\\u{unit:04x}")).collect()

@@ -13,7 +13,7 @@ use serde::Serialize;
 use std::time::{Duration, Instant};
 
 /// A founding or a move takes an election, so it gets this long even with a shorter `--wait`.
-const FOUNDING_MIN: Duration = Duration::from_secs(15);
+const BOOTSTRAP_TIMEOUT_MIN: Duration = Duration::from_secs(15);
 /// A fraction of an election, so that `init` returns soon after it.
 const STATUS_EVERY: Duration = Duration::from_millis(100);
 /// Healthy nodes are ready sooner, so that `init` says nothing about them.
@@ -34,18 +34,18 @@ impl Wait {
         Self { began: Instant::now(), limit }
     }
 
-    /// Repeats a call whose refusal `passes`. The pause grows, because a refused change leaves an
+    /// Repeats a call whose refusal `is_temporary`. The pause grows, because a refused change leaves an
     /// audit record.
     pub(super) async fn retry<T>(
         &self,
-        passes: fn(&Problem<'_>) -> bool,
+        is_temporary: fn(&Problem<'_>) -> bool,
         call: impl AsyncFn() -> Result<T, Error>,
     ) -> Result<T, Error> {
         let (began, mut announced) = (Instant::now(), crate::notice::is_json());
         loop {
             let (answer, left) = (call().await, self.limit.saturating_sub(self.began.elapsed()));
             match answer {
-                Err(error) if error.problem().is_some_and(passes) && !left.is_zero() => {
+                Err(error) if error.problem().is_some_and(is_temporary) && !left.is_zero() => {
                     if !std::mem::replace(&mut announced, true) {
                         crate::complain(&format!("waiting: {error}"));
                     }
@@ -65,7 +65,7 @@ pub(super) fn is_behind(problem: &Problem<'_>) -> bool {
 }
 
 pub(super) async fn init(wait: Wait, service: &Service) -> Result<(), Failure> {
-    let budget = wait.limit.max(FOUNDING_MIN);
+    let budget = wait.limit.max(BOOTSTRAP_TIMEOUT_MIN);
     let client = service.client.with_budget(budget);
     let founded = wait.retry(is_absent, async || Ok(client.found_cluster().await?)).await?;
     wait_until_all_serve(&client, budget).await;
@@ -124,7 +124,7 @@ fn is_absent(problem: &Problem<'_>) -> bool {
 }
 
 pub(super) async fn confirm_move(wait: Wait, service: &Service) -> Result<(), Failure> {
-    let budget = wait.limit.max(FOUNDING_MIN);
+    let budget = wait.limit.max(BOOTSTRAP_TIMEOUT_MIN);
     let client = service.client.with_budget(budget);
     let confirmed = wait.retry(is_absent, async || Ok(client.confirm_move().await?)).await?;
     if confirmed.value.missing.is_empty() {

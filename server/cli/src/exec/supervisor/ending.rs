@@ -89,7 +89,7 @@ impl Supervisor<'_> {
 
     /// Waits for the readers of the job's output, and ends the rest of the job. After a lost lock it
     /// has until the margin ends. Says which processes remain, if we may not signal them.
-    pub(super) async fn clear_away(&mut self) -> Option<String> {
+    pub(super) async fn end_remaining_processes(&mut self) -> Option<String> {
         let begun = BootInstant::now();
         let grace = begun.saturating_add(LEFTOVER_GRACE);
         let mut kill_at = grace.saturating_add(LEFTOVER_TIMEOUT);
@@ -105,7 +105,7 @@ impl Supervisor<'_> {
                 terminal.take_back_if_unused();
             }
             let now = BootInstant::now();
-            let is_stopping = |it: &Process| self.stopped || self.drain.is_stopping(it);
+            let is_stopping = |it: &Process| self.is_lost || self.drain.is_stopping(it);
             let spared = self.readers.spare(&members, is_stopping, now);
             if now >= grace && self.readers.were_seen() {
                 self.terminate_all_but(&spared, &members);
@@ -124,7 +124,7 @@ impl Supervisor<'_> {
                     }
                 }
             }
-            if self.stopped {
+            if self.is_lost {
                 kill_at = kill_at.min(self.overdue().as_of(begun).max(begun));
             }
             if now >= kill_at {
@@ -138,7 +138,7 @@ impl Supervisor<'_> {
                 ));
             }
             let for_renewals = (look.elapsed() * REST_PER_LOOK).min(REST_MAX);
-            let is_watching_only = now >= grace && !self.stopped;
+            let is_watching_only = now >= grace && !self.is_lost;
             self.rest(if is_watching_only { pause.max(for_renewals) } else { pause }).await;
             pause = (pause * 2).min(*LOOK_AGAIN.end());
         }
@@ -147,8 +147,8 @@ impl Supervisor<'_> {
     /// Handles events for this long, or until the lock is lost.
     async fn rest(&mut self, length: Duration) {
         let end = Instant::now() + length;
-        let was_stopped = self.stopped;
-        while self.stopped == was_stopped {
+        let was_lost = self.is_lost;
+        while self.is_lost == was_lost {
             tokio::select! {
                 event = self.next() => {
                     let _ = self.handle(event);
@@ -207,7 +207,7 @@ impl Supervisor<'_> {
     /// Tells the watchdog too, which has to find the same processes if `exec` is killed.
     fn claim(&mut self, members: &[Process]) {
         for session in self.job.iter_mut().flat_map(|job| job.claim(members)) {
-            let _ = self.line.get_ref().send(&Order::Claim(session), &[]);
+            let _ = self.link.get_ref().send(&Order::Claim(session), &[]);
         }
     }
 

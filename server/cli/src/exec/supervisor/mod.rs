@@ -62,7 +62,7 @@ enum Event {
 enum FirstProcess {
     Running,
     /// A signal has suspended it.
-    Asleep,
+    Suspended,
     /// It has ended, or has had SIGKILL.
     Gone,
 }
@@ -84,7 +84,7 @@ pub(crate) struct Supervisor<'a> {
     /// The index of a lock that the service has ended.
     ended: Option<usize>,
     margin: Duration,
-    line: AsyncFd<Link>,
+    link: AsyncFd<Link>,
     watchdog: Pid,
     /// It is read at its start, because it may be gone by its first report.
     watchdog_process: Option<Process>,
@@ -104,7 +104,7 @@ pub(crate) struct Supervisor<'a> {
     early: Vec<Signal>,
     until: BootInstant,
     /// The job was asked to end or killed because of the lock.
-    stopped: bool,
+    is_lost: bool,
     first_process: FirstProcess,
     /// The processes that were still running when the job had ended.
     leftovers: Vec<Process>,
@@ -153,7 +153,7 @@ impl<'a> Supervisor<'a> {
             locks,
             ended: None,
             margin,
-            line: register(link)?,
+            link: register(link)?,
             watchdog,
             watchdog_process: Process::read(watchdog.as_raw_pid()),
             watchdog_lives: true,
@@ -167,7 +167,7 @@ impl<'a> Supervisor<'a> {
             readers: Readers::default(),
             early: Vec::new(),
             until,
-            stopped: false,
+            is_lost: false,
             first_process: FirstProcess::Running,
             leftovers: Vec::new(),
         })
@@ -181,10 +181,10 @@ impl<'a> Supervisor<'a> {
                 break verdict;
             }
         };
-        let was_stopped = self.stopped;
-        let out_of_reach = self.clear_away().await;
+        let was_lost = self.is_lost;
+        let out_of_reach = self.end_remaining_processes().await;
         let had_work = self.drain.is_requested || !self.readers.cut_short.is_empty();
-        let is_cut_short = had_work && self.stopped && !was_stopped;
+        let is_cut_short = had_work && self.is_lost && !was_lost;
         let mut verdict = if is_cut_short { self.lost() } else { verdict };
         if let Verdict::Ended { code, .. } = &mut verdict
             && !self.readers.cut_short.is_empty()
@@ -197,7 +197,7 @@ impl<'a> Supervisor<'a> {
         }
         // The watchdog's daemons must not become our children: an outer `exec` would take them for steps.
         let _ = rustix::process::set_child_subreaper(None);
-        let _ = self.line.get_ref().send(&Order::Farewell, &[]);
+        let _ = self.link.get_ref().send(&Order::Farewell, &[]);
         match (verdict, out_of_reach) {
             (Verdict::Ended { code, .. }, Some(why)) => Verdict::Left { code, why },
             (Verdict::Ended { code, interrupt, .. }, None) => {
@@ -214,7 +214,7 @@ impl<'a> Supervisor<'a> {
         tokio::select! {
             // Watchdog reports come first: it may have acted on time while we were frozen.
             biased;
-            report = report(&self.line), if self.watchdog_lives => Event::Report(report),
+            report = report(&self.link), if self.watchdog_lives => Event::Report(report),
             () = overdue.reached(), if !self.was_overdue => Event::Overdue,
             signal = self.signals.next() => Event::Signal(signal),
             Some(news) = self.locks.news.recv() => Event::News(news),
@@ -231,7 +231,7 @@ impl<'a> Supervisor<'a> {
                 // The watchdog is or was frozen. The job must die before another client gets the
                 // lock.
                 self.was_overdue = true;
-                self.stop();
+                self.mark_lost();
                 self.kill();
                 return Some(self.lost());
             }
@@ -256,7 +256,7 @@ impl<'a> Supervisor<'a> {
             Some(Report::Stopped(_) | Report::Continued)
                 if self.first_process == FirstProcess::Gone => {}
             Some(Report::Stopped(signal)) => {
-                self.fall_asleep(Signal::from_named_raw(signal).unwrap_or(Signal::STOP))
+                self.handle_suspension(Signal::from_named_raw(signal).unwrap_or(Signal::STOP))
             }
             Some(Report::Continued) => {
                 self.first_process = FirstProcess::Running;
@@ -270,7 +270,7 @@ impl<'a> Supervisor<'a> {
             }
             Some(Report::TermSent | Report::Killed) => {
                 self.drain.terminated.extend(self.first_group().map(Group::number));
-                self.stop();
+                self.mark_lost();
             }
             Some(Report::Ended { code, at, interrupted }) => {
                 let verdict = self.judge(code, at, interrupted);
@@ -283,7 +283,7 @@ impl<'a> Supervisor<'a> {
             }
             None => {
                 self.watchdog_lives = false;
-                self.stop();
+                self.mark_lost();
                 self.kill();
                 return Some(match self.job {
                     Some(_) => Verdict::Lost(
@@ -299,15 +299,15 @@ impl<'a> Supervisor<'a> {
     }
 
     /// Final: once the job was signalled to end, its lock is never renewed.
-    fn stop(&mut self) {
-        self.stopped = true;
+    fn mark_lost(&mut self) {
+        self.is_lost = true;
         self.readers.give_up();
         self.locks.stop_renewing();
     }
 
     /// The job's first process has ended at `at`.
     fn judge(&self, code: u8, at: BootInstant, interrupted: bool) -> Verdict {
-        if self.stopped || at >= self.until.as_of(at) {
+        if self.is_lost || at >= self.until.as_of(at) {
             return self.lost();
         }
         let terminal = self.terminal.as_ref();
@@ -354,7 +354,7 @@ impl<'a> Supervisor<'a> {
                     );
                 }
                 let schedule = Schedule::new(self.until, self.margin);
-                let _ = self.line.get_ref().send(&Order::Until(schedule), &[]);
+                let _ = self.link.get_ref().send(&Order::Until(schedule), &[]);
                 self.statuses[index].unacknowledged += 1;
                 self.update_pause();
             }
@@ -379,7 +379,7 @@ impl<'a> Supervisor<'a> {
             Renewal::Ended(_, why) => {
                 self.statuses[index].reason = Some(why);
                 self.ended = Some(index);
-                self.stop();
+                self.mark_lost();
                 self.kill();
             }
         }
@@ -415,14 +415,14 @@ impl<'a> Supervisor<'a> {
     }
 
     /// The job was stopped. Unless it only needed the terminal, its lock is not renewed.
-    fn fall_asleep(&mut self, signal: Signal) {
+    fn handle_suspension(&mut self, signal: Signal) {
         if let Some(group) = self.first_group()
             && let Some(terminal) = &mut self.terminal
             && terminal.job_stopped(signal, group)
         {
             return self.forward(Signal::CONT, ForwardTo::Group);
         }
-        self.first_process = FirstProcess::Asleep;
+        self.first_process = FirstProcess::Suspended;
         self.update_pause();
     }
 
@@ -440,11 +440,11 @@ impl<'a> Supervisor<'a> {
                 "the job's watchdog process did not answer, so the lock was not renewed",
             );
         }
-        let is_asleep = self.first_process == FirstProcess::Asleep;
-        if is_asleep {
+        let is_suspended = self.first_process == FirstProcess::Suspended;
+        if is_suspended {
             self.set_reasons("the job was stopped by a signal, so its lock was not renewed");
         }
-        self.locks.paused.send_replace(is_asleep || unguarded.is_some());
+        self.locks.paused.send_replace(is_suspended || unguarded.is_some());
     }
 
     fn set_reasons(&mut self, reason: &str) {
@@ -476,10 +476,10 @@ impl<'a> Supervisor<'a> {
 }
 
 /// The next report; `None` if the watchdog died.
-async fn report(line: &AsyncFd<Link>) -> Option<Report> {
+async fn report(link: &AsyncFd<Link>) -> Option<Report> {
     loop {
-        let Ok(mut ready) = line.readable().await else { return None };
-        match ready.try_io(|line| line.get_ref().try_receive()) {
+        let Ok(mut ready) = link.readable().await else { return None };
+        match ready.try_io(|link| link.get_ref().try_receive()) {
             Ok(Ok(Some((report, _)))) => return Some(report),
             Ok(Ok(None)) => return None,
             Ok(Err(error)) if error.kind() == io::ErrorKind::Interrupted => {}
