@@ -19,7 +19,9 @@
 //! 3. A newer token is made durable, and then waits for the writes of older ones. So a holder that has
 //!    sealed reads data that no older holder can change.
 
+mod advice;
 mod error;
+mod isolation;
 mod plan;
 pub mod postgres;
 mod races;
@@ -32,6 +34,6 @@ mod tls;
 pub use error::Error;
 pub use plan::{Own, TestPlan};
 pub use races::Race;
-pub use report::{Finding, Report, Row, Severity, Stopped, Verdict, Weight};
-pub use stop::Stop;
+pub use report::{Finding, Report, Row, Severity, Verdict, Weight};
+pub use stop::{Stop, Stopped};
 pub use tally::OnRow;

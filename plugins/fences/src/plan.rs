@@ -1,6 +1,6 @@
 //! The input of `fence test`.
 
-use crate::postgres::Isolation;
+use crate::isolation::Isolation;
 use crate::races::Race;
 use crate::report::Weight;
 use crate::tally::judged;

@@ -1,8 +1,8 @@
 //! The report of `fence test`.
 
-use crate::error::Error;
 use crate::races::Race;
 use crate::races::count::Count;
+use crate::stop::Stopped;
 use serde::Serialize;
 
 /// How the race counts towards the verdict.
@@ -123,21 +123,6 @@ pub enum Verdict {
     Unproven,
     /// It was stopped, or the store went away, before anything got through.
     Unfinished,
-}
-
-/// Why a test ended early.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Stopped {
-    /// `interrupted`, `time_limit`, or the code of an [`Error`].
-    pub code: &'static str,
-    /// What happened, for people.
-    pub detail: String,
-}
-
-impl From<&Error> for Stopped {
-    fn from(error: &Error) -> Self {
-        Self { code: error.code(), detail: error.to_string() }
-    }
 }
 
 /// The result of a test.

@@ -1,12 +1,27 @@
 //! Cancels a test in a way that lets it clean up.
 
 use crate::error::Error;
-use crate::report::Stopped;
+use serde::Serialize;
 use std::time::Duration;
 use tokio::sync::watch;
 
 /// How long a running round may take to finish.
 const GRACE: Duration = Duration::from_secs(3);
+
+/// Why a test ended early.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Stopped {
+    /// `interrupted`, `time_limit`, or the code of an [`Error`].
+    pub code: &'static str,
+    /// What happened, for people.
+    pub detail: String,
+}
+
+impl From<&Error> for Stopped {
+    fn from(error: &Error) -> Self {
+        Self { code: error.code(), detail: error.to_string() }
+    }
+}
 
 /// A cancellation signal, shared by its clones.
 #[derive(Debug, Clone)]

@@ -1,7 +1,7 @@
 //! Runs the races of one schema and records the results.
 
+use crate::advice::{self, Remedies, Tried};
 use crate::error::Error;
-use crate::races::advice::{self, Remedies, Tried};
 use crate::races::count::Count;
 use crate::races::lane::Lane;
 use crate::races::store::Session;

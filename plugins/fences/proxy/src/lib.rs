@@ -35,6 +35,7 @@ mod gate;
 mod handler;
 mod headers;
 mod home;
+mod keeper;
 mod metrics;
 mod ops;
 mod origin;

@@ -10,7 +10,7 @@ use crate::start_error::StartError;
 use crate::takeover::Takeover;
 use crate::upstream::Upstream;
 use crate::upstream_lock::{LOCK_PREFIX, UpstreamLock};
-use crate::{accept, ops};
+use crate::{accept, keeper, ops};
 use leasehold_client::fence::redb::{CloseError, OpenError};
 use leasehold_client::fence::{Options, RedbFence, Usage};
 use leasehold_client::{Client, Guard};
@@ -114,7 +114,7 @@ impl Proxy {
         // Open the gate before accepting, so that the first request is not refused.
         handler.gate.open(guard.belief());
         let bound = |listener: &TcpListener| listener.local_addr().ok();
-        let keeper = lock.clone().keep(guard, Arc::clone(&handler), parting);
+        let keeper = keeper::keep(lock.clone(), guard, Arc::clone(&handler), parting);
         Self {
             address: bound(&listener).unwrap_or(SocketAddr::from(([0; 4], 0))),
             lock,

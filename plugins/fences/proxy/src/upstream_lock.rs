@@ -3,30 +3,20 @@
 //! T_max lives in one data directory, and writes in flight are tracked in one process. Two proxies
 //! would each admit what the other refuses.
 
-use crate::gate::Gate;
-use crate::handler::Handler;
 use crate::home::{Home, LastRequest};
 use crate::start_error::StartError;
-use crate::takeover::Takeover;
 use leasehold_client::api::{Code, Error};
-use leasehold_client::{Client, Guard, State};
-use std::sync::Arc;
+use leasehold_client::{Client, Guard};
 use std::time::Duration;
-use tokio::sync::oneshot;
 
 /// The lock's name is this prefix plus the upstream's name.
 pub(crate) const LOCK_PREFIX: &str = "fence-proxy/";
 
-/// How long each attempt to regain a lost lock queues.
-const WAIT: Duration = Duration::from_secs(60);
 /// Metadata in which a grant announces its TTL and settle time to later proxies.
 pub(crate) const TTL_MS: &str = "ttl_ms";
 pub(crate) const SETTLE_MS: &str = "settle_ms";
 /// Lets a stop finish while the service is down.
 const RELEASE_BUDGET: Duration = Duration::from_secs(5);
-const PAUSE: Duration = Duration::from_secs(1);
-/// How often to check for a late renewal.
-const RECHECK: Duration = Duration::from_millis(50);
 
 #[derive(Debug, Clone)]
 pub(crate) struct UpstreamLock {
@@ -100,7 +90,7 @@ impl UpstreamLock {
         }
     }
 
-    async fn acquire_anew(&self, wait: Duration) -> Result<Guard, StartError> {
+    pub(crate) async fn acquire_anew(&self, wait: Duration) -> Result<Guard, StartError> {
         let id = leasehold_client::new_request_id();
         let id = id.map_err(|error| StartError::Service(Box::new(error)))?;
         let request = LastRequest { id, ttl: self.ttl, settle: self.settle, unused: false };
@@ -156,74 +146,6 @@ impl UpstreamLock {
             self.resource
         );
         StartError::Held { detail }
-    }
-
-    /// Keeps the gate open while the lock is held, and regains a lost lock. On `stop`, returns the
-    /// guard if it has one.
-    pub(crate) async fn keep(
-        self,
-        mut guard: Guard,
-        handler: Arc<Handler>,
-        mut stop: oneshot::Receiver<()>,
-    ) -> Option<Guard> {
-        loop {
-            tokio::select! {
-                () = hold(&guard, &handler.gate) => {}
-                _ = &mut stop => return Some(guard),
-            }
-            let why = guard.lost().await;
-            tracing::error!(%why, lock = %self.resource, "the proxy's lock on the upstream is \
-                lost: writes are refused until the proxy has acquired the lock again");
-            handler.gate.end_tenure();
-            drop(guard);
-            guard = tokio::select! {
-                guard = self.regain() => guard,
-                _ = &mut stop => return None,
-            };
-            // This process still tracks the writes of its last tenure.
-            Takeover::assess(&self, guard.token(), true, None)
-                .await
-                .apply(&handler, &self.home)
-                .await;
-            tracing::warn!(token = guard.token(), lock = %self.resource, "the proxy's lock on the \
-                upstream is held again");
-        }
-    }
-
-    async fn regain(&self) -> Guard {
-        loop {
-            match self.acquire_anew(WAIT).await {
-                Ok(guard) => return guard,
-                Err(error) => {
-                    tracing::warn!(%error, "the proxy's lock on the upstream has not been \
-                        reacquired yet: writes are still refused")
-                }
-            }
-            tokio::time::sleep(PAUSE).await;
-        }
-    }
-}
-
-/// Returns once the lock is lost. Closes the gate when the validity falls to the margin, and
-/// reopens it after a late renewal.
-async fn hold(guard: &Guard, gate: &Gate) {
-    loop {
-        gate.open(guard.belief());
-        guard.closing(gate.margin()).await;
-        gate.close();
-        if guard.state() == State::Lost {
-            return;
-        }
-        tracing::warn!(
-            "the proxy's lock on the upstream was not renewed in time: writes are aborted, and \
-             refused until the proxy holds the lock safely again"
-        );
-        while guard.remaining() <= gate.margin() {
-            tokio::select! {
-                _ = guard.lost() => return,
-                () = tokio::time::sleep(RECHECK) => {}
-            }
-        }
     }
 }
 

@@ -1,6 +1,7 @@
 //! Acquiring the upstream's lock, and the takeover rule, against a fake service.
 
 use super::*;
+use crate::takeover::Takeover;
 use leasehold_client::api::{EndedHow, GrantRecord, GrantState, Metadata, Mode, Time};
 use leasehold_client_fake::{Fake, Reply};
 use serde_json::json;

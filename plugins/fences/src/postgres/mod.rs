@@ -20,11 +20,12 @@ mod session;
 mod statement;
 mod test;
 
+pub use crate::isolation::Isolation;
 pub use connect::Database;
 pub use kit::{
     Installed, Removal, Removed, Status, highest, install, install_script, remove, status,
 };
 pub use protected::Protected;
 pub use scripts::{INSTALL, VERSION, remove_script};
-pub use session::{Isolation, Transactions};
+pub use session::Transactions;
 pub use test::test;

@@ -3,36 +3,11 @@
 use super::connect::{Database, failure};
 use super::statement::Statement;
 use crate::error::Error;
+use crate::isolation::Isolation;
 use crate::races::store::{Holder, Session, StepResult};
 use std::sync::Arc;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::{Client, SimpleQueryMessage};
-
-/// The isolation level of every transaction of a test.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Isolation {
-    /// The default of PostgreSQL.
-    ReadCommitted,
-    /// Snapshots.
-    RepeatableRead,
-    /// Snapshots with anomaly detection.
-    Serializable,
-}
-
-impl Isolation {
-    /// All three.
-    pub const ALL: [Self; 3] = [Self::ReadCommitted, Self::RepeatableRead, Self::Serializable];
-
-    /// The name in SQL.
-    #[must_use]
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::ReadCommitted => "read committed",
-            Self::RepeatableRead => "repeatable read",
-            Self::Serializable => "serializable",
-        }
-    }
-}
 
 /// Which statements share a transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

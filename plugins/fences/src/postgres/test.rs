@@ -5,12 +5,13 @@ use super::connect::{
 };
 use super::findings;
 use super::schemas::{Schema, of_the_kit, of_the_user, row};
-use super::session::{Connection, Isolation};
+use super::session::Connection;
 use super::statement::Statement;
 use super::{integrity, kit, pooler};
+use crate::advice::Remedies;
 use crate::error::Error;
+use crate::isolation::Isolation;
 use crate::plan::TestPlan;
-use crate::races::advice::Remedies;
 use crate::races::lane::Lane;
 use crate::races::store::Holder;
 use crate::races::widths::Walk;

@@ -13,7 +13,6 @@
 //! - A cancelled race stops between rounds, so its counts add up.
 //! - The order of seals decides which write is stale, never a clock.
 
-pub(crate) mod advice;
 pub(crate) mod count;
 mod holder;
 pub(crate) mod lane;

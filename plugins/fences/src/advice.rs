@@ -1,7 +1,7 @@
 //! Turns the counts of a race into findings and advice.
 
-use super::Race;
-use super::count::Count;
+use crate::races::Race;
+use crate::races::count::Count;
 use crate::report::{Finding, Severity, Weight};
 
 /// Store-specific advice.
