@@ -110,11 +110,6 @@ impl BootInstant {
     pub fn has_passed(self) -> bool {
         self.remaining().is_zero()
     }
-
-    /// Resolves once this deadline has passed.
-    pub async fn reached(self) {
-        crate::timer::sleep_until(self).await;
-    }
 }
 
 impl PartialEq for BootInstant {

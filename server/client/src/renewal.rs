@@ -11,14 +11,13 @@
 
 use crate::answer::Answer;
 use crate::belief::Belief;
-use crate::call::{Call, Done};
+use crate::call::{Call, Done, LockCall};
 use crate::client::Client;
 use crate::clock::BootInstant;
 use crate::combiner::Travel;
 use crate::error::Error;
 use crate::failure::Failure;
 use crate::servers::{Choice, Fault};
-use crate::turns::LockCall;
 use crate::validity::Lost;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;

@@ -14,6 +14,13 @@ const STEP_MAX: Duration = Duration::from_millis(100);
 /// Linux reports a step of the wall clock at once. This is for systems and sandboxes that do not.
 const JUMP_CHECK: Duration = Duration::from_millis(500);
 
+impl BootInstant {
+    /// Resolves once this deadline has passed.
+    pub async fn reached(self) {
+        sleep_until(self).await;
+    }
+}
+
 /// Resolves at `instant` or soon after, never before.
 ///
 /// Not `tokio::time::sleep_until`: that counts on `CLOCK_MONOTONIC`, which stands still while the

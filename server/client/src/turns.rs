@@ -15,7 +15,6 @@ use leasehold_wire::api::Code;
 use leasehold_wire::api::batch::Verb;
 use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -30,23 +29,6 @@ const CONNECTIONS_MAX: usize = 64;
 /// How long the client remembers that a lock was found held, and for how many locks.
 const HELD_FOR: Duration = Duration::from_secs(1);
 const HELD_LOCKS_MAX: usize = 1_024;
-
-/// What the turns and the combiner must know of a call for one lock.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct LockCall {
-    pub(crate) verb: Verb,
-    /// A hash of the lock's name. A collision only makes a call go alone.
-    pub(crate) lock: u64,
-    /// Whether its first attempt may be part of a batch.
-    pub(crate) may_share: bool,
-}
-
-impl LockCall {
-    pub(crate) fn new(verb: Verb, resource: &str, may_share: bool) -> Self {
-        let lock = BuildHasherDefault::<DefaultHasher>::new().hash_one(resource);
-        Self { verb, lock, may_share }
-    }
-}
 
 pub(crate) struct Turns {
     free: Semaphore,

@@ -3,11 +3,10 @@
 //! Most callers want [`Client::acquire`] and [`Client::open_lease`], which also renew.
 
 use crate::answer::Answer;
-use crate::call::{Call, Done, Repeat};
+use crate::call::{Call, Done, LockCall, Repeat};
 use crate::client::Client;
 use crate::encode::{ms, with_query};
 use crate::error::Error;
-use crate::turns::LockCall;
 use crate::wire::{
     Batch, BatchResults, CancelWait, Code, HexId, KeepAlive, KeptAlive, LeaseEnded, LeaseOpened,
     OpenLease, Operation, Release, Released, Renew, Renewed, WaitCancelled,

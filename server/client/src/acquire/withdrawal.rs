@@ -3,9 +3,9 @@
 use super::Acquire;
 use crate::call::{Call, Done};
 use crate::client::Client;
-use crate::combiner::Sent;
 use crate::error::Error;
 use crate::failure::Failure;
+use crate::sent::Sent;
 use crate::shutdown::Pending;
 use leasehold_wire::api::{Code, Withdraw, Withdrawn};
 use std::sync::Arc;

@@ -3,10 +3,10 @@
 //! Every caller with a seat flushes the queue when there is room. So no caller depends on a task of
 //! another runtime, which may have stopped.
 
-use super::{Sent, Told};
-use crate::call::Call;
+use super::Told;
+use crate::call::{Call, LockCall};
 use crate::client::Client;
-use crate::turns::LockCall;
+use crate::sent::Sent;
 use bytes::Bytes;
 use leasehold_wire::api::batch::Verb;
 use parking_lot::Mutex;
