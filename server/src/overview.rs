@@ -40,6 +40,25 @@ fn grouped_names() -> impl Iterator<Item = &'static str> {
     GROUPS.iter().flat_map(|(_, names)| names.iter().copied())
 }
 
+/// Joins the lines of each paragraph, so that the parser can wrap them to the terminal.
+pub(crate) fn reflow(command: Command) -> Command {
+    let command = command.mut_subcommands(reflow);
+    let Some(text) = command.get_after_help().map(ToString::to_string) else { return command };
+    // Indented lines are examples, tables and lists. A deeper indent continues the item, except
+    // after a backslash.
+    let is_prose = |line: &str| !line.is_empty() && !line.starts_with(' ');
+    let goes_on = |one: &str, next: &str| {
+        one.starts_with(' ') && !one.ends_with('\\') && next.starts_with("    ")
+    };
+    let lines: Vec<&str> = text.lines().collect();
+    let paragraphs =
+        lines.chunk_by(|one, next| (is_prose(one) && is_prose(next)) || goes_on(one, next));
+    let joined = paragraphs.map(|lines| {
+        lines[1..].iter().fold(lines[0].to_owned(), |text, next| text + " " + next.trim_start())
+    });
+    command.after_help(joined.collect::<Vec<_>>().join("\n"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -65,7 +84,7 @@ mod tests {
 
     #[test]
     fn every_option_of_serve_is_in_a_group() {
-        for option in args::serve().get_arguments() {
+        for option in crate::settings::serve_command().get_arguments() {
             assert!(option.get_help_heading().is_some(), "{}", option.get_id());
         }
     }

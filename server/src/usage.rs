@@ -1,6 +1,5 @@
 //! Help that fits the terminal, and advice on a mistyped command line.
 
-use clap::Command;
 use clap::error::{ContextKind, ContextValue, Error, ErrorKind};
 use std::ffi::OsString;
 
@@ -14,25 +13,6 @@ const SYNONYMS: [(&str, &str); 7] = [
     ("list", "locks"),
     ("ls", "locks"),
 ];
-
-/// Joins the lines of each paragraph, so that the parser can wrap them to the terminal.
-pub(crate) fn reflow(command: Command) -> Command {
-    let command = command.mut_subcommands(reflow);
-    let Some(text) = command.get_after_help().map(ToString::to_string) else { return command };
-    // Indented lines are examples, tables and lists. A deeper indent continues the item, except
-    // after a backslash.
-    let is_prose = |line: &str| !line.is_empty() && !line.starts_with(' ');
-    let goes_on = |one: &str, next: &str| {
-        one.starts_with(' ') && !one.ends_with('\\') && next.starts_with("    ")
-    };
-    let lines: Vec<&str> = text.lines().collect();
-    let paragraphs =
-        lines.chunk_by(|one, next| (is_prose(one) && is_prose(next)) || goes_on(one, next));
-    let joined = paragraphs.map(|lines| {
-        lines[1..].iter().fold(lines[0].to_owned(), |text, next| text + " " + next.trim_start())
-    });
-    command.after_help(joined.collect::<Vec<_>>().join("\n"))
-}
 
 /// Suggests what was probably meant, and never an internal command.
 #[must_use]

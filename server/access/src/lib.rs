@@ -29,6 +29,7 @@ mod credentials;
 mod denials;
 mod identify;
 mod jwt;
+mod jwt_callers;
 mod manage;
 mod principals;
 mod settings;

@@ -8,9 +8,8 @@ mod report;
 
 pub use crate::settings::fit_allocator_to_limit;
 
-use crate::args::ServeArgs;
 use crate::otlp::Exporter;
-use crate::settings::{Raw, Settings};
+use crate::settings::{Raw, ServeArgs, Settings};
 use crate::{join, logging, platform, process_metrics, supervision};
 use clap::{ArgMatches, FromArgMatches as _};
 use end::End;

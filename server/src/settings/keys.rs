@@ -109,7 +109,7 @@ pub(super) fn all() -> impl Iterator<Item = &'static Key> {
 }
 
 /// A flag for each setting.
-pub(crate) fn flags() -> Vec<Arg> {
+pub(super) fn flags() -> Vec<Arg> {
     let mut defaults = Settings::defaults();
     let mut flags = Vec::new();
     for group in GROUPS {

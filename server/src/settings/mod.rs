@@ -13,6 +13,7 @@
 
 mod access;
 mod check;
+mod command;
 mod empty;
 mod issuers;
 mod keys;
@@ -25,7 +26,7 @@ mod reference;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use keys::flags;
+pub(crate) use command::{ServeArgs, serve_command};
 pub use memory::fit_allocator_to_limit;
 pub(crate) use raw::Raw;
 pub(crate) use resolve::{Floor, Settings};

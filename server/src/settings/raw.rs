@@ -1,6 +1,7 @@
 //! The settings of `serve` as text, each with its origin.
 
 use super::Settings;
+use super::command::serve_command;
 use super::keys::{self, Kind};
 use clap::ArgMatches;
 use leasehold_core::Limits;
@@ -32,7 +33,7 @@ impl Raw {
         // when it shows what they override.
         let (mut flags, mut environment) = (flags.clone(), environment.clone());
         let empty = take_empty(&mut flags, &mut environment);
-        let mut sources = Sources::read(&crate::args::serve(), &flags, PREFIX, &environment);
+        let mut sources = Sources::read(&serve_command(), &flags, PREFIX, &environment);
         let mut overridden = Origins::new();
         for (name, origin) in empty {
             match &sources.values[name] {

@@ -84,7 +84,7 @@ fn exactly_the_limits_are_marked_as_replicated() {
 fn check_config_refuses_a_data_directory_that_is_a_file() {
     let file = tempfile::NamedTempFile::new().expect("a file");
     let line = ["serve", "--check-config", "--data-dir", file.path().to_str().expect("text")];
-    let code = crate::serve::main(&crate::args::serve().get_matches_from(line));
+    let code = crate::serve::main(&serve_command().get_matches_from(line));
     assert_eq!(code, leasehold_process::exit::USAGE.into());
 }
 

@@ -1,6 +1,5 @@
 //! JWTs: their check, their issuers' keys, and whom they identify.
 
-pub(crate) mod callers;
 pub(crate) mod claims;
 pub(crate) mod fetch;
 pub(crate) mod issuer;
