@@ -1,7 +1,7 @@
 //! Samples each domain's holders on the leader, and keeps the watch on their hold times.
 
 use crate::histogram::Histogram;
-use crate::slow_holders::{self, STEP_MS, Watch};
+use crate::slow_holders::{self, STEP_MS};
 use crate::{Statistics, health};
 use leasehold_core::{Scope, Token};
 use leasehold_gate::State;
@@ -15,9 +15,6 @@ const COMMIT_MAX: Duration = Duration::from_millis(200);
 
 /// More concerns would bury the others.
 const CONCERNS_MAX: usize = 16;
-
-/// The watches of the domains that are in steady use.
-pub(crate) type Watches = BTreeMap<String, Watch>;
 
 impl Statistics {
     /// Counts the holders of this second. Call it once a second.

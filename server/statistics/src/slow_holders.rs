@@ -11,7 +11,7 @@ use crate::histogram::Histogram;
 use leasehold_gate::HolderStatus;
 use leasehold_wire::api::{About, Concern, Severity};
 use serde::{Deserialize, Serialize};
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 pub(crate) const CODE: &str = "holders_slow";
@@ -49,6 +49,9 @@ pub(crate) struct Watch {
     slow_steps: u32,
     pub(crate) slowdown: Option<Slowdown>,
 }
+
+/// The watches of the domains that are in steady use.
+pub(crate) type Watches = BTreeMap<String, Watch>;
 
 /// How slow the holders are.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

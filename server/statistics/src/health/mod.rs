@@ -12,9 +12,9 @@ mod table;
 pub(crate) use concerns::shedding;
 pub(crate) use lists::{WINDOW_MS, report};
 
-use crate::holders::Watches;
 use crate::journal::entry::Entry;
 use crate::refusal::{Cause, Shed};
+use crate::slow_holders::Watches;
 use leasehold_core::{ClientId, ResourceName, Scope};
 use leasehold_node::{LongestHeld, Node, OldestGrant, Topic};
 use leasehold_wire::api::{Code, Concern, HealthReport, LongHolder, ShedDomain};
