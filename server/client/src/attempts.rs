@@ -96,13 +96,13 @@ impl Client {
     pub(crate) fn attempt_limit(&self, call: &Call, failures: u32) -> Duration {
         match call.repeat {
             Repeat::IfNothingWasDone => self.inner.times.attempt,
-            Repeat::Reading | Repeat::Freely => self.brief(failures),
+            Repeat::Reading | Repeat::Freely => self.repeatable_limit(failures),
         }
     }
 
     /// That timeout for a repeatable call.
-    pub(crate) fn brief(&self, failures: u32) -> Duration {
-        let (attempt, servers) = (self.inner.times.attempt, self.servers());
+    pub(crate) fn repeatable_limit(&self, failures: u32) -> Duration {
+        let (attempt, servers) = (self.inner.times.attempt, self.server_count());
         if servers == 1 {
             return attempt;
         }
@@ -210,7 +210,7 @@ impl Client {
         let _counted = Counted { call, connection: capture_connection(&mut request) };
         // Taken before connecting: an earlier start of the validity is safe, a later one is not.
         let sent = BootInstant::now();
-        let in_line = async {
+        let end_outage_once_heard = async {
             // A frozen server does not refuse the request either, but it answers no probe.
             let begun = Instant::now();
             while self.inner.servers.last_heard(choice) <= Some(begun) {
@@ -222,9 +222,9 @@ impl Client {
         let sending = std::pin::pin!(self.inner.transport.send(request));
         let may_move = call.repeat != Repeat::IfNothingWasDone;
         let answered = tokio::select! {
-            never = in_line, if call.wait_ends.is_some() => never,
+            never = end_outage_once_heard, if call.wait_ends.is_some() => never,
             answered = self.await_answer(sending, choice, within, may_move) => answered,
-            silent = self.silence(choice, attempt_limit), if call.wait_ends.is_some() || !call.work.is_zero() => {
+            silent = self.until_silent(choice, attempt_limit), if call.wait_ends.is_some() || !call.work.is_zero() => {
                 return Err(silent);
             }
         };

@@ -108,7 +108,7 @@ impl Lead {
         loop {
             let error = match self.request.clone().await {
                 Err(error) if is_denial(&error) && Instant::now() >= start_ends => error,
-                Err(error) if !self.lasts(&error) => error,
+                Err(error) if !self.is_permanent(&error) => error,
                 outcome => return outcome,
             };
             // The warning about the server names only the first failure of an outage.
@@ -122,7 +122,7 @@ impl Lead {
         }
     }
 
-    fn lasts(&self, error: &Error) -> bool {
+    fn is_permanent(&self, error: &Error) -> bool {
         match error {
             Error::Invalid(_) | Error::Denied(_) | Error::WouldDeadlock(_) => true,
             Error::Transport { .. } => !self.client.inner.servers.is_address_plausible(),

@@ -40,7 +40,7 @@ impl Failure {
         let detail = format!(
             "the answer, {status}, is not from Leasehold: check the server URL and any proxy"
         );
-        if !is_passing(status) {
+        if !is_temporary(status) {
             return Self::Malformed(detail);
         }
         let seconds = headers.get(RETRY_AFTER).and_then(|it| it.to_str().ok()?.parse().ok());
@@ -161,7 +161,7 @@ impl Failure {
 }
 
 /// Whether a gateway or a proxy that answers so may do better later.
-pub(crate) fn is_passing(status: StatusCode) -> bool {
+pub(crate) fn is_temporary(status: StatusCode) -> bool {
     matches!(status.as_u16(), 408 | 429 | 500..)
 }
 

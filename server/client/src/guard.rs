@@ -269,7 +269,7 @@ impl Drop for Guard {
             let (client, grant) = (self.client.clone(), self.grant.clone());
             let pending = self.pending.clone();
             drop(self.runtime.spawn(async move {
-                client.release_unseen(&grant.resource, grant.token).await;
+                client.release_or_retry(&grant.resource, grant.token).await;
                 drop(pending);
             }));
         }
@@ -281,7 +281,7 @@ async fn release_at_end(rest: Linger, is_lost: bool) {
     let Linger { client, resource, token, end, .. } = &rest;
     if is_lost {
         end.reached().await;
-        return client.release_unseen(resource, *token).await;
+        return client.release_or_retry(resource, *token).await;
     }
     let client = client.clone();
     tokio::select! {

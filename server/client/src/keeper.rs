@@ -158,7 +158,7 @@ impl Keeper {
         if let Some(end) = self.kept_until {
             end.reached().await;
         }
-        self.client.release_unseen(&self.resource, self.token).await;
+        self.client.release_or_retry(&self.resource, self.token).await;
     }
 }
 

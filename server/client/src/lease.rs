@@ -60,14 +60,14 @@ pub(crate) struct Shared {
 /// The grants on a lease, by token.
 #[derive(Debug, Default)]
 struct Grants {
-    believed: HashMap<u64, Believed>,
+    tracked: HashMap<u64, Tracked>,
     /// Losses that the last renewal reported. The service repeats them for a while, so they also
     /// apply to a grant whose acquire response arrives late.
-    reported: HashMap<u64, Fate>,
+    reported: HashMap<u64, Report>,
 }
 
 #[derive(Debug)]
-struct Believed {
+struct Tracked {
     belief: Belief,
     /// When the client learnt of the grant.
     since: BootInstant,
@@ -75,7 +75,7 @@ struct Believed {
 
 /// Why a renewal of the lease did not keep a grant.
 #[derive(Debug)]
-enum Fate {
+enum Report {
     Ended(Lost),
     Draining,
 }
@@ -203,16 +203,15 @@ impl Shared {
         if let Some(lost) = self.belief.lost_now() {
             belief.end(lost);
         } else {
-            grants.believed.insert(
-                grant.token,
-                Believed { belief: belief.clone(), since: BootInstant::now() },
-            );
-            grants.apply_fates();
+            grants
+                .tracked
+                .insert(grant.token, Tracked { belief: belief.clone(), since: BootInstant::now() });
+            grants.apply_reports();
         }
     }
 
     pub(crate) fn remove_grant(&self, token: u64) {
-        self.grants.lock().believed.remove(&token);
+        self.grants.lock().tracked.remove(&token);
     }
 
     /// Applies a renewal to the lease and to every grant that is still on it.
@@ -220,11 +219,11 @@ impl Shared {
         let mut grants = self.grants.lock();
         renewal.apply_to(&self.belief);
         if let Renewal::Confirmed(reply) = renewal {
-            grants.reported = fates(reply);
-            grants.apply_fates();
+            grants.reported = reports_in(reply);
+            grants.apply_reports();
             grants.end_unlisted(reply);
         }
-        grants.believed.values().for_each(|grant| renewal.apply_to(&grant.belief));
+        grants.tracked.values().for_each(|grant| renewal.apply_to(&grant.belief));
     }
 
     /// Marks the lease and its grants as lost.
@@ -232,7 +231,7 @@ impl Shared {
         // Hold the lock, so that a concurrent `add_grant` cannot miss the end.
         let mut grants = self.grants.lock();
         self.belief.end(why.clone());
-        for (_, Believed { belief, .. }) in grants.believed.drain() {
+        for (_, Tracked { belief, .. }) in grants.tracked.drain() {
             belief.end(why.clone());
         }
     }
@@ -244,31 +243,31 @@ impl Grants {
     fn end_unlisted(&mut self, reply: &Answer<Extension>) {
         let Some(listed) = &reply.tokens else { return };
         let forgotten =
-            self.believed.extract_if(|token, it| it.since < reply.sent && !listed.contains(token));
+            self.tracked.extract_if(|token, it| it.since < reply.sent && !listed.contains(token));
         for (_, grant) in forgotten {
             grant.belief.end(Lost::Ended { code: Code::GrantEnded, how: None });
         }
     }
 
-    fn apply_fates(&mut self) {
-        for (token, fate) in &self.reported {
-            let Some(Believed { belief, .. }) = self.believed.get(token) else { continue };
-            match fate {
-                Fate::Draining => belief.change(Validity::drain),
-                Fate::Ended(lost) => {
+    fn apply_reports(&mut self) {
+        for (token, report) in &self.reported {
+            let Some(Tracked { belief, .. }) = self.tracked.get(token) else { continue };
+            match report {
+                Report::Draining => belief.change(Validity::drain),
+                Report::Ended(lost) => {
                     belief.end(lost.clone());
-                    self.believed.remove(token);
+                    self.tracked.remove(token);
                 }
             }
         }
     }
 }
 
-fn fates(confirmed: &Extension) -> HashMap<u64, Fate> {
-    let draining = confirmed.draining_grants.iter().map(|grant| (grant.token, Fate::Draining));
+fn reports_in(confirmed: &Extension) -> HashMap<u64, Report> {
+    let draining = confirmed.draining_grants.iter().map(|grant| (grant.token, Report::Draining));
     let ended = confirmed.ended_grants.iter().map(|grant| {
         let how = Some(grant.how.clone().into_owned());
-        (grant.token, Fate::Ended(Lost::Ended { code: Code::GrantEnded, how }))
+        (grant.token, Report::Ended(Lost::Ended { code: Code::GrantEnded, how }))
     });
     draining.chain(ended).collect()
 }

@@ -40,7 +40,7 @@ impl Client {
         within: Duration,
         may_move: bool,
     ) -> Result<Outcome, Elapsed> {
-        if !may_move || self.servers() == 1 || within <= QUIET_AFTER {
+        if !may_move || self.server_count() == 1 || within <= QUIET_AFTER {
             return timeout(within, sending).await;
         }
         let begun = Instant::now();
@@ -66,7 +66,7 @@ impl Client {
     /// Returns when the client has left the server, because the leader changed during its silence.
     async fn watch_leader(&self, choice: Choice, begun: Instant) {
         let servers = &self.inner.servers;
-        let _one = servers.watch(choice).turn.lock().await;
+        let _one = servers.watch(choice).watcher.lock().await;
         loop {
             let heard = servers.last_heard(choice);
             sleep_until(heard.map_or(begun, |heard| heard.max(begun)) + QUIET_AFTER).await;
@@ -99,7 +99,7 @@ impl Client {
                 let mut due = Instant::now() + place * ASK_EVERY;
                 loop {
                     sleep_until(due).await;
-                    due = Instant::now() + (self.servers() - 1) * ASK_EVERY;
+                    due = Instant::now() + (self.server_count() - 1) * ASK_EVERY;
                     let age = if is_quiet() { self.leader_age(other).await } else { return None };
                     if age.is_some_and(|age| age < unheard_for()) {
                         return is_quiet().then_some(other);
@@ -112,22 +112,25 @@ impl Client {
 
     /// Asks a server how long ago it saw the leader change, unless it is being probed already.
     async fn leader_age(&self, choice: Choice) -> Option<Duration> {
-        let _one = self.inner.servers.asking(choice).try_lock().ok()?;
+        let _one = self.inner.servers.probe_lock(choice).try_lock().ok()?;
         let request = transport::request(self.inner.servers.base(choice), "/livez").ok()?;
-        let answer = timeout(self.brief(0), self.inner.transport.send(request)).await.ok()?.ok()?;
+        let answer = timeout(self.repeatable_limit(0), self.inner.transport.send(request))
+            .await
+            .ok()?
+            .ok()?;
         self.inner.servers.heard(choice);
         transport::header(&answer.headers, LEADER_AGE)?.parse().ok().map(Duration::from_millis)
     }
 
     /// Resolves when a probe gets no response within `time_limit`, and marks the server as silent.
-    pub(crate) async fn silence(&self, choice: Choice, time_limit: Duration) -> Failure {
+    pub(crate) async fn until_silent(&self, choice: Choice, time_limit: Duration) -> Failure {
         let servers = &self.inner.servers;
         let begun = Instant::now();
         let every = self.inner.times.attempt.mul_f64(EVERY_SHARE);
         loop {
             let heard = servers.last_heard(choice).map_or(begun, |heard| heard.max(begun));
             sleep_until(heard + every).await;
-            let _one = servers.asking(choice).lock().await;
+            let _one = servers.probe_lock(choice).lock().await;
             if servers.is_silent_since(choice, begun) {
                 break;
             }
@@ -154,8 +157,9 @@ impl Client {
             let client = self.clone();
             tokio::spawn(async move {
                 let servers = &client.inner.servers;
-                let Ok(_one) = servers.asking(choice).try_lock() else { return };
-                if timeout(client.brief(0), client.probe(choice)).await.unwrap_or(false) {
+                let Ok(_one) = servers.probe_lock(choice).try_lock() else { return };
+                if timeout(client.repeatable_limit(0), client.probe(choice)).await.unwrap_or(false)
+                {
                     servers.heard(choice);
                 }
             });

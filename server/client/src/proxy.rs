@@ -1,7 +1,7 @@
 //! Connections through an HTTP proxy: a tunnel for `https`, and forwarded requests for `http`.
 
 use crate::error::Error;
-use crate::failure::is_passing;
+use crate::failure::is_temporary;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, try_join};
@@ -116,8 +116,8 @@ pub(crate) struct TunnelRefused {
 }
 
 impl TunnelRefused {
-    pub(crate) fn lasts(&self) -> bool {
-        !is_passing(self.status)
+    pub(crate) fn is_permanent(&self) -> bool {
+        !is_temporary(self.status)
     }
 }
 

@@ -247,7 +247,7 @@ impl Renewer {
     async fn hedged(&self, unanswered: &mut Option<BoxFuture<'static, Outcome>>) -> Outcome {
         let (client, servers) = (&self.client, &self.client.inner.servers);
         let attempt_limit = client.inner.times.attempt;
-        let every = self.ttl.mul_f64(HEDGE_SHARE).max(HEDGE_MIN).min(client.brief(0));
+        let every = self.ttl.mul_f64(HEDGE_SHARE).max(HEDGE_MIN).min(client.repeatable_limit(0));
         let begun = Instant::now();
         let end = begun + self.timeout.min(attempt_limit);
         let first = servers.choice();
@@ -391,7 +391,7 @@ impl Linger {
                 "a lock was lost before its `at_least` was over"
             );
         }
-        self.client.release_unseen(&self.resource, self.token).await;
+        self.client.release_or_retry(&self.resource, self.token).await;
     }
 }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// A wait that was cut after this long had reached the queue: a proxy's idle timeout ended it.
-const STOOD_MIN: Duration = Duration::from_millis(500);
+const QUEUED_AFTER: Duration = Duration::from_millis(500);
 /// A client certificate that was just replaced is in use after this time.
 const RELOAD_WITHIN: Duration = Duration::from_secs(3);
 
@@ -133,14 +133,15 @@ impl<'a> Retries<'a> {
         let mut pause = match failure {
             // The ticket is kept for the claim window only.
             Failure::Unanswered(_) | Failure::Foreign { retry_after: None, .. }
-                if attempt.waited >= Some(STOOD_MIN) =>
+                if attempt.waited >= Some(QUEUED_AFTER) =>
             {
                 Duration::ZERO
             }
             _ => self.client.pause(failure, self.failures),
         };
         let now = Instant::now();
-        if let Some(end) = self.fast_deadline.filter(|_| self.absent >= self.client.servers()) {
+        if let Some(end) = self.fast_deadline.filter(|_| self.absent >= self.client.server_count())
+        {
             pause = pause.min(end.checked_duration_since(now)?);
         }
         (pause < self.deadline.saturating_duration_since(now)).then_some(pause)
@@ -148,13 +149,13 @@ impl<'a> Retries<'a> {
 }
 
 impl Client {
-    pub(crate) fn servers(&self) -> u32 {
+    pub(crate) fn server_count(&self) -> u32 {
         u32::try_from(self.inner.servers.count()).unwrap_or(u32::MAX)
     }
 
     /// The pause after a failure: zero while this round has an untried server.
     pub(crate) fn pause(&self, failure: &Failure, failures: u32) -> Duration {
-        let servers = self.servers();
+        let servers = self.server_count();
         if failure.server_fault().is_some() && !failures.is_multiple_of(servers) {
             return Duration::ZERO;
         }

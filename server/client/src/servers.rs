@@ -25,7 +25,7 @@ pub(crate) struct Servers {
     bases: Vec<String>,
     known: Mutex<Known>,
     /// One liveness probe per server at a time.
-    asking: Vec<tokio::sync::Mutex<()>>,
+    probe_locks: Vec<tokio::sync::Mutex<()>>,
     watches: Vec<LeaderWatch>,
     /// Whether attempts have only failed for [`OUTAGE_MIN`].
     pub(crate) outage: watch::Sender<bool>,
@@ -34,7 +34,7 @@ pub(crate) struct Servers {
 /// Lets one attempt at a server look out for a new leader on behalf of all.
 #[derive(Debug, Default)]
 pub(crate) struct LeaderWatch {
-    pub(crate) turn: tokio::sync::Mutex<()>,
+    pub(crate) watcher: tokio::sync::Mutex<()>,
     /// Ends the repeatable attempts that are open at the server.
     pub(crate) was_left: Notify,
 }
@@ -97,7 +97,7 @@ impl Servers {
         }
         let bases = urls.iter().map(|url| base(url)).collect::<Result<Vec<_>, _>>()?;
         let marks = vec![Mark::default(); bases.len()];
-        let asking = bases.iter().map(|_| tokio::sync::Mutex::default()).collect();
+        let probe_locks = bases.iter().map(|_| tokio::sync::Mutex::default()).collect();
         let watches = bases.iter().map(|_| LeaderWatch::default()).collect();
         let known = Mutex::new(Known {
             switches: 0,
@@ -106,7 +106,7 @@ impl Servers {
             is_address_plausible: false,
             marks,
         });
-        Ok(Self { bases, known, asking, watches, outage: watch::Sender::new(false) })
+        Ok(Self { bases, known, probe_locks, watches, outage: watch::Sender::new(false) })
     }
 
     pub(crate) fn count(&self) -> usize {
@@ -230,8 +230,8 @@ impl Servers {
     }
 
     /// The server's probe lock.
-    pub(crate) fn asking(&self, choice: Choice) -> &tokio::sync::Mutex<()> {
-        &self.asking[choice.server]
+    pub(crate) fn probe_lock(&self, choice: Choice) -> &tokio::sync::Mutex<()> {
+        &self.probe_locks[choice.server]
     }
 
     /// Handles a forwarded request: prefers `leader` if it is configured and has not just failed.

@@ -30,19 +30,19 @@ struct Sleepers {
 }
 
 /// Takes a sleeper out of the map when its sleep is cancelled.
-struct Place(Key);
+struct Registration(Key);
 
 /// Sleeps until `due`, which counts from the start of the machine. If that passes in a suspend, the
 /// sleep ends as the machine wakes up.
 pub(crate) async fn sleep(due: Duration) -> io::Result<()> {
     let (wake, woken) = oneshot::channel();
-    let _place = Place::take(due, wake)?;
+    let _registration = Registration::new(due, wake)?;
     _ = woken.await;
     Ok(())
 }
 
-impl Place {
-    fn take(due: Duration, wake: oneshot::Sender<()>) -> io::Result<Self> {
+impl Registration {
+    fn new(due: Duration, wake: oneshot::Sender<()>) -> io::Result<Self> {
         let mut started = SLEEPERS.lock();
         let sleepers = match &mut *started {
             Some(sleepers) => sleepers,
@@ -59,7 +59,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for Registration {
     fn drop(&mut self) {
         // The sender is dropped after the mutex is free, because that can run a waker.
         let _wake = SLEEPERS.lock().as_mut().and_then(|sleepers| sleepers.by_due.remove(&self.0));

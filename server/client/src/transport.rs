@@ -29,9 +29,9 @@ const BODY_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// Shorter than servers keep idle connections, so that few requests meet one that just closed.
 const IDLE_MAX: Duration = Duration::from_secs(20);
 
-const PROBE_AFTER: Duration = Duration::from_secs(10);
-const PROBE_EVERY: Duration = Duration::from_secs(5);
-const PROBES: u32 = 3;
+const KEEPALIVE_AFTER: Duration = Duration::from_secs(10);
+const KEEPALIVE_EVERY: Duration = Duration::from_secs(5);
+const KEEPALIVE_PROBES: u32 = 3;
 
 /// How many different warnings one client reports.
 const WARNINGS_MAX: usize = 16;
@@ -85,9 +85,9 @@ impl Transport {
         let resolver = Resolver::default();
         let dialer = Dialer::new(resolver.clone(), connect, |connector| {
             // A queued request is silent for long, so TCP keep-alive detects a dead server.
-            connector.set_keepalive(Some(PROBE_AFTER));
-            connector.set_keepalive_interval(Some(PROBE_EVERY));
-            connector.set_keepalive_retries(Some(PROBES));
+            connector.set_keepalive(Some(KEEPALIVE_AFTER));
+            connector.set_keepalive_interval(Some(KEEPALIVE_EVERY));
+            connector.set_keepalive_retries(Some(KEEPALIVE_PROBES));
         });
         Self {
             proxy_authorization: proxy.as_ref().and_then(|proxy| proxy.authorization.clone()),
@@ -279,7 +279,7 @@ fn classify(server: &str, error: &legacy::Error) -> Failure {
         is_of_certificate(it) || matches!(it, rustls::Error::InvalidCertificate(_))
     });
     let tunnel = std::error::Error::source(error).and_then(|it| it.downcast_ref::<TunnelRefused>());
-    if is_plain_port || is_refused_certificate || tunnel.is_some_and(TunnelRefused::lasts) {
+    if is_plain_port || is_refused_certificate || tunnel.is_some_and(TunnelRefused::is_permanent) {
         Failure::Misconfigured(format!("cannot connect to {detail}"))
     } else if error.is_connect() {
         Failure::NotSent(format!("cannot connect to {detail}"))

@@ -90,7 +90,7 @@ impl Client {
     }
 
     /// Releases a grant whose holder does not wait for the outcome.
-    pub(crate) async fn release_unseen(&self, resource: &str, token: u64) {
+    pub(crate) async fn release_or_retry(&self, resource: &str, token: u64) {
         let _pending = self.inner.shutdown.pending();
         if let Err(error) = self.release(resource, token).await {
             self.release_later(resource, token, &error);

@@ -23,7 +23,7 @@ use tokio::time::{Instant, sleep};
 /// Caps the server's `retry_after`.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 /// A connection that lasted this long resets the backoff, even without events.
-const GOOD: Duration = Duration::from_secs(5);
+const STABLE_AFTER: Duration = Duration::from_secs(5);
 
 /// What is watched.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -117,7 +117,7 @@ impl Watch {
             client: client.clone(),
             filter,
             position: from,
-            link: None,
+            connection: None,
             ready: VecDeque::new(),
             broken: None,
             failures: 0,
@@ -145,7 +145,7 @@ struct Reader {
     filter: WatchFilter,
     /// The last revision received.
     position: Option<String>,
-    link: Option<Link>,
+    connection: Option<Connection>,
     ready: VecDeque<WatchItem>,
     /// The error to return once `ready` is empty.
     broken: Option<Error>,
@@ -156,7 +156,7 @@ struct Reader {
     begun: Instant,
 }
 
-struct Link {
+struct Connection {
     choice: Choice,
     opened: Instant,
     body: Incoming,
@@ -172,14 +172,15 @@ impl Reader {
             if let Some(error) = self.broken.take() {
                 return Err(error);
             }
-            let Some(link) = &mut self.link else {
+            let Some(connection) = &mut self.connection else {
                 self.connect().await?;
                 continue;
             };
-            let choice = link.choice;
+            let choice = connection.choice;
+            let probe_limit = self.client.repeatable_limit(self.failures);
             let next = tokio::select! {
-                next = next_chunk(&mut link.body, self.client.inner.times.silence) => next,
-                silent = self.client.silence(choice, self.client.brief(self.failures)) => Err(silent),
+                next = next_chunk(&mut connection.body, self.client.inner.times.silence) => next,
+                silent = self.client.until_silent(choice, probe_limit) => Err(silent),
             };
             match next {
                 Ok(None) => {
@@ -194,9 +195,9 @@ impl Reader {
     /// Drops the connection and switches servers.
     fn cut(&mut self, failure: Failure) {
         let mut lasted = Duration::ZERO;
-        if let Some(link) = self.link.take() {
-            lasted = link.opened.elapsed();
-            self.client.fail_over(link.choice, &failure);
+        if let Some(connection) = self.connection.take() {
+            lasted = connection.opened.elapsed();
+            self.client.fail_over(connection.choice, &failure);
         }
         self.failures = failures_after(self.failures, lasted);
         tracing::debug!(
@@ -208,7 +209,7 @@ impl Reader {
 
     /// Tries to connect once. Pauses only after a round of all servers.
     async fn connect(&mut self) -> Result<(), Error> {
-        let count = self.client.servers();
+        let count = self.client.server_count();
         if self.failures > 0 && self.failures.is_multiple_of(count) {
             sleep(backoff::pause(self.failures / count - 1, None)).await;
         }
@@ -235,7 +236,7 @@ impl Reader {
         let from = self.position.as_deref().map(|position| ("from", position));
         let target = with_query("/v1/watch", filter.into_iter().chain(from));
         let (client, choice) = (&self.client, self.client.inner.servers.choice());
-        let timeout = client.brief(self.failures);
+        let timeout = client.repeatable_limit(self.failures);
         let (headers, body) =
             client.open_stream(choice, &target, "text/event-stream", timeout).await?;
         let text = |name| transport::header(&headers, name);
@@ -250,16 +251,17 @@ impl Reader {
         if self.position.is_none() {
             self.position = text("leasehold-revision").map(str::to_owned);
         }
-        self.link = Some(Link { choice, opened: Instant::now(), body, parser: Parser::default() });
+        self.connection =
+            Some(Connection { choice, opened: Instant::now(), body, parser: Parser::default() });
         client.inner.servers.served(choice);
         self.connected = true;
         Ok(())
     }
 
     fn take(&mut self, bytes: &[u8]) -> Result<(), Error> {
-        let Some(link) = &mut self.link else { return Ok(()) };
+        let Some(connection) = &mut self.connection else { return Ok(()) };
         let mut blocks = Vec::new();
-        let read = link.parser.read(bytes, &mut blocks);
+        let read = connection.parser.read(bytes, &mut blocks);
         for block in blocks {
             self.block(block)?;
         }
@@ -305,7 +307,7 @@ fn read<T: DeserializeOwned>(data: &str) -> Result<T, Error> {
 
 /// How many failures there were in a row once a connection that lasted this long is cut.
 fn failures_after(before: u32, lasted: Duration) -> u32 {
-    if lasted >= GOOD { 1 } else { before.saturating_add(1) }
+    if lasted >= STABLE_AFTER { 1 } else { before.saturating_add(1) }
 }
 
 /// Revisions are decimal numbers of any length.

@@ -8,7 +8,7 @@ fn reader() -> Reader {
         client,
         filter: WatchFilter::All,
         position: Some("8".to_owned()),
-        link: None,
+        connection: None,
         ready: VecDeque::new(),
         broken: None,
         failures: 3,
@@ -48,6 +48,6 @@ async fn only_delivered_items_make_up_for_failures() {
 #[test]
 fn a_connection_that_lasted_starts_the_count_anew() {
     assert_eq!(failures_after(7, Duration::ZERO), 8);
-    assert_eq!(failures_after(7, GOOD), 1);
+    assert_eq!(failures_after(7, STABLE_AFTER), 1);
     assert_eq!(failures_after(u32::MAX, Duration::ZERO), u32::MAX);
 }

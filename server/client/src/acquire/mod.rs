@@ -39,7 +39,7 @@ const OUTAGE_MAX: Duration = Duration::from_secs(60);
 /// without a wait, and keep its ticket.
 const PART_MIN: Duration = Duration::from_millis(1);
 /// The highest backoff step between two parts: 400 ms, well within the claim window.
-const SPREAD: u32 = 3;
+const BACKOFF_STEP_MAX: u32 = 3;
 /// The advice for a full queue rests on the last holds, and one long hold makes it far too long.
 pub(crate) const SHED_PAUSE_MAX: Duration = Duration::from_secs(5);
 
@@ -350,8 +350,11 @@ impl Acquire {
                 {
                     let left = wait_ends.saturating_duration_since(Instant::now());
                     sleep(
-                        backoff::pause(SPREAD, full.retry_after().min(Some(SHED_PAUSE_MAX)))
-                            .min(left),
+                        backoff::pause(
+                            BACKOFF_STEP_MAX,
+                            full.retry_after().min(Some(SHED_PAUSE_MAX)),
+                        )
+                        .min(left),
                     )
                     .await;
                     continue;
@@ -368,7 +371,7 @@ impl Acquire {
             if asked.elapsed() < PART_MAX / 2 {
                 // Avoid a busy loop if requests keep ending early.
                 sleep(backoff::pause(early, None)).await;
-                early = SPREAD.min(early + 1);
+                early = BACKOFF_STEP_MAX.min(early + 1);
             }
         }
         Err(Error::OutcomeUnknown {

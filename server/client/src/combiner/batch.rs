@@ -46,7 +46,7 @@ impl OpenBatch {
         let limit = match self.verb {
             // A late answer still renews the locks.
             Verb::Renew => seats.iter().map(|seat| seat.timeout).max().unwrap_or_default(),
-            _ => client.brief(0),
+            _ => client.repeatable_limit(0),
         };
         let begun = Instant::now();
         let answered = client.attempt(&batch, choice, limit, limit).await;

@@ -61,7 +61,8 @@ impl Client {
             && self.inner.transport.traceparent().is_none()
             && !self.inner.turns.was_found_held(lock_call.lock);
         // A late answer still renews a lock.
-        let attempt_limit = if lock_call.verb == Verb::Renew { left } else { self.brief(0) };
+        let attempt_limit =
+            if lock_call.verb == Verb::Renew { left } else { self.repeatable_limit(0) };
         let (_, announced) = call.times(attempt_limit, left);
         let (mut under_way, entered) = combiner.enter(call, lock_call, may_share, announced);
         let told = match entered {
