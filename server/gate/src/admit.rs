@@ -77,7 +77,7 @@ impl<T> Gate<T> {
     /// Whether the requests of a domain are paced, because it floods beside other domains.
     #[must_use]
     pub fn throttles(&self, domain: &str) -> bool {
-        self.domains.beside().is_some() && self.domains.standing(domain, None).floods
+        self.domains.throttled_for().is_some() && self.domains.standing(domain, None).floods
     }
 
     /// Takes a request out of its queue; `None` if it has left it already.
@@ -101,7 +101,7 @@ impl<T> Gate<T> {
     }
 
     pub(crate) fn budget_of(&self, domain: &str) -> Budget {
-        self.domains.culprit(domain).map_or(Budget::Limit, Budget::Share)
+        self.domains.flooding_name(domain).map_or(Budget::Limit, Budget::Share)
     }
 
     pub(crate) fn refuse(&mut self, budget: Budget, standing: Standing, now: Instant) -> Refusal {
@@ -127,9 +127,9 @@ impl<T> Gate<T> {
             return now;
         }
         let model = self.cost.trusted();
-        let running = self.flights.back().map_or(0.0, |flight| {
-            model.estimate_capped(flight.size)
-                - now.saturating_duration_since(flight.cut).as_secs_f64()
+        let running = self.in_flight_batches.back().map_or(0.0, |batch| {
+            model.estimate_capped(batch.size)
+                - now.saturating_duration_since(batch.cut).as_secs_f64()
         });
         let (running, pace) = (running.max(0.0), self.pace(standing.floods));
         let next = model.estimate_capped(size(

@@ -97,7 +97,7 @@ pub(crate) struct Domains<T> {
     /// The domain whose queue has last jumped, and when.
     onset: Option<(Arc<str>, Instant)>,
     has_neighbours: bool,
-    beside: Option<NeighbourClass>,
+    throttled_for: Option<NeighbourClass>,
 }
 
 #[derive(Debug, Default)]
@@ -144,7 +144,7 @@ impl<T> Domains<T> {
             overloaded: None,
             onset: None,
             has_neighbours: false,
-            beside: None,
+            throttled_for: None,
         }
     }
 
@@ -171,12 +171,12 @@ impl<T> Domains<T> {
     }
 
     /// The neighbours for whom floods get short batches, if any.
-    pub(crate) fn beside(&self) -> Option<NeighbourClass> {
-        self.beside
+    pub(crate) fn throttled_for(&self) -> Option<NeighbourClass> {
+        self.throttled_for
     }
 
     /// The name of a domain that floods while others do not.
-    pub(crate) fn culprit(&self, name: &str) -> Option<Arc<str>> {
+    pub(crate) fn flooding_name(&self, name: &str) -> Option<Arc<str>> {
         let domain = self.all.get(name).filter(|domain| domain.floods && self.has_neighbours)?;
         (name != Request::NO_DOMAIN).then(|| domain.name.clone())
     }

@@ -65,7 +65,7 @@ pub struct Gate<T> {
     background: VecDeque<T>,
     domains: Domains<T>,
     /// Oldest first.
-    flights: VecDeque<Flight>,
+    in_flight_batches: VecDeque<InFlightBatch>,
     batches: u64,
     ready_at: Option<Instant>,
     backlog: Backlog,
@@ -83,7 +83,7 @@ pub struct Gate<T> {
 
 /// A batch that is cut and not settled.
 #[derive(Debug)]
-struct Flight {
+struct InFlightBatch {
     number: u64,
     cut: Instant,
     /// As it was known at the cut.
@@ -122,7 +122,7 @@ impl<T> Gate<T> {
             releases_cut: 0,
             background: VecDeque::new(),
             domains: Domains::new(now),
-            flights: VecDeque::new(),
+            in_flight_batches: VecDeque::new(),
             batches: 0,
             ready_at: None,
             backlog: Backlog::default(),
@@ -145,7 +145,7 @@ impl<T> Gate<T> {
     /// The batches that are cut and not settled.
     #[must_use]
     pub fn batches_in_flight(&self) -> usize {
-        self.flights.len()
+        self.in_flight_batches.len()
     }
 
     /// The requests in flight, and the limit.
@@ -196,7 +196,11 @@ impl<T> Gate<T> {
 
     /// How fast requests are served: those of a flood, or any others.
     fn pace(&self, floods: bool) -> Pace {
-        Pace::new(self.cost.trusted(), &self.settings, self.domains.beside().filter(|_| floods))
+        Pace::new(
+            self.cost.trusted(),
+            &self.settings,
+            self.domains.throttled_for().filter(|_| floods),
+        )
     }
 
     fn capacity(&self) -> Capacity {
@@ -234,15 +238,15 @@ impl<T> Gate<T> {
     /// Whether the cost estimate is recent. Nothing would correct an old one that refuses all.
     fn is_measured(&self, now: Instant) -> bool {
         self.domains.in_flight() > 0
-            || !self.flights.is_empty()
+            || !self.in_flight_batches.is_empty()
             || now.saturating_duration_since(self.last.at) < cost::STALE_AFTER
     }
 
     fn is_stalled(&self, now: Instant) -> bool {
-        self.flights.front().is_some_and(|flight| {
-            let age = now.saturating_duration_since(flight.cut + self.round_trip);
+        self.in_flight_batches.front().is_some_and(|batch| {
+            let age = now.saturating_duration_since(batch.cut + self.round_trip);
             age > self.settings.delay_max
-                && age.as_secs_f64() > 2.0 * self.cost.trusted().estimate(flight.size)
+                && age.as_secs_f64() > 2.0 * self.cost.trusted().estimate(batch.size)
         })
     }
 

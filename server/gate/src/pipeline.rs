@@ -27,8 +27,8 @@ impl<T> Gate<T> {
     #[must_use]
     pub fn ready_at(&self) -> Option<Instant> {
         let wanted = self.ready_at?;
-        let Some(newest) = self.flights.back() else { return Some(wanted) };
-        if !self.pipelines() || self.flights.len() >= self.settings.in_flight_max {
+        let Some(newest) = self.in_flight_batches.back() else { return Some(wanted) };
+        if !self.pipelines() || self.in_flight_batches.len() >= self.settings.in_flight_max {
             return None;
         }
         let first_answer = self.expected_answers().next()?;
@@ -39,9 +39,9 @@ impl<T> Gate<T> {
 
     /// When each batch in flight should be applied.
     fn expected_answers(&self) -> impl Iterator<Item = Instant> {
-        self.flights.iter().scan(self.last.at, |answer, flight| {
-            let cost = Duration::from_secs_f64(self.cost.latest().estimate_capped(flight.size));
-            *answer = (flight.cut + self.round_trip).max(*answer) + cost;
+        self.in_flight_batches.iter().scan(self.last.at, |answer, batch| {
+            let cost = Duration::from_secs_f64(self.cost.latest().estimate_capped(batch.size));
+            *answer = (batch.cut + self.round_trip).max(*answer) + cost;
             Some(*answer)
         })
     }

@@ -16,7 +16,7 @@ mod sizing;
 use crate::cost::{STALE_AFTER, size};
 use crate::domains::{InFlightByDomain, Pick, Queued, Standing};
 use crate::types::{Budget, Cut, Refusal, Work};
-use crate::{Flight, Gate};
+use crate::{Gate, InFlightBatch};
 use draft::Draft;
 use std::time::{Duration, Instant};
 
@@ -53,7 +53,7 @@ impl<T: Work> Gate<T> {
 
         self.ready_at = self.next_cut_at(&draft, now);
         if !commands.is_empty() {
-            self.start_flight(&draft, in_flight, is_probe, now);
+            self.record_in_flight(&draft, in_flight, is_probe, now);
         }
         Cut { number: self.batches, commands, refused }
     }
@@ -149,7 +149,7 @@ impl<T: Work> Gate<T> {
         Some(now + Duration::from_secs_f64(rest.clamp(REST_SECONDS_MIN, REST_SECONDS_MAX)))
     }
 
-    fn start_flight(
+    fn record_in_flight(
         &mut self,
         draft: &Draft,
         in_flight: InFlightByDomain,
@@ -158,7 +158,7 @@ impl<T: Work> Gate<T> {
     ) {
         self.batches += 1;
         self.probes = if is_probe { self.probes + 1 } else { 0 };
-        self.flights.push_back(Flight {
+        self.in_flight_batches.push_back(InFlightBatch {
             number: self.batches,
             cut: now,
             round_trip: self.round_trip,

@@ -43,7 +43,7 @@ impl<T> Gate<T> {
         let is_at_limit = has_just_refused && self.is_limiting(now);
 
         // Beside non-flooding domains, a probe leaves out only the floods.
-        let is_single = is_probe && self.domains.beside().is_none();
+        let is_single = is_probe && self.domains.throttled_for().is_none();
         let commands = if is_single { 1 } else { self.settings.batch_max };
 
         let divisor = if is_at_limit { RESERVE_DIVISOR_AT_LIMIT } else { RESERVE_DIVISOR };
@@ -61,7 +61,7 @@ impl<T> Gate<T> {
     fn earn_flood_credit(&mut self, now: Instant) -> usize {
         let elapsed = now.saturating_duration_since(self.flood_credited_at);
         self.flood_credited_at = now;
-        if self.domains.beside().is_none() {
+        if self.domains.throttled_for().is_none() {
             return usize::MAX;
         }
         let pace = self.pace(true);

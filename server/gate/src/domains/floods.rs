@@ -85,7 +85,8 @@ impl<T> Domains<T> {
         let demand = self.demand.per_second;
         let capacity = rates.paced;
         // Beside a flood all batches are short, and say less about the capacity than the long ones did.
-        let known = self.overloaded.filter(|known| self.beside.is_some() && capacity < 2.0 * known);
+        let known =
+            self.overloaded.filter(|known| self.throttled_for.is_some() && capacity < 2.0 * known);
         let capacity = known.map_or(capacity, |known| known.min(2.0 * capacity));
         let is_overloaded = match self.overloaded {
             Some(_) => demand > RELIEF * capacity,
@@ -95,7 +96,7 @@ impl<T> Domains<T> {
         if is_overloaded {
             self.find_floods(Capacity { paced: capacity, ..rates });
         } else {
-            (self.has_neighbours, self.beside) = (false, None);
+            (self.has_neighbours, self.throttled_for) = (false, None);
             self.restrain_onset(model, now);
         }
     }
@@ -123,14 +124,15 @@ impl<T> Domains<T> {
                 shares -= f64::from(domain.share);
             }
         }
-        let beside = self.all.values().filter_map(Domain::as_neighbour).max();
+        let throttled_for = self.all.values().filter_map(Domain::as_neighbour).max();
         // Chance must not end the short batches: one long batch would delay every neighbour.
-        let has_short_batches = self.beside.is_some();
+        let has_short_batches = self.throttled_for.is_some();
         let asked = if has_short_batches { less_chance(non_flooding) } else { non_flooding };
         let is_affordable = asked <= NON_FLOODING_MAX * capacity.paced
             || capacity.short >= SHORT_IS_CHEAP * capacity.paced;
-        self.has_neighbours = beside.is_some();
-        self.beside = beside.filter(|it| *it == NeighbourClass::Strict || is_affordable);
+        self.has_neighbours = throttled_for.is_some();
+        self.throttled_for =
+            throttled_for.filter(|it| *it == NeighbourClass::Strict || is_affordable);
     }
 
     /// Counts the longest queue as a flood if it is above `harmless`, sudden, and has a neighbour.
@@ -169,8 +171,8 @@ impl<T> Domains<T> {
         let goes_on = |it: &Domain<T>| !it.was_only_a_burst(model, now);
         let lasts = now < began + ONSET_LASTS && self.all.get(&name).is_some_and(goes_on);
         let others = self.all.values().filter(|it| it.name != name && it.demand.per_second > 0.0);
-        self.beside = others.filter_map(Domain::as_neighbour).max().filter(|_| lasts);
-        self.has_neighbours = self.beside.is_some();
+        self.throttled_for = others.filter_map(Domain::as_neighbour).max().filter(|_| lasts);
+        self.has_neighbours = self.throttled_for.is_some();
         if let Some(domain) = self.all.get_mut(&name) {
             domain.floods = self.has_neighbours;
             self.totals.flood_in_flight = if domain.floods { domain.in_flight } else { 0 };

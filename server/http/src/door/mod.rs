@@ -112,7 +112,7 @@ pub(crate) async fn enter<'a, Page: Future<Output = Answered>>(
         _ => None,
     };
     let in_flight = app.bounds.on_body(route, head.uri.path(), needs_leader, forwarded);
-    let _in_flight = deadline::keep(request, pin!(in_flight)).await?;
+    let _in_flight = deadline::enforce(request, pin!(in_flight)).await?;
     let handled = async {
         match row.handler {
             Handler::Api(handler) => {
@@ -167,7 +167,7 @@ async fn handle(
             Relayed::Here { may_have_run: earlier } => may_have_run = earlier,
         }
     }
-    let answered = deadline::keep(request, pin!(handler.handle(app, request))).await;
+    let answered = deadline::enforce(request, pin!(handler.handle(app, request))).await;
     answered.map_err(|error| {
         if may_have_run { forward::keep_outcome_unknown(request, error) } else { error }
     })

@@ -159,7 +159,7 @@ async fn send(
                 return Ok(Relayed::Answered(answer.led_by(Some(leader))));
             }
             Err(Failure::OutcomeUnknown { .. }) if is_safe_to_repeat(request) => {
-                retry_until = Some(Instant::now() + timeout(request));
+                retry_until = Some(Instant::now() + next_leader_timeout(request));
             }
             Err(failure @ Failure::OutcomeUnknown { .. }) => return Err(failure),
             Err(_) if retry_until.is_some() => {}
@@ -186,7 +186,7 @@ async fn send(
 }
 
 /// How long to wait for a leader.
-fn timeout(request: &Request<'_>) -> Duration {
+fn next_leader_timeout(request: &Request<'_>) -> Duration {
     let deadline = request.call.deadline;
     let left = deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
     left.map_or(NEXT_LEADER_WITHIN, |left| left.min(NEXT_LEADER_WITHIN))

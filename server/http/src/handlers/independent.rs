@@ -58,20 +58,20 @@ pub(super) async fn post(app: &App, batch: &Request<'_>, operations: &[&RawValue
     let routes = Routes::new(app, batch.route);
     // Boxed, because each move of such a future would copy kilobytes.
     let started = operations.iter().map(|text| Box::pin(serve(app, batch, &routes, text.get())));
-    let mut ended = side_by_side(started, app.node.expect_batch()).await;
+    let mut ended = run_concurrently(started, app.node.expect_batch()).await;
 
     // Nothing is awaited from here on, so a client that hangs up has got all grants or none.
-    let results = ended.iter_mut().map(|part| part.conclude(app, batch.call)).collect();
+    let results = ended.iter_mut().map(|it| it.conclude(app, batch.call)).collect();
     Ok(Answer::json(&api::BatchResults::new(results)).at(app.node.revision()))
 }
 
 /// Like `join_all`, but lets other tasks run while it starts the futures. It drops `starting` before any
 /// other task runs.
-async fn side_by_side<F: Future>(
+async fn run_concurrently<F: Future>(
     futures: impl ExactSizeIterator<Item = F>,
-    starting: impl Sized,
+    shared_entry: impl Sized,
 ) -> Vec<F::Output> {
-    let mut starting = Some(starting);
+    let mut shared_entry = Some(shared_entry);
     let mut outputs = Vec::with_capacity(futures.len());
     let mut running = FuturesOrdered::new();
     let mut turn_began = Instant::now();
@@ -79,12 +79,12 @@ async fn side_by_side<F: Future>(
         running.push_back(future);
         outputs.extend(running.next().now_or_never().flatten());
         if turn_began.elapsed() > TURN {
-            drop(starting.take());
+            drop(shared_entry.take());
             tokio::task::yield_now().await;
             turn_began = Instant::now();
         }
     }
-    drop(starting);
+    drop(shared_entry);
     while let Some(output) = running.next().await {
         outputs.push(output);
     }
@@ -127,7 +127,7 @@ impl Routes {
 }
 
 /// An operation that has ended, and waits for the others.
-struct Part<'a> {
+struct EndedOperation<'a> {
     outcome: Result<Done, Box<BatchResult<'static>>>,
     /// Dropping them reports a hang-up.
     records: Option<(Span<'a>, Timer<'a>)>,
@@ -147,7 +147,12 @@ enum Checked<'a> {
     Renew(api::Renew<'a>),
 }
 
-async fn serve<'a>(app: &'a App, batch: &Request<'_>, routes: &'a Routes, text: &str) -> Part<'a> {
+async fn serve<'a>(
+    app: &'a App,
+    batch: &Request<'_>,
+    routes: &'a Routes,
+    text: &str,
+) -> EndedOperation<'a> {
     let asked = OnceLock::new();
     // The block keeps the large parsed operation out of the future.
     let (request, checked, records) = {
@@ -163,11 +168,11 @@ async fn serve<'a>(app: &'a App, batch: &Request<'_>, routes: &'a Routes, text: 
         (request, checked, Some((span, timer)))
     };
     let outcome = match checked {
-        Ok(checked) => deadline::keep(&request, pin!(run(app, &request, checked))).await,
+        Ok(checked) => deadline::enforce(&request, pin!(run(app, &request, checked))).await,
         Err(error) => Err(error),
     };
     let outcome = outcome.map_err(|error| Box::new(refuse(app, &request, &asked, error)));
-    Part { outcome, records }
+    EndedOperation { outcome, records }
 }
 
 /// The rest of the operation may be invalid.
@@ -246,7 +251,7 @@ fn refuse(
     result
 }
 
-impl Part<'_> {
+impl EndedOperation<'_> {
     /// Hands out its grant, counts it, and returns its result.
     fn conclude(&mut self, app: &App, call: Call) -> BatchResult<'_> {
         let (result, token) = match &mut self.outcome {

@@ -49,7 +49,7 @@ pub(super) fn build<'r>(routes: impl Iterator<Item = &'r Route>) -> Value {
             "securitySchemes": { "bearer": { "type": "http", "scheme": "bearer" } },
         },
     });
-    super::generators::suit(&mut document["components"]["schemas"]);
+    super::generators::adapt_schemas(&mut document["components"]["schemas"]);
     examples::add_to(&mut document);
     document
 }
@@ -124,16 +124,17 @@ fn parameter(parameter: &Parameter) -> Value {
 
 fn responses(route: &Route, problem: &Value, schemas: &mut Schemas) -> Value {
     let mut responses = Map::new();
-    responses.insert("200".to_owned(), good(route, schemas));
+    responses.insert("200".to_owned(), success_response(route, schemas));
     let pairs = problems::of(route);
     for pairs in pairs.chunk_by(|one, other| one.0 == other.0) {
         let codes: Vec<Code> = pairs.iter().map(|(_, code)| *code).collect();
-        responses.insert(pairs[0].0.to_string(), bad(route, pairs[0].0, &codes, problem));
+        responses
+            .insert(pairs[0].0.to_string(), error_response(route, pairs[0].0, &codes, problem));
     }
     responses.into()
 }
 
-fn good(route: &Route, schemas: &mut Schemas) -> Value {
+fn success_response(route: &Route, schemas: &mut Schemas) -> Value {
     let (about, mut headers) = (&route.about, Map::new());
     headers.insert("Leasehold-Warning".to_owned(), warning());
     if about.revised {
@@ -152,7 +153,7 @@ fn good(route: &Route, schemas: &mut Schemas) -> Value {
     if route.answers != AnsweredBy::Here {
         headers.insert("Leasehold-Leader".to_owned(), leader());
     }
-    let mut good = json!({ "description": "The request succeeded.", "headers": headers });
+    let mut response = json!({ "description": "The request succeeded.", "headers": headers });
     if let Some(shape) = about.answer {
         let kind = match route.gives {
             Gives::Events => "text/event-stream",
@@ -160,12 +161,12 @@ fn good(route: &Route, schemas: &mut Schemas) -> Value {
             Gives::Text => "text/plain",
             _ => "application/json",
         };
-        good["content"] = json!({ kind: { "schema": shape(schemas) } });
+        response["content"] = json!({ kind: { "schema": shape(schemas) } });
     }
-    good
+    response
 }
 
-fn bad(route: &Route, status: u16, codes: &[Code], problem: &Value) -> Value {
+fn error_response(route: &Route, status: u16, codes: &[Code], problem: &Value) -> Value {
     let meanings: Vec<String> =
         codes.iter().map(|code| format!("- `{code}`: {}", code.meaning())).collect();
     let mut headers = json!({

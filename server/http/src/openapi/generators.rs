@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 /// Takes the document's `components.schemas`.
-pub(super) fn suit(schemas: &mut Value) {
+pub(super) fn adapt_schemas(schemas: &mut Value) {
     // Without this, the C# client sends operations that have no `op`.
     schemas["BatchOperation"]["discriminator"] = json!({
         "propertyName": "op",

@@ -73,7 +73,7 @@ impl Listener {
             caller: None,
             body: None,
             asked,
-            turned_away: None,
+            refused_caller: None,
             since: received,
         };
 
@@ -159,7 +159,7 @@ struct Exchange<'a> {
     body: Option<Bytes>,
     asked: &'a OnceLock<Asked>,
     /// Whom the door has turned away before it read the body.
-    turned_away: Option<Arc<Identity>>,
+    refused_caller: Option<Arc<Identity>>,
     /// When the request was complete. Until then, when its head arrived.
     since: Instant,
 }
@@ -206,11 +206,11 @@ impl Exchange<'_> {
             matches!(problem.code, Code::NotReady | Code::ShuttingDown | Code::NoLeader);
         // A surplus connection is refused to save memory.
         if is_unavailable && !progress.surplus {
-            self.turned_away = self.entitled(bearer, &progress.channel);
+            self.refused_caller = self.entitled(bearer, &progress.channel);
         } else if is_denial(problem) {
-            self.turned_away = self.app.access.recognize(bearer, &progress.channel);
+            self.refused_caller = self.app.access.recognize(bearer, &progress.channel);
         }
-        if self.turned_away.is_some() {
+        if self.refused_caller.is_some() {
             let size_max = self.app.settings.body_max;
             // A node that is stopping takes only what has arrived.
             let timeout =
@@ -233,7 +233,7 @@ impl Exchange<'_> {
     }
 
     fn sender(&self) -> Option<&Identity> {
-        self.caller.as_deref().or(self.turned_away.as_deref())
+        self.caller.as_deref().or(self.refused_caller.as_deref())
     }
 
     fn code_of_failure(&self, answered: &Answered) -> Option<Code> {

@@ -20,7 +20,7 @@ pub(crate) async fn overdue(deadline: Option<Instant>) {
 /// Gives `work` up when it is overdue. The caller then drops it, exactly as a hang-up of the client does.
 ///
 /// The caller pins the work, which may be large, because this future would otherwise hold it twice.
-pub(crate) async fn keep<T>(
+pub(crate) async fn enforce<T>(
     request: &Request<'_>,
     work: Pin<&mut impl Future<Output = Result<T, ApiError>>>,
 ) -> Result<T, ApiError> {
