@@ -3,8 +3,8 @@
 //! Every request has a trace id. Only one that is logged or sampled allocates a record.
 
 use crate::answer::{Answer, FENCING_TOKEN};
-use crate::request::Request;
 use crate::request::head::{self, TRACE_STATE};
+use crate::request::{Request, Via};
 use crate::router::{Body, Route};
 use crate::settings::Settings;
 use crate::trace_context::{self, TraceContext, TraceId};
@@ -62,13 +62,6 @@ pub struct SpanRecord {
     pub status: Option<u16>,
     /// `ok`, `hung_up`, or the code of the problem.
     pub outcome: &'static str,
-}
-
-/// How a request has reached this node, in the terms of [`SpanRecord`].
-#[derive(Clone, Copy)]
-pub(crate) struct Via {
-    pub(crate) forwarded: bool,
-    pub(crate) is_tls: bool,
 }
 
 /// Where the records go.

@@ -10,9 +10,8 @@ use crate::forward::{self, Relayed};
 use crate::request::asked::Asked;
 use crate::request::body::Chunks;
 use crate::request::{
-    self, Request, accept, body, browser, credentials, deadline, head, ignored, upload,
+    self, Request, Via, accept, body, browser, credentials, deadline, head, ignored, upload,
 };
-use crate::request_log::Via;
 use crate::router::{Body, Class, Gives, Mark, Route};
 use crate::trace_context::{TraceContext, TraceId};
 use actix_http::RequestHead;

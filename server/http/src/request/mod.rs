@@ -15,7 +15,6 @@ pub(crate) mod upload;
 
 use crate::request::asked::Asked;
 use crate::request::query::Query;
-use crate::request_log::Via;
 use crate::router::{AnsweredBy, Class, Mark, Route};
 use crate::trace_context::TraceContext;
 use actix_http::RequestHead;
@@ -45,6 +44,13 @@ pub(crate) struct Request<'a> {
     pub(crate) trace: TraceContext,
     pub(crate) via: Via,
     asked: &'a OnceLock<Asked>,
+}
+
+/// How a request has reached this node, for the request log and for traces.
+#[derive(Clone, Copy)]
+pub(crate) struct Via {
+    pub(crate) forwarded: bool,
+    pub(crate) is_tls: bool,
 }
 
 impl<'a> Request<'a> {
