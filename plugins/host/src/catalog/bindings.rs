@@ -1,7 +1,7 @@
 //! Reading, changing, rolling back and deleting bindings.
 
 use super::stored::{BINDING, OF_OPERATOR, TEAM};
-use super::{Author, Bound, Catalog, Change, LARGE, Rank, STANDARD, Writes, key, set};
+use super::{Author, Catalog, Change, LARGE, ParsedBinding, Rank, STANDARD, Writes, key, set};
 use crate::refusal::{Refusal, at_most, conflict, invalid, listed, not_found, quoted, wrong};
 use crate::sandbox::Prepared;
 use leasehold_wire::api::pattern::Pattern;
@@ -43,7 +43,7 @@ impl Catalog {
         self.bindings.values().map(|bound| &bound.binding)
     }
 
-    pub(crate) fn bound(&self) -> impl Iterator<Item = &Arc<Bound>> {
+    pub(crate) fn bound(&self) -> impl Iterator<Item = &Arc<ParsedBinding>> {
         self.bindings.values()
     }
 
@@ -179,7 +179,7 @@ impl Catalog {
         let mut prefixes = Vec::new();
         for (key, value) in writes {
             let Some(name) = key.strip_prefix(BINDING) else { continue };
-            let new = value.as_deref().and_then(Bound::parse);
+            let new = value.as_deref().and_then(ParsedBinding::parse);
             for bound in self.bindings.get(name).into_iter().chain(&new) {
                 let rule = &bound.binding.current;
                 if rule.mode == BindingMode::Enforce {
@@ -240,9 +240,10 @@ impl Catalog {
     }
 
     /// The bindings of a pool, but for the one with this name.
-    fn others_in(&self, pool: &Pool, name: &str) -> Vec<&Bound> {
-        let counts =
-            |b: &&Bound| b.binding.name != name && pool.ranks.contains(&self.rank(&b.binding.name));
+    fn others_in(&self, pool: &Pool, name: &str) -> Vec<&ParsedBinding> {
+        let counts = |b: &&ParsedBinding| {
+            b.binding.name != name && pool.ranks.contains(&self.rank(&b.binding.name))
+        };
         self.bound().map(Arc::as_ref).filter(counts).collect()
     }
 
@@ -278,7 +279,7 @@ impl Catalog {
 
     fn check_count(
         &self,
-        others: &[&Bound],
+        others: &[&ParsedBinding],
         new: &BindingRevision,
         whose: &str,
         room: impl Fn(usize) -> usize,
@@ -311,13 +312,14 @@ fn outranked(name: &str, by: Rank) -> Refusal {
 
 /// Bounds the chain here, so that no binding is ever skipped when a request is evaluated.
 fn check_chain(
-    others: &[&Bound],
+    others: &[&ParsedBinding],
     pattern: &Pattern,
     mode: BindingMode,
     whose: &str,
     max: usize,
 ) -> Result<(), Refusal> {
-    let is_near = |b: &&Bound| b.binding.current.mode == mode && b.pattern.overlaps(pattern);
+    let is_near =
+        |b: &&ParsedBinding| b.binding.current.mode == mode && b.pattern.overlaps(pattern);
     let near: Vec<_> = others.iter().copied().filter(is_near).collect();
     let Some(names) = overlapping(&near, max, &mut 0)? else { return Ok(()) };
     let what = format!("{whose} in mode `{mode}` that match the same resource");
@@ -327,7 +329,7 @@ fn check_chain(
 
 /// Finds `count` bindings of which each two match a common resource.
 fn overlapping<'a>(
-    among: &[&'a Bound],
+    among: &[&'a ParsedBinding],
     count: usize,
     comparisons: &mut usize,
 ) -> Result<Option<Vec<&'a str>>, Refusal> {
@@ -359,7 +361,7 @@ fn overlapping<'a>(
 /// subset of the wide patterns.
 ///
 /// It is a greedy colouring: no two bindings of a group overlap, so each group gives at most one.
-fn overlap_bound(among: &[&Bound], comparisons: &mut usize) -> usize {
+fn overlap_bound(among: &[&ParsedBinding], comparisons: &mut usize) -> usize {
     let mut groups: Vec<Vec<&Pattern>> = Vec::new();
     for bound in among {
         let free = groups.iter().position(|group| {

@@ -58,7 +58,7 @@ pub struct Author {
 
 /// A binding, with its current revision ready for use.
 #[derive(Debug)]
-pub(crate) struct Bound {
+pub(crate) struct ParsedBinding {
     pub binding: Binding,
     pub pattern: Pattern,
     pub except: Vec<Pattern>,
@@ -67,7 +67,7 @@ pub(crate) struct Bound {
     hasher: RandomState,
 }
 
-impl Bound {
+impl ParsedBinding {
     fn parse(bytes: &[u8]) -> Option<Arc<Self>> {
         let binding: Binding = serde_json::from_slice(bytes).ok()?;
         let pattern = Pattern::parse(&binding.current.pattern).ok()?;
@@ -85,7 +85,7 @@ impl Bound {
     }
 }
 
-impl Grouping for Bound {
+impl Grouping for ParsedBinding {
     fn group(&self, lock: Names<'_>) -> Option<u64> {
         let name = match self.binding.current.count_by {
             CountBy::Service => return None,
@@ -104,7 +104,7 @@ pub struct Catalog {
     version: u64,
     entries: BTreeMap<Arc<str>, Arc<[u8]>>,
     policies: BTreeMap<String, Arc<StoredPolicy>>,
-    bindings: BTreeMap<String, Arc<Bound>>,
+    bindings: BTreeMap<String, Arc<ParsedBinding>>,
     retired: Retired,
     /// A key whose value makes no sense to this release.
     unreadable: Option<String>,
@@ -148,7 +148,7 @@ impl Catalog {
                 .insert(name.into(), known.or_else(|| serde_json::from_slice(bytes).ok())?);
         } else if let Some(name) = key.strip_prefix(BINDING) {
             let known = old.bindings.get(name).filter(|_| same).cloned();
-            self.bindings.insert(name.into(), known.or_else(|| Bound::parse(bytes))?);
+            self.bindings.insert(name.into(), known.or_else(|| ParsedBinding::parse(bytes))?);
         } else if &**key == RETIRED {
             self.retired = serde_json::from_slice(bytes).ok()?;
         }
@@ -220,7 +220,7 @@ fn key(kind: &str, name: &str) -> Result<String, Refusal> {
 
 /// How much the catalog holds of one tier. Large ones also count towards the standard numbers,
 /// except for bytes.
-struct Room {
+struct TierLimits {
     policies: usize,
     versions: usize,
     /// The newest versions of a policy, which are not pruned. The rest of `versions` is for those that
@@ -230,7 +230,7 @@ struct Room {
     bytes: usize,
 }
 
-const STANDARD: Room =
-    Room { policies: 256, versions: 32, versions_kept: 10, bindings: 1024, bytes: 64 << 20 };
-const LARGE: Room =
-    Room { policies: 8, versions: 16, versions_kept: 3, bindings: 32, bytes: 256 << 20 };
+const STANDARD: TierLimits =
+    TierLimits { policies: 256, versions: 32, versions_kept: 10, bindings: 1024, bytes: 64 << 20 };
+const LARGE: TierLimits =
+    TierLimits { policies: 8, versions: 16, versions_kept: 3, bindings: 32, bytes: 256 << 20 };

@@ -1,8 +1,8 @@
 //! Puts the recorded requests to a version, and says what that may have missed. It blocks.
 
 use super::question::{settle, terms};
-use super::recording::{Record, Redaction, Said, Step, hide_words};
-use super::refused::Refused;
+use super::recording::{Record, Redaction, Step, StepOutcome, hide_words};
+use super::refused::RefusalList;
 use super::snapshot::Snapshot;
 use super::survey::Survey;
 use super::trial::Trial;
@@ -58,11 +58,11 @@ impl Trial {
                 continue;
             }
             let before = match step.map(|step| step.said) {
-                Some(Said::Allow) => Some(PolicyOutcome::default()),
-                Some(Said::Answer(outcome)) => Some(*outcome),
-                Some(Said::Failed) => None,
+                Some(StepOutcome::Allow) => Some(PolicyOutcome::default()),
+                Some(StepOutcome::Answer(outcome)) => Some(*outcome),
+                Some(StepOutcome::Failed) => None,
                 None if is_acquire || self.on_renew == Some(true) => Some(PolicyOutcome::default()),
-                Some(Said::NotAsked) | None => continue,
+                Some(StepOutcome::NotAsked) | None => continue,
             };
             found.report.recorded += 1;
             found.report.counted_otherwise +=
@@ -103,7 +103,7 @@ impl Trial {
 #[derive(Default)]
 struct Findings {
     report: Backtested,
-    refused: Refused,
+    refused: RefusalList,
     without_previous: u64,
     without_holding: u64,
     /// These lack a part that the policy may read.
@@ -187,7 +187,7 @@ fn hide_foreign_locks(record: &mut Record, may_see: impl Fn(&str) -> bool) {
     record.knows_holding &= record.facts.holding.len() == declared;
     for step in &mut record.steps {
         if !record.knows_holding
-            && let Said::Answer(outcome) = &mut step.said
+            && let StepOutcome::Answer(outcome) = &mut step.said
         {
             hide_words(outcome);
         }
@@ -208,7 +208,11 @@ fn rewind(record: &mut Record, binding: Option<&str>, policy: &str) -> Option<St
 }
 
 /// The record is redacted already.
-fn name_refused(refused: &mut Refused, input: &PolicyInput, said: &Result<PolicyOutcome, Failure>) {
+fn name_refused(
+    refused: &mut RefusalList,
+    input: &PolicyInput,
+    said: &Result<PolicyOutcome, Failure>,
+) {
     if said.as_ref().is_ok_and(|said| matches!(said.verdict, Verdict::Allow | Verdict::Adjust)) {
         return;
     }

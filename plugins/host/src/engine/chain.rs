@@ -8,7 +8,7 @@ use super::last_verdicts::LastVerdicts;
 use super::link::{Link, Ruling};
 use super::load_parts::LoadParts;
 use super::question::{Occasion, Question};
-use super::recording::{Said, Step};
+use super::recording::{Step, StepOutcome};
 use super::snapshot::Snapshot;
 use crate::refusal::Refusal;
 use leasehold_util::group::Grouping;
@@ -222,8 +222,10 @@ impl Chain {
             };
             let is_final = |attempt: &LastVerdicts| attempt.is_final(link);
             let said = match &mut result {
-                _ if !enforced && question.attempt.as_ref().is_some_and(is_final) => Said::NotAsked,
-                _ if !enforced => ask(&question).map_or(Said::Failed, Said::from),
+                _ if !enforced && question.attempt.as_ref().is_some_and(is_final) => {
+                    StepOutcome::NotAsked
+                }
+                _ if !enforced => ask(&question).map_or(StepOutcome::Failed, StepOutcome::from),
                 Ok(admitted) if occasion != Occasion::LongerTtl => {
                     let (answer, request) = (ask(&question), &mut question.input.request);
                     let passed = match &answer {
@@ -239,9 +241,9 @@ impl Chain {
                         Ok(ruling) => admitted.verdicts.push(ruling),
                         Err(problem) => result = Err(problem),
                     }
-                    answer.map_or(Said::Failed, Said::from)
+                    answer.map_or(StepOutcome::Failed, StepOutcome::from)
                 }
-                _ => Said::NotAsked,
+                _ => StepOutcome::NotAsked,
             };
             if records {
                 steps.push(Step { binding: Arc::clone(&link.recorded), priority, counts, said });

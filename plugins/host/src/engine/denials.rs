@@ -10,16 +10,16 @@ const BYTES_MAX: usize = 24 << 10;
 
 /// Oldest first.
 #[derive(Debug, Default)]
-pub(super) struct Denials(Vec<Kept>);
+pub(super) struct Denials(Vec<StoredDenial>);
 
 #[derive(Debug)]
-pub(super) struct Kept {
+pub(super) struct StoredDenial {
     denial: DeniedRequest,
     likeness: Likeness,
     bytes: usize,
 }
 
-impl Kept {
+impl StoredDenial {
     /// Gives it its id. That leaves out what changes between the attempts of one request, and the held
     /// locks, which a reader could guess from it.
     pub(super) fn new(mut denial: DeniedRequest) -> Self {
@@ -36,7 +36,7 @@ impl Kept {
 }
 
 impl Denials {
-    pub(super) fn add(&mut self, new: Kept) {
+    pub(super) fn add(&mut self, new: StoredDenial) {
         if new.bytes > BYTES_MAX {
             return;
         }
@@ -47,14 +47,15 @@ impl Denials {
         self.0.push(new);
     }
 
-    fn has_room_for(&self, new: &Kept) -> bool {
+    fn has_room_for(&self, new: &StoredDenial) -> bool {
         let bytes: usize = self.0.iter().map(|kept| kept.bytes).sum();
         self.0.len() < DENIALS_MAX && bytes + new.bytes <= BYTES_MAX
     }
 
     /// So a busy client does not push out a rare job.
     fn drop_oldest_of_commonest(&mut self) {
-        let alike = |one: &Kept| self.0.iter().filter(|it| it.likeness == one.likeness).count();
+        let alike =
+            |one: &StoredDenial| self.0.iter().filter(|it| it.likeness == one.likeness).count();
         let commonest = (0..self.0.len()).rev().max_by_key(|&index| alike(&self.0[index]));
         self.0.remove(commonest.unwrap_or(0));
     }
@@ -69,14 +70,14 @@ mod tests {
     use super::*;
     use serde_json::json;
 
-    fn kept(client_id: &str, resource: &str, note: &str) -> Kept {
+    fn kept(client_id: &str, resource: &str, note: &str) -> StoredDenial {
         let request =
             json!({"resource": resource, "client_id": client_id, "metadata": {"note": note}});
         let denial = json!({
             "id": "", "revision": 1, "at": "2027-01-01T00:00:00.000Z", "occasion": "arrival",
             "request": request, "load": {}, "facts": {}, "redacted": false,
         });
-        Kept::new(serde_json::from_value(denial).expect("a denial"))
+        StoredDenial::new(serde_json::from_value(denial).expect("a denial"))
     }
 
     #[test]

@@ -114,7 +114,7 @@ impl Policies {
             {
                 refusal.detail = format!("{}; {advice}", refusal.detail).into();
             }
-            signed(refusal, name, version)
+            attributed(refusal, name, version)
         })
     }
 }
@@ -133,7 +133,7 @@ pub(super) fn check_renewals(
         "with these settings, the policy `{policy}` checks how long a lock has been held, which \
          is only known at a renewal: bind the policy with --on-renew (`on_renew`)"
     ));
-    Err(signed(refusal, policy, version))
+    Err(attributed(refusal, policy, version))
 }
 
 fn accept(policy: &Policy, settings: &Prepared, title: &str) -> Result<Needs, Refusal> {
@@ -150,7 +150,7 @@ fn accept(policy: &Policy, settings: &Prepared, title: &str) -> Result<Needs, Re
     policy.needs(settings).map_err(|failure| failed("prepare", failure))
 }
 
-fn signed(mut refusal: Refusal, policy: &str, version: u64) -> Refusal {
+fn attributed(mut refusal: Refusal, policy: &str, version: u64) -> Refusal {
     refusal.policy = Some(policy.to_owned().into());
     refusal.version = Some(version.to_string().into());
     refusal

@@ -37,9 +37,9 @@ impl Likeness {
 }
 
 /// How often each trait occurs in a list.
-pub(super) struct Crowd(HashMap<(usize, (u64, u64)), usize>);
+pub(super) struct TraitCounts(HashMap<(usize, (u64, u64)), usize>);
 
-impl Crowd {
+impl TraitCounts {
     pub(super) fn of(all: impl Iterator<Item = Likeness>) -> Self {
         let mut counts = HashMap::new();
         for one in all.flat_map(Likeness::traits) {

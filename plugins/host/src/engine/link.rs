@@ -1,6 +1,6 @@
 //! One binding in a chain: it asks its policy, and says what the answer means for the request.
 
-use super::denials::Kept;
+use super::denials::StoredDenial;
 use super::load_parts::LoadParts;
 use super::metrics::{Cause, Metrics, Series};
 use super::module::Module;
@@ -10,7 +10,7 @@ use super::question::{Occasion, Question, TTL_ABOVE_CAP, settle};
 use super::recording::{HOLDING_MAX, REDACTED, RecordedBinding, Recording, Redaction, hide_words};
 use super::reports::Reports;
 use super::tally::Tally;
-use crate::catalog::Bound;
+use crate::catalog::ParsedBinding;
 use crate::refusal::{RETRY_MS, Refusal, unavailable};
 use crate::sandbox::{Evaluation, Failure, FailureKind};
 use leasehold_wire::api::{
@@ -58,7 +58,7 @@ impl NoAnswer {
 pub(super) struct Link {
     pub name: Arc<str>,
     pub policy: Arc<str>,
-    pub bound: Arc<Bound>,
+    pub bound: Arc<ParsedBinding>,
     pub recorded: Arc<RecordedBinding>,
     pub module: Arc<Module>,
     pub reads: LoadParts,
@@ -76,7 +76,7 @@ pub(super) struct Link {
 
 impl Link {
     pub(super) fn new(
-        bound: Arc<Bound>,
+        bound: Arc<ParsedBinding>,
         module: Arc<Module>,
         since: u64,
         metrics: &Metrics,
@@ -174,7 +174,7 @@ impl Link {
             if matches!(no.cause, Cause::Call(_)) && no.cause != BUSY {
                 self.report(question, &said, recording, now);
             }
-            self.tally.name(said);
+            self.tally.add_refused(said);
         })?;
         let mut outcome = settle(answer.outcome, &question.input.request, question.needs_ttl_ms);
         let is_waiter = question.occasion.is_waiter();
@@ -193,7 +193,7 @@ impl Link {
             if outcome.verdict == Verdict::Deny {
                 self.report(question, &row, recording, now);
             }
-            self.tally.name(row);
+            self.tally.add_refused(row);
         }
         // Notes stay with the grant, and the scope of its readers may have no other lock.
         if !outcome.notes.is_empty() && !self.holding_seen(question).is_empty() {
@@ -225,7 +225,7 @@ impl Link {
         denial.revision = self.rule().revision;
         denial.occasion = question.occasion_word().to_owned();
         denial.redacted = redacted || holding.len() > HOLDING_MAX;
-        let kept = Kept::new(denial);
+        let kept = StoredDenial::new(denial);
         self.tally.inputs.lock().add(kept);
     }
 
@@ -348,7 +348,7 @@ impl Link {
             None | Some("") => format!("{} {what}", self.title()),
             Some(reason) => format!("{} {what}: {reason}", self.title()),
         };
-        Err(self.signed(match outcome.verdict {
+        Err(self.attributed(match outcome.verdict {
             Verdict::Allow => return Ok(noted(&self.allow)),
             Verdict::Adjust => return Ok(noted(&self.adjust)),
             Verdict::Deny if let Some(cap_ms) = outcome.ttl_ms => {
@@ -388,7 +388,7 @@ impl Link {
             chosen => chosen,
         };
         let detail = || format!("{} could not evaluate the request: {}", self.title(), no.message);
-        Err(self.signed(match on_failure {
+        Err(self.attributed(match on_failure {
             OnFailure::Open => return Ok(self.failed_open.clone()),
             OnFailure::Closed if no.cause != BUSY => {
                 let mut problem = unavailable(detail()).with_reason(no.cause.name());
@@ -408,7 +408,7 @@ impl Link {
         )
     }
 
-    fn signed(&self, mut problem: Problem<'static>) -> Refusal {
+    fn attributed(&self, mut problem: Problem<'static>) -> Refusal {
         problem.binding = Some(self.name.to_string().into());
         problem.policy = Some(self.rule().policy.clone().into());
         problem.version = Some(self.rule().version.to_string().into());

@@ -3,21 +3,21 @@
 use super::Policies;
 use super::nature::Nature;
 use super::status::about;
-use crate::catalog::{Bound, Catalog};
+use crate::catalog::{Catalog, ParsedBinding};
 use leasehold_wire::api::{Concern, Severity};
 use std::sync::Arc;
 
 /// A binding that may read the previous grant of its locks.
 #[derive(Debug)]
 #[non_exhaustive]
-pub struct ReadsPrevious(Arc<Bound>);
+pub struct ReadsPrevious(Arc<ParsedBinding>);
 
 impl ReadsPrevious {
     /// Finds them without running a policy, so it takes every uploaded policy for one. A binding that
     /// is off counts too, because it needs its records as soon as it is on again.
     #[must_use]
     pub fn all_in(catalog: &Catalog) -> Vec<Self> {
-        let may_read = |bound: &&Arc<Bound>| {
+        let may_read = |bound: &&Arc<ParsedBinding>| {
             let rule = &bound.binding.current;
             let version = catalog.stored_version(&rule.policy, Some(rule.version));
             version.is_ok_and(|it| Nature::of(&it.sha256, &rule.settings).reads_previous)

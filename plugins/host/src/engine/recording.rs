@@ -3,7 +3,7 @@
 //! A busy client turns the ring over in seconds. So of the requests that leave it, the last of each
 //! likeness stays as a sample.
 
-use super::likeness::{Crowd, Likeness, hash};
+use super::likeness::{Likeness, TraitCounts, hash};
 use super::load_parts::LoadParts;
 use super::question::Question;
 use crate::refusal::{listed, quoted};
@@ -125,7 +125,7 @@ pub(super) fn hide_words(outcome: &mut PolicyOutcome) {
 }
 
 #[derive(Debug, Clone)]
-pub(super) enum Said {
+pub(super) enum StepOutcome {
     /// The default outcome, which most bindings give to most requests.
     Allow,
     Answer(Box<PolicyOutcome>),
@@ -134,7 +134,7 @@ pub(super) enum Said {
     NotAsked,
 }
 
-impl From<PolicyOutcome> for Said {
+impl From<PolicyOutcome> for StepOutcome {
     fn from(outcome: PolicyOutcome) -> Self {
         if outcome == PolicyOutcome::default() { Self::Allow } else { Self::Answer(outcome.into()) }
     }
@@ -157,7 +157,7 @@ pub(super) struct Step {
     pub priority: u8,
     /// The `client_held` and `client_queued` that it was told.
     pub counts: (u32, u32),
-    pub said: Said,
+    pub said: StepOutcome,
 }
 
 #[derive(Debug, Clone)]
@@ -238,7 +238,7 @@ impl Recording {
         }
         let redacted = self.redaction.apply(&mut input);
         for step in &mut steps {
-            if redacted && let Said::Answer(outcome) = &mut step.said {
+            if redacted && let StepOutcome::Answer(outcome) = &mut step.said {
                 hide_words(outcome);
             }
         }
@@ -331,9 +331,9 @@ impl Recording {
 
 /// Dropping many at once keeps the cost for each request small.
 fn keep_rarer_half(samples: &mut HashMap<Likeness, Record>) {
-    let crowd = Crowd::of(samples.keys().copied());
+    let counts = TraitCounts::of(samples.keys().copied());
     let mut all: Vec<_> = samples.iter().map(|(key, record)| (*key, record.at)).collect();
-    all.sort_by_cached_key(|(likeness, at)| (crowd.commonness(*likeness), Reverse(*at)));
+    all.sort_by_cached_key(|(likeness, at)| (counts.commonness(*likeness), Reverse(*at)));
     for (likeness, _) in &all[all.len() / 2..] {
         samples.remove(likeness);
     }

@@ -1,6 +1,6 @@
 //! Whom a binding or a back-test refuses: one row for each caller and reason.
 
-use super::likeness::{Crowd, Likeness, hash};
+use super::likeness::{Likeness, TraitCounts, hash};
 use super::recording::REDACTED;
 use leasehold_util::name_form::{ANY, common_name};
 use leasehold_wire::api::RefusedRequest;
@@ -12,7 +12,7 @@ const ROWS_MAX: usize = 50;
 const ALIKE_MAX: usize = 5;
 
 #[derive(Debug, Default)]
-pub(super) struct Refused {
+pub(super) struct RefusalList {
     rows: Vec<Row>,
     /// The refused requests that are in no row.
     pub more: u64,
@@ -59,7 +59,7 @@ impl Row {
     }
 }
 
-impl Refused {
+impl RefusalList {
     /// Adds a request or another node's row, whatever its age.
     pub(super) fn add(&mut self, refused: RefusedRequest) {
         let new = Row::new(refused);
@@ -92,8 +92,8 @@ impl Refused {
 
     /// Of equal rows the last one goes, so that a stream does not replace those before it.
     fn drop_commonest(&mut self) {
-        let crowd = Crowd::of(self.rows.iter().map(|row| row.likeness));
-        let rank = |row: &Row| (crowd.commonness(row.likeness), Reverse(row.refused.count));
+        let counts = TraitCounts::of(self.rows.iter().map(|row| row.likeness));
+        let rank = |row: &Row| (counts.commonness(row.likeness), Reverse(row.refused.count));
         let commonest = (0..self.rows.len()).max_by_key(|&index| rank(&self.rows[index]));
         if let Some(index) = commonest {
             self.more += self.rows.remove(index).refused.count;
@@ -125,7 +125,7 @@ mod tests {
         }
     }
 
-    fn lines(refused: &Refused) -> Vec<String> {
+    fn lines(refused: &RefusalList) -> Vec<String> {
         let line =
             |row: RefusedRequest| format!("{} {} {}", row.count, row.client_id, row.resource);
         refused.rows().into_iter().map(line).collect()
@@ -138,7 +138,7 @@ mod tests {
             ("web1/7", "web1/#0", "web1/*"),
             (REDACTED, REDACTED, REDACTED),
         ] {
-            let mut refused = Refused::default();
+            let mut refused = RefusalList::default();
             refused.add(request(0, job, "pay/salaries"));
             for n in 1..=500_u64 {
                 refused.add(request(n, &busy.replace('#', &n.to_string()), &format!("pay/{n}")));
@@ -150,7 +150,7 @@ mod tests {
 
     #[test]
     fn another_principal_or_reason_takes_another_row() {
-        let mut refused = Refused::default();
+        let mut refused = RefusalList::default();
         let outcome = Some(PolicyOutcome::default());
         refused.add(request(1, "w", "a"));
         refused.add(RefusedRequest { principal: "p".into(), ..request(2, "w", "a") });
@@ -160,7 +160,7 @@ mod tests {
 
     #[test]
     fn a_full_list_keeps_the_rare_job_and_counts_what_it_drops() {
-        let mut refused = Refused::default();
+        let mut refused = RefusalList::default();
         for n in 1..=200 {
             refused.add(request(1, &"x".repeat(n), "pay/1"));
             if n == 100 {

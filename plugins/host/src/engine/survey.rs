@@ -2,7 +2,7 @@
 //! in memory.
 
 use super::Policies;
-use super::refused::Refused;
+use super::refused::RefusalList;
 use crate::catalog::json;
 use leasehold_wire::api::{
     Binding, CoverageGap, DeniedRequest, EarlierActivity, RefusedRequest, Time, VerdictCounts,
@@ -180,9 +180,12 @@ impl Policies {
 }
 
 /// What the members have counted for one revision.
-fn sum<'a>(parts: impl Iterator<Item = &'a Counted>, revision: u64) -> (VerdictCounts, Refused) {
+fn sum<'a>(
+    parts: impl Iterator<Item = &'a Counted>,
+    revision: u64,
+) -> (VerdictCounts, RefusalList) {
     let mut verdicts = VerdictCounts::default();
-    let mut refused = Refused::default();
+    let mut refused = RefusalList::default();
     for part in parts.filter(|part| part.revision == revision) {
         verdicts.merge(&part.verdicts);
         if let Some((rows, more)) = &part.refused {

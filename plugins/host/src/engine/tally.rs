@@ -2,7 +2,7 @@
 
 use super::denials::Denials;
 use super::failures::Failures;
-use super::refused::Refused;
+use super::refused::RefusalList;
 use leasehold_wire::api::{RefusedRequest, Verdict, VerdictCounts};
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -17,7 +17,7 @@ const BUCKETS: usize = 161;
 pub(super) struct Tally {
     verdicts: Mutex<VerdictCounts>,
     times: [AtomicU64; BUCKETS],
-    refused: Mutex<Refused>,
+    refused: Mutex<RefusalList>,
     pub inputs: Mutex<Denials>,
     /// One bit for each of the last 64 verdicts, set for a denial.
     denials: AtomicU64,
@@ -72,7 +72,7 @@ impl Tally {
         (is_recent && of >= 20 && denied * 10 >= of * 9).then_some((denied, of))
     }
 
-    pub(super) fn name(&self, refused: RefusedRequest) {
+    pub(super) fn add_refused(&self, refused: RefusedRequest) {
         self.refused.lock().add(refused);
     }
 

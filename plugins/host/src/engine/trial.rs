@@ -5,7 +5,7 @@ use super::dry_run::check_renewals;
 use super::load_parts::LoadParts;
 use super::question::{Question, settle};
 use super::snapshot::Snapshot;
-use crate::catalog::Bound;
+use crate::catalog::ParsedBinding;
 use crate::refusal::{Refusal, wrong};
 use crate::sandbox::{Failure, FailureKind, Needs, Policy, Prepared};
 use leasehold_util::group::Grouping;
@@ -24,7 +24,7 @@ pub struct Trial {
     pub(super) policy: Arc<Policy>,
     pub(super) settings: Prepared,
     /// The binding whose place it would take.
-    pub(super) bound: Option<Arc<Bound>>,
+    pub(super) bound: Option<Arc<ParsedBinding>>,
     pub(super) snapshot: Arc<Snapshot>,
     /// Whether it evaluates renewals. `None` if neither the caller nor a binding says so.
     pub(super) on_renew: Option<bool>,

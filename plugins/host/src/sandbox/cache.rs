@@ -200,14 +200,14 @@ impl io::Write for Key {
     }
 }
 
-struct Kept {
+struct CacheFile {
     name: CString,
     bytes: u64,
     /// Seconds and nanoseconds, whose types differ between systems.
     used: (i128, i128),
 }
 
-fn files(dir: &File) -> io::Result<Vec<Kept>> {
+fn files(dir: &File) -> io::Result<Vec<CacheFile>> {
     let mut files = Vec::new();
     for entry in fs::Dir::read_from(dir)? {
         let name = entry?.file_name().to_owned();
@@ -215,7 +215,7 @@ fn files(dir: &File) -> io::Result<Vec<Kept>> {
         let Ok(about) = fs::statat(dir, &name, AtFlags::SYMLINK_NOFOLLOW) else { continue };
         if !fs::FileType::from_raw_mode(about.st_mode).is_dir() {
             let used = (about.st_mtime.into(), about.st_mtime_nsec.into());
-            files.push(Kept { name, bytes: about.st_size.unsigned_abs(), used });
+            files.push(CacheFile { name, bytes: about.st_size.unsigned_abs(), used });
         }
     }
     Ok(files)

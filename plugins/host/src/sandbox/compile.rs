@@ -36,19 +36,19 @@ pub fn start_compiler_with(arguments: &'static [&'static str]) {
 pub(super) enum Artifact {
     /// Only [`in_child`] makes one.
     New(Vec<u8>),
-    Kept(Verified),
+    Cached(Verified),
 }
 
 impl Artifact {
     pub(super) fn code(&self) -> &[u8] {
         match self {
             Self::New(code) => code,
-            Self::Kept(verified) => verified.code(),
+            Self::Cached(verified) => verified.code(),
         }
     }
 
     pub(super) fn is_from_cache(&self) -> bool {
-        matches!(self, Self::Kept(_))
+        matches!(self, Self::Cached(_))
     }
 
     #[expect(unsafe_code)]

@@ -119,7 +119,7 @@ impl Sandbox {
         }
         let limits = Limits::of(upload);
         let slot = self.slot(upload, limits);
-        let kept = || link(limits, &Artifact::Kept(slot.as_ref()?.read()?)).ok();
+        let kept = || link(limits, &Artifact::Cached(slot.as_ref()?.read()?)).ok();
         if let Some(policy) = kept() {
             return Ok(policy);
         }

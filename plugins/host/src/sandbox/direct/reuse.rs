@@ -30,7 +30,7 @@ pub(in crate::sandbox) struct Reused {
     /// The address of the first block that a new instance allocates.
     first_block: u32,
     /// By the number of a thread, so that an instance stays in the caches of one core.
-    idle: [Mutex<Option<Box<Kept>>>; IDLE_INSTANCES_MAX],
+    idle: [Mutex<Option<Box<ReusableInstance>>>; IDLE_INSTANCES_MAX],
 }
 
 /// The memory of a new instance. Most of it is zeros, which are written faster than they are copied.
@@ -40,7 +40,7 @@ struct Image {
     data: Range<usize>,
 }
 
-struct Kept {
+struct ReusableInstance {
     store: Store<Meter>,
     guest: Guest,
     /// The mutable globals, with their first values.
@@ -66,7 +66,7 @@ impl Reused {
 
         let idle = self.own_place().lock().take();
         let mut kept = idle.map_or_else(|| self.instantiate(runtime), Ok)?;
-        let Kept { store, guest, .. } = &mut *kept;
+        let ReusableInstance { store, guest, .. } = &mut *kept;
         let evaluation = meter::run(store, |store| {
             let address = guest.copy(store, &block.bytes, WIDE)?;
             ensure!(address == block.address, "the policy's first block has moved");
@@ -81,13 +81,13 @@ impl Reused {
         Ok(evaluation)
     }
 
-    fn own_place(&self) -> &Mutex<Option<Box<Kept>>> {
+    fn own_place(&self) -> &Mutex<Option<Box<ReusableInstance>>> {
         static THREADS: AtomicUsize = AtomicUsize::new(0);
         thread_local!(static THREAD: usize = THREADS.fetch_add(1, Ordering::Relaxed));
         &self.idle[THREAD.with(|number| number % IDLE_INSTANCES_MAX)]
     }
 
-    fn instantiate(&self, runtime: &Runtime) -> Result<Box<Kept>, Stopped> {
+    fn instantiate(&self, runtime: &Runtime) -> Result<Box<ReusableInstance>, Stopped> {
         let mut store = meter::store(runtime, runtime.limits.evaluate);
         let guest = meter::run(&mut store, |store| self.direct.instantiate(store))?;
         let exports = guest.instance.exports(&mut store);
@@ -95,11 +95,11 @@ impl Reused {
         let mut globals: Vec<_> = state.filter_map(|export| export.into_global()).collect();
         globals.retain(|global| global.ty(&store).mutability() == Mutability::Var);
         let globals = globals.into_iter().map(|it| (it, it.get(&mut store))).collect();
-        Ok(Box::new(Kept { store, guest, globals }))
+        Ok(Box::new(ReusableInstance { store, guest, globals }))
     }
 }
 
-impl Kept {
+impl ReusableInstance {
     fn reset(&mut self, Image { bytes, data }: &Image) -> Result<()> {
         let memory = self.guest.memory.data_mut(&mut self.store);
         memory[..data.start].fill(0);

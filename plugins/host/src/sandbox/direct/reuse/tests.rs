@@ -51,7 +51,7 @@ fn reused(policy: &Policy) -> &Reused {
 }
 
 /// The memory, then each global and each element of a table.
-fn state(Kept { store, guest, .. }: &mut Kept) -> (Vec<u8>, Vec<String>) {
+fn state(ReusableInstance { store, guest, .. }: &mut ReusableInstance) -> (Vec<u8>, Vec<String>) {
     let exports = guest.instance.exports(&mut *store);
     let exports = exports.filter(|it| it.name().starts_with(state_exports::PREFIX));
     let mut values = Vec::new();
@@ -126,7 +126,7 @@ fn a_reset_undoes_any_write() {
         let policy = load(file);
         let mut kept = reused(&policy).instantiate(&policy.code.runtime).ok().expect("a slot");
         let new = state(&mut kept);
-        let Kept { store, guest, .. } = &mut *kept;
+        let ReusableInstance { store, guest, .. } = &mut *kept;
         guest.memory.data_mut(&mut *store).fill(0xa5);
         let globals: Vec<_> =
             guest.instance.exports(&mut *store).filter_map(|it| it.into_global()).collect();
