@@ -17,7 +17,7 @@ pub(crate) struct Remedies {
 
 /// The context of a race.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Tried<'a> {
+pub(crate) struct RaceContext<'a> {
     pub(crate) schema: &'a str,
     pub(crate) isolation: Option<&'static str>,
     pub(crate) race: Race,
@@ -30,29 +30,29 @@ pub(crate) struct Tried<'a> {
 }
 
 /// The findings of one race.
-pub(crate) fn of(tried: Tried<'_>, count: &Count, words: &Remedies) -> Vec<Finding> {
-    if tried.weight == Weight::Control {
-        return tame(tried, count).into_iter().collect();
+pub(crate) fn of(context: RaceContext<'_>, count: &Count, remedies: &Remedies) -> Vec<Finding> {
+    if context.weight == Weight::Control {
+        return control_lost_nothing(context, count).into_iter().collect();
     }
-    if let Some(crossing) = narrow(tried, count) {
+    if let Some(crossing) = narrow(context, count) {
         return vec![crossing];
     }
     let mut found = Vec::new();
-    if !tried.has_seal && count.unchecked > 0 {
+    if !context.has_seal && count.unchecked > 0 {
         // Worse than a missing seal, since adding one would not help.
-        found.push(unchecked(tried, count, words));
+        found.push(unchecked(context, count, remedies));
     }
     if count.through > 0 {
-        found.push(hole(tried, count, words));
+        found.push(hole(context, count, remedies));
     }
     if count.denied > 0 {
-        found.push(denied(tried, count));
+        found.push(denied(context, count));
     }
     found
 }
 
 /// Finds a comparison that fails for some token widths only.
-fn narrow(tried: Tried<'_>, count: &Count) -> Option<Finding> {
+fn narrow(context: RaceContext<'_>, count: &Count) -> Option<Finding> {
     let (older, newer) = count.crossing?;
     let always = count.wrong >= count.rounds && count.through == 0;
     if always || count.through >= count.rounds {
@@ -70,8 +70,8 @@ fn narrow(tried: Tried<'_>, count: &Count) -> Option<Finding> {
     let detail = format!(
         "{}, {}: when tokens grow by a digit or past the limit of a number type, first with token \
          {newer} after {older}, {}",
-        tried.schema,
-        tried.race.name(),
+        context.schema,
+        context.race.name(),
         what.join(", and "),
     );
     let advice = "keep tokens as whole numbers up to 9007199254740991 (bigint in SQL) and compare \
@@ -79,8 +79,8 @@ fn narrow(tried: Tried<'_>, count: &Count) -> Option<Finding> {
     Some(Finding::new(Severity::Hole, "token_width", detail, advice))
 }
 
-fn hole(tried: Tried<'_>, count: &Count, words: &Remedies) -> Finding {
-    let (code, why, advice) = match tried.race {
+fn hole(context: RaceContext<'_>, count: &Count, remedies: &Remedies) -> Finding {
+    let (code, why, advice) = match context.race {
         Race::Once => (
             "not_once",
             "the same token was accepted for more than one write, although each token may write \
@@ -92,35 +92,35 @@ fn hole(tried: Tried<'_>, count: &Count, words: &Remedies) -> Finding {
             "a write was accepted, but the read afterwards does not return the written value",
             "check that --read returns what --write wrote, and that --setup initialises it to 0",
         ),
-        _ if tried.sinks || (tried.race == Race::Seals && tried.compares) => (
+        _ if context.sinks || (context.race == Race::Seals && context.compares) => (
             "token_sinks",
             "an older token was accepted after a newer holder had shown its token to the fence \
              (sealed)",
-            words.seal,
+            remedies.seal,
         ),
-        _ if !tried.has_seal => (
+        _ if !context.has_seal => (
             "no_seal",
             "a new lock holder reads before the store has recorded its token, so a stale holder \
              can still overwrite the value",
-            words.seal,
+            remedies.seal,
         ),
         Race::Paused | Race::Widths => (
             "no_check",
             "the write does not compare its token, or the seal does not record it",
-            words.guard,
+            remedies.guard,
         ),
-        _ if tried.compares => (
+        _ if context.compares => (
             "two_steps",
             "the token is compared, but not in one atomic step with the write",
-            words.one_step,
+            remedies.one_step,
         ),
-        _ => ("no_check", "stale writes are accepted", words.guard),
+        _ => ("no_check", "stale writes are accepted", remedies.guard),
     };
-    let level = tried.isolation.map(|level| format!(" under {level}")).unwrap_or_default();
+    let level = context.isolation.map(|level| format!(" under {level}")).unwrap_or_default();
     let detail = format!(
         "{}{level}, {}: {} of {} writes got through in {} rounds: {why}",
-        tried.schema,
-        tried.race.name(),
+        context.schema,
+        context.race.name(),
         count.through,
         count.writes,
         count.rounds,
@@ -128,19 +128,19 @@ fn hole(tried: Tried<'_>, count: &Count, words: &Remedies) -> Finding {
     Finding::new(Severity::Hole, code, detail, advice)
 }
 
-fn unchecked(tried: Tried<'_>, count: &Count, words: &Remedies) -> Finding {
+fn unchecked(context: RaceContext<'_>, count: &Count, remedies: &Remedies) -> Finding {
     let detail = format!(
         "{}, {}: {} stale writes were accepted after the write of a newer holder: the write does \
          not compare its token",
-        tried.schema,
-        tried.race.name(),
+        context.schema,
+        context.race.name(),
         count.unchecked,
     );
-    Finding::new(Severity::Hole, "no_check", detail, words.guard)
+    Finding::new(Severity::Hole, "no_check", detail, remedies.guard)
 }
 
-fn denied(tried: Tried<'_>, count: &Count) -> Finding {
-    let advice = match tried.race {
+fn denied(context: RaceContext<'_>, count: &Count) -> Finding {
+    let advice = match context.race {
         Race::Equal => {
             "let an equal token pass (`<=`, not `<`), or pass --once if each token is meant to \
              write once"
@@ -153,21 +153,21 @@ fn denied(tried: Tried<'_>, count: &Count) -> Finding {
     let example = count.refusal.as_deref().unwrap_or("without a reason");
     let detail = format!(
         "{}, {}: the current holder was refused {} times: {example}",
-        tried.schema,
-        tried.race.name(),
+        context.schema,
+        context.race.name(),
         count.denied,
     );
     Finding::new(Severity::Hole, "holder_refused", detail, advice)
 }
 
-fn tame(tried: Tried<'_>, count: &Count) -> Option<Finding> {
+fn control_lost_nothing(context: RaceContext<'_>, count: &Count) -> Option<Finding> {
     (count.through == 0 && count.rounds > 0).then(|| {
         let detail = format!(
             "{}, {}: nothing was lost in {} rounds, although this control race is deliberately \
              unsafe and should lose writes, so it does not show that the test can detect a broken \
              fence",
-            tried.schema,
-            tried.race.name(),
+            context.schema,
+            context.race.name(),
             count.rounds,
         );
         let advice = "raise --rounds; a pooler or a cache in between may keep the test's \
@@ -184,7 +184,7 @@ mod tests {
 
     fn found(race: Race, has_seal: bool, compares: bool, count: &Count) -> Vec<&'static str> {
         let weight = if race == Race::ReadFirst { Weight::Control } else { Weight::Judged };
-        let tried = Tried {
+        let context = RaceContext {
             schema: "own",
             isolation: None,
             race,
@@ -193,7 +193,7 @@ mod tests {
             compares,
             sinks: false,
         };
-        of(tried, count, &REMEDIES).iter().map(|finding| finding.code).collect()
+        of(context, count, &REMEDIES).iter().map(|finding| finding.code).collect()
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Runs the races of one schema and records the results.
 
-use crate::advice::{self, Remedies, Tried};
+use crate::advice::{self, RaceContext, Remedies};
 use crate::error::Error;
 use crate::races::count::Count;
 use crate::races::lane::Lane;
@@ -19,7 +19,7 @@ pub type OnRow<'a> = &'a dyn Fn(&Row);
 
 /// The races of one schema at one isolation level.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Course<'a> {
+pub(crate) struct RaceSet<'a> {
     pub(crate) schema: &'a str,
     pub(crate) isolation: Option<&'static str>,
     pub(crate) races: &'a [(Race, Weight)],
@@ -27,14 +27,14 @@ pub(crate) struct Course<'a> {
     pub(crate) wanted: &'a [Race],
     pub(crate) rounds: u64,
     pub(crate) has_seal: bool,
-    pub(crate) words: &'a Remedies,
+    pub(crate) remedies: &'a Remedies,
     /// The number of steps in a write.
     pub(crate) steps: usize,
     /// The rounds of `token-widths`; 0 without a resource for it.
     pub(crate) widths: u64,
 }
 
-impl<'a> Course<'a> {
+impl<'a> RaceSet<'a> {
     /// Whether any selected race can run.
     pub(crate) fn runs_any(&self) -> bool {
         self.races.iter().any(|&(race, _)| self.is_wanted(race))
@@ -78,22 +78,22 @@ pub(crate) fn judged(once: bool) -> Vec<(Race, Weight)> {
 }
 
 /// Refuses a selection under which no race would run.
-pub(crate) fn check(courses: &[Course<'_>], parts: &[&str]) -> Result<(), Error> {
-    if courses.is_empty() {
+pub(crate) fn check(race_sets: &[RaceSet<'_>], parts: &[&str]) -> Result<(), Error> {
+    if race_sets.is_empty() {
         return Err(Error::Usage(format!(
             "--only names an unknown part for this store; the valid parts are {}",
             parts.join(", ")
         )));
     }
-    if courses.iter().any(Course::runs_any) {
+    if race_sets.iter().any(RaceSet::runs_any) {
         return Ok(());
     }
     let races: Vec<&str> =
-        courses.iter().flat_map(|course| course.possible()).map(Race::name).collect();
+        race_sets.iter().flat_map(|race_set| race_set.possible()).map(Race::name).collect();
     Err(Error::Usage(format!(
         "none of the races selected with --race can run in the selected parts of the test ({}); \
          the available races are {}",
-        courses.iter().map(|course| course.schema).collect::<Vec<_>>().join(", "),
+        race_sets.iter().map(|race_set| race_set.schema).collect::<Vec<_>>().join(", "),
         races.join(", "),
     )))
 }
@@ -126,37 +126,37 @@ pub(crate) fn in_use(resource: &str, why: &str) -> Error {
 
 /// Runs the races of a course, each after the other. Stops at the first that fails.
 pub(crate) async fn run<S: Session>(
-    course: Course<'_>,
+    race_set: RaceSet<'_>,
     lanes: &mut [Lane<S>],
     report: &mut Report,
     stop: &Stop,
     on_row: OnRow<'_>,
 ) -> Result<(), Error> {
     let (mut compares, mut sinks) = (false, false);
-    for &(race, weight) in course.races {
-        if !course.runs(race, weight) || stop.asked() {
+    for &(race, weight) in race_set.races {
+        if !race_set.runs(race, weight) || stop.asked() {
             continue;
         }
         let (count, outcome) = match weight {
-            Weight::Judged if race == Race::Widths => walk(lanes, stop).await,
-            Weight::Judged => races::run(lanes, race, course.rounds, stop).await,
-            Weight::Control => races::control(lanes, race, course.rounds, stop).await,
+            Weight::Judged if race == Race::Widths => run_widths(lanes, stop).await,
+            Weight::Judged => races::run(lanes, race, race_set.rounds, stop).await,
+            Weight::Control => races::control(lanes, race, race_set.rounds, stop).await,
         };
         compares |= race == Race::Paused && count.through == 0 && count.refused > 0;
         sinks |= race == Race::Seals && count.through > 0 && compares;
-        let tried = Tried {
-            schema: course.schema,
-            isolation: course.isolation,
+        let context = RaceContext {
+            schema: race_set.schema,
+            isolation: race_set.isolation,
             race,
             weight,
-            has_seal: course.has_seal,
+            has_seal: race_set.has_seal,
             compares,
             sinks,
         };
-        for finding in advice::of(tried, &count, course.words) {
+        for finding in advice::of(context, &count, race_set.remedies) {
             report.find(finding);
         }
-        let row = Row::new(course.schema, course.isolation, race, weight, &count);
+        let row = Row::new(race_set.schema, race_set.isolation, race, weight, &count);
         on_row(&row);
         report.races.push(row);
         outcome?;
@@ -165,9 +165,9 @@ pub(crate) async fn run<S: Session>(
 }
 
 /// Runs `token-widths` once, on the first lane.
-async fn walk<S: Session>(lanes: &mut [Lane<S>], stop: &Stop) -> (Count, Result<(), Error>) {
+async fn run_widths<S: Session>(lanes: &mut [Lane<S>], stop: &Stop) -> (Count, Result<(), Error>) {
     let lanes = lanes.split_at_mut(lanes.len().min(1)).0;
-    let rounds = lanes.iter().map(|lane| lane.walk.rounds()).sum();
+    let rounds = lanes.iter().map(|lane| lane.widths_resource.rounds()).sum();
     races::run(lanes, Race::Widths, rounds, stop).await
 }
 
@@ -220,23 +220,23 @@ mod tests {
         (Race::ReadFirst, Weight::Control),
     ];
 
-    fn course(wanted: &[Race]) -> Course<'_> {
-        Course {
+    fn race_set(wanted: &[Race]) -> RaceSet<'_> {
+        RaceSet {
             schema: "set",
             isolation: None,
             races: &RACES,
             wanted,
             rounds: 1,
             has_seal: true,
-            words: &REMEDIES,
+            remedies: &REMEDIES,
             steps: 1,
             widths: 0,
         }
     }
 
     fn run_of(wanted: &[Race]) -> Vec<Race> {
-        let course = course(wanted);
-        let runs = RACES.iter().filter(|(race, weight)| course.runs(*race, *weight));
+        let race_set = race_set(wanted);
+        let runs = RACES.iter().filter(|(race, weight)| race_set.runs(*race, *weight));
         runs.map(|(race, _)| *race).collect()
     }
 
@@ -258,13 +258,13 @@ mod tests {
 
     #[test]
     fn nothing_to_run_is_wrong_use_and_says_what_there_is() {
-        assert_eq!(check(&[course(&[Race::Updates])], &["set"]), Ok(()));
-        let describe = |courses: &[Course<'_>]| match check(courses, &["set", "call"]) {
+        assert_eq!(check(&[race_set(&[Race::Updates])], &["set"]), Ok(()));
+        let describe = |race_sets: &[RaceSet<'_>]| match check(race_sets, &["set", "call"]) {
             Err(Error::Usage(why)) => why,
             other => panic!("{other:?}"),
         };
         assert!(describe(&[]).contains("set, call"));
-        let message = describe(&[course(&[Race::Once])]);
+        let message = describe(&[race_set(&[Race::Once])]);
         assert!(message.contains("updates") && message.contains("of the test (set)"), "{message}");
     }
 }

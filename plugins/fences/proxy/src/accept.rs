@@ -31,8 +31,8 @@ pub(crate) async fn serve(
     let mut connections = JoinSet::new();
     loop {
         // The semaphore is never closed.
-        let place = tokio::select! {
-            place = Arc::clone(&permits).acquire_owned() => place,
+        let permit = tokio::select! {
+            permit = Arc::clone(&permits).acquire_owned() => permit,
             _ = stop.changed() => break,
         };
         let accepted = tokio::select! {
@@ -47,7 +47,7 @@ pub(crate) async fn serve(
                     if let Err(error) = connection.await {
                         tracing::debug!(%error, %client, "a connection ended");
                     }
-                    drop((place, counted));
+                    drop((permit, counted));
                 });
             }
             Err(error) => {

@@ -167,7 +167,7 @@ async fn ask(
             );
             Err(unavailable(&fencing, &why).retry_after(AGAIN))
         }
-        Ok(_place) => {
+        Ok(_permit) => {
             let _asking = metrics.asking();
             match client.fence_check(&fencing.resource, fencing.token).await {
                 Ok(checked) => judge(&fencing, checked.highest_token),

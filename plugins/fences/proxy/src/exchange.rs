@@ -39,7 +39,7 @@ pub(crate) struct Write {
     pub(crate) tenure: Tenure,
     pub(crate) gate: Arc<Gate>,
     /// Kept until the write is over, whether or not its client is still there.
-    pub(crate) seat: OwnedSemaphorePermit,
+    pub(crate) permit: OwnedSemaphorePermit,
     /// The deadline from `write_max`.
     pub(crate) ends: Instant,
 }
@@ -48,7 +48,7 @@ pub(crate) struct Write {
 pub(crate) struct Exchange {
     write: Mutex<Option<Write>>,
     ends: Option<Instant>,
-    let_through: Option<(Tenure, Arc<Gate>)>,
+    admission: Option<(Tenure, Arc<Gate>)>,
     began: AtomicBool,
     body_done: AtomicBool,
     answer_done: AtomicBool,
@@ -69,7 +69,7 @@ impl Exchange {
     pub(crate) fn new(write: Option<Write>, metrics: &Arc<Metrics>) -> Arc<Self> {
         Arc::new(Self {
             ends: write.as_ref().map(|write| write.ends),
-            let_through: write.as_ref().map(|write| (write.tenure, Arc::clone(&write.gate))),
+            admission: write.as_ref().map(|write| (write.tenure, Arc::clone(&write.gate))),
             write: Mutex::new(write),
             began: AtomicBool::new(false),
             body_done: AtomicBool::new(false),
@@ -84,7 +84,7 @@ impl Exchange {
     /// Fails if a write must stop. Reads the clock, so a thawed process notices before its other
     /// tasks have run.
     pub(crate) fn check_gate(&self) -> Result<(), Problem> {
-        self.let_through.as_ref().map_or(Ok(()), |(tenure, gate)| gate.pass_in(*tenure))
+        self.admission.as_ref().map_or(Ok(()), |(tenure, gate)| gate.pass_in(*tenure))
     }
 
     pub(crate) fn is_write(&self) -> bool {
@@ -102,7 +102,7 @@ impl Exchange {
     /// From here on the upstream may have received bytes.
     pub(crate) fn begin(&self) {
         self.began.store(true, Ordering::Release);
-        self.upstream_moves();
+        self.wait_for_upstream();
     }
 
     /// The connection returned the request unsent.
@@ -116,7 +116,7 @@ impl Exchange {
 
     pub(crate) fn body_done(&self) {
         self.body_done.store(true, Ordering::Release);
-        self.upstream_moves();
+        self.wait_for_upstream();
     }
 
     pub(crate) fn is_body_done(&self) -> bool {
@@ -127,11 +127,11 @@ impl Exchange {
         self.answer_done.store(true, Ordering::Release);
     }
 
-    pub(crate) fn client_moves(&self) {
+    pub(crate) fn wait_for_client(&self) {
         *self.awaited.lock() = Awaited::Client;
     }
 
-    pub(crate) fn upstream_moves(&self) {
+    pub(crate) fn wait_for_upstream(&self) {
         *self.awaited.lock() = Awaited::Upstream { since: Instant::now() };
     }
 
@@ -170,7 +170,7 @@ impl Drop for Exchange {
         let settling = self.metrics.settling();
         drop(self.runtime.spawn(async move {
             sleep(write.settle).await;
-            drop((write.pass, write.seat, settling));
+            drop((write.pass, write.permit, settling));
         }));
     }
 }
@@ -198,7 +198,7 @@ pub(crate) mod tests {
             settle: Duration::ZERO,
             tenure: Tenure::default(),
             gate: Arc::clone(gate),
-            seat: Arc::new(Semaphore::new(1)).try_acquire_owned().expect("free"),
+            permit: Arc::new(Semaphore::new(1)).try_acquire_owned().expect("free"),
             ends: Instant::now() + Duration::from_secs(600),
         };
         (Exchange::new(Some(write), &metrics), dir)

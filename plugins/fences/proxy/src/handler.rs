@@ -144,7 +144,7 @@ impl Handler {
     /// Refuses a stale token, then a token that was never issued, then waits for older writes.
     async fn admit(&self, fencing: &Fencing) -> Result<Write, Problem> {
         let tenure = self.gate.pass()?;
-        let seat = self.seat()?;
+        let permit = self.write_permit()?;
         self.examine(fencing).await?;
         let pass = self.fence.admit(&fencing.resource, fencing.token, self.usage).await;
         let pass = pass.map_err(|why| self.refused(why))?;
@@ -154,11 +154,11 @@ impl Handler {
         }
         let settle = self.limits.upstream_settle;
         let (gate, ends) = (Arc::clone(&self.gate), Instant::now() + self.limits.write_max);
-        Ok(Write { pass, settle, tenure, gate, seat, ends })
+        Ok(Write { pass, settle, tenure, gate, permit, ends })
     }
 
     /// Writes outlive their clients, so the connection limit alone does not bound them.
-    fn seat(&self) -> Result<OwnedSemaphorePermit, Problem> {
+    fn write_permit(&self) -> Result<OwnedSemaphorePermit, Problem> {
         Arc::clone(&self.write_permits).try_acquire_owned().map_err(|_| {
             let max = self.limits.connections_max;
             let detail = format!(
@@ -234,7 +234,7 @@ impl Handler {
         let time_limit = self.limits.upstream_timeout;
         let of_head = sent.method() == Method::HEAD;
         async move {
-            let (answer, line) = upstream.send(sent, &exchange).await?;
+            let (answer, connection) = upstream.send(sent, &exchange).await?;
             let (mut head, body) = answer.into_parts();
             if head.status == StatusCode::SWITCHING_PROTOCOLS {
                 let detail = "the upstream switched protocols without an upgrade request";
@@ -245,7 +245,7 @@ impl Handler {
                 of_head || head.status == StatusCode::NOT_MODIFIED,
             );
             head.version = Version::HTTP_11;
-            let body = ResponseBody::new(body, line, &exchange, &upstream, time_limit);
+            let body = ResponseBody::new(body, connection, &exchange, &upstream, time_limit);
             Ok(Response::from_parts(head, body))
         }
     }

@@ -37,7 +37,7 @@ const FORGEABLE_PREFIXES: [&str; 3] = ["x-forwarded-", "fencing-", "leasehold-"]
 
 /// Stripping one of these changes what a write does: a part becomes the whole, a condition is lost,
 /// or a `MOVE` overwrites.
-const MEANT: [&str; 9] = [
+const SIGNIFICANT: [&str; 9] = [
     "authorization",
     "cookie",
     "depth",
@@ -48,7 +48,7 @@ const MEANT: [&str; 9] = [
     "overwrite",
     "range",
 ];
-const MEANT_PREFIXES: [&str; 3] = ["content-", "if-", "fencing-"];
+const SIGNIFICANT_PREFIXES: [&str; 3] = ["content-", "if-", "fencing-"];
 
 #[derive(Debug)]
 pub(crate) struct Forwarded<'a> {
@@ -58,12 +58,13 @@ pub(crate) struct Forwarded<'a> {
     pub(crate) fencing: Option<&'a Fencing>,
 }
 
-/// Refuses a write whose `Connection` header would strip one of [`MEANT`].
+/// Refuses a write whose `Connection` header would strip one of [`SIGNIFICANT`].
 pub(crate) fn check_connection(headers: &HeaderMap) -> Result<(), Problem> {
-    let meant = |name: &str| {
-        MEANT.contains(&name) || MEANT_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
+    let significant = |name: &str| {
+        SIGNIFICANT.contains(&name)
+            || SIGNIFICANT_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
     };
-    let named = named_in_connection(headers).into_iter().find(|name| meant(name));
+    let named = named_in_connection(headers).into_iter().find(|name| significant(name));
     named.map_or(Ok(()), |name| {
         let detail =
             format!("the Connection header must not list {name}, which the upstream needs");
@@ -250,7 +251,7 @@ mod tests {
         for plain in ["keep-alive", "X-Mine, TE", "", "contents", "ranges"] {
             assert_eq!(of(plain), Ok(()), "{plain}");
         }
-        for meant in [
+        for significant in [
             "Content-Range",
             "x, content_range",
             "If-Match",
@@ -262,7 +263,7 @@ mod tests {
             "Destination",
             "Overwrite",
         ] {
-            let problem = of(meant).expect_err(meant);
+            let problem = of(significant).expect_err(significant);
             assert_eq!(
                 (problem.code.as_str(), problem.field),
                 ("invalid_request", Some("Connection"))

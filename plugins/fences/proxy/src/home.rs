@@ -12,12 +12,12 @@ const CLIENT_ID: &str = "client-id";
 const REQUEST_ID: &str = "request-id";
 const SUSPECT_BELOW: &str = "suspect-below";
 const LOCK: &str = "lock";
-const PLACE: &str = "place";
+const FENCE_IDENTITY: &str = "place";
 const TENURE: &str = "tenure";
 const CLUSTER: &str = "cluster";
 const FENCE: &str = "fence.redb";
 /// Files that exist only once a start has created the fence's file.
-const FROM_LATER: [&str; 5] = [FENCE, PLACE, LOCK, REQUEST_ID, TENURE];
+const FROM_LATER: [&str; 5] = [FENCE, FENCE_IDENTITY, LOCK, REQUEST_ID, TENURE];
 /// Locked by the process that works on the directory.
 const IN_USE: &str = "in-use";
 /// A larger file is not ours.
@@ -58,12 +58,13 @@ impl Home {
     fn claimed(dir: &Path, label: &str, in_use: File) -> io::Result<Self> {
         let path = dir.join(CLIENT_ID);
         let known = read(&path)?;
-        let place = fence_identity(dir)?;
+        let identity = fence_identity(dir)?;
         // An earlier start failed before it created the fence's file.
         let bare = FROM_LATER.iter().all(|file| !dir.join(file).exists());
-        let in_place = bare || (place.is_some() && read(&dir.join(PLACE))? == place);
-        let new = known.is_none() || (in_place && read(&dir.join(TENURE))?.is_none());
-        if known.is_some() && !in_place {
+        let is_original =
+            bare || (identity.is_some() && read(&dir.join(FENCE_IDENTITY))? == identity);
+        let new = known.is_none() || (is_original && read(&dir.join(TENURE))?.is_none());
+        if known.is_some() && !is_original {
             tracing::warn!(
                 data_dir = %dir.display(),
                 "fence.redb, the file of the highest tokens, is missing or is not the file that \
@@ -71,7 +72,7 @@ impl Home {
                  incomplete, so it is treated as a new one"
             );
         }
-        let client_id = match known.filter(|_| in_place) {
+        let client_id = match known.filter(|_| is_original) {
             Some(client_id) => client_id,
             None => {
                 let unique = leasehold_client::new_request_id().map_err(io::Error::other)?;
@@ -86,7 +87,7 @@ impl Home {
     /// Lets later starts tell the fence's file from a copy.
     pub(crate) fn record_fence_identity(&self) -> io::Result<()> {
         match fence_identity(&self.dir)? {
-            Some(place) => write(&self.dir.join(PLACE), &place),
+            Some(identity) => write(&self.dir.join(FENCE_IDENTITY), &identity),
             None => Err(io::ErrorKind::NotFound.into()),
         }
     }
@@ -117,13 +118,13 @@ impl Home {
         let Some(text) = read(&path)? else { return Ok(None) };
         let millis = |text: &str| match text.parse() {
             Ok(millis) => Ok(Duration::from_millis(millis)),
-            Err(_) => Err(no_id(&path)),
+            Err(_) => Err(corrupt(&path)),
         };
         let words: Vec<_> = text.split(' ').collect();
         let (id, ttl, settle, unused) = match words[..] {
             [id, ttl, settle] => (id, ttl, settle, false),
             [id, ttl, settle, UNUSED] => (id, ttl, settle, true),
-            _ => return Err(no_id(&path)),
+            _ => return Err(corrupt(&path)),
         };
         Ok(Some(LastRequest {
             id: id.to_owned(),
@@ -246,20 +247,20 @@ fn fence_identity(dir: &Path) -> io::Result<Option<String>> {
 
 fn token(path: &Path) -> io::Result<u64> {
     let text = read(path)?.unwrap_or_else(|| "0".to_owned());
-    text.parse().map_err(|_| no_id(path))
+    text.parse().map_err(|_| corrupt(path))
 }
 
 fn read(path: &Path) -> io::Result<Option<String>> {
     match fs::metadata(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(named(path, &error)),
-        Ok(meta) if meta.len() > LINE_BYTES_MAX => return Err(no_id(path)),
+        Ok(meta) if meta.len() > LINE_BYTES_MAX => return Err(corrupt(path)),
         Ok(_) => {}
     }
     let text = fs::read_to_string(path).map_err(|error| named(path, &error))?;
     let text = text.trim();
     if text.is_empty() || text.chars().any(char::is_control) {
-        return Err(no_id(path));
+        return Err(corrupt(path));
     }
     Ok(Some(text.to_owned()))
 }
@@ -269,7 +270,7 @@ fn write(path: &Path, text: &str) -> io::Result<()> {
         .map_err(|error| named(path, &error))
 }
 
-fn no_id(path: &Path) -> io::Error {
+fn corrupt(path: &Path) -> io::Error {
     named(
         path,
         &io::Error::other(
@@ -363,7 +364,7 @@ mod tests {
         assert_eq!((home.is_new(), home.client_id()), (true, &*name));
         drop(home);
         // A fence file without a recorded identity counts as a copy.
-        fs::remove_file(dir.path().join(PLACE)).expect("removed");
+        fs::remove_file(dir.path().join(FENCE_IDENTITY)).expect("removed");
         let home = Home::open(dir.path(), "me").expect("a home");
         assert!(!home.is_new() && home.client_id() != name);
     }

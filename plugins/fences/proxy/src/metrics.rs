@@ -122,7 +122,7 @@ impl Metrics {
     pub(crate) fn text(&self, ready: bool, fence: &Stats) -> Vec<u8> {
         let _one = self.scrape.lock();
         self.ready.set(i64::from(ready));
-        self.fence.take_over(fence);
+        self.fence.copy_from(fence);
         let mut text = Vec::new();
         // The default registry holds the metrics of the process.
         let families = [self.registry.gather(), prometheus::gather()].concat();
@@ -133,7 +133,7 @@ impl Metrics {
 }
 
 impl FenceMetrics {
-    fn take_over(&self, stats: &Stats) {
+    fn copy_from(&self, stats: &Stats) {
         let gauge = |gauge: &IntGauge, now: u64| gauge.set(i64::try_from(now).unwrap_or(i64::MAX));
         gauge(&self.in_flight, stats.in_flight);
         // Round up, so that 0 means over.

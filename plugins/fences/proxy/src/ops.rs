@@ -21,7 +21,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) async fn serve(listener: TcpListener, handler: Arc<Handler>) {
     let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     loop {
-        let place = Arc::clone(&permits).acquire_owned().await;
+        let permit = Arc::clone(&permits).acquire_owned().await;
         let Ok((stream, _)) = listener.accept().await else {
             sleep(Duration::from_millis(50)).await;
             continue;
@@ -36,7 +36,7 @@ pub(crate) async fn serve(listener: TcpListener, handler: Arc<Handler>) {
             http.timer(TokioTimer::new()).header_read_timeout(TIMEOUT);
             // A client may disconnect at any time.
             let _ = http.serve_connection(TokioIo::new(stream), service).await;
-            drop(place);
+            drop(permit);
         }));
     }
 }

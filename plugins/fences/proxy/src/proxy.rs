@@ -39,7 +39,7 @@ pub struct Proxy {
     stop: watch::Sender<bool>,
     accept: JoinHandle<bool>,
     ops: Option<JoinHandle<()>>,
-    part: oneshot::Sender<()>,
+    stop_keeper: oneshot::Sender<()>,
     keeper: JoinHandle<Option<Guard>>,
 }
 
@@ -110,11 +110,11 @@ impl Proxy {
         ops: Option<TcpListener>,
     ) -> Self {
         let (stop, stopping) = watch::channel(false);
-        let (part, parting) = oneshot::channel();
+        let (stop_keeper, keeper_stopping) = oneshot::channel();
         // Open the gate before accepting, so that the first request is not refused.
         handler.gate.open(guard.belief());
         let bound = |listener: &TcpListener| listener.local_addr().ok();
-        let keeper = keeper::keep(lock.clone(), guard, Arc::clone(&handler), parting);
+        let keeper = keeper::keep(lock.clone(), guard, Arc::clone(&handler), keeper_stopping);
         Self {
             address: bound(&listener).unwrap_or(SocketAddr::from(([0; 4], 0))),
             lock,
@@ -125,7 +125,7 @@ impl Proxy {
             keeper: tokio::spawn(keeper),
             handler,
             stop,
-            part,
+            stop_keeper,
         }
     }
 
@@ -155,7 +155,7 @@ impl Proxy {
         let drained = self.accept.await.unwrap_or(false);
         // Writes can outlive their clients. Closing the fence reports any that remain.
         let _ = timeout_at(ends, self.handler.drain_writes()).await;
-        drop(self.part);
+        drop(self.stop_keeper);
         let guard = self.keeper.await.ok().flatten();
         if let Some(ops) = self.ops {
             ops.abort();

@@ -54,7 +54,7 @@ impl Body for RequestBody {
         loop {
             match Pin::new(&mut self.body).poll_frame(cx) {
                 Poll::Pending => {
-                    self.exchange.client_moves();
+                    self.exchange.wait_for_client();
                     if self.stall.poll(cx).is_ready() {
                         return self.end(Cut::ClientSilent, Broken::Silent);
                     }
@@ -70,7 +70,7 @@ impl Body for RequestBody {
                 }
                 Poll::Ready(Some(Ok(frame))) => {
                     self.stall.moved();
-                    self.exchange.upstream_moves();
+                    self.exchange.wait_for_upstream();
                     if self.body.is_end_stream() {
                         self.exchange.body_done();
                     }

@@ -37,7 +37,8 @@ const WRITERS: &str = "SELECT o.place, o.role, \
      GROUP BY o.place, o.role ORDER BY 1, 2";
 
 /// Login roles that can change tokens through a membership, and that membership. Both quoted.
-const REACHERS: &str = "SELECT pg_catalog.quote_ident(r.rolname), pg_catalog.quote_ident(g.rolname) \
+const WRITERS_BY_MEMBERSHIP: &str = "SELECT pg_catalog.quote_ident(r.rolname), \
+     pg_catalog.quote_ident(g.rolname) \
      FROM pg_catalog.pg_class AS c JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace \
      JOIN pg_catalog.pg_roles AS g ON g.rolname = 'pg_write_all_data' \
      OR g.oid = c.relowner \
@@ -52,7 +53,7 @@ const OWNS: &str = "SELECT EXISTS (SELECT FROM pg_catalog.pg_class AS c \
      WHERE n.nspname = 'leasehold' AND c.relname = 'fence' AND r.rolname = current_user)";
 
 /// Quoted roles that can create overloads in the schema.
-const MAKERS: &str = "SELECT DISTINCT CASE a.grantee WHEN 0 THEN 'PUBLIC' \
+const SCHEMA_CREATORS: &str = "SELECT DISTINCT CASE a.grantee WHEN 0 THEN 'PUBLIC' \
      ELSE pg_catalog.quote_ident(pg_catalog.pg_get_userbyid(a.grantee)) END \
      FROM pg_catalog.pg_namespace AS n, pg_catalog.aclexplode(n.nspacl) AS a \
      WHERE n.nspname = 'leasehold' AND a.privilege_type = 'CREATE' \
@@ -88,7 +89,7 @@ const UNLOGGED: &str = "SELECT c.relpersistence <> 'p' FROM pg_catalog.pg_class 
      WHERE n.nspname = 'leasehold' AND c.relname = 'fence'";
 
 /// Whether there is a fence without the trigger that keeps its rows.
-const FORGETS: &str = "SELECT EXISTS (SELECT FROM pg_catalog.pg_class AS c \
+const LACKS_KEEP_TRIGGER: &str = "SELECT EXISTS (SELECT FROM pg_catalog.pg_class AS c \
      JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace WHERE n.nspname = 'leasehold' \
      AND c.relname = 'fence' AND NOT EXISTS (SELECT FROM pg_catalog.pg_trigger AS t \
      WHERE t.tgrelid = c.oid AND t.tgname = 'keep' AND t.tgenabled = 'A'))";
@@ -109,11 +110,11 @@ const MAY_REPLICATE: &str = "SELECT DISTINCT CASE a.grantee WHEN 0 THEN 'PUBLIC'
      WHERE p.parname = 'session_replication_role' AND a.privilege_type = 'SET' \
      AND a.grantee NOT IN (SELECT oid FROM pg_catalog.pg_roles WHERE rolsuper) ORDER BY 1";
 
-const POWER: &str = "SELECT rolsuper FROM pg_catalog.pg_roles WHERE rolname = current_user";
+const IS_SUPERUSER: &str = "SELECT rolsuper FROM pg_catalog.pg_roles WHERE rolname = current_user";
 
 /// Whether there are replicas and no commit waits for them.
-const UNAWAITED: &str = "SELECT count(*) > 0 AND current_setting('synchronous_standby_names') = '' \
-     FROM pg_catalog.pg_stat_replication";
+const REPLICATES_ASYNCHRONOUSLY: &str = "SELECT count(*) > 0 \
+     AND current_setting('synchronous_standby_names') = '' FROM pg_catalog.pg_stat_replication";
 
 /// Whether commits of this role skip the synchronous standbys. The guard raises only `off`.
 const SKIPS_STANDBYS: &str = "SELECT current_setting('synchronous_standby_names') <> '' \
@@ -131,7 +132,7 @@ pub(super) async fn of(
             found.extend(of_a_setting(name, setting));
         }
     }
-    if is_true(client, UNAWAITED).await? {
+    if is_true(client, REPLICATES_ASYNCHRONOUSLY).await? {
         found.push(Finding::new(
             Severity::Warning,
             "async_replica",
@@ -150,7 +151,7 @@ pub(super) async fn of(
             "set synchronous_commit = on, or a failover can lose the highest tokens",
         ));
     }
-    if is_true(client, POWER).await? {
+    if is_true(client, IS_SUPERUSER).await? {
         found.push(Finding::new(
             Severity::Note,
             "superuser",
@@ -248,7 +249,7 @@ async fn of_the_kit(client: &Client, version: i64) -> Result<Vec<Finding>, Error
         let advice = "ALTER TABLE leasehold.fence SET LOGGED";
         found.push(Finding::new(Severity::Hole, "fence_unlogged", detail, advice));
     }
-    if is_true(client, FORGETS).await? {
+    if is_true(client, LACKS_KEEP_TRIGGER).await? {
         let detail = "the trigger that prevents the deletion of tokens from the table \
                       leasehold.fence is disabled or missing";
         let advice = "run `leasehold fence install`, which repairs this";
@@ -271,7 +272,7 @@ async fn of_rights(client: &Client) -> Result<Vec<Finding>, Error> {
         );
         add("fence_writable", detail, advice.clone());
     }
-    for row in rows(client, MAKERS).await? {
+    for row in rows(client, SCHEMA_CREATORS).await? {
         let role = row.into_iter().next().flatten().unwrap_or_default();
         let detail = format!(
             "the role {role} can create functions in the schema leasehold that could be mistaken \
@@ -294,7 +295,7 @@ async fn of_rights(client: &Client) -> Result<Vec<Finding>, Error> {
 /// Roles that can change tokens by membership or ownership, which may be intended.
 async fn of_members(client: &Client) -> Result<Vec<Finding>, Error> {
     let mut found = Vec::new();
-    for (role, through) in pairs(client, REACHERS).await? {
+    for (role, through) in pairs(client, WRITERS_BY_MEMBERSHIP).await? {
         let detail = format!(
             "the role {role} can change leasehold.fence as a member of {through}, and so can \
              bypass the fence"

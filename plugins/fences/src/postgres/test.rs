@@ -14,10 +14,10 @@ use crate::isolation::Isolation;
 use crate::plan::TestPlan;
 use crate::races::lane::Lane;
 use crate::races::store::Holder;
-use crate::races::widths::Walk;
+use crate::races::widths::WidthsResource;
 use crate::report::{Finding, Report, Severity};
 use crate::stop::Stop;
-use crate::tally::{self, Course, OnRow};
+use crate::tally::{self, OnRow, RaceSet};
 use std::sync::Arc;
 use tokio_postgres::Client;
 use tokio_postgres::error::SqlState;
@@ -48,7 +48,7 @@ struct Test<'a> {
     schemas: Vec<Schema>,
     /// Names and highest used tokens. With `walks`, the last is for `token-widths`.
     resources: Vec<(String, u64)>,
-    walks: bool,
+    runs_widths: bool,
     /// Each resource's T_max before the test.
     seen: Vec<Option<u64>>,
     /// Whether the user's setup created anything.
@@ -87,16 +87,17 @@ pub async fn test(
                 .to_owned(),
         ));
     }
-    let courses: Vec<_> = test.wanted_schemas().map(|schema| test.course(schema, None)).collect();
+    let race_sets: Vec<_> =
+        test.wanted_schemas().map(|schema| test.race_set(schema, None)).collect();
     let parts: Vec<&str> = test.schemas.iter().map(|schema| schema.name).collect();
-    tally::check(&courses, &parts)?;
+    tally::check(&race_sets, &parts)?;
     if version.is_some() {
-        test.go_on_above().await?;
+        test.skip_used_tokens().await?;
     }
     let highest = test.resources.iter().map(|(_, token)| *token).max().unwrap_or_default();
     let times = test.wanted_schemas().count() * plan.isolations.len();
     tally::fits(highest, plan.rounds, times)?;
-    test.spare_what_is_used().await?;
+    test.refuse_resources_in_use().await?;
     let mut report = Report::new(kit::store(&test.admin).await?, version);
     // Other protected tables are not under test.
     for mut finding in findings::of(&test.admin, version, &[]).await? {
@@ -148,37 +149,47 @@ impl<'a> Test<'a> {
         lock_database(&admin).await?;
         // `token-widths` exhausts a resource's tokens, so skip it for named resources. Skip it for
         // the kit too: its column types are known, and its rows are permanent.
-        let walks = plan.resources.is_empty() && plan.own.is_some();
+        let runs_widths = plan.resources.is_empty() && plan.own.is_some();
         let mut resources = plan.raced(RESOURCE);
-        resources.extend(walks.then(|| (format!("{RESOURCE}/widths"), plan.token_before())));
+        resources.extend(runs_widths.then(|| (format!("{RESOURCE}/widths"), plan.token_before())));
         let seen = vec![None; resources.len()];
         let schemas = match &plan.own {
             Some(own) => vec![of_the_user(own)],
             None => of_the_kit(&format!("{place}.tried"), &format!("{place}.protected")),
         };
-        Ok(Self { database, plan, admin, place, schemas, resources, walks, seen, made: false })
+        Ok(Self {
+            database,
+            plan,
+            admin,
+            place,
+            schemas,
+            resources,
+            runs_widths,
+            seen,
+            made: false,
+        })
     }
 
-    fn walk(&self) -> Walk {
-        let last = self.resources.last().filter(|_| self.walks);
-        last.map(|(name, token)| Walk::new(name.clone(), *token)).unwrap_or_default()
+    fn widths_resource(&self) -> WidthsResource {
+        let last = self.resources.last().filter(|_| self.runs_widths);
+        last.map(|(name, token)| WidthsResource::new(name.clone(), *token)).unwrap_or_default()
     }
 
     fn wanted_schemas(&self) -> impl Iterator<Item = &Schema> {
         self.schemas.iter().filter(|schema| self.plan.has_part(schema.name))
     }
 
-    fn course<'c>(&'c self, schema: &'c Schema, isolation: Option<Isolation>) -> Course<'c> {
-        Course {
+    fn race_set<'c>(&'c self, schema: &'c Schema, isolation: Option<Isolation>) -> RaceSet<'c> {
+        RaceSet {
             schema: schema.name,
             isolation: isolation.map(Isolation::name),
             races: &schema.races,
             wanted: &self.plan.races,
             rounds: self.plan.rounds,
             has_seal: !schema.script.seal.is_empty(),
-            words: &REMEDIES,
+            remedies: &REMEDIES,
             steps: schema.script.steps(),
-            widths: self.walk().rounds(),
+            widths: self.widths_resource().rounds(),
         }
     }
 
@@ -203,10 +214,10 @@ impl<'a> Test<'a> {
     }
 
     /// Starts above the tokens that earlier tests left.
-    async fn go_on_above(&mut self) -> Result<(), Error> {
+    async fn skip_used_tokens(&mut self) -> Result<(), Error> {
         self.seen = self.highest().await?;
         if let (true, Some(seen), Some((name, _))) =
-            (self.walks, self.seen.last_mut(), self.resources.last_mut())
+            (self.runs_widths, self.seen.last_mut(), self.resources.last_mut())
             && seen.take().is_some()
         {
             // An earlier test exhausted its tokens.
@@ -230,7 +241,7 @@ impl<'a> Test<'a> {
     }
 
     /// Refuses a named resource in use: the test would overwrite it and lock out its holder.
-    async fn spare_what_is_used(&self) -> Result<(), Error> {
+    async fn refuse_resources_in_use(&self) -> Result<(), Error> {
         if self.plan.may_overwrite() {
             return Ok(());
         }
@@ -303,13 +314,13 @@ impl<'a> Test<'a> {
         }
         self.set_up(schema).await?;
         let mut lanes = self.lanes(schema, isolation).await?;
-        let course = self.course(schema, Some(isolation));
-        let outcome = tally::run(course, &mut lanes, report, stop, on_row).await;
+        let race_set = self.race_set(schema, Some(isolation));
+        let outcome = tally::run(race_set, &mut lanes, report, stop, on_row).await;
         tally::record_tokens(&mut self.resources, &lanes);
         if let (true, Some((_, token)), Some(lane)) =
-            (self.walks, self.resources.last_mut(), lanes.first())
+            (self.runs_widths, self.resources.last_mut(), lanes.first())
         {
-            *token = lane.walk.token;
+            *token = lane.widths_resource.token;
         }
         outcome?;
         // The next isolation level sets up anew.
@@ -357,7 +368,7 @@ impl<'a> Test<'a> {
         let apart = Arc::new(apart);
         let open = |script| Connection::open(&self.database, script, isolation);
         let mut lanes = Vec::new();
-        let mut walk = self.walk();
+        let mut widths_resource = self.widths_resource();
         for (resource, token) in self.resources.iter().take(self.raced()) {
             lanes.push(Lane {
                 resource: resource.clone(),
@@ -366,7 +377,7 @@ impl<'a> Test<'a> {
                 newer: open(&script).await?,
                 third: open(&script).await?,
                 watcher: open(&apart).await?,
-                walk: std::mem::take(&mut walk),
+                widths_resource: std::mem::take(&mut widths_resource),
             });
         }
         Ok(lanes)
@@ -374,7 +385,7 @@ impl<'a> Test<'a> {
 
     /// The number of resources with a lane.
     fn raced(&self) -> usize {
-        self.resources.len() - usize::from(self.walks)
+        self.resources.len() - usize::from(self.runs_widths)
     }
 
     fn each_commits(&self) -> bool {

@@ -29,7 +29,8 @@ pub(crate) async fn take_turn(
     order: Order,
     count: &mut Count,
 ) -> Result<bool, Error> {
-    let accepted = settle(session, count, async |it| attempt(it, holder, order).await).await?;
+    let accepted =
+        with_retries(session, count, async |it| attempt(it, holder, order).await).await?;
     Ok(count.writes(accepted))
 }
 
@@ -73,7 +74,7 @@ pub(crate) async fn seal(
     holder: Holder<'_>,
     count: &mut Count,
 ) -> Result<bool, Error> {
-    settle(session, count, async |it| it.seal(holder).await).await
+    with_retries(session, count, async |it| it.seal(holder).await).await
 }
 
 pub(crate) async fn read(
@@ -85,10 +86,10 @@ pub(crate) async fn read(
         match session.read(holder).await? {
             StepResult::Done(value) => return counted(value),
             StepResult::Refused(why) => return Err(Error::Refused(format!("read: {why}"))),
-            StepResult::Again => again(session, failures, count).await?,
+            StepResult::Again => back_off(session, failures, count).await?,
         }
     }
-    Err(never())
+    Err(too_many_retries())
 }
 
 /// Refuses a value too large to be a count of writes.
@@ -121,7 +122,8 @@ pub(crate) async fn finish(
     count: &mut Count,
 ) -> Result<bool, Error> {
     let accepted =
-        settle(session, count, async |it| steps(it, holder, value, take(&mut from)).await).await?;
+        with_retries(session, count, async |it| steps(it, holder, value, take(&mut from)).await)
+            .await?;
     Ok(count.writes(accepted))
 }
 
@@ -141,7 +143,7 @@ async fn steps(
 }
 
 /// Repeats `work` until the store accepts or refuses it. Returns whether it was accepted.
-async fn settle<S: Session>(
+async fn with_retries<S: Session>(
     session: &mut S,
     count: &mut Count,
     mut work: impl AsyncFnMut(&mut S) -> Result<StepResult<()>, Error>,
@@ -153,14 +155,18 @@ async fn settle<S: Session>(
                 count.refusal.get_or_insert(why);
                 return session.abandon().await.map(|()| false);
             }
-            StepResult::Again => again(session, failures, count).await?,
+            StepResult::Again => back_off(session, failures, count).await?,
         }
     }
-    Err(never())
+    Err(too_many_retries())
 }
 
 /// Backs off after repeated failures, so that one contender succeeds.
-async fn again(session: &mut impl Session, failures: u32, count: &mut Count) -> Result<(), Error> {
+async fn back_off(
+    session: &mut impl Session,
+    failures: u32,
+    count: &mut Count,
+) -> Result<(), Error> {
     count.retries += 1;
     session.abandon().await?;
     if failures > 3 {
@@ -170,7 +176,7 @@ async fn again(session: &mut impl Session, failures: u32, count: &mut Count) -> 
     Ok(())
 }
 
-fn never() -> Error {
+fn too_many_retries() -> Error {
     Error::Refused(format!(
         "the fence test gave up: the store asked for a retry {AGAIN_MAX} times in a row \
          (serialization failure or deadlock)"

@@ -4,7 +4,7 @@ use super::Race;
 use super::count::Count;
 use super::holder::{Order, finish, read, seal, take_turn, write};
 use super::store::{Holder, Session, StepResult};
-use super::widths::Walk;
+use super::widths::WidthsResource;
 use crate::error::Error;
 use futures_util::future::{MaybeDone, join, join3, maybe_done};
 use std::pin::{Pin, pin};
@@ -25,7 +25,7 @@ pub(crate) struct Lane<S> {
     /// Observes values and lock waits.
     pub(crate) watcher: S,
     /// The resource for `token-widths`, on the first lane only.
-    pub(crate) walk: Walk,
+    pub(crate) widths_resource: WidthsResource,
 }
 
 impl<S: Session> Lane<S> {
@@ -50,18 +50,18 @@ impl<S: Session> Lane<S> {
     /// after the older one wakes up and writes.
     async fn paused(&mut self, number: u64, count: &mut Count) -> Result<(), Error> {
         let [old, new] = next_holders(&self.resource, &mut self.token);
-        own(seal(&mut self.older, old, count).await?, count);
+        expect_accepted(seal(&mut self.older, old, count).await?, count);
         let before = read(&mut self.older, old, count).await?;
-        own(seal(&mut self.newer, new, count).await?, count);
+        expect_accepted(seal(&mut self.newer, new, count).await?, count);
         let seen = read(&mut self.newer, new, count).await?;
         let mut accepted = 0;
         let newer_first = number.is_multiple_of(2);
         if newer_first {
-            accepted += own(write(&mut self.newer, new, seen + 1, count).await?, count);
+            accepted += expect_accepted(write(&mut self.newer, new, seen + 1, count).await?, count);
         }
         let stale = write(&mut self.older, old, before + 1, count).await?;
         if !newer_first {
-            accepted += own(write(&mut self.newer, new, seen + 1, count).await?, count);
+            accepted += expect_accepted(write(&mut self.newer, new, seen + 1, count).await?, count);
         }
         let after = read(&mut self.newer, new, count).await?;
         count.balance(accepted, before, after);
@@ -73,7 +73,7 @@ impl<S: Session> Lane<S> {
     /// The older holder stops between two steps of its write, while the newer one takes its turn.
     async fn stopped(&mut self, number: u64, count: &mut Count) -> Result<(), Error> {
         let [old, new] = next_holders(&self.resource, &mut self.token);
-        own(seal(&mut self.older, old, count).await?, count);
+        expect_accepted(seal(&mut self.older, old, count).await?, count);
         let before = read(&mut self.older, old, count).await?;
         let between = self.older.steps().saturating_sub(1).max(1) as u64;
         let stop_at = usize::try_from(number % between).unwrap_or(0) + 1;
@@ -95,7 +95,7 @@ impl<S: Session> Lane<S> {
             (stale?, newer?)
         };
         *count += newer_count;
-        let accepted = u64::from(stale) + own(newer, count);
+        let accepted = u64::from(stale) + expect_accepted(newer, count);
         let after = read(&mut self.newer, new, count).await?;
         count.balance(accepted, before, after);
         Ok(())
@@ -105,7 +105,7 @@ impl<S: Session> Lane<S> {
     /// takes its turn.
     async fn on_the_wire(&mut self, number: u64, count: &mut Count) -> Result<(), Error> {
         let [old, new] = next_holders(&self.resource, &mut self.token);
-        own(seal(&mut self.older, old, count).await?, count);
+        expect_accepted(seal(&mut self.older, old, count).await?, count);
         let before = read(&mut self.older, old, count).await?;
         let wholly = !number.is_multiple_of(2);
         let held = self.third.hold(old, before, wholly).await?;
@@ -128,7 +128,7 @@ impl<S: Session> Lane<S> {
             (stale?, newer?)
         };
         *count += newer_count;
-        let accepted = u64::from(stale) + own(newer, count);
+        let accepted = u64::from(stale) + expect_accepted(newer, count);
         let after = read(&mut self.newer, new, count).await?;
         count.balance(accepted, before, after);
         Ok(())
@@ -146,7 +146,7 @@ impl<S: Session> Lane<S> {
             take_turn(&mut self.third, last, order, three),
         )
         .await;
-        let accepted = u64::from(one?) + u64::from(two?) + own(three?, count);
+        let accepted = u64::from(one?) + u64::from(two?) + expect_accepted(three?, count);
         for one in counts {
             *count += one;
         }
@@ -164,12 +164,12 @@ impl<S: Session> Lane<S> {
             join(seal(&mut self.older, old, &mut older_count), seal(&mut self.newer, new, count))
                 .await;
         *count += older_count;
-        own(newer?, count);
+        expect_accepted(newer?, count);
         // A refusal and a no-op are both fine, as long as T_max does not fall.
         seal(&mut self.older, old, count).await?;
         let stale = write(&mut self.older, old, before + 1, count).await?;
         let seen = read(&mut self.newer, new, count).await?;
-        let accepted = own(write(&mut self.newer, new, seen + 1, count).await?, count);
+        let accepted = expect_accepted(write(&mut self.newer, new, seen + 1, count).await?, count);
         let after = read(&mut self.watcher, new, count).await?;
         count.balance(accepted, seen, after);
         count.through = u64::from(stale).max(count.through);
@@ -179,12 +179,12 @@ impl<S: Session> Lane<S> {
     /// The holder writes three times.
     async fn equal(&mut self, count: &mut Count) -> Result<(), Error> {
         let [new] = next_holders(&self.resource, &mut self.token);
-        own(seal(&mut self.newer, new, count).await?, count);
+        expect_accepted(seal(&mut self.newer, new, count).await?, count);
         let before = read(&mut self.newer, new, count).await?;
         let mut accepted = 0;
         for _ in 0..3 {
             let seen = read(&mut self.newer, new, count).await?;
-            accepted += own(write(&mut self.newer, new, seen + 1, count).await?, count);
+            accepted += expect_accepted(write(&mut self.newer, new, seen + 1, count).await?, count);
         }
         let after = read(&mut self.newer, new, count).await?;
         count.balance(accepted, before, after);
@@ -194,7 +194,7 @@ impl<S: Session> Lane<S> {
     /// Three writes with one token at once, where each token passes once.
     async fn once(&mut self, count: &mut Count) -> Result<(), Error> {
         let [new] = next_holders(&self.resource, &mut self.token);
-        own(seal(&mut self.newer, new, count).await?, count);
+        expect_accepted(seal(&mut self.newer, new, count).await?, count);
         let before = read(&mut self.newer, new, count).await?;
         let mut counts = [(); 3].map(|()| Count::default());
         let [one, two, three] = &mut counts;
@@ -209,7 +209,7 @@ impl<S: Session> Lane<S> {
             *count += one;
         }
         count.through += accepted.saturating_sub(1);
-        own(accepted > 0, count);
+        expect_accepted(accepted > 0, count);
         Ok(())
     }
 }
@@ -223,7 +223,7 @@ fn next_holders<'a, const N: usize>(resource: &'a str, token: &mut u64) -> [Hold
 }
 
 /// Counts a refusal of the current holder as a fault. Returns 1 if accepted, else 0.
-pub(super) fn own(accepted: bool, count: &mut Count) -> u64 {
+pub(super) fn expect_accepted(accepted: bool, count: &mut Count) -> u64 {
     count.denied += u64::from(!accepted);
     u64::from(accepted)
 }
@@ -242,7 +242,7 @@ async fn begin(
             StepResult::Refused(_) => {
                 session.abandon().await?;
                 count.writes(false);
-                own(false, count);
+                expect_accepted(false, count);
                 return Ok(None);
             }
             StepResult::Again => {

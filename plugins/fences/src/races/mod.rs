@@ -90,10 +90,10 @@ pub(crate) async fn run<S: Session>(
 ) -> (Count, Result<(), Error>) {
     let begun = AtomicU64::new(0);
     let broken = Stop::default();
-    let laps = lanes.iter_mut().map(|lane| laps(lane, race, rounds, &begun, [stop, &broken]));
+    let runs = lanes.iter_mut().map(|lane| run_lane(lane, race, rounds, &begun, [stop, &broken]));
     let mut total = Count::default();
     let mut outcome = Ok(());
-    for (count, ended) in join_all(laps).await {
+    for (count, ended) in join_all(runs).await {
         total += count;
         outcome = outcome.and(ended);
     }
@@ -127,7 +127,7 @@ pub(crate) async fn control<S: Session>(
     (total, outcome)
 }
 
-async fn laps<S: Session>(
+async fn run_lane<S: Session>(
     lane: &mut Lane<S>,
     race: Race,
     rounds: u64,

@@ -2,7 +2,7 @@
 
 use super::lane::Lane;
 use super::store::{Holder, Session, StepResult};
-use super::widths::Walk;
+use super::widths::WidthsResource;
 use super::{Count, Race, Stop, control, run};
 use crate::error::Error;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -131,7 +131,7 @@ fn lanes(schema: Schema) -> [Lane<Memory>; 2] {
             newer: one.clone(),
             third: one.clone(),
             watcher: one,
-            walk: Walk::new(format!("{resource}/widths"), 0),
+            widths_resource: WidthsResource::new(format!("{resource}/widths"), 0),
         }
     })
 }
@@ -193,7 +193,7 @@ async fn it_stops_on_request() {
 
 async fn across_widths(schema: Schema) -> Count {
     let mut lanes = lanes(schema);
-    let rounds = lanes[0].walk.rounds();
+    let rounds = lanes[0].widths_resource.rounds();
     let (count, outcome) = run(&mut lanes[..1], Race::Widths, rounds, &Stop::default()).await;
     outcome.expect("what the store refuses is counted");
     assert_eq!(count.rounds, rounds, "{schema:?}");

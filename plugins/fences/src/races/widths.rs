@@ -2,7 +2,7 @@
 
 use super::count::Count;
 use super::holder::{read, seal, write};
-use super::lane::{Lane, own};
+use super::lane::{Lane, expect_accepted};
 use super::store::{Holder, Session};
 use crate::error::Error;
 
@@ -38,14 +38,14 @@ const CROSSINGS: [(u64, u64); 21] = [
 
 /// The resource for this race. The race exhausts its tokens, so it is never a user's.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Walk {
+pub(crate) struct WidthsResource {
     pub(crate) resource: String,
     /// The highest token that was given out.
     pub(crate) token: u64,
     crossings: &'static [(u64, u64)],
 }
 
-impl Walk {
+impl WidthsResource {
     /// Uses only tokens above `token`.
     pub(crate) fn new(resource: String, token: u64) -> Self {
         let below = CROSSINGS.partition_point(|&(older, _)| older <= token);
@@ -62,18 +62,22 @@ impl<S: Session> Lane<S> {
     /// higher, seals, reads and writes; then the older one wakes up and writes.
     pub(super) async fn widths(&mut self, number: u64, count: &mut Count) -> Result<(), Error> {
         let at = usize::try_from(number).unwrap_or(usize::MAX);
-        let Some(&(t, u)) = self.walk.crossings.get(at) else { return Ok(()) };
-        self.walk.token = u;
-        let [old, new] = [t, u].map(|token| Holder { resource: &self.walk.resource, token });
+        let Some(&(t, u)) = self.widths_resource.crossings.get(at) else { return Ok(()) };
+        self.widths_resource.token = u;
+        let [old, new] =
+            [t, u].map(|token| Holder { resource: &self.widths_resource.resource, token });
         let first = number == 0;
         let sealed = seal(&mut self.older, old, count).await;
-        own(tolerate_overflow(sealed, first, &mut self.older, count).await?, count);
+        expect_accepted(tolerate_overflow(sealed, first, &mut self.older, count).await?, count);
         let before = read(&mut self.older, old, count).await?;
         let sealed = seal(&mut self.newer, new, count).await;
-        own(tolerate_overflow(sealed, first, &mut self.newer, count).await?, count);
+        expect_accepted(tolerate_overflow(sealed, first, &mut self.newer, count).await?, count);
         let seen = read(&mut self.newer, new, count).await?;
         let written = write(&mut self.newer, new, seen + 1, count).await;
-        let accepted = own(tolerate_overflow(written, first, &mut self.newer, count).await?, count);
+        let accepted = expect_accepted(
+            tolerate_overflow(written, first, &mut self.newer, count).await?,
+            count,
+        );
         let written = write(&mut self.older, old, before + 1, count).await;
         let stale = tolerate_overflow(written, first, &mut self.older, count).await?;
         let after = read(&mut self.newer, new, count).await?;
@@ -127,10 +131,10 @@ mod tests {
 
     #[test]
     fn a_walk_begins_above_what_was_seen() {
-        let rounds = |token| Walk::new("a".to_owned(), token).rounds();
+        let rounds = |token| WidthsResource::new("a".to_owned(), token).rounds();
         assert_eq!(rounds(0), CROSSINGS.len() as u64);
         assert_eq!(rounds(9), rounds(0) - 1);
         assert_eq!(rounds(1 << 53), 0);
-        assert_eq!(Walk::default().rounds(), 0);
+        assert_eq!(WidthsResource::default().rounds(), 0);
     }
 }

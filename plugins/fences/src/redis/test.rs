@@ -10,10 +10,10 @@ use crate::error::Error;
 use crate::plan::{Own, TestPlan};
 use crate::races::lane::Lane;
 use crate::races::store::Holder;
-use crate::races::widths::Walk;
+use crate::races::widths::WidthsResource;
 use crate::report::{Finding, Report, Severity};
 use crate::stop::Stop;
-use crate::tally::{self, Course, OnRow};
+use crate::tally::{self, OnRow, RaceSet};
 use ::redis::aio::MultiplexedConnection;
 use ::redis::{Value, cmd};
 use std::sync::Arc;
@@ -57,11 +57,11 @@ pub async fn test(
                 .to_owned(),
         ));
     }
-    let courses: Vec<_> = test.wanted_schemas().map(|schema| test.course(schema)).collect();
+    let race_sets: Vec<_> = test.wanted_schemas().map(|schema| test.race_set(schema)).collect();
     let parts: Vec<&str> = test.schemas.iter().map(|schema| schema.name).collect();
-    tally::check(&courses, &parts)?;
+    tally::check(&race_sets, &parts)?;
     tally::fits(plan.token_from, plan.rounds, test.wanted_schemas().count())?;
-    test.spare_what_is_used(version).await?;
+    test.refuse_resources_in_use(version).await?;
     let mut report = Report::new(library::store(&mut test.admin).await?, version);
     for finding in findings::of(&mut test.admin, version).await? {
         report.find(finding);
@@ -102,33 +102,33 @@ impl<'a> Test<'a> {
         Ok(Self { server, plan, admin, schemas, resources, raced, made: false })
     }
 
-    fn walk(&self, schema: &Schema) -> Walk {
+    fn widths_resource(&self, schema: &Schema) -> WidthsResource {
         let own = width_of(schema);
         let mut behind = self.resources.iter().skip(self.raced);
         let found = behind.find(|(name, _)| name.ends_with(&own));
-        found.map(|(name, token)| Walk::new(name.clone(), *token)).unwrap_or_default()
+        found.map(|(name, token)| WidthsResource::new(name.clone(), *token)).unwrap_or_default()
     }
 
     fn wanted_schemas(&self) -> impl Iterator<Item = &Schema> {
         self.schemas.iter().filter(|schema| self.plan.has_part(schema.name))
     }
 
-    fn course<'c>(&'c self, schema: &'c Schema) -> Course<'c> {
-        Course {
+    fn race_set<'c>(&'c self, schema: &'c Schema) -> RaceSet<'c> {
+        RaceSet {
             schema: schema.name,
             isolation: None,
             races: &schema.races,
             wanted: &self.plan.races,
             rounds: self.plan.rounds,
             has_seal: !schema.script.seal.is_empty(),
-            words: &REMEDIES,
+            remedies: &REMEDIES,
             steps: schema.script.write.len(),
-            widths: self.walk(schema).rounds(),
+            widths: self.widths_resource(schema).rounds(),
         }
     }
 
     /// Refuses a named resource in use: the test would overwrite it and lock out its holder.
-    async fn spare_what_is_used(&mut self, version: Option<i64>) -> Result<(), Error> {
+    async fn refuse_resources_in_use(&mut self, version: Option<i64>) -> Result<(), Error> {
         if self.plan.may_overwrite() {
             return Ok(());
         }
@@ -182,7 +182,7 @@ impl<'a> Test<'a> {
         self.made = true;
         let script = Arc::new(schema.script.clone());
         let mut lanes = Vec::new();
-        let mut walk = self.walk(schema);
+        let mut widths_resource = self.widths_resource(schema);
         for (resource, token) in self.resources.iter().take(self.raced) {
             let open = async || {
                 let connection = self.server.connect().await?;
@@ -195,11 +195,11 @@ impl<'a> Test<'a> {
                 newer: open().await?,
                 third: open().await?,
                 watcher: open().await?,
-                walk: std::mem::take(&mut walk),
+                widths_resource: std::mem::take(&mut widths_resource),
             });
         }
-        let course = self.course(schema);
-        let outcome = tally::run(course, &mut lanes, report, stop, on_row).await;
+        let race_set = self.race_set(schema);
+        let outcome = tally::run(race_set, &mut lanes, report, stop, on_row).await;
         tally::record_tokens(&mut self.resources, &lanes);
         outcome.map_err(|error| self.with_rights(error))
     }

@@ -94,7 +94,7 @@ impl Counts {
     }
 
     /// Sets the gauges of the storage.
-    pub(super) fn holds(&self, resources: u64, floor: u64) {
+    pub(super) fn set_gauges(&self, resources: u64, floor: u64) {
         self.resources.store(resources, Relaxed);
         self.floor.store(floor, Relaxed);
     }

@@ -1,7 +1,7 @@
 //! A fence over any storage of rows.
 
 use super::counts::Counts;
-use super::lanes::{Aim, Call, Job, LaneUser, Lanes, Next, Pass, Wait, slow};
+use super::lanes::{Aim, Call, Job, LaneUser, Lanes, Next, Pass, Wait, storage_timed_out};
 use super::options::{Options, Stats};
 use super::refused::{Refused, StorageFault};
 use super::row::{self, Row};
@@ -106,7 +106,7 @@ impl<S: Store> Engine<S> {
             if let Some(fault) = self.store.failed() {
                 return Err(Refused::Storage(fault));
             }
-            match user.look(&mut call)? {
+            match user.advance(&mut call)? {
                 Next::Done(pass, mark) => {
                     mark.into_iter().for_each(|job| self.store.submit(job));
                     return Ok((pass, call.before.unwrap_or(Some(token))));
@@ -114,8 +114,9 @@ impl<S: Store> Engine<S> {
                 Next::Store(job, reply) => {
                     let change = job.change;
                     self.store.submit(job);
-                    let reply = timeout(STORAGE_TIMEOUT, reply).await.map_err(|_| slow())?;
-                    let before = reply.map_err(|_| slow())??;
+                    let reply =
+                        timeout(STORAGE_TIMEOUT, reply).await.map_err(|_| storage_timed_out())?;
+                    let before = reply.map_err(|_| storage_timed_out())??;
                     call.before.get_or_insert(before.highest());
                     call.used_up |= change.use_up;
                 }

@@ -237,7 +237,7 @@ impl LaneUser {
         self.with(|lane| _ = lane.row.get_or_insert(row));
     }
 
-    pub(super) fn look(&self, call: &mut Call) -> Result<Next, Refused> {
+    pub(super) fn advance(&self, call: &mut Call) -> Result<Next, Refused> {
         let mut state = self.lanes.state.lock();
         if state.closed {
             return Err(closed());
@@ -289,7 +289,7 @@ impl LaneUser {
 
     pub(super) fn too_long(&self, call: &Call, wait: Wait) -> Refused {
         let retry_after = match wait {
-            Wait::Storage => return slow(),
+            Wait::Storage => return storage_timed_out(),
             Wait::Older => ASK_AGAIN,
             Wait::Hold(until) => until.saturating_duration_since(Instant::now()),
         };
@@ -301,7 +301,7 @@ impl LaneUser {
     }
 }
 
-pub(super) fn slow() -> Refused {
+pub(super) fn storage_timed_out() -> Refused {
     Refused::Storage(StorageFault::plain("the storage of the fence did not answer in time"))
 }
 

@@ -137,7 +137,7 @@ impl Store for Memory {
                     rows.write(Arc::clone(job.resource()), after);
                     let folded = rows.fold(self.resources_max);
                     self.counts.committed(1, folded);
-                    self.counts.holds(rows.rows.len() as u64, rows.floor);
+                    self.counts.set_gauges(rows.rows.len() as u64, rows.floor);
                     Ok((before, after))
                 }
             }

@@ -132,7 +132,7 @@ impl RedbFence {
             counts: Arc::clone(&counts),
             resources_max: options.resources_max.max(1),
         };
-        writer.look();
+        writer.init_gauges();
         let writer = thread::Builder::new()
             .name("leasehold-fence".into())
             .spawn(move || writer.run(&received))

@@ -111,7 +111,7 @@ impl<'t> Tables<'t> {
     }
 
     /// How many rows there are, and the floor.
-    pub(super) fn holds(&self) -> Result<(u64, u64), ::redb::Error> {
+    pub(super) fn gauges(&self) -> Result<(u64, u64), ::redb::Error> {
         Ok((self.rows.len()?, self.floor))
     }
 }

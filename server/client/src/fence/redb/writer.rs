@@ -33,7 +33,7 @@ pub(super) struct Writer {
 
 impl Writer {
     /// Initialises the gauges.
-    pub(super) fn look(&self) {
+    pub(super) fn init_gauges(&self) {
         // The next write updates them again and reports any failure.
         let nothing = |tables: &mut Tables<'_>| Ok(((), Effect::none(tables)?));
         drop(self.transact(nothing));
@@ -117,7 +117,7 @@ impl Writer {
         if effect.raises > 0 {
             self.counts.committed(effect.raises, effect.folded);
         }
-        self.counts.holds(effect.resources, effect.floor);
+        self.counts.set_gauges(effect.resources, effect.floor);
         Ok(done)
     }
 }
@@ -132,7 +132,7 @@ struct Effect {
 
 impl Effect {
     fn none(tables: &Tables<'_>) -> Result<Self, ::redb::Error> {
-        let (resources, floor) = tables.holds()?;
+        let (resources, floor) = tables.gauges()?;
         Ok(Self { raises: 0, folded: 0, resources, floor })
     }
 }
