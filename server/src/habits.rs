@@ -22,14 +22,14 @@ pub fn parse(typed: impl Iterator<Item = OsString>) -> Result<ArgMatches, Error>
     };
     let is_unknown =
         matches!(error.kind(), ErrorKind::UnknownArgument | ErrorKind::InvalidSubcommand);
-    let meant = meant(typed.clone());
+    let meant = rewrite(typed.clone());
     match parse(&meant) {
         Err(other) if other.use_stderr() && (!is_unknown || meant == typed) => Err(error),
         read => read,
     }
 }
 
-fn meant(mut line: Vec<OsString>) -> Vec<OsString> {
+fn rewrite(mut line: Vec<OsString>) -> Vec<OsString> {
     // What follows `--` belongs to the job of `exec`.
     let job = line.split_off(line.iter().position(|word| word == "--").unwrap_or(line.len()));
     for word in line.iter_mut().skip(2).filter(|word| *word == "--json") {
@@ -40,10 +40,10 @@ fn meant(mut line: Vec<OsString>) -> Vec<OsString> {
         Some("status") => line.insert(1, "cluster".into()),
         Some(command) if LOCK_FIRST.contains(&command) => {
             let ends_with_token = TOKEN_LAST.contains(&command) && job.is_empty();
-            if let Some(lock) = take(&mut line, RESOURCE) {
+            if let Some(lock) = take_flag(&mut line, RESOURCE) {
                 line.insert(2, lock);
             }
-            if ends_with_token && let Some(token) = take(&mut line, &["--token"]) {
+            if ends_with_token && let Some(token) = take_flag(&mut line, &["--token"]) {
                 line.extend(["--".into(), token]);
             }
         }
@@ -51,7 +51,7 @@ fn meant(mut line: Vec<OsString>) -> Vec<OsString> {
         Some("grants") => {
             // A number may be meant as a token.
             let is_lock = |word: &str| !word.starts_with('-') && word.parse::<u64>().is_err();
-            let has_flag = take(&mut line.clone(), RESOURCE).is_some();
+            let has_flag = take_flag(&mut line.clone(), RESOURCE).is_some();
             if !has_flag && line.get(2).and_then(|word| word.to_str()).is_some_and(is_lock) {
                 line.insert(2, "--resource".into());
             }
@@ -62,7 +62,7 @@ fn meant(mut line: Vec<OsString>) -> Vec<OsString> {
 }
 
 /// Removes a flag that has one of these names, and returns its value.
-fn take(line: &mut Vec<OsString>, names: &[&str]) -> Option<OsString> {
+fn take_flag(line: &mut Vec<OsString>, names: &[&str]) -> Option<OsString> {
     let joined = |word: &OsString| {
         let (name, value) = word.to_str()?.split_once('=')?;
         names.contains(&name).then(|| value.into())

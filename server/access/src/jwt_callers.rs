@@ -13,7 +13,7 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 
 /// Enough for the workers of a large cluster, in about 5 MB.
-const REMEMBERED_MAX: usize = 16_384;
+const CACHED_JWTS_MAX: usize = 16_384;
 /// How many claims the message for a JWT without a credential lists.
 const CLAIMS_SHOWN_MAX: usize = 4;
 const UNVERIFIED: &str = "the JWT matches a rule on `email`, but lacks `email_verified: true`: have \
@@ -46,7 +46,7 @@ impl Access {
         let verified = verify::verify(verify::choose(&self.key_sets, jwt)?, jwt)?;
         let caller = self.by_claims(&all, &verified, Via::Api)?.until(verified.until_ms());
         let mut remembered = all.by_jwt.write();
-        if remembered.len() >= REMEMBERED_MAX {
+        if remembered.len() >= CACHED_JWTS_MAX {
             remembered.clear();
         }
         remembered.insert(hash, caller.clone());

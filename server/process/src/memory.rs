@@ -30,12 +30,12 @@ struct Version {
 }
 
 /// Its one figure for the kernel's memory includes caches of any size, so it is of no use.
-const FIRST: Version = Version {
+const CGROUP_V1: Version = Version {
     limit_files: &["memory.limit_in_bytes"],
     unreclaimable: &["total_rss", "total_shmem"],
     socket_bytes: SOCKET_BYTES,
 };
-const SECOND: Version = Version {
+const CGROUP_V2: Version = Version {
     limit_files: &["memory.max", "memory.high"],
     unreclaimable: &["anon", "shmem", "sock", "slab_unreclaimable", "kernel_stack", "pagetables"],
     socket_bytes: 0,
@@ -62,8 +62,8 @@ impl Group {
         let hierarchies = groups.lines().filter_map(|line| {
             let (controllers, group) = line.split_once(':')?.1.split_once(":/")?;
             let version = match controllers {
-                "" => &SECOND,
-                "memory" => &FIRST,
+                "" => &CGROUP_V2,
+                "memory" => &CGROUP_V1,
                 _ => return None,
             };
             let mount = root.join(controllers);

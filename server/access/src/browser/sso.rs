@@ -55,7 +55,7 @@ impl Drop for InFlight<'_> {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Begun {
+struct PendingSignIn {
     challenge: Challenge,
     next: String,
     until_ms: u64,
@@ -122,12 +122,15 @@ impl Access {
             })?;
         let (to, challenge) = sso.provider.authorize(redirect_url).await?;
         let next = if next.len() <= NEXT_BYTES_MAX { next } else { "" };
-        let begun =
-            Begun { challenge, next: next.to_owned(), until_ms: now_ms() + SIGN_IN_WITHIN_MS };
-        let text = BASE64.encode(serde_json::json!(begun).to_string());
+        let pending = PendingSignIn {
+            challenge,
+            next: next.to_owned(),
+            until_ms: now_ms() + SIGN_IN_WITHIN_MS,
+        };
+        let text = BASE64.encode(serde_json::json!(pending).to_string());
         Ok(Onward {
             to,
-            cookies: vec![self.cookie(COOKIE).set(&text, is_secure(&begun.challenge))],
+            cookies: vec![self.cookie(COOKIE).set(&text, is_secure(&pending.challenge))],
         })
     }
 
@@ -140,7 +143,7 @@ impl Access {
         answer: Result<&str, &str>,
     ) -> Result<Onward, Denied> {
         let (sso, _in_flight) = self.enter_sso(source)?;
-        let Begun { challenge, next, .. } = self.begun(browser, state)?;
+        let PendingSignIn { challenge, next, .. } = self.pending_sign_in(browser, state)?;
         let code = answer.map_err(|error| {
             let cure = "Check --oidc-scopes, and that the provider lets you use this application";
             refuse(format!(
@@ -179,24 +182,25 @@ impl Access {
     }
 
     /// Only the browser that began a sign-in can finish it.
-    fn begun(&self, browser: &Browser, state: &str) -> Result<Begun, Denied> {
+    fn pending_sign_in(&self, browser: &Browser, state: &str) -> Result<PendingSignIn, Denied> {
         let cookie = self.cookie(COOKIE);
         let text = cookie.find(browser).and_then(|value| cookie.verify(value));
-        let begun =
-            text.and_then(|text| serde_json::from_slice::<Begun>(&BASE64.decode(text).ok()?).ok());
-        match begun {
+        let pending = text.and_then(|text| {
+            serde_json::from_slice::<PendingSignIn>(&BASE64.decode(text).ok()?).ok()
+        });
+        match pending {
             None => Err(refuse(
                 "this browser has begun no sign-in at this address (it sent no valid sign-in \
                  cookie): sign in again. If the sign-in began at another address, add that \
                  address to --oidc-redirect-url",
             )),
-            Some(begun) if begun.challenge.state != state => Err(refuse(
+            Some(pending) if pending.challenge.state != state => Err(refuse(
                 "OIDC state mismatch: the `state` is not that of this browser's last sign-in: sign in again",
             )),
-            Some(begun) if begun.until_ms <= now_ms() => {
+            Some(pending) if pending.until_ms <= now_ms() => {
                 Err(refuse("the sign-in took too long: sign in again"))
             }
-            Some(begun) => Ok(begun),
+            Some(pending) => Ok(pending),
         }
     }
 

@@ -17,7 +17,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 /// A person who signs in waits for it.
-const WITHIN: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// The largest key sets have a fifth of it.
 const BYTES_MAX: usize = 1 << 20;
 /// Web application firewalls refuse a request without one.
@@ -70,16 +70,16 @@ pub(crate) async fn send(
             Limited::new(body, BYTES_MAX).collect().await.map_err(|error| error.to_string())?;
         Ok(Response::from_parts(head, body.to_bytes().into()))
     };
-    let answer = tokio::time::timeout(WITHIN, exchange).await;
+    let answer = tokio::time::timeout(TIMEOUT, exchange).await;
     answer
-        .unwrap_or_else(|_| Err(format!("no answer within {WITHIN:?}")))
+        .unwrap_or_else(|_| Err(format!("no answer within {TIMEOUT:?}")))
         .map_err(|why| format!("{url}: {why}"))
 }
 
 /// Obeys `HTTPS_PROXY` and `NO_PROXY`.
 fn start(config: rustls::ClientConfig, request: Request<Full<Bytes>>) -> ResponseFuture {
     let client = Client::builder(TokioExecutor::new());
-    let dialer = Dialer::new(Resolver::default(), WITHIN, |_| {});
+    let dialer = Dialer::new(Resolver::default(), TIMEOUT, |_| {});
     let url = request.uri();
     let Some(proxy) = Matcher::from_env().intercept(url).filter(|_| !is_local(url)) else {
         return client.build(tls::connector_over(dialer, config)).request(request);

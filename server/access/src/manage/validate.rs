@@ -28,7 +28,7 @@ pub(super) fn read(
         (kind == CredentialKind::Secret && wanted.sha256.is_none()).then(secret::new_bearer);
     let given_hash = wanted.sha256.as_deref().map(hash).transpose()?;
     let sha256 = given_hash.or(secret.as_ref().map(|it| secret::sha256(it.as_bytes())));
-    check_reach(wanted)?;
+    check_scopes_allowed(wanted)?;
     let life = expires_in_ms
         .map(|ms| from_wire::number_within("expires_in_ms", ms, 1, LIFE_MAX_MS))
         .transpose()?;
@@ -170,7 +170,7 @@ fn hash(text: &str) -> Result<[u8; 32], Invalid> {
     })
 }
 
-fn check_reach(
+fn check_scopes_allowed(
     CreateCredential { role, scopes, read_scopes, .. }: &CreateCredential,
 ) -> Result<(), Invalid> {
     if *role == Role::Admin && !scopes.is_empty() {
@@ -191,7 +191,7 @@ fn name(field: &'static str, text: &str) -> Result<String, Invalid> {
         Ok(name) if name.is_anonymous() || name == Principal::service() => {
             format!("is `{text}`, which is a reserved name")
         }
-        Ok(_) if has_slip(text) || text.contains('*') => {
+        Ok(_) if has_padding(text) || text.contains('*') => {
             format!(
                 "is {}, and must be one whole name, without `*` or spaces around it",
                 quoted(text)
@@ -202,7 +202,7 @@ fn name(field: &'static str, text: &str) -> Result<String, Invalid> {
     Err(Invalid::field(field, problem, "1 to 256 bytes of UTF-8 without control characters"))
 }
 
-fn has_slip(text: &str) -> bool {
+fn has_padding(text: &str) -> bool {
     text.trim() != text || text.contains('\u{feff}')
 }
 
@@ -222,7 +222,7 @@ fn checked_scopes(field: &'static str, scopes: &[String]) -> Result<Vec<String>,
                     .into()
             }
             Ok(_) if scope.contains(',') => "has a comma: give each scope by itself".into(),
-            Ok(_) if has_slip(scope) => "has a space or a byte order mark around it".into(),
+            Ok(_) if has_padding(scope) => "has a space or a byte order mark around it".into(),
             Ok(_) => continue,
         };
         return Err(Invalid::field(field, format!("has {}, which {why}", quoted(scope)), ALLOWED));

@@ -29,14 +29,14 @@ impl From<Failure> for ApiError {
         };
         match failure {
             Failure::Internal(cause) => Self::internal(cause),
-            other => Self { was_queued, ..unspread(other).into() },
+            other => Self { was_queued, ..without_jitter(other).into() },
         }
     }
 }
 
 /// The problem of one operation among many.
 pub fn of(failure: Failure) -> Problem<'static> {
-    let mut problem = unspread(failure);
+    let mut problem = without_jitter(failure);
     spread(&mut problem);
     problem
 }
@@ -56,7 +56,7 @@ pub fn spread(problem: &mut Problem<'_>) {
     }
 }
 
-fn unspread(failure: Failure) -> Problem<'static> {
+fn without_jitter(failure: Failure) -> Problem<'static> {
     match failure {
         Failure::Refused(refusal) => refused(refusal),
         Failure::Held { holders, holders_total, queue_length } => {

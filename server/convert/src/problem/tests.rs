@@ -54,7 +54,7 @@ fn fields(problem: &Problem<'static>) -> String {
 }
 
 fn check(failure: Failure, status: u16, code: Code, expected: &str) {
-    let problem = unspread(failure);
+    let problem = without_jitter(failure);
     assert_eq!((problem.status, problem.code), (status, code), "{}", problem.detail);
     let fields = fields(&problem);
     assert_eq!(fields, expected, "{code}");
