@@ -29,11 +29,11 @@ impl Evaluator {
         scope: Scope,
     ) -> Result<AtRevision<Backtested>, ApiError> {
         let survey = self.policies.survey(Inquiry::Recording).await;
-        let census = self.census(scope);
+        let snapshot = self.snapshot(scope);
         let test = self.policies.run_test(move |engine| {
             let trial = engine.trial(&name, version, asked)?;
-            let present = census.of(&trial);
-            let mut report = trial.backtest(&survey, |resource| census.scope.covers(resource))?;
+            let present = snapshot.of(&trial);
+            let mut report = trial.backtest(&survey, |resource| snapshot.scope.covers(resource))?;
             report.present = Some(present);
             Ok(report)
         });
@@ -42,26 +42,26 @@ impl Evaluator {
 
     /// Adds to a changed binding what it matches and whom it affects, unless the node is too busy.
     pub async fn with_reach(self: &Arc<Self>, binding: Binding, scope: Scope) -> Binding {
-        let census = self.census(scope);
+        let snapshot = self.snapshot(scope);
         let mut described = binding.clone();
         let describe = move || {
-            let engine = &census.evaluator.policies.engine;
+            let engine = &snapshot.evaluator.policies.engine;
             let name = &described.name;
             let current = &described.current;
-            described.matches = engine.matches(name, |matches| census.count(matches));
+            described.matches = engine.matches(name, |matches| snapshot.count(matches));
             let is_in_use = described.matches.is_some_and(|it| it.locks + it.waiters > 0);
             if current.mode == BindingMode::Enforce && is_in_use {
                 let asked = Backtest { binding: Some(name.clone()), ..Backtest::default() };
                 let trial = engine.trial(&current.policy, current.version, asked);
-                described.present = trial.ok().map(|trial| census.of(&trial));
+                described.present = trial.ok().map(|trial| snapshot.of(&trial));
             }
             described
         };
         self.policies.run_if_idle(describe).await.unwrap_or(binding)
     }
 
-    fn census(self: &Arc<Self>, scope: Scope) -> Census {
-        Census {
+    fn snapshot(self: &Arc<Self>, scope: Scope) -> TableSnapshot {
+        TableSnapshot {
             evaluator: Arc::clone(self),
             table: self.node.copy_of_table(),
             scope,
@@ -71,7 +71,7 @@ impl Evaluator {
 }
 
 /// The holders and waiters of one moment. Its functions block.
-struct Census {
+struct TableSnapshot {
     evaluator: Arc<Evaluator>,
     table: LockTable,
     scope: Scope,
@@ -113,7 +113,7 @@ impl Tally {
     }
 }
 
-impl Census {
+impl TableSnapshot {
     /// The holders and the waiters whose lock `matches`.
     fn count(&self, matches: impl Fn(&str) -> bool) -> [usize; 2] {
         let holders = self.table.grants().filter(|it| matches(it.resource.as_str()));

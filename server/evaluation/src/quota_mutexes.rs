@@ -42,8 +42,8 @@ impl QuotaMutexes {
     /// The same for a request that has just arrived. Those queue among themselves first, so a waiter at its
     /// turn, for which a lock stands idle, waits for one of them at most.
     pub(crate) async fn take_on_arrival(&self, owners: &[impl Hash]) -> Vec<QuotaMutexGuard> {
-        let lines: Vec<_> = owners.iter().map(|owner| ("arrivals", owner)).collect();
-        let mut guards = self.take(&lines).await;
+        let arrival_keys: Vec<_> = owners.iter().map(|owner| ("arrivals", owner)).collect();
+        let mut guards = self.take(&arrival_keys).await;
         guards.extend(self.take(owners).await);
         guards
     }

@@ -28,7 +28,7 @@ impl Statistics {
     }
 
     /// Judges the hold times of each step while this node leads. It never returns.
-    pub(crate) async fn watch_holders(&self) {
+    pub(crate) async fn monitor_holders(&self) {
         let Self { node, recorder, .. } = self;
         loop {
             let first_token = node.stats_in_memory().last_token.0 + 1;
@@ -38,19 +38,19 @@ impl Statistics {
             if !was_leading || self.own_commit().is_none() {
                 continue;
             }
-            let mut watches = recorder.health.watches.lock().clone();
-            let had_any = !watches.is_empty();
-            for domain in watches.keys() {
+            let mut monitors = recorder.health.monitors.lock().clone();
+            let had_any = !monitors.is_empty();
+            for domain in monitors.keys() {
                 released.entry(domain.clone()).or_insert_with(Histogram::default);
             }
             for (domain, times) in released {
                 let live = |token| node.holds_since(&domain, Token(token));
-                watches.entry(domain.clone()).or_default().judge(&times, first_token, live);
+                monitors.entry(domain.clone()).or_default().judge(&times, first_token, live);
             }
-            watches.retain(|_, watch| !watch.is_empty());
-            *recorder.health.watches.lock() = watches.clone();
+            monitors.retain(|_, monitor| !monitor.is_empty());
+            *recorder.health.monitors.lock() = monitors.clone();
             if had_any {
-                health::Health::share_watches(node, watches).await;
+                health::Health::share_monitors(node, monitors).await;
             }
         }
     }
@@ -60,9 +60,9 @@ impl Statistics {
         let Some(commit) = self.own_commit() else { return Vec::new() };
         let mut slowdowns = BTreeMap::new();
         slowdowns.extend(self.recorder.configured().iter().map(|name| (name.to_string(), None)));
-        let watches = self.recorder.health.watches.lock();
-        slowdowns.extend(watches.iter().map(|(name, watch)| (name.clone(), watch.slowdown)));
-        drop(watches);
+        let monitors = self.recorder.health.monitors.lock();
+        slowdowns.extend(monitors.iter().map(|(name, monitor)| (name.clone(), monitor.slowdown)));
+        drop(monitors);
         slowdowns.retain(|domain, _| scope.covers_domain(domain));
         let concerns = slowdowns.into_iter().filter_map(|(domain, slowdown)| {
             slow_holders::concern(&domain, slowdown, self.node.holder_status(&domain), commit)

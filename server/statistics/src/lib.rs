@@ -164,7 +164,7 @@ impl Statistics {
             self.note_elections(),
             self.name_late_clients(),
             self.flush_on_demand(),
-            self.watch_holders(),
+            self.monitor_holders(),
             self.journal.run(),
             stale::look_up(&self.node, &self.stale_notes),
             self.recorder.health.keep_handing_over(&self.node),

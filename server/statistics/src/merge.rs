@@ -92,8 +92,8 @@ impl Merged {
             for (step, index) in report.steps.iter().zip(indexes.clone()) {
                 merged.steps[index].merge(step);
             }
-            for (revision, course) in &report.verdicts {
-                let counted = course.iter().zip(indexes.clone()).filter(|(it, _)| it.total() > 0);
+            for (revision, series) in &report.verdicts {
+                let counted = series.iter().zip(indexes.clone()).filter(|(it, _)| it.total() > 0);
                 counted.for_each(|(counts, index)| merged.verdicts[index].add(revision, counts));
             }
             merged.domains.merge(&report.domains, Tally::merge);

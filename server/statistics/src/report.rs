@@ -3,7 +3,7 @@
 use super::figures::{Domains, Service, Tally};
 use super::journal::row::{decode_with_holds, encode, encode_with_holds};
 use super::places::Configured;
-use super::verdicts::Courses;
+use super::verdicts::VerdictSeries;
 use leasehold_node::REPORT_BYTES_MAX;
 use serde::{Deserialize, Serialize};
 
@@ -45,7 +45,7 @@ pub(crate) struct Report {
     pub(crate) steps: Vec<Step>,
     pub(crate) domains: Domains,
     #[serde(skip)]
-    pub(crate) verdicts: Courses,
+    pub(crate) verdicts: VerdictSeries,
 }
 
 /// The step of the finest ring that covers a window, if one does.

@@ -41,7 +41,7 @@ struct Step {
 
 /// What is known of one domain's holds. The leader copies it to the other members.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(crate) struct Watch {
+pub(crate) struct HoldMonitor {
     history: VecDeque<Step>,
     /// Grants below this token were made before the last step of the history, and may live long.
     pub(crate) since_token: u64,
@@ -51,7 +51,7 @@ pub(crate) struct Watch {
 }
 
 /// The watches of the domains that are in steady use.
-pub(crate) type Watches = BTreeMap<String, Watch>;
+pub(crate) type HoldMonitors = BTreeMap<String, HoldMonitor>;
 
 /// How slow the holders are.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,7 +62,7 @@ pub(crate) struct Slowdown {
     pub(crate) is_frozen: bool,
 }
 
-impl Watch {
+impl HoldMonitor {
     pub(crate) fn is_empty(&self) -> bool {
         self.history.is_empty()
     }

@@ -38,7 +38,7 @@ pub(crate) struct Verdicts {
 }
 
 /// The counts of each revision in the short steps of a ring, newest first.
-pub(crate) type Courses = BTreeMap<Revision, Vec<VerdictCounts>>;
+pub(crate) type VerdictSeries = BTreeMap<Revision, Vec<VerdictCounts>>;
 
 impl Verdicts {
     pub(crate) fn add(&mut self, revision: &Revision, counts: &VerdictCounts) {
@@ -67,20 +67,20 @@ impl Verdicts {
     }
 
     /// Names each revision once, so that all steps fit into one report.
-    pub(crate) fn courses(steps: &[&Self]) -> Courses {
+    pub(crate) fn series(steps: &[&Self]) -> VerdictSeries {
         let mut kept = Self::default();
         steps.iter().for_each(|step| kept.merge(step));
         kept.cap();
-        let mut courses = Courses::new();
+        let mut series = VerdictSeries::new();
         for (back, step) in steps.iter().enumerate() {
             for (revision, counts) in &step.counts {
                 let is_kept = kept.counts.contains_key(revision);
                 let key = if is_kept { revision.clone() } else { revision.others() };
                 let none = || vec![VerdictCounts::default(); steps.len()];
-                courses.entry(key).or_insert_with(none)[back].merge(counts);
+                series.entry(key).or_insert_with(none)[back].merge(counts);
             }
         }
-        courses
+        series
     }
 }
 

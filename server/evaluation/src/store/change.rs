@@ -7,7 +7,7 @@
 //! is written. An upload that ends early leaves chunks behind, and the next upload deletes them.
 
 use super::PolicyStore;
-use super::lane::on_own_thread;
+use super::work_queue::on_own_thread;
 use leasehold_convert::ApiError;
 use leasehold_node::{AtRevision, CatalogAudit, CatalogLock, Failure, Operator};
 use leasehold_policy_host::{Author, Catalog, Change, Policies, Rank};
@@ -127,9 +127,9 @@ impl PolicyStore {
         let _ = tokio::time::timeout(Policies::COMPILE_WAIT, compiled).await;
         let stored = catalog.policy_version(&new.policy, Some(new.version));
         let is_large = stored.is_ok_and(|version| version.tier == Tier::Large);
-        let lane = if is_large { &self.large_checks } else { &self.checks };
+        let queue = if is_large { &self.large_checks } else { &self.checks };
         let host = Arc::clone(self);
-        lane.enter().await?.run(move || host.engine.check_settings(&new)).await??;
+        queue.enter().await?.run(move || host.engine.check_settings(&new)).await??;
         Ok(checked)
     }
 

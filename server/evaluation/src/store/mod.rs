@@ -4,13 +4,12 @@
 //! that can block runs on other threads, and each kind has its own bounded lane.
 
 mod change;
-mod lane;
 mod lead;
 mod members;
 mod previous;
+mod work_queue;
 
 use bytes::Bytes;
-use lane::Lane;
 use leasehold_convert::ApiError;
 use leasehold_node::{AtRevision, CATALOG_WAITERS_MAX, Failure, Node, Team, TeamQuota, Topic};
 use leasehold_policy_host::sandbox::{Policy, Rejection, Sandbox, Tier};
@@ -26,6 +25,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use tokio::sync::Mutex;
 use tokio::task::{JoinError, spawn_blocking};
+use work_queue::WorkQueue;
 
 /// Calls of large policies that wait for a thread.
 const LARGE_CALLS_WAITING: usize = 64;
@@ -44,15 +44,15 @@ pub struct PolicyStore {
     members: parking_lot::Mutex<Members>,
     /// Held while an upload is written, because each deletes the chunks of any other.
     storing: Mutex<()>,
-    uploads: Lane,
-    large_uploads: Lane,
-    checks: Lane,
-    large_checks: Lane,
-    tests: Lane,
-    large_calls: Lane,
+    uploads: WorkQueue,
+    large_uploads: WorkQueue,
+    checks: WorkQueue,
+    large_checks: WorkQueue,
+    tests: WorkQueue,
+    large_calls: WorkQueue,
     large_calls_of_teams: TeamQuota,
     /// Apart, so that a shadow binding cannot make an enforced one shed.
-    large_shadow_calls: Lane,
+    large_shadow_calls: WorkQueue,
 }
 
 impl PolicyStore {
@@ -74,19 +74,19 @@ impl PolicyStore {
             syncing: Mutex::new(()),
             started: AtomicBool::new(false),
             storing: Mutex::new(()),
-            uploads: Lane::new("uploads of policies", 1, 16),
+            uploads: WorkQueue::new("uploads of policies", 1, 16),
             // One for each built-in policy, which may be compiled for its first binding.
-            checks: Lane::new("changes of policies", 8, CATALOG_WAITERS_MAX),
+            checks: WorkQueue::new("changes of policies", 8, CATALOG_WAITERS_MAX),
             // The lanes from here on run eight at once: that is the large tier's pool.
-            large_uploads: Lane::new("uploads of policies", 1, 16),
-            large_checks: Lane::new("changes of policies", 1, CATALOG_WAITERS_MAX),
-            tests: Lane::new("tests of policies", 2, Self::TESTS_WAITING_MAX),
-            large_calls: Lane::new("calls of large policies", 3, LARGE_CALLS_WAITING),
+            large_uploads: WorkQueue::new("uploads of policies", 1, 16),
+            large_checks: WorkQueue::new("changes of policies", 1, CATALOG_WAITERS_MAX),
+            tests: WorkQueue::new("tests of policies", 2, Self::TESTS_WAITING_MAX),
+            large_calls: WorkQueue::new("calls of large policies", 3, LARGE_CALLS_WAITING),
             large_calls_of_teams: TeamQuota::new(
                 "the calls of large policies",
                 LARGE_CALLS_WAITING,
             ),
-            large_shadow_calls: Lane::new("shadow calls of large policies", 1, 2),
+            large_shadow_calls: WorkQueue::new("shadow calls of large policies", 1, 2),
         })
     }
 
@@ -185,21 +185,21 @@ impl PolicyStore {
         chain: Chain,
         question: Question,
     ) -> Result<Terms, Refusal> {
-        let lane =
+        let queue =
             if chain.enforces_large() { &self.large_calls } else { &self.large_shadow_calls };
         let portion = team.map(|team| self.large_calls_of_teams.try_take(team, 1));
         // A waiter is not shed, and a release or a changed binding can wake many at once.
         let is_woken = matches!(question.occasion, Occasion::Review | Occasion::Turn);
-        let pass = match portion {
+        let permit = match portion {
             _ if is_woken && (chain.enforces_large() || !chain.has_enforced_binding()) => {
-                Some(lane.enter_even_if_full().await)
+                Some(queue.enter_even_if_full().await)
             }
             Some(None) => None,
-            _ => lane.enter().await.ok(),
+            _ => queue.enter().await.ok(),
         };
-        let Some(pass) = pass else { return chain.busy(question, Instant::now()) };
+        let Some(permit) = permit else { return chain.busy(question, Instant::now()) };
         let evaluated = spawn_blocking(move || {
-            let _pass = pass;
+            let _permit = permit;
             chain.evaluate(question, Instant::now())
         });
         evaluated.await.map_err(|error| Box::new(leasehold_convert::problem::of(lost(error))))?
@@ -244,9 +244,9 @@ impl PolicyStore {
     ) -> Result<Result<Arc<Policy>, Rejection>, ApiError> {
         let host = Arc::clone(self);
         let is_large = Tier::of(bytes.len()) == Tier::Large;
-        let lane = if is_large { &self.large_uploads } else { &self.uploads };
-        let pass = lane.enter().await?;
-        pass.run(move || host.engine.load(&bytes)).await
+        let queue = if is_large { &self.large_uploads } else { &self.uploads };
+        let permit = queue.enter().await?;
+        permit.run(move || host.engine.load(&bytes)).await
     }
 
     /// Runs work for the answer to a change on its own thread, unless the tests before it take long.
@@ -256,8 +256,8 @@ impl PolicyStore {
     ) -> Option<T> {
         /// The change is made already, and its author waits for the answer.
         const TIMEOUT: Duration = Duration::from_millis(500);
-        let pass = tokio::time::timeout(TIMEOUT, self.tests.enter()).await.ok()?.ok()?;
-        pass.run(work).await.ok()
+        let permit = tokio::time::timeout(TIMEOUT, self.tests.enter()).await.ok()?.ok()?;
+        permit.run(work).await.ok()
     }
 
     /// Runs a test or back-test on its own thread, with every acknowledged change.
@@ -267,8 +267,8 @@ impl PolicyStore {
     ) -> Result<AtRevision<T>, ApiError> {
         let revision = self.read().await?.revision;
         let host = Arc::clone(self);
-        let pass = self.tests.enter().await?;
-        Ok(AtRevision { value: pass.run(move || work(&host.engine)).await??, revision })
+        let permit = self.tests.enter().await?;
+        Ok(AtRevision { value: permit.run(move || work(&host.engine)).await??, revision })
     }
 }
 

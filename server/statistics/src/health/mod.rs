@@ -14,7 +14,7 @@ pub(crate) use lists::{WINDOW_MS, report};
 
 use crate::journal::entry::Entry;
 use crate::refusal::{Cause, Shed};
-use crate::slow_holders::Watches;
+use crate::slow_holders::HoldMonitors;
 use leasehold_core::{ClientId, ResourceName, Scope};
 use leasehold_node::{LongestHeld, Node, OldestGrant, Topic};
 use leasehold_wire::api::{Code, Concern, HealthReport, LongHolder, ShedDomain};
@@ -64,13 +64,13 @@ enum Message {
     /// Brings the streaks of the leader with this id.
     Handover(u64, Handover),
     /// Brings what the leader with this id knows of hold times. Release 0.7.0 ignores it.
-    Watches(u64, Watches),
+    HoldMonitors(u64, HoldMonitors),
 }
 
 pub(crate) struct Health {
     started: Instant,
     streaks: Streaks,
-    pub(crate) watches: parking_lot::Mutex<Watches>,
+    pub(crate) monitors: parking_lot::Mutex<HoldMonitors>,
     /// When this node last led, or got the leader's streaks.
     current_ms: AtomicU64,
 }
@@ -80,7 +80,7 @@ impl Health {
         Self {
             started: Instant::now(),
             streaks: Streaks::default(),
-            watches: Default::default(),
+            monitors: Default::default(),
             current_ms: AtomicU64::new(START_MS),
         }
     }
@@ -151,8 +151,8 @@ impl Health {
     }
 
     /// Lets the other members know the usual hold times, so that a slowdown outlives this leader.
-    pub(crate) async fn share_watches(node: &Node, watches: Watches) {
-        node.reports(Topic::Health, encode(&Message::Watches(node.id(), watches))).await;
+    pub(crate) async fn share_monitors(node: &Node, monitors: HoldMonitors) {
+        node.reports(Topic::Health, encode(&Message::HoldMonitors(node.id(), monitors))).await;
     }
 
     /// The streaks that need attention. Only the leader reports them.
@@ -189,9 +189,9 @@ impl Health {
                 }
                 Some(Vec::new())
             }
-            Message::Watches(sender, watches) => {
+            Message::HoldMonitors(sender, monitors) => {
                 if sender != node.id() && node.leader() == Some(sender) {
-                    *self.watches.lock() = watches;
+                    *self.monitors.lock() = monitors;
                 }
                 Some(Vec::new())
             }

@@ -3,7 +3,7 @@
 //! Only trouble adds a row, and a success removes it. So healthy names take no memory, and a streak
 //! does not depend on the traffic beside it.
 
-use super::table::{Crowd, Table};
+use super::table::{RowGroups, Table};
 use crate::keys::{job, key};
 use leasehold_core::{ClientId, ResourceName};
 use parking_lot::Mutex;
@@ -156,12 +156,12 @@ pub(super) struct Streaks([OfTrouble; Trouble::ALL.len()]);
 impl Streaks {
     pub(super) fn count(&self, trouble: Trouble, event: &Event<'_>, now_ms: u64) {
         let OfTrouble { table, domains } = &self.0[trouble as usize];
-        let crowd = Crowd::of(event.resource, event.client);
+        let groups = RowGroups::of(event.resource, event.client);
         let mut table = table.lock();
         domains.fetch_or(bit(event.resource), Relaxed);
         for &unit in trouble.units() {
-            let key = unit.key(event.resource, event.client, || crowd.job);
-            if let Some(streak) = table.entry(key, || crowd, || Streak::new(unit, event, now_ms)) {
+            let key = unit.key(event.resource, event.client, || groups.job);
+            if let Some(streak) = table.entry(key, || groups, || Streak::new(unit, event, now_ms)) {
                 streak.extend(event, now_ms);
             }
         }
@@ -224,12 +224,12 @@ impl Streaks {
         }
         for (trouble, mut streak) in handover.streaks {
             streak.last_ms = now_ms.saturating_sub(streak.idle_ms(handover.now_ms));
-            let crowd = Crowd::of(&streak.resource, &streak.client);
-            let key = streak.unit.key(&streak.resource, &streak.client, || crowd.job);
+            let groups = RowGroups::of(&streak.resource, &streak.client);
+            let key = streak.unit.key(&streak.resource, &streak.client, || groups.job);
             let OfTrouble { table, domains } = &self.0[trouble as usize];
             let mut table = table.lock();
             domains.fetch_or(bit(&streak.resource), Relaxed);
-            table.entry(key, || crowd, || streak);
+            table.entry(key, || groups, || streak);
         }
     }
 }

@@ -18,19 +18,19 @@ const NEW_PER_JOB: usize = NEW_PER_DOMAIN / 4;
 
 /// The rows with which a row shares its room.
 #[derive(Clone, Copy)]
-pub(super) struct Crowd {
+pub(super) struct RowGroups {
     domain: u64,
     pub(super) job: u64,
 }
 
-impl Crowd {
+impl RowGroups {
     pub(super) fn of(resource: &ResourceName, client: &ClientId) -> Self {
         Self { domain: hash_form(resource.domain()), job: job(resource, Some(client)) }
     }
 }
 
 struct Row<T> {
-    crowd: Crowd,
+    groups: RowGroups,
     value: T,
 }
 
@@ -51,28 +51,28 @@ impl<T> Table<T> {
     pub(super) fn entry(
         &mut self,
         key: u64,
-        crowd: impl FnOnce() -> Crowd,
+        groups: impl FnOnce() -> RowGroups,
         new: impl FnOnce() -> T,
     ) -> Option<&mut T> {
         if self.rows.contains_key(&key) {
             return self.rows.get_mut(&key).map(|row| &mut row.value);
         }
-        let crowd = crowd();
-        if self.rows.len() >= KEPT && !self.take_spare_row(crowd) {
+        let groups = groups();
+        if self.rows.len() >= KEPT && !self.take_spare_row(groups) {
             return None;
         }
-        let row = self.rows.entry(key).or_insert_with(|| Row { crowd, value: new() });
+        let row = self.rows.entry(key).or_insert_with(|| Row { groups, value: new() });
         Some(&mut row.value)
     }
 
-    fn take_spare_row(&mut self, crowd: Crowd) -> bool {
+    fn take_spare_row(&mut self, groups: RowGroups) -> bool {
         let taken = |by: u64| self.taken.get(&by).copied().unwrap_or(0);
         let has_room = self.rows.len() < ROWS_MAX
-            && taken(crowd.job) < NEW_PER_JOB
-            && taken(crowd.domain) < NEW_PER_DOMAIN;
+            && taken(groups.job) < NEW_PER_JOB
+            && taken(groups.domain) < NEW_PER_DOMAIN;
         if has_room {
-            *self.taken.entry(crowd.job).or_default() += 1;
-            *self.taken.entry(crowd.domain).or_default() += 1;
+            *self.taken.entry(groups.job).or_default() += 1;
+            *self.taken.entry(groups.domain).or_default() += 1;
         }
         has_room
     }
@@ -106,8 +106,8 @@ impl<T> Table<T> {
     fn rank(&self, weight: impl Fn(&T) -> u64) -> Vec<(u64, &Row<T>)> {
         let mut rows: Vec<_> = self.rows.iter().map(|(key, row)| (*key, row)).collect();
         rows.sort_by_cached_key(|(_, row)| Reverse(weight(&row.value)));
-        let rows = in_turns(rows, |(_, row)| row.crowd.job);
-        in_turns(rows, |(_, row)| row.crowd.domain)
+        let rows = in_turns(rows, |(_, row)| row.groups.job);
+        in_turns(rows, |(_, row)| row.groups.domain)
     }
 }
 

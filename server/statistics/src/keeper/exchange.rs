@@ -112,8 +112,8 @@ impl Keeper {
         saver.opened().await;
         loop {
             let saving = self.fetch(false).await.saving;
-            if let Some(order) = saving {
-                saver.tried(order).await;
+            if let Some(request) = saving {
+                saver.tried(request).await;
             }
             // What cannot be saved would be fetched again and again.
             if saving.is_none() || saver.concern().is_some() {

@@ -14,8 +14,8 @@ use tokio::sync::watch;
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) struct Saver {
-    orders: Mutex<Orders>,
-    has_orders: Condvar,
+    requests: Mutex<SaveRequests>,
+    has_requests: Condvar,
     /// The number of the last order that has been tried.
     done: watch::Sender<u64>,
     fault: Mutex<Option<String>>,
@@ -23,7 +23,7 @@ pub(crate) struct Saver {
 }
 
 #[derive(Clone, Copy)]
-struct Orders {
+struct SaveRequests {
     number: u64,
     /// Releases need the free space more, so nothing is written.
     is_disk_short: bool,
@@ -41,8 +41,8 @@ impl Saver {
             make.gauge("leasehold_journal_max_bytes", "The budget of the journal's file.")?;
         budget.set(store.file.max_bytes().try_into().unwrap_or(i64::MAX));
         let this = Arc::new(Self {
-            orders: Mutex::new(Orders { number: 1, is_disk_short, is_closing: false }),
-            has_orders: Condvar::new(),
+            requests: Mutex::new(SaveRequests { number: 1, is_disk_short, is_closing: false }),
+            has_requests: Condvar::new(),
             done: watch::Sender::new(0),
             fault: Mutex::default(),
             bytes: make.gauge("leasehold_journal_bytes", "The size of the journal's file.")?,
@@ -60,28 +60,28 @@ impl Saver {
     fn run(&self, store: &Arc<Store>) {
         let mut writer = Writer::new(Arc::clone(store));
         loop {
-            let orders = self.next_orders();
-            if !orders.is_disk_short {
+            let requests = self.next_requests();
+            if !requests.is_disk_short {
                 self.note(writer.save().err().map(|fault| fault.to_string()));
             } else if store.file.bytes() > 0 {
                 // The concerns about the disk say what is wrong.
                 let _ = writer.open();
             }
             self.bytes.set(store.file.bytes().try_into().unwrap_or(i64::MAX));
-            if orders.is_closing {
+            if requests.is_closing {
                 store.file.close();
                 self.done.send_replace(u64::MAX);
                 return;
             }
-            self.done.send_replace(orders.number);
+            self.done.send_replace(requests.number);
         }
     }
 
-    fn next_orders(&self) -> Orders {
+    fn next_requests(&self) -> SaveRequests {
         let done = *self.done.borrow();
-        let mut orders = self.orders.lock();
-        self.has_orders.wait_while(&mut orders, |orders| orders.number == done);
-        *orders
+        let mut requests = self.requests.lock();
+        self.has_requests.wait_while(&mut requests, |requests| requests.number == done);
+        *requests
     }
 
     fn note(&self, fault: Option<String>) {
@@ -94,22 +94,22 @@ impl Saver {
 
     /// Has the unsaved segments written. Returns the number of this order.
     pub(crate) fn save(&self) -> u64 {
-        let mut orders = self.orders.lock();
-        orders.number += 1;
-        self.has_orders.notify_one();
-        orders.number
+        let mut requests = self.requests.lock();
+        requests.number += 1;
+        self.has_requests.notify_one();
+        requests.number
     }
 
     /// Has them written, and then the file closed.
     pub(crate) fn close(&self) -> u64 {
-        self.orders.lock().is_closing = true;
+        self.requests.lock().is_closing = true;
         self.save()
     }
 
     /// Waits briefly until an order has been tried.
-    pub(crate) async fn tried(&self, order: u64) {
+    pub(crate) async fn tried(&self, request: u64) {
         let mut done = self.done.subscribe();
-        let _ = tokio::time::timeout(TIMEOUT, done.wait_for(|done| *done >= order)).await;
+        let _ = tokio::time::timeout(TIMEOUT, done.wait_for(|done| *done >= request)).await;
     }
 
     /// Waits briefly until the first try to open the file is over.
@@ -118,7 +118,7 @@ impl Saver {
     }
 
     pub(crate) fn set_disk_short(&self, is_short: bool) {
-        self.orders.lock().is_disk_short = is_short;
+        self.requests.lock().is_disk_short = is_short;
     }
 
     pub(crate) fn concern(&self) -> Option<Concern<'static>> {

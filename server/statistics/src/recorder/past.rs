@@ -14,7 +14,7 @@ use crate::places::Configured;
 use crate::report::{Question, Report, STEPS_MAX, STEPS_MS};
 use crate::ring::Ring;
 use crate::strain::Strain;
-use crate::verdicts::{Courses, Verdicts};
+use crate::verdicts::{VerdictSeries, Verdicts};
 use leasehold_core::{ClientId, Token};
 use leasehold_wire::api::Stage;
 use std::collections::BTreeMap;
@@ -295,12 +295,16 @@ impl Recorder {
     }
 
     /// As [`Self::report`]: a time in the newest step, and the verdicts.
-    pub(crate) fn verdicts(&self, question: &Question, steady_ms: u64) -> Option<(u64, Courses)> {
+    pub(crate) fn verdicts(
+        &self,
+        question: &Question,
+        steady_ms: u64,
+    ) -> Option<(u64, VerdictSeries)> {
         let ring = STEPS_MS.iter().position(|ms| *ms == question.step_ms)?;
         let mut past = self.past.lock();
         self.flush(&mut past, self.clock.at(steady_ms));
         let steps = Vec::from_iter(past.verdict_rings[ring].newest_first().take(question.steps));
-        Some((past.flushed_ms, Verdicts::courses(&steps)))
+        Some((past.flushed_ms, Verdicts::series(&steps)))
     }
 
     /// Shows `look` what this process has recorded in the last [`WINDOW_MS`].

@@ -32,15 +32,15 @@ fn slowdowns(mut holds: Vec<Hold>, length: f64) -> Vec<(f64, Slowdown)> {
         }
     }
     let token_at = |time: f64| holds.partition_point(|(began, _)| *began < time);
-    let mut watch = Watch::default();
+    let mut monitor = HoldMonitor::default();
     let mut found = Vec::new();
     for (step, released) in released.iter().enumerate() {
         let now = (step + 1) as f64 * STEP;
-        watch.judge(released, token_at(now - STEP) as u64, |token| {
+        monitor.judge(released, token_at(now - STEP) as u64, |token| {
             let live = holds[token as usize..token_at(now)].iter().filter(|it| it.0 + it.1 > now);
             live.map(|(began, _)| Duration::from_secs_f64(now - began)).collect()
         });
-        found.extend(watch.slowdown.map(|slowdown| (now, slowdown)));
+        found.extend(monitor.slowdown.map(|slowdown| (now, slowdown)));
     }
     found
 }

@@ -5,7 +5,7 @@ use leasehold_wire::api::{Code, Problem};
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
-pub(super) struct Lane {
+pub(super) struct WorkQueue {
     /// The work, as a refusal names it.
     what: &'static str,
     running: Arc<Semaphore>,
@@ -14,17 +14,17 @@ pub(super) struct Lane {
 }
 
 /// The right to run. It stays with the work, also if the client leaves.
-pub(super) struct Pass {
+pub(super) struct Permit {
     _running: OwnedSemaphorePermit,
 }
 
-impl Lane {
+impl WorkQueue {
     pub(super) fn new(what: &'static str, running_max: usize, waiting_max: usize) -> Self {
         let running = Arc::new(Semaphore::new(running_max));
         Self { what, running, waiting: Semaphore::new(waiting_max), waiting_max }
     }
 
-    pub(super) async fn enter(&self) -> Result<Pass, ApiError> {
+    pub(super) async fn enter(&self) -> Result<Permit, ApiError> {
         let Ok(_waiting) = self.waiting.try_acquire() else {
             return Err(problem::busy("policies", self.what, self.waiting_max).into());
         };
@@ -32,18 +32,18 @@ impl Lane {
     }
 
     /// For work whose caller bounds the wait itself.
-    pub(super) async fn enter_even_if_full(&self) -> Pass {
+    pub(super) async fn enter_even_if_full(&self) -> Permit {
         let running = Arc::clone(&self.running).acquire_owned().await;
-        Pass { _running: running.expect("the semaphore is never closed") }
+        Permit { _running: running.expect("the semaphore is never closed") }
     }
 }
 
-impl Pass {
+impl Permit {
     pub(super) async fn run<T: Send + 'static>(
         self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, ApiError> {
-        let (result, _pass) = on_own_thread(move || (work(), self)).await?;
+        let (result, _permit) = on_own_thread(move || (work(), self)).await?;
         Ok(result)
     }
 }
@@ -72,15 +72,15 @@ mod tests {
     use futures_util::FutureExt as _;
 
     #[tokio::test]
-    async fn abandoned_work_keeps_its_place_and_a_full_lane_refuses_at_once() {
-        let lane = Lane::new("jobs", 1, 1);
+    async fn abandoned_work_keeps_its_place_and_a_full_queue_refuses_at_once() {
+        let queue = WorkQueue::new("jobs", 1, 1);
         let (finish, finished) = std::sync::mpsc::channel::<()>();
-        let pass = lane.enter().await.expect("it is free");
-        assert!(pass.run(move || finished.recv()).now_or_never().is_none());
+        let permit = queue.enter().await.expect("it is free");
+        assert!(permit.run(move || finished.recv()).now_or_never().is_none());
 
-        let mut second = Box::pin(lane.enter());
+        let mut second = Box::pin(queue.enter());
         assert!((&mut second).now_or_never().is_none(), "the first still runs");
-        let third = lane.enter().now_or_never().and_then(Result::err).expect("a refusal");
+        let third = queue.enter().now_or_never().and_then(Result::err).expect("a refusal");
         assert_eq!(third.problem.code, Code::Overloaded);
         drop(finish);
         second.await.expect("the first has ended");
