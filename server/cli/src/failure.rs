@@ -1,7 +1,7 @@
 //! Failures of commands: their text, JSON and exit code.
 
 use crate::duration::human;
-use crate::output::escape;
+use crate::escape::escape;
 use crate::{exit, holder};
 use leasehold_client::Error;
 use leasehold_wire::api::{Code, Problem};

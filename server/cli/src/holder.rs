@@ -1,7 +1,7 @@
 //! Formats a holder's name, times, metadata and policy verdicts.
 
 use crate::duration::human;
-use crate::output::escape;
+use crate::escape::escape;
 use crate::when;
 use leasehold_wire::api::{CycleStep, Holder, Metadata, Mode, PolicyVerdict};
 

@@ -18,6 +18,7 @@
 
 pub mod args;
 mod completions;
+pub mod escape;
 #[cfg(all(target_os = "linux", not(leasehold_portable)))]
 pub mod exec;
 mod exec_args;

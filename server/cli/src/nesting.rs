@@ -3,8 +3,8 @@
 //! An environment can outlive its `exec` and can reach a command that uses another service. So an
 //! entry counts only if its `exec` still runs in this session and the service shows its grant.
 
+use crate::escape::escape;
 use crate::notice;
-use crate::output::escape;
 use crate::service::FAIL_FAST;
 use leasehold_client::{Client, Error};
 use leasehold_wire::api::{Code, CycleStep, Grant, Holder, Mode, Problem};

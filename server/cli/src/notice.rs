@@ -1,7 +1,8 @@
 //! Lines on standard error that are not the failure of the command, in the format of `--output`.
 
 use crate::complain;
-use crate::output::{Output, escape};
+use crate::escape::escape;
+use crate::output::Output;
 use std::sync::{Mutex, OnceLock, PoisonError};
 
 static OUTPUT: OnceLock<Output> = OnceLock::new();

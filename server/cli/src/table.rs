@@ -1,6 +1,6 @@
 //! Tables for people: aligned columns, one row a line.
 
-use crate::output::escape;
+use crate::escape::escape;
 use std::fmt::{self, Display};
 use std::io::IsTerminal as _;
 

@@ -1,8 +1,9 @@
 //! `install`, `status`, `remove`.
 
 use super::args::{InstallArgs, RemoveArgs, Store};
+use crate::escape::escape;
 use crate::failure::Failure;
-use crate::output::{self, Output, escape};
+use crate::output::{self, Output};
 use crate::table::Table;
 use crate::{complain, exit, notice};
 use leasehold_fences::{Finding, Severity, postgres, redis};

@@ -2,8 +2,9 @@
 
 use super::args::{DEFAULT_LANES, Store, TestArgs};
 use super::kit::findings;
+use crate::escape::escape;
 use crate::failure::Failure;
-use crate::output::{Output, escape};
+use crate::output::Output;
 use crate::table::Table;
 use crate::{complain, exit};
 use leasehold_fences::postgres::Isolation;

@@ -121,7 +121,7 @@ fn say(proxy: &Proxy, upstream: &str, dir: &Path) {
             proxy.address()
         ),
         format!("forwards to {upstream}"),
-        format!("holds the lock {}", crate::output::escape(proxy.lock())),
+        format!("holds the lock {}", crate::escape::escape(proxy.lock())),
     ];
     lines.extend(
         proxy.ops_address().map(|address| format!("health and metrics on http://{address}")),

@@ -6,8 +6,9 @@
 use super::args::Apply;
 use super::file::{self, Declared, Entry, File};
 use super::{bindings, input, render, versions};
+use crate::escape::escape;
 use crate::failure::Failure;
-use crate::output::{self, Output, escape};
+use crate::output::{self, Output};
 use crate::service::Service;
 use leasehold_builtin_policies::replaces;
 use leasehold_wire::api::{

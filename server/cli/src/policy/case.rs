@@ -2,9 +2,10 @@
 
 use super::args::Case;
 use super::versions::not_found;
+use crate::escape::{escape, needs_escape};
 use crate::failure::Failure;
 use crate::notice;
-use crate::output::{self, escape, needs_escape};
+use crate::output;
 use crate::service::Service;
 use leasehold_wire::api::{Binding, DeniedRequest};
 use serde_json::json;

@@ -1,8 +1,8 @@
 //! Shows where a rule is wrong: its line, with a caret under the column that the policy names.
 
 use super::rules::{MAX_TTL, MESSAGE_EXPRESSIONS, NOT_BEFORE, RULES, texts};
+use crate::escape::escape;
 use crate::failure::Failure;
-use crate::output::escape;
 use leasehold_wire::api::Settings;
 
 /// How many characters are shown of a long line. If it wrapped, the caret would point elsewhere.

@@ -1,7 +1,8 @@
 //! `policy new`: writes a project that builds without this repository.
 
+use crate::escape::escape;
 use crate::failure::Failure;
-use crate::output::{Output, escape};
+use crate::output::Output;
 use serde_json::json;
 use std::fs::{self, File};
 use std::io::{self, Write as _};

@@ -2,7 +2,7 @@
 
 use super::rules::RuleSet;
 use crate::duration::human;
-use crate::output::escape;
+use crate::escape::escape;
 use crate::table::Table;
 use crate::when;
 use leasehold_wire::api::{

@@ -3,8 +3,8 @@
 
 use super::args::SettingFlags;
 use crate::args::parsed;
+use crate::escape::escape;
 use crate::failure::Failure;
-use crate::output::escape;
 use clap::ArgMatches;
 use leasehold_wire::api::{SettingValue, Settings};
 use serde::{Deserialize, Serialize};

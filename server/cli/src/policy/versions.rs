@@ -3,9 +3,9 @@
 use super::args::{self, Named};
 use super::mistakes::point_at_mistakes;
 use super::{input, render};
+use crate::escape::escape;
 use crate::failure::Failure;
 use crate::notice;
-use crate::output::escape;
 use crate::service::Service;
 use clap::ArgMatches;
 use leasehold_client::{Answer, Error};

@@ -1,9 +1,10 @@
 //! `leasehold acquire`: asks for a lock and leaves its renewal and release to the caller.
 
 use crate::duration::{duration, human};
+use crate::escape::escape;
 use crate::failure::Failure;
 use crate::service::Service;
-use crate::{args, holder, nesting, notice, output, waiting, when};
+use crate::{args, holder, nesting, notice, waiting, when};
 use leasehold_wire::api::Grant;
 use std::time::Duration;
 
@@ -118,11 +119,11 @@ fn render(grant: &Grant<'_>, remaining: Duration) -> String {
     };
     format!(
         "{}: token {}, {mode}, valid for {}, granted {} to {}{policies}",
-        output::escape(&grant.resource),
+        escape(&grant.resource),
         grant.token,
         human(args::ms(remaining)),
         when::ago(grant.granted_at),
-        output::escape(&grant.client_id),
+        escape(&grant.client_id),
     )
 }
 

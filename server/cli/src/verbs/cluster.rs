@@ -3,8 +3,8 @@
 use super::cluster_args::{Action, Switch};
 use super::members::{self, Wait, change, is_behind};
 use crate::duration::human;
+use crate::escape::escape;
 use crate::failure::Failure;
-use crate::output::escape;
 use crate::service::Service;
 use crate::table::Table;
 use leasehold_wire::api::{

@@ -2,8 +2,9 @@
 
 use super::whoami::reach;
 use crate::duration::duration;
+use crate::escape::escape;
 use crate::failure::Failure;
-use crate::output::{Output, escape};
+use crate::output::Output;
 use crate::service::Service;
 use crate::table::Table;
 use crate::{args, complain, pages};

@@ -1,8 +1,8 @@
 //! `leasehold domains`: the settings of domains.
 
 use crate::duration::{duration, human};
+use crate::escape::escape;
 use crate::failure::Failure;
-use crate::output::escape;
 use crate::service::Service;
 use crate::table::Table;
 use crate::{args, pages};

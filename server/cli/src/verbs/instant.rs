@@ -1,7 +1,7 @@
 //! The flags whose value is a point in time. They are read as the dashboard reads its fields.
 
+use crate::escape::escape;
 use crate::failure::Failure;
-use crate::output::escape;
 use crate::when::now;
 use leasehold_times::{is_slip, read_end};
 use leasehold_wire::api::Time;

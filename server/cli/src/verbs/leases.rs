@@ -1,8 +1,8 @@
 //! `leasehold leases`: leases that can hold many grants.
 
 use crate::duration::{duration, human};
+use crate::escape::escape;
 use crate::failure::Failure;
-use crate::output::escape;
 use crate::service::Service;
 use crate::table::Table;
 use crate::{args, holder, pages, when};

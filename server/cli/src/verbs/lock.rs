@@ -1,8 +1,8 @@
 //! `leasehold lock`: one lock with its holders and its queue.
 
 use crate::duration::human;
+use crate::escape::escape;
 use crate::failure::Failure;
-use crate::output::escape;
 use crate::service::Service;
 use crate::table::Table;
 use crate::{holder, when};

@@ -2,8 +2,8 @@
 
 use super::cluster_args::Replace;
 use crate::args;
+use crate::escape::escape;
 use crate::failure::Failure;
-use crate::output::escape;
 use crate::service::Service;
 use leasehold_client::{Client, Error};
 use leasehold_wire::api::{

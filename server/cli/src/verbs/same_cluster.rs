@@ -2,8 +2,8 @@
 //!
 //! A command talks to the first server that answers, and so would report one of two clusters as healthy.
 
+use crate::escape::escape;
 use crate::failure::Failure;
-use crate::output::escape;
 use crate::service::Service;
 use clap::ArgMatches;
 use leasehold_wire::api::{Cluster, ClusterNode, Concern, Health, Severity};

@@ -1,8 +1,8 @@
 //! `leasehold stats`: the service in numbers.
 
 use crate::duration::human;
+use crate::escape::escape;
 use crate::failure::Failure;
-use crate::output::escape;
 use crate::service::Service;
 use crate::table::Table;
 use leasehold_wire::api::Stats;

@@ -1,7 +1,8 @@
 //! `leasehold watch`: prints events as they happen.
 
+use crate::escape::escape;
 use crate::failure::Failure;
-use crate::output::{self, Output, escape, json};
+use crate::output::{self, Output, json};
 use crate::service::Service;
 use leasehold_client::{WatchFilter, WatchItem};
 use leasehold_wire::api::{Event, Gap};

@@ -1,7 +1,7 @@
 //! `leasehold whoami`: what the credential permits.
 
+use crate::escape::escape;
 use crate::failure::Failure;
-use crate::output::escape;
 use crate::service::Service;
 use leasehold_wire::api::{AuthMode, Caller};
 

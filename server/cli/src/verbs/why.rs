@@ -2,9 +2,9 @@
 
 use super::lock::{holders, usage, waiters};
 use crate::duration::human;
+use crate::escape::escape;
 use crate::failure::Failure;
 use crate::holder;
-use crate::output::escape;
 use crate::service::Service;
 use clap::ArgGroup;
 use leasehold_wire::api::Why;

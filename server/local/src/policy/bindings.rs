@@ -3,7 +3,8 @@
 use super::local;
 use clap::ArgMatches;
 use leasehold_cli::Failure;
-use leasehold_cli::output::{self, escape};
+use leasehold_cli::escape::escape;
+use leasehold_cli::output;
 use leasehold_cli::policy::file::{self, Declared};
 use leasehold_cli::policy::{Named, Test, input, named, render};
 use leasehold_policy_host::{Judged, Offline, Question};

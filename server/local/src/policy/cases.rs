@@ -3,7 +3,8 @@
 use super::{bindings, local, written};
 use clap::ArgMatches;
 use leasehold_cli::Failure;
-use leasehold_cli::output::{self, escape};
+use leasehold_cli::escape::escape;
+use leasehold_cli::output;
 use leasehold_cli::policy::{LocalPolicy, Test, input};
 use leasehold_policy_host::Offline;
 use leasehold_policy_host::sandbox::Policy;

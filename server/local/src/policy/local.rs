@@ -3,7 +3,8 @@
 use super::written;
 use clap::ArgMatches;
 use leasehold_cli::Failure;
-use leasehold_cli::output::{self, escape};
+use leasehold_cli::escape::escape;
+use leasehold_cli::output;
 use leasehold_cli::policy::{Bench, Context, LocalPolicy, Test, input, point_at_mistakes, render};
 use leasehold_policy_host::sandbox::{self, Cache, Evaluation, Policy, Prepared, Sandbox};
 use leasehold_wire::api::{Code, PolicyFacts, PolicyInput, Problem, Settings, Time};
