@@ -1,4 +1,5 @@
-//! Arguments that several commands share.
+//! Command-line arguments that several commands share. The doc comments of their fields are the
+//! texts of `--help`.
 
 pub(crate) use crate::duration::ms;
 use crate::failure::Failure;

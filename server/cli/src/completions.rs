@@ -1,4 +1,4 @@
-//! `leasehold completions`: for shells.
+//! `leasehold completions`: prints the script with which a shell completes our commands and flags.
 
 use crate::failure::Failure;
 use clap::{ArgMatches, Args as _, Command};
@@ -20,9 +20,10 @@ pub(crate) fn command() -> Command {
     Args::augment_args(Command::new("completions"))
 }
 
+/// Prints the script for `whole`, the definition of the binary's entire command line.
 pub(crate) fn run(given: &ArgMatches, whole: &Command) -> Result<(), Failure> {
     let Args { shell } = crate::args::parsed(given)?;
-    // The helper commands of `exec` are internal.
+    // Leave out the hidden commands, such as the helper processes of `exec`.
     let visible = whole.get_subcommands().filter(|command| !command.is_hide_set()).cloned();
     let mut whole = Command::new("leasehold").subcommands(visible.collect::<Vec<_>>());
     // The generator panics on a write error such as a closed pipe, so it writes to memory.

@@ -1,6 +1,11 @@
 //! Escapes untrusted text before it is printed.
+//!
+//! Clients choose the names of their locks, their labels and their metadata. Printed as they are,
+//! these could send commands to an operator's terminal, forge a row of a table, or look like
+//! another name.
 
-/// Escapes client-supplied text, so that it cannot control the terminal or break a row.
+/// Replaces control characters and invisible characters with escape sequences. An empty text
+/// becomes `-`, so that it still fills a cell of a table.
 pub fn escape(text: &str) -> String {
     if text.is_empty() {
         return "-".to_owned();
@@ -9,11 +14,12 @@ pub fn escape(text: &str) -> String {
     for c in text.chars() {
         if needs_escape(c) { escaped.extend(c.escape_default()) } else { escaped.push(c) }
     }
-    // A space at an end cannot be seen otherwise.
+    // Without quotes, a leading or trailing space would be invisible.
     if text.starts_with(' ') || text.ends_with(' ') { format!("\"{escaped}\"") } else { escaped }
 }
 
-/// Control characters, and invisible or bidirectional ones that could disguise a name.
+/// Whether `c` is a control character, or an invisible or bidirectional one that could disguise a
+/// name.
 pub(crate) fn needs_escape(c: char) -> bool {
     c.is_control()
         || (c.is_whitespace() && c != ' ')

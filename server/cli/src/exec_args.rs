@@ -1,4 +1,7 @@
-//! The command line of `exec`. It exists on every system, also where `exec` cannot run.
+//! The flags and the help text of `leasehold exec`, which runs a command under a lock.
+//!
+//! They are outside the module `exec`, because that is compiled only on Linux, while the command
+//! must parse on every system.
 
 use crate::duration::{Share, duration, share};
 use crate::{args, output, service};
@@ -6,9 +9,12 @@ use clap::{Args as _, Command};
 use std::ffi::OsString;
 use std::time::Duration;
 
-/// The hidden subcommand and the process name of the watchdog. An enclosing `exec` finds the watchdog
-/// of a nested `exec` by this name, and may be of another release. So the name must never change.
+/// The hidden subcommand and the process name of the watchdog, which stops the command if `exec`
+/// dies or freezes. An enclosing `exec` finds the watchdog of a nested `exec` by this name, and may
+/// be of another release. So the name must never change.
 pub(crate) const WATCHDOG: &str = "exec-guardian";
+/// The hidden subcommand of the process that waits for the watchdog's order, and then executes the
+/// user's command.
 pub(crate) const STARTER: &str = "exec-starter";
 
 const AFTER: &str = "\
@@ -76,7 +82,7 @@ Exit codes are those of CMD (128 + N if signal N killed it), or:
 Example for the crontab of several machines, of which only one should run the job:
   0 3 * * * leasehold exec -r job -E 0 --hold-at-least 1m -- timeout -k 1m 1h ./job.sh";
 
-/// `exec` and its hidden parts.
+/// `exec`, and the hidden subcommands of its two helper processes.
 pub(crate) fn commands() -> [Command; 3] {
     let exec = Exec::augment_args(Command::new("exec")).args(service::flags());
     let part =
@@ -84,6 +90,7 @@ pub(crate) fn commands() -> [Command; 3] {
     [exec, part(WATCHDOG), part(STARTER)]
 }
 
+/// Whether `name` is one of the [`commands`].
 pub(crate) fn is_part(name: &str) -> bool {
     ["exec", WATCHDOG, STARTER].contains(&name)
 }

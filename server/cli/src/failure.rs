@@ -1,4 +1,8 @@
-//! Failures of commands: their text, JSON and exit code.
+//! The error type of all commands. It maps each failure to a stable code, a message, a JSON
+//! document and an exit code.
+//!
+//! A *problem* is the JSON body with which the service reports an error. A *store* is the
+//! PostgreSQL or Redis server that holds a fence.
 
 use crate::duration::human;
 use crate::escape::escape;
@@ -15,26 +19,28 @@ pub enum Failure {
     Service(Box<Error>),
     /// A store refused or was unreachable.
     Store(leasehold_fences::Error),
-    /// The command line.
+    /// The command line, or a file or variable that the user has supplied, is invalid.
     Usage(String),
-    /// Standard output.
+    /// Standard output could not be written.
     Output(io::Error),
-    /// Another proxy holds the upstream or the data directory.
+    /// `fence-proxy` cannot start, because another proxy holds its upstream or its data directory.
     Held(String),
-    /// The proxy stopped with writes in flight.
+    /// `fence-proxy` stopped while writes were in flight.
     Unclean(String),
-    /// A policy that was tried without a server gave no answer.
+    /// A policy that was run without a server failed instead of giving a verdict.
     Policy(String),
-    /// The given servers are not of one cluster.
+    /// The given servers belong to different clusters.
     DifferentClusters(String),
     /// Any other local failure.
     Local(String),
-    /// A failure, and escaped lines that show people where their input is wrong.
+    /// Another failure, with extra lines for a human reader, such as a rule with a caret under its
+    /// mistake. The lines are already escaped, and the JSON output omits them.
     WithExcerpt(Box<Failure>, String),
 }
 
 impl Failure {
-    /// A stable code: the service's, if it sent one. A pause is `not_yet`, and not `shed`.
+    /// The stable code that starts the message: the service's own, if it sent one. A request that a
+    /// policy allows only later arrives as `shed`, but is reported as `not_yet`.
     pub(crate) fn code(&self) -> &str {
         match self {
             Self::Service(error) => match error.code() {
@@ -74,7 +80,8 @@ impl Failure {
         }
     }
 
-    /// The message, with the flag that was typed in the place of a field of the API.
+    /// The message, in which an API field such as `ttl_ms` is replaced by the flag that the user
+    /// has typed for it, such as `--ttl`.
     pub(crate) fn in_typed_words(&self) -> String {
         let Self::Service(error) = self else { return self.detail() };
         let field = error.problem().and_then(|problem| problem.field.as_deref());
@@ -83,7 +90,7 @@ impl Failure {
         crate::typed::with_flag(self.detail(), field.unwrap_or_default(), &line)
     }
 
-    /// The problem as JSON: the service's own where it sent one.
+    /// The failure as JSON: the service's problem if there is one, or else `code` and `detail`.
     pub(crate) fn json(&self) -> String {
         let problem = match self {
             Self::Service(error) => error.problem(),
@@ -150,7 +157,8 @@ fn with_fields(mut sentence: String, problem: &Problem<'_>) -> String {
     more.extend(problem.ended_at.map(|at| format!("{how} at {at}")));
     let allowed = problem.allowed.as_deref().filter(|allowed| !sentence.contains(allowed));
     more.extend(allowed.map(|allowed| format!("allowed: {}", escape(allowed))));
-    // Of the failures of a policy, only a quarantine has a known end.
+    // When a policy is unavailable, say when to try again only if it is quarantined. No other
+    // failure of a policy has a known end.
     let ends =
         problem.code != Code::PolicyUnavailable || problem.reason.as_deref() == Some("quarantined");
     let retry_after_ms = problem.retry_after_ms.filter(|_| ends);

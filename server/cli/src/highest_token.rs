@@ -1,13 +1,18 @@
-//! Reads the highest fencing token from the stores named by `--fence-url`.
+//! Reads the highest fencing token that the databases named by `--fence-url` have seen.
+//!
+//! A restored or new cluster must issue tokens above it, or the fences in those databases would
+//! refuse its holders as stale.
 
 use crate::failure::Failure;
 use leasehold_fences::{postgres, redis};
 use std::path::Path;
 use std::time::Duration;
 
-/// Returns the highest token, or 0, and the store that has it. `limit` bounds each store.
+/// Returns the highest token, or 0 if there is none, and the database that has it. `limit` is the
+/// timeout for each database.
 ///
-/// Result and error name a store by its position from 1, because a URL may contain a password.
+/// The result and the error identify a database by its position in `urls`, counted from 1, because
+/// a URL may contain a password and must not be printed.
 pub async fn read(
     urls: &[String],
     ca_file: Option<&Path>,

@@ -1,11 +1,14 @@
-//! Formats a holder's name, times, metadata and policy verdicts.
+//! Formats the holder of a lock for human readers: its name, times, metadata and policy verdicts.
+//!
+//! A holder's *label* is the `client_id` that it chose freely, and its *principal* is the identity
+//! that its credential proves.
 
 use crate::duration::human;
 use crate::escape::escape;
 use crate::when;
 use leasehold_wire::api::{CycleStep, Holder, Metadata, Mode, PolicyVerdict};
 
-/// The label that a client chose, and its principal if it has one.
+/// The label, followed by the principal if there is one: `w1 (payments)`.
 pub(crate) fn label(client_id: &str, principal: Option<&str>) -> String {
     match principal {
         Some(principal) => format!("{client_id} ({principal})"),
@@ -17,13 +20,13 @@ pub(crate) fn label_of(holder: &Holder<'_>) -> String {
     label(&holder.client_id, holder.principal.as_deref())
 }
 
-/// `w1 (payments) waits for invoice/42`
+/// One step of a deadlock's cycle: `w1 (payments) waits for invoice/42`.
 pub(crate) fn step(step: &CycleStep<'_>) -> String {
     let who = label(&step.client_id, step.principal.as_deref());
     escape(&format!("{who} waits for {}", step.resource))
 }
 
-/// A remark, and then `name=value` for each pair.
+/// The text of a `NOTE` column: the remark, and then `name=value` for each pair of metadata.
 pub(crate) fn note(remark: Option<&str>, attached: &[&Option<Metadata<'_>>]) -> String {
     let word = |text: &str| {
         if text.contains([' ', '=', '"']) { format!("{text:?}") } else { text.to_owned() }
@@ -33,17 +36,18 @@ pub(crate) fn note(remark: Option<&str>, attached: &[&Option<Metadata<'_>>]) -> 
     remark.map(str::to_owned).into_iter().chain(pairs).collect::<Vec<_>>().join(" ")
 }
 
+/// A holder's metadata, after the word `draining` if an operator has asked for the lock's release.
 pub(crate) fn note_of(holder: &Holder<'_>) -> String {
     note(holder.draining.then_some("draining"), &[&holder.metadata, &holder.lease_metadata])
 }
 
-/// `w1 (payments) from 10.0.0.7`
+/// The label, principal and address: `w1 (payments) from 10.0.0.7`.
 pub(crate) fn name(holder: &Holder<'_>) -> String {
     let from = holder.address.as_deref().map(|at| format!(" from {}", escape(at)));
     format!("{}{}", escape(&label_of(holder)), from.unwrap_or_default())
 }
 
-/// All that is known of a holder beside its name.
+/// The holder's token, mode, times and metadata, separated by commas.
 pub(crate) fn facts(holder: &Holder<'_>) -> String {
     let mut facts = vec![
         format!("token {}", holder.token),
@@ -56,7 +60,7 @@ pub(crate) fn facts(holder: &Holder<'_>) -> String {
     escape(&facts.join(", "))
 }
 
-/// `ttl-limits@2 adjust, hours@1 allow`
+/// Each policy with its version and verdict: `ttl-limits@2 adjust, hours@1 allow`.
 pub(crate) fn verdicts(verdicts: &[PolicyVerdict<'_>]) -> String {
     let each = verdicts.iter().map(|one| {
         let notes = (!one.notes.is_empty()).then(|| format!(" ({})", one.notes.join("; ")));
@@ -65,7 +69,7 @@ pub(crate) fn verdicts(verdicts: &[PolicyVerdict<'_>]) -> String {
     escape(&each.collect::<Vec<_>>().join(", "))
 }
 
-/// `slot 2 of 5` for a permit, and the mode for any other grant.
+/// `slot 2 of 5` for a semaphore's permit, and the mode for any other grant.
 pub(crate) fn slot_or_mode(slot: Option<u16>, permits: Option<u16>, its_mode: Mode) -> String {
     match slot.zip(permits) {
         Some((slot, permits)) => format!("slot {slot} of {permits}"),

@@ -1,20 +1,25 @@
-//! The commands of the binary that do not need the node's code.
+//! The commands of the `leasehold` binary that do not need the server's code. Most of them are
+//! clients of the HTTP API. This file assembles the commands, dispatches to them, and prints their
+//! failures.
 //!
 //! | file | does |
 //! | --- | --- |
-//! | `verbs` | the commands that call the HTTP API |
+//! | `verbs` | the commands that call the HTTP API, such as `acquire` and `locks` |
 //! | `exec`, `exec_args`, `nesting` | runs a command under a lock, also inside another `exec` |
-//! | `platform` | refuses `exec` on other systems than Linux |
+//! | `platform` | refuses `exec` on systems other than Linux |
 //! | [`policy`] | uploads and binds policies |
-//! | `fence`, [`fence_proxy`], [`highest_token`] | the storage side |
-//! | `completions` | shell completions |
-//! | [`args`], [`service`] | shared flags, and the client that they describe |
-//! | [`output`], `pages`, `table`, `when`, `holder` | standard output |
-//! | `notice`, `waiting` | standard error |
+//! | `fence`, [`fence_proxy`], [`highest_token`] | make storage refuse stale fencing tokens |
+//! | `completions` | prints shell completions |
+//! | [`args`], [`service`] | shared flags, and the client that they configure |
+//! | [`output`], `pages`, `table`, `when`, `holder` | format results for standard output |
+//! | [`escape`] | makes untrusted text safe to print |
+//! | `notice`, `waiting` | print warnings and progress on standard error |
 //! | `failure`, `typed` | failures, their exit codes, and the flags that they name |
 //!
-//! Standard output carries only the result. An error starts with its `code`, and each code has one
-//! exit code.
+//! Standard output carries only the result. An error message starts with its `code`, and each code
+//! has one exit code.
+//!
+//! Throughout the crate, `given` names the arguments that the user has given to a command.
 
 pub mod args;
 mod completions;
@@ -48,12 +53,14 @@ use service::{CallOptions, Service};
 use std::process::{ExitCode, Termination};
 use verbs::Verb;
 
-/// The commands in help order. `data` are the root package's commands for a node's files.
+/// The subcommands in the order of `--help`. `data` are `backup`, `restore`, `recover` and
+/// `generate`, which `leasehold_local` defines and which are listed among ours.
 pub fn commands(data: [Command; 4]) -> impl Iterator<Item = Command> {
     let parent = Verb::augment_subcommands(Command::new("leasehold"));
     let verbs: Vec<Command> = parent.get_subcommands().cloned().collect();
     let verbs = verbs.into_iter().map(|verb| {
-        // Its position in the help comes from its new parent.
+        // Clear the position that the temporary parent has assigned, so that the real parent
+        // assigns one.
         let command = verb.display_order(None::<usize>).args(service::flags());
         let after = command.get_after_help().map(ToString::to_string).unwrap_or_default();
         command.after_help(format!("{after}\n\n{}", exit::HELP))
@@ -63,7 +70,8 @@ pub fn commands(data: [Command; 4]) -> impl Iterator<Item = Command> {
     exec_args::commands().into_iter().chain(verbs).chain(data).chain(others)
 }
 
-/// Runs the client command in `matches`. `whole` is the program's command line, for completions.
+/// Runs the subcommand in `matches`. `whole` is the definition of the binary's entire command line,
+/// from which `completions` generates its script.
 #[must_use]
 pub fn main(matches: &ArgMatches, whole: Command) -> ExitCode {
     let Some((name, given)) = matches.subcommand() else { return ExitCode::from(exit::USAGE) };
@@ -85,7 +93,10 @@ pub fn main(matches: &ArgMatches, whole: Command) -> ExitCode {
     })
 }
 
-/// Runs a command that starts no child process, and reports its failure.
+/// Runs a command, and prints its failure if it fails.
+///
+/// As PID 1 of a container, this also reaps orphans. That would take the exit status of the
+/// command's own children too, so it is not for a command such as `exec`.
 pub fn execute<T: Termination>(
     given: &ArgMatches,
     run: impl FnOnce(&ArgMatches) -> Result<T, Failure>,
@@ -100,12 +111,13 @@ pub fn block_on<T>(work: impl Future<Output = T>) -> Result<T, Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| Failure::Local(error.to_string()))?;
     let done = runtime.block_on(work);
-    // A name lookup that hangs must not delay the exit.
+    // Dropping the runtime would wait for its blocking threads, so a DNS lookup that hangs would
+    // delay the exit.
     runtime.shutdown_background();
     Ok(done)
 }
 
-/// Runs a command with a client of the service.
+/// Builds a client of the service from the flags, and runs the command `name` with it.
 pub fn call(
     name: &str,
     given: &ArgMatches,
@@ -115,6 +127,8 @@ pub fn call(
     call_with(&CallOptions { fails_fast, ..CallOptions::default() }, given, run)
 }
 
+/// Runs a command with a client of the service. Meanwhile it tells the user if the service is slow
+/// to answer or down, and exits at a signal.
 fn call_with(
     options: &CallOptions,
     given: &ArgMatches,

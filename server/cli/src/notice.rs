@@ -1,4 +1,7 @@
-//! Lines on standard error that are not the failure of the command, in the format of `--output`.
+//! Prints warnings and progress messages on standard error.
+//!
+//! Each notice has a `code`, a stable word for programs, and a `detail`, a sentence for people.
+//! With `--output json` it is printed as one JSON object, and otherwise as a line of text.
 
 use crate::complain;
 use crate::escape::escape;
@@ -12,7 +15,8 @@ pub(crate) fn set_output(output: Output) {
     let _ = OUTPUT.set(output);
 }
 
-/// False in the fence proxy, whose standard error is a log.
+/// Whether [`set_output`] was called. The fence proxy never calls it, because its standard error is
+/// a log.
 pub(crate) fn is_set_up() -> bool {
     OUTPUT.get().is_some()
 }
@@ -21,12 +25,12 @@ pub(crate) fn is_json() -> bool {
     OUTPUT.get() == Some(&Output::Json)
 }
 
-/// Prints `code: detail`, or both as JSON.
+/// Prints a notice whose text form is `code: detail`.
 pub(crate) fn coded(code: &str, detail: &str) {
     if is_json() { plain(code, detail) } else { plain(code, &format!("{code}: {detail}")) }
 }
 
-/// Prints `detail`, or both as JSON.
+/// Prints a notice whose text form is only `detail`.
 pub(crate) fn plain(code: &str, detail: &str) {
     if is_json() {
         crate::log::STDERR.message(serde_json::json!({"code": code, "detail": detail}));
@@ -35,7 +39,8 @@ pub(crate) fn plain(code: &str, detail: &str) {
     }
 }
 
-/// Prints a warning once, even if the command uses several clients.
+/// Prints a warning, unless the same text was printed before. A command with several clients would
+/// otherwise repeat their warnings.
 pub fn warning(text: &str) {
     static PRINTED: Mutex<Vec<String>> = Mutex::new(Vec::new());
     let mut printed = PRINTED.lock().unwrap_or_else(PoisonError::into_inner);

@@ -1,4 +1,4 @@
-//! Standard output: for people or for programs.
+//! Writes a command's result to standard output, as text or as JSON according to `--output`.
 
 use crate::failure::Failure;
 use clap::{Arg, ArgMatches};
@@ -13,9 +13,9 @@ use tokio::io::unix::AsyncFd;
 /// The output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Output {
-    /// People: tables and sentences.
+    /// Tables and sentences, for people.
     Human,
-    /// Programs: the JSON of the service, one document a line.
+    /// One JSON document per line, for programs.
     Json,
 }
 
@@ -32,8 +32,8 @@ impl Output {
         }
     }
 
-    /// Like [`Self::show`], for a `text` that says more than `value`. The JSON gets the fields of the
-    /// object `more`, so that a program learns all that a person does.
+    /// Like [`Self::show`], for a `text` that says more than `value` contains. The fields of the
+    /// object `more` are added to the JSON, so that a program learns all that a person does.
     pub fn show_with(
         self,
         value: &impl Serialize,
@@ -50,7 +50,7 @@ impl Output {
 
 const FLAG: &str = "output";
 
-/// `--output`.
+/// The definition of the flag `--output`.
 pub fn flag() -> Arg {
     Arg::new(FLAG)
         .long(FLAG)
@@ -63,7 +63,7 @@ pub fn flag() -> Arg {
         .hide_possible_values(true)
 }
 
-/// The value of `--output`; human for a command without that flag.
+/// The value of `--output`, or [`Output::Human`] for a command without that flag.
 pub fn format(given: &ArgMatches) -> Output {
     match given.try_get_one::<String>(FLAG) {
         Ok(Some(word)) if word == "json" => Output::Json,
@@ -75,7 +75,8 @@ pub(crate) fn json(value: &impl Serialize) -> Result<String, Failure> {
     serde_json::to_string(value).map_err(|error| Failure::Local(error.to_string()))
 }
 
-/// Writes a line. Exits with 0 on a closed pipe, as after `head`.
+/// Writes a line to standard output. If the reader has closed the pipe, as `head` does, this exits
+/// the process with 0.
 pub fn line(text: &impl Display) -> Result<(), Failure> {
     part(&format!("{text}\n"))
 }
@@ -89,8 +90,8 @@ pub(crate) fn part(text: &str) -> Result<(), Failure> {
     }
 }
 
-/// Resolves when the reader closes standard output, for a command that may be idle for hours. Never
-/// resolves for a file.
+/// Resolves when the reader closes standard output, and never if that is a file. A command that may
+/// print nothing for hours would otherwise notice only at its next write.
 pub(crate) async fn abandoned() {
     #[expect(deprecated, reason = "its successor is unsafe; this owns its descriptor")]
     let stdout = AsyncFd::with_interest(io::stdout(), Interest::ERROR);

@@ -1,4 +1,8 @@
-//! Lists, page by page.
+//! Fetches a list from the API page by page, and prints it.
+//!
+//! Each page has a `next_cursor`, with which the next one is requested. On a terminal or with
+//! `--limit`, a command prints one page and says how to get more. Otherwise it prints the whole
+//! list, so that a script does not silently miss rows. Only one page is in memory at a time.
 
 use crate::failure::Failure;
 use crate::output::{self, Output};
@@ -9,7 +13,9 @@ use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 use std::io::IsTerminal as _;
 
+/// The rows per page without `--limit`, on a terminal or with `--all`.
 const PAGE_DEFAULT: u16 = 100;
+/// The largest `--limit`, and the page size when a script reads the whole list.
 const PAGE_MAX: u16 = 1_000;
 
 /// The flags of every list.
@@ -27,8 +33,8 @@ pub(crate) struct Paging {
     all: bool,
 }
 
-/// Prints one page on a terminal or with `--limit`, else the whole list. Keeps one page in memory.
-/// `empty` is the message for an empty list.
+/// Prints the list at `path`, filtered by `query`. `table` renders the items of a page, and `empty`
+/// is the message for a list without items.
 pub(crate) async fn show<T: DeserializeOwned>(
     service: &Service,
     given: &Paging,
@@ -60,7 +66,7 @@ pub(crate) async fn show<T: DeserializeOwned>(
         }
         let Some(next) = &list.cursor else { return Ok(()) };
         if !(all || whole) {
-            // A program that reads JSON sees `next_cursor`.
+            // A program that reads JSON needs no hint, because it sees `next_cursor`.
             if terminal || service.output == Output::Human {
                 let total =
                     page.total.map(|total| format!(" ({total} in total)")).unwrap_or_default();
@@ -74,8 +80,8 @@ pub(crate) async fn show<T: DeserializeOwned>(
     }
 }
 
-/// Streams all pages as one JSON document in the shape of a last page. After a failure the
-/// document stays unclosed, so no parser takes it for the whole list.
+/// Streams all pages as one JSON document, which looks like a single page without a `next_cursor`.
+/// After a failure the document stays unclosed, so no parser takes it for the whole list.
 async fn one_document(mut list: List<'_>) -> Result<(), Failure> {
     let (mut text, mut comma) = (String::from(r#"{"items":["#), "");
     loop {

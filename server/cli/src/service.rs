@@ -1,4 +1,8 @@
-//! Builds the service client from flags and environment, and makes calls with it.
+//! Builds the client of the lock service from a command's flags and environment variables. A flag
+//! overrides its variable.
+//!
+//! [`Service`] combines that client with the output format. Its calls keep the raw JSON of each
+//! response, so that `--output json` prints exactly what the service has sent.
 
 use crate::failure::Failure;
 use crate::output::{self, Output};
@@ -16,10 +20,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 const DEFAULT_SERVER: &str = "http://127.0.0.1:7070";
-/// A node that has a directory of secrets serves only TLS.
+/// The default with `--secrets-dir`, because a node that is started with that flag serves TLS.
 const DEFAULT_TLS_SERVER: &str = "https://127.0.0.1:7070";
 pub(crate) const SERVER: &str = "LEASEHOLD_SERVER";
-/// It has no flag, because the URL may hold a password.
+/// The variable for an HTTP proxy. It has no flag, because the URL may contain a password, which
+/// would show in the process list.
 const PROXY: &str = "LEASEHOLD_SERVER_PROXY";
 pub(crate) const CREDENTIAL: &str = "LEASEHOLD_CREDENTIAL";
 pub(crate) const CREDENTIAL_COMMAND: &str = "LEASEHOLD_CREDENTIAL_COMMAND";
@@ -80,7 +85,8 @@ pub fn flags() -> impl Iterator<Item = Arg> {
     let parent = Connection::augment_args(Command::new("leasehold"));
     let mut flags: Vec<Arg> = parent.get_arguments().cloned().collect();
     flags.push(output::flag());
-    // Their position in the help comes from the command that takes them.
+    // Clear the positions in `--help` that the temporary parent has assigned, so that the command
+    // that takes the flags assigns its own.
     flags
         .into_iter()
         .map(|flag| flag.display_order(None::<usize>).global(true).help_heading("Service"))
@@ -89,20 +95,23 @@ pub fn flags() -> impl Iterator<Item = Arg> {
 /// How one command uses the service.
 #[derive(Debug, Default)]
 pub(crate) struct CallOptions {
+    /// The label under which the client calls. The default is [`own_label`].
     pub(crate) client_id: Option<String>,
-    /// Replaces the default server.
+    /// The server to use instead of the default, if neither a flag nor the variable names one.
     pub(crate) fallback_server: Option<String>,
     /// The command gives up on unreachable servers after [`FAIL_FAST`].
     pub(crate) fails_fast: bool,
     /// The command may run for long, so outages are reported while it does.
     pub(crate) is_long: bool,
-    /// The command itself says what it is waiting for.
+    /// The command prints its own message while it waits, so the general "waiting for the service"
+    /// is left out.
     pub(crate) announces_wait: bool,
 }
 
-/// The limit of one attempt, excluding the wait in the queue.
+/// The timeout of one attempt of a request, not counting the time that it waits in a lock's queue.
 pub(crate) const ATTEMPT_MAX: Duration = Duration::from_secs(5);
-/// How long a read tries unreachable servers: enough for one that a script has just started.
+/// How long a quick command retries while no server responds. A user should not have to wait for
+/// the error, but a server that a script has just started needs a moment.
 pub(crate) const FAIL_FAST: Duration = Duration::from_millis(750);
 
 /// Where the credential comes from.
@@ -114,7 +123,7 @@ pub(crate) enum Credential {
 }
 
 impl Credential {
-    /// A flag overrides every variable.
+    /// Chooses the source of the credential. A flag overrides every variable.
     pub(crate) fn of(given: &ArgMatches) -> Result<Self, Failure> {
         let flags: Connection = args::parsed(given)?;
         match (flags.credential_file.and_then(unless_blank), flags.credential_command) {
@@ -139,7 +148,8 @@ impl Credential {
     }
 }
 
-/// Unlike clap's own parser, it takes an empty path, which means that the flag is left out.
+/// A path parser that, unlike clap's own, accepts an empty path. A script passes one for an unset
+/// shell variable, and the flag then counts as not given.
 fn any_path() -> impl TypedValueParser<Value = PathBuf> {
     OsStringValueParser::new().map(PathBuf::from)
 }
@@ -151,7 +161,7 @@ fn path_in(variable: &str) -> Option<PathBuf> {
 /// A client of the service, and the output format.
 #[derive(Debug)]
 pub struct Service {
-    /// The client.
+    /// The client, with the servers, credential and TLS settings of the command line.
     pub client: Client,
     /// The format of standard output.
     pub output: Output,
@@ -162,18 +172,21 @@ pub struct Service {
 pub(crate) struct Reply<T> {
     pub(crate) raw: Box<RawValue>,
     pub(crate) value: T,
+    /// When the request was sent.
     sent: BootInstant,
 }
 
 impl<T> Reply<T> {
-    /// What is left now of a `valid_for_ms` in this answer.
+    /// How much is left now of a `valid_for_ms` in this response. It counts from when the request
+    /// was sent.
     pub(crate) fn remaining_ms(&self, valid_for_ms: u64) -> u64 {
         args::ms(self.sent.saturating_add(Duration::from_millis(valid_for_ms)).remaining())
     }
 }
 
 impl Service {
-    /// From flags and environment. `attempt` is how long one attempt may take.
+    /// Builds the client from the flags and the environment. `attempt` is the timeout of one
+    /// attempt of a request.
     pub(crate) fn new(
         given: &ArgMatches,
         client_id: Option<String>,
@@ -190,7 +203,8 @@ impl Service {
         attempt: Duration,
     ) -> Result<Self, Failure> {
         let flags: Connection = args::parsed(given)?;
-        // The admin's secret must not travel in the clear because of a mistyped URL.
+        // Use the directory of secrets only if all servers have TLS. Otherwise a mistyped `http://`
+        // would send the admin's secret in the clear.
         let has_tls = servers.iter().all(|url| url.starts_with("https://"));
         let secrets = if has_tls { flags.secrets_dir() } else { None };
         let admin_file = secrets.as_ref().map(|dir| dir.join("admin.secret"));
@@ -231,6 +245,7 @@ impl Service {
         Ok(Self { client: builder.build().map_err(of_setting)?, output: output::format(given) })
     }
 
+    /// Sends a GET request. Query parameters whose value is `None` are left out.
     pub(crate) async fn get<T: DeserializeOwned>(
         &self,
         path: &str,
@@ -263,8 +278,8 @@ impl Service {
     }
 }
 
-/// Adds the headers of the variable, and then those of the flags. No error shows a line, because it
-/// may be a secret.
+/// Adds the headers of `LEASEHOLD_HEADERS`, and then those of `--header`. No error message quotes a
+/// header, because it may be a secret.
 fn with_headers(mut builder: Builder, flags: Vec<String>) -> Result<Builder, Failure> {
     let text = variable(HEADERS)?.unwrap_or_default();
     let of_variable = text.lines().filter_map(trimmed).map(|line| (HEADERS, line));
@@ -274,7 +289,8 @@ fn with_headers(mut builder: Builder, flags: Vec<String>) -> Result<Builder, Fai
         let Some((name, value)) = line.split_once(':') else {
             return wrong("a header without a value: write 'Name: value'");
         };
-        // A shell keeps `\n` in ordinary quotes as two characters.
+        // A shell keeps `\n` in ordinary quotes as two characters, so two headers that the user
+        // meant to separate would be sent as one.
         if value.split_once(r"\n").is_some_and(|(_, rest)| rest.contains(": ")) {
             return wrong(r"`\n` between two headers: give each header a line or a flag");
         }
@@ -294,7 +310,8 @@ fn parse<T: DeserializeOwned>(
     Ok(Reply { value, raw: answer.value, sent: answer.sent })
 }
 
-/// What to append if no server answered, and the user may have counted on `HTTPS_PROXY`.
+/// A hint to append to the error if the service was unavailable and `HTTPS_PROXY` is set, which the
+/// client ignores. Otherwise an empty string.
 pub(crate) fn proxy_hint(failure: &Failure) -> String {
     let is_set = |name: &str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
     let is_unreachable = failure.code() == "unavailable";
@@ -304,7 +321,8 @@ pub(crate) fn proxy_hint(failure: &Failure) -> String {
     String::new()
 }
 
-/// The servers of the flag or the variable. Without those, `fallback` goes before the default.
+/// The servers of `--server`, or else of `LEASEHOLD_SERVER`, or else `fallback`, or else the
+/// default server.
 pub(crate) fn servers(
     given: &ArgMatches,
     fallback: Option<String>,
@@ -319,7 +337,8 @@ pub(crate) fn servers(
     Ok(if named.is_empty() { vec![fallback] } else { named })
 }
 
-/// A file or a header that is wrong is a wrong use of the command.
+/// Converts an error from building the client. An invalid credential, certificate or header is a
+/// usage error, and not a failure of the service.
 fn of_setting(error: Error) -> Failure {
     match error.problem().and_then(|problem| problem.field.as_deref()) {
         Some("credential" | "ca_file" | "certificate" | "header") => {
@@ -345,7 +364,7 @@ pub(crate) fn own_label() -> String {
     let user = user.unwrap_or_else(|| rustix::process::getuid().as_raw().to_string());
     let machine = rustix::system::uname();
     let mut label = format!("{user}@{}", machine.nodename().to_string_lossy());
-    // 256 bytes are allowed.
+    // A client id may have 256 bytes, and this leaves room for a suffix such as the pid of `exec`.
     label.truncate(label.floor_char_boundary(200));
     label
 }

@@ -1,29 +1,36 @@
-//! Tables for people: aligned columns, one row a line.
+//! Builds text tables with aligned columns, for people. Every cell is escaped.
+//!
+//! ```text
+//! Table::of(&locks).column("LOCK", |lock| &lock.resource).table()
+//! ```
 
 use crate::escape::escape;
 use std::fmt::{self, Display};
 use std::io::IsTerminal as _;
 
-/// The widest cell on a terminal: one long name must not push every row over the edge.
+/// On a terminal, longer cells are shortened to this many characters. Otherwise one long name would
+/// widen its column, and make every row wrap.
 const CELL_MAX: usize = 60;
 
 #[derive(Debug)]
 pub(crate) struct Table {
+    /// The row of headings, followed by one row for each item.
     rows: Vec<Vec<String>>,
 }
 
-/// A table in the making: one row for each item.
+/// A builder for a table with one row for each item. Each call adds a column.
 pub(crate) struct Columns<T> {
     items: Vec<T>,
     table: Table,
 }
 
 impl<T: Copy> Columns<T> {
+    /// Adds a column with the heading `head`. `cell` computes its value for an item.
     pub(crate) fn column<D: Display>(self, head: &str, cell: impl Fn(T) -> D) -> Self {
         self.push(head, &|item| cell(item).to_string())
     }
 
-    /// A column whose cells may be absent.
+    /// Adds a column whose cells may be absent. They are shown as `-`.
     pub(crate) fn optional<D: Display>(self, head: &str, cell: impl Fn(T) -> Option<D>) -> Self {
         self.push(head, &|item| match cell(item) {
             Some(cell) => cell.to_string(),
@@ -31,7 +38,8 @@ impl<T: Copy> Columns<T> {
         })
     }
 
-    /// Puts a text that is too long for a column on a line below its row. It follows the last column.
+    /// Adds a text that is too long for a column on a line below its row. Call this after the last
+    /// column has been added.
     pub(crate) fn below<D: Display>(mut self, text: impl Fn(T) -> Option<D>) -> Self {
         for (row, item) in self.table.rows[1..].iter_mut().zip(&self.items) {
             if let (Some(last), Some(text)) = (row.last_mut(), text(*item)) {
@@ -41,7 +49,8 @@ impl<T: Copy> Columns<T> {
         self
     }
 
-    /// Takes `dyn`, so that it is compiled once for a table and not for each of its columns.
+    /// Adds a column. It takes `dyn`, so that it is compiled once for each type of item and not for
+    /// each column.
     fn push(mut self, head: &str, cell: &dyn Fn(T) -> String) -> Self {
         self.table.rows[0].push(head.to_owned());
         for (row, item) in self.table.rows[1..].iter_mut().zip(&self.items) {
@@ -62,11 +71,12 @@ impl Table {
     }
 
     fn shortened(mut self) -> Self {
-        // A long last cell shifts no other column.
+        // The last cell of a row stays whole, because it shifts no other column.
         self.rows.iter_mut().flat_map(|row| row.iter_mut().rev().skip(1)).for_each(shorten);
         self
     }
 
+    /// Removes the column with the heading `head`.
     pub(crate) fn without(mut self, head: &str) -> Self {
         if let Some(column) = self.rows[0].iter().position(|name| name == head) {
             self.rows.iter_mut().for_each(|row| drop(row.remove(column)));
@@ -84,7 +94,8 @@ impl Table {
     }
 }
 
-/// In the middle, because names differ at their ends.
+/// Cuts a long cell down to [`CELL_MAX`]. It removes the middle, because similar names tend to
+/// differ at their start or end.
 fn shorten(cell: &mut String) {
     let starts: Vec<usize> = cell.char_indices().map(|(at, _)| at).collect();
     if starts.len() > CELL_MAX {
@@ -93,8 +104,8 @@ fn shorten(cell: &mut String) {
 }
 
 impl Table {
-    /// Renders one page of a long table. `widths` is empty for the first page, which alone has the
-    /// head, and carries the column widths to the next page.
+    /// Renders one page of a long table. `widths` carries the column widths from page to page. It
+    /// must be empty for the first page, which is the only one that gets the headings.
     pub(crate) fn page(&self, widths: &mut Vec<usize>) -> String {
         let rows = &self.rows[usize::from(!widths.is_empty())..];
         widths.resize(self.rows[0].len(), 0);
@@ -103,7 +114,7 @@ impl Table {
                 *width = cell.chars().count().max(*width);
             }
         }
-        // The last column is not padded: it would wrap narrow terminals with blanks.
+        // The last column is not padded, because trailing blanks would wrap on a narrow terminal.
         widths[self.rows[0].len() - 1] = 0;
         let line = |row: &Vec<String>| {
             let cells = row.iter().zip(&*widths).map(|(cell, width)| format!("{cell:width$}"));

@@ -1,8 +1,13 @@
-//! The service names a field of its JSON. This names the flag that the user has typed for it.
+//! Rewrites an error message of the service in the words that the user has typed.
+//!
+//! The service names the fields of its JSON API, such as `ttl_ms`, but the user knows only the
+//! flag, `--ttl`. So the field's name is replaced by the flag, and a number of milliseconds is
+//! written as a duration such as `30s`.
 
 use crate::duration::human;
 
-/// The words of errors that are not the `field` of their problem, or not named like their flag.
+/// Phrases in error messages, each with its flag. They are listed because the flag cannot be
+/// derived from the error's `field`: that is another field, or is not named like the flag.
 const FLAGS: [(&str, &str); 9] = [
     ("`history_ms`", "--age"),
     ("`history_max`", "--max"),
@@ -15,7 +20,8 @@ const FLAGS: [(&str, &str); 9] = [
     ("the client id", "--client-id"),
 ];
 
-/// `line` is the command line. Words stay as they are if their flag was not typed.
+/// Replaces `field`, the API field that the error is about, and the phrases of [`FLAGS`] in
+/// `sentence`. `line` is the command line, and only flags that appear in it are put in.
 pub(crate) fn with_flag(sentence: String, field: &str, line: &[String]) -> String {
     let named = format!("`{field}`");
     let own = flags_like(field).map(|flag| (named.as_str(), flag));
@@ -32,20 +38,23 @@ pub(crate) fn with_flag(sentence: String, field: &str, line: &[String]) -> Strin
     said
 }
 
-/// `ttl_ms` is `--ttl`, `lease_id` is `--lease`, `scopes` is `--scope`, and `holding[0].token` is
-/// `--holding`.
+/// The flags that might stand for an API field. For example, `ttl_ms` gives `--ttl`, `lease_id`
+/// gives `--lease`, `scopes` gives `--scope`, and `holding[0].token` gives `--holding`.
 fn flags_like(field: &str) -> impl Iterator<Item = String> {
     let outer = field.split('[').next().unwrap_or(field);
     let stems = ["", "_ms", "_id", "s"].into_iter().filter_map(move |end| outer.strip_suffix(end));
     stems.filter(|stem| !stem.is_empty()).map(|stem| format!("--{}", stem.replace('_', "-")))
 }
 
+/// Whether the command line has `flag`. Words after `--` belong to the job of `exec`, and do not
+/// count.
 fn is_typed(flag: &str, line: &[String]) -> bool {
     let mut own = line.iter().take_while(|word| *word != "--");
     own.any(|word| word.split('=').next() == Some(flag) || (word == "-r" && flag == "--resource"))
 }
 
-/// Writes each bare number of milliseconds as a flag takes it.
+/// Rewrites each number without a unit, which is in milliseconds, as a duration that a flag
+/// accepts.
 fn with_units(sentence: &str) -> String {
     let words: Vec<&str> = sentence.split(' ').collect();
     let written = words.iter().enumerate().map(|(at, word)| {
@@ -61,7 +70,8 @@ fn with_units(sentence: &str) -> String {
     written.collect::<Vec<_>>().join(" ")
 }
 
-/// A rounded limit would be a wrong one.
+/// Formats a duration briefly if that loses nothing, and in milliseconds otherwise. The number may
+/// be a limit, and a user who typed a rounded limit could be refused again.
 fn exact(ms: u64) -> String {
     let short = human(ms);
     let is_exact =

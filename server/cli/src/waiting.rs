@@ -1,4 +1,8 @@
-//! The lines that say what a command is waiting for.
+//! Tells the user on standard error what a slow command is waiting for: a lock, or a service that
+//! is down.
+//!
+//! With `--output json` nothing is printed, because programs parse standard error as the command's
+//! error.
 
 use crate::duration::human;
 use crate::{args, holder, notice};
@@ -12,10 +16,10 @@ use tokio::time::sleep;
 const SILENCE: Duration = Duration::from_secs(1);
 /// The time limit for looking up the holder.
 const LOOKUP: Duration = Duration::from_secs(1);
+/// The most holders that a message names.
 const HOLDERS_SHOWN: usize = 3;
 
-/// Does `work`, and prints `line` if it takes long. Programs that asked for JSON get no such line:
-/// they read standard error as the problem.
+/// Runs `work`. If that takes longer than [`SILENCE`], awaits `line` and prints it, once.
 pub(crate) async fn announce<T>(
     work: impl Future<Output = T>,
     line: impl Future<Output = Option<String>>,
@@ -34,8 +38,8 @@ pub(crate) async fn announce<T>(
     }
 }
 
-/// Does `work`, and says when the service is gone and when it is back. A command that is not long
-/// ends with the client's budget, and its error says enough.
+/// Runs `work`, and reports each time that the service becomes unavailable or returns. It does so
+/// only if `is_long`, because a short command soon gives up, and its error says enough.
 pub(crate) async fn report_outages<T>(
     client: &Client,
     is_long: bool,
@@ -60,19 +64,20 @@ pub(crate) async fn report_outages<T>(
     }
 }
 
-/// The line of a command that has no answer yet.
+/// The message of a command that has had no response yet.
 pub(crate) fn for_service(client: &Client) -> String {
     format!("waiting for the service at {}", client.server_urls().join(", "))
 }
 
-/// The line of a command that asks for a lock.
+/// The message of a command that waits for a lock. It asks the service who holds the lock, and how
+/// long the wait is likely to be.
 pub(crate) async fn for_lock(client: &Client, resource: &str, wait: Duration) -> String {
     let waiting = format!("waiting up to {} for {resource}", human(args::ms(wait)));
     let client = &client.with_budget(LOOKUP).failing_fast(Duration::ZERO);
     let why = client.why(resource, client.client_id());
     let (lock, why) = tokio::join!(client.lock(resource), why);
     let left = why.ok().and_then(|why| why.predicted_wait_ms);
-    // Whole seconds: it is an estimate.
+    // Round up to whole seconds, because this is only an estimate.
     let left = left.map(|ms| format!("; about {} to go", human(ms.div_ceil(1_000).max(1) * 1_000)));
     match lock {
         Err(Error::Unavailable { detail, .. }) => format!("{}: {detail}", for_service(client)),

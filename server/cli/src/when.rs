@@ -1,17 +1,18 @@
-//! Times for people: how long ago, and when.
+//! Formats points in time for people, relative to this machine's clock.
 
 use crate::duration::{human, ms};
 use leasehold_wire::api::Time;
 use std::time::SystemTime;
 
-/// The wall clock.
+/// The current time by this machine's wall clock.
 #[must_use]
 pub fn now() -> Time {
     let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     Time(ms(since))
 }
 
-/// Relative time. Up to 5 s in the future is clock skew and prints as "now".
+/// A relative time, such as `12s ago`. A time less than 5 s in the future is put down to clock skew
+/// between this machine and the service, and prints as `now`.
 pub(crate) fn ago(time: Time) -> String {
     let now = now().0;
     match now.checked_sub(time.0) {
@@ -21,7 +22,7 @@ pub(crate) fn ago(time: Time) -> String {
     }
 }
 
-/// Both: `12s ago (2026-01-31T00:00:00.000Z)`.
+/// The relative and the absolute time: `12s ago (2026-01-31T00:00:00.000Z)`.
 pub(crate) fn both(time: Time) -> String {
     format!("{} ({time})", ago(time))
 }

@@ -1,4 +1,9 @@
-//! `leasehold generate`: all secrets of a cluster or one of them, certificates, and man pages.
+//! `leasehold generate`: creates the secrets and TLS certificates that a cluster needs, and man
+//! pages.
+//!
+//! The *cluster key* authenticates the nodes to each other, and a *credential* is a client's
+//! secret. Certificates are signed by a private CA, which the first run creates. A later run reuses
+//! the CA and renews only the certificate, so clients that trust the CA need no change.
 
 use clap::{ArgMatches, Command, CommandFactory as _, Parser};
 use leasehold_access::Tls;
@@ -102,7 +107,8 @@ pub fn command() -> Command {
     Generate::command()
 }
 
-/// Runs `leasehold generate`. `whole` is the program's command line, for the man pages.
+/// Runs `leasehold generate`. `whole` is the definition of the binary's entire command line, from
+/// which the man pages are made.
 pub fn run(given: &ArgMatches, whole: Command) -> Result<(), Failure> {
     let asked: Generate = parsed(given)?;
     match asked {
@@ -128,7 +134,8 @@ fn is_stdout(path: &Path) -> bool {
     path.as_os_str() == "-"
 }
 
-/// Prints `text`, or writes it to a new file. `hint` ends the error for a file that exists.
+/// Writes `text` to a new file that only its owner can read, or prints it if there is no path or
+/// the path is `-`. `hint` is appended to the error if the file exists.
 fn create_secret(path: Option<&Path>, text: &str, hint: &str) -> Result<(), Failure> {
     let Some(path) = path.filter(|path| !is_stdout(path)) else {
         return output::line(&text);
@@ -142,7 +149,8 @@ fn create_secret(path: Option<&Path>, text: &str, hint: &str) -> Result<(), Fail
     })
 }
 
-/// Keeps the owner and the mode, so that the node can read a file that root has replaced.
+/// Replaces a secret's file atomically. Keeps its owner and mode, so that the node can still read a
+/// file that root has replaced.
 fn replace_secret(path: &Path, text: &str) -> io::Result<()> {
     let path = path.canonicalize()?;
     let old = path.metadata()?;
@@ -159,14 +167,17 @@ fn man_pages(whole: Command, dir: &Path) -> Result<(), Failure> {
     made.and_then(|()| clap_mangen::generate_to(whole, dir)).map_err(|error| failed(dir, error))
 }
 
+/// Fills `dir` with all that `--secrets-dir` needs. The CA's key goes beside the directory, so that
+/// it is not copied to the nodes with it.
 fn secrets(dir: &Path, hosts: Vec<String>) -> Result<(), Failure> {
     let made = std::fs::DirBuilder::new().recursive(true).mode(0o700).create(dir);
-    // A path such as `.` has no name of its own, from which to derive that of the CA's key.
+    // The CA's key is named after the directory, so resolve a path such as `.`, which has no name.
     let whole = made.and_then(|()| dir.canonicalize()).map_err(|error| failed(dir, error))?;
     let ca_key = PathBuf::from(format!("{}-ca.key", whole.display()));
     let names = node_names(hosts, dir, &ca_key)?;
     issue(dir, &ca_key, &names, None)?;
-    // Replacing one of these would lock the running nodes or their admin out.
+    // Keep these files if they exist. A new cluster key would lock the running nodes out, and a new
+    // secret their admin.
     for (name, text) in
         [("cluster.key", ClusterKeys::generate()), ("admin.secret", secret::new_bearer())]
     {
@@ -214,7 +225,8 @@ fn certificates(dir: &Path, hosts: Vec<String>, client: Option<&str>) -> Result<
     Ok(())
 }
 
-/// Writes the certificate of the nodes or of a `client`, and returns its file and that of its key.
+/// Writes a certificate for `names` and its key, for the nodes or else for the named `client`.
+/// Returns the paths of the certificate and of the key.
 fn issue(
     dir: &Path,
     ca_key: &Path,
@@ -248,7 +260,8 @@ fn issue(
     Ok([pem, key_file])
 }
 
-/// Clients may use any name of the previous certificate, so the new one has them all.
+/// The host names for the nodes' certificate: `names`, those of the previous certificate, and
+/// localhost. Clients may use any of the previous names, so a renewal must not drop one.
 fn node_names(mut names: Vec<String>, dir: &Path, ca_key: &Path) -> Result<Vec<String>, Failure> {
     let previous = dir.join("node.pem");
     let is_renewal = ca_key.exists();
@@ -269,7 +282,10 @@ fn node_names(mut names: Vec<String>, dir: &Path, ca_key: &Path) -> Result<Vec<S
     Ok(names)
 }
 
-/// The CA's name follows from its key, so the key is all that a later run needs.
+/// Loads the CA whose key is in `key_file`, or creates it.
+///
+/// The CA's name is derived from its public key. So a later run can rebuild the issuer from the key
+/// alone, and can check that `ca.pem` belongs to that key by looking for the name in it.
 fn development_ca(dir: &Path, key_file: &Path) -> Result<Issuer<'static, KeyPair>, Failure> {
     let pem = dir.join("ca.pem");
     if pem.exists() && !key_file.exists() {
@@ -312,15 +328,17 @@ fn development_ca(dir: &Path, key_file: &Path) -> Result<Issuer<'static, KeyPair
 fn parameters(name: &str, life: Duration, mut params: CertificateParams) -> CertificateParams {
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, format!("{name:.64}"));
-    // From yesterday on, for clocks that are behind.
+    // The certificate is valid from yesterday on, so that a machine whose clock is behind accepts
+    // it.
     (params.not_before, params.not_after) =
         ((SystemTime::now() - DAY).into(), (SystemTime::now() + life).into());
-    // Python 3.13 refuses a certificate without it.
+    // Python 3.13 refuses a certificate without this extension.
     params.use_authority_key_identifier_extension = true;
     params
 }
 
-/// A node that follows the file never sees half of it.
+/// Writes a file through a temporary one and a rename, so that a node that reloads it never reads
+/// half of it.
 fn replace(path: &Path, text: &str, is_private: bool) -> Result<(), Failure> {
     let temporary = temporary_for(path);
     let written = match is_private {

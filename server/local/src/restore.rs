@@ -1,4 +1,16 @@
-//! `leasehold restore` and `leasehold recover`: a new cluster from a backup or from one node.
+//! `leasehold restore` creates a new single-node cluster from a backup, and `leasehold recover`
+//! from the data of one surviving node. `leasehold_node::backup` does the work. This file collects
+//! the user's choices, and runs each step as the right Unix user.
+//!
+//! The old cluster may have made grants that the data does not include, so the user must choose two
+//! things. The *token floor* is a number that all new fencing tokens exceed, so that none is issued
+//! twice. The *grant pause* (`--wait`) lets the unknown leases run out before anything is granted.
+//!
+//! A restore writes its floor to a file beside the backup, the *note*, so that a second restore of
+//! the same backup can choose a higher one.
+//!
+//! Under sudo, each step that writes runs as the owner of the directory that it writes to. So the
+//! service can open the new files, and root follows no links that this owner has left there.
 
 use clap::{ArgMatches, Args, Command, CommandFactory as _, Parser, value_parser};
 use leasehold_cli::args::parsed;
@@ -139,15 +151,18 @@ pub fn restore(given: &ArgMatches) -> Result<(), Failure> {
     let RecoverSettings { dir, floor, pause_ms, .. } = settings(&args.cluster)?;
     let settings = RestoreSettings { file: args.file, dir, node: args.node_id, floor, pause_ms };
     let source = open(&settings.file)?;
-    // A restore that is refused must not leave a note of its floor.
+    // Check that the data directory is empty before `plan` writes the note, so that a restore that
+    // is refused leaves none.
     act_in(&settings.dir, || backup::refuse_content(&settings.dir))?;
     let planned = plan(&settings, source)?;
     let restored = act_in(&settings.dir, || planned.write())?;
     report(given, &restored)
 }
 
-/// Root keeps the note of the floor itself where the owner of its directory cannot, as after
-/// `rsync -a` of the service's backups into `/root`.
+/// Reads the backup, chooses the token floor and writes the note.
+///
+/// This runs as the owner of the note's directory if possible. Root does it itself if that owner
+/// cannot reach the directory, as after `rsync -a` of the service's backups into `/root`.
 fn plan(settings: &RestoreSettings, source: File) -> Result<PlannedRestore<'_>, Failure> {
     let dir = note_dir(settings);
     let owner_can_act = owner::act_in(&dir, || ()).is_ok();
@@ -158,7 +173,8 @@ fn plan(settings: &RestoreSettings, source: File) -> Result<PlannedRestore<'_>, 
     }
 }
 
-/// Opens the backup as the caller: the owner of the data directory may not be able to.
+/// Opens the backup as the calling user, because the owner of the data directory may lack the
+/// permission.
 fn open(file: &Path) -> Result<File, Failure> {
     let name = file.display();
     let opened = if file.as_os_str() == "-" {
@@ -175,12 +191,14 @@ fn open(file: &Path) -> Result<File, Failure> {
     }
 }
 
-/// The directory that gets the note of the floor. A pipe has none, so the data directory stands in.
+/// The directory that gets the note: that of the backup. A pipe has no directory and gets no note,
+/// and the data directory is returned for it.
 fn note_dir(settings: &RestoreSettings) -> PathBuf {
     let file = fs::canonicalize(&settings.file).ok();
     file.as_deref().and_then(Path::parent).unwrap_or(settings.dir.as_path()).to_owned()
 }
 
+/// Runs `step`, as the owner of `dir` if the caller is root.
 fn act_in<T>(dir: &Path, step: impl FnOnce() -> Result<T, RestoreFailed>) -> Result<T, Failure> {
     match owner::act_in(dir, step) {
         Ok(done) => done.map_err(explain),
@@ -206,6 +224,7 @@ pub fn recover(given: &ArgMatches) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Validates the flags that both commands share.
 fn settings(args: &NewCluster) -> Result<RecoverSettings, Failure> {
     let dir = args.data_dir.clone();
     data_dir::check(&dir).map_err(|why| Failure::Usage(format!("--data-dir {why}")))?;
@@ -226,6 +245,8 @@ fn pause_ms(args: &NewCluster) -> Result<u64, Failure> {
     }
 }
 
+/// Parses `--token-floor`, and reads the highest token from each `--fence-url`. An exact floor
+/// below that token is refused, because that storage would refuse the new tokens as stale.
 fn floor(args: &NewCluster) -> Result<FloorChoice, Failure> {
     let Some(asked) = args.token_floor.as_deref() else {
         return Err(Failure::Usage(
@@ -243,7 +264,8 @@ fn floor(args: &NewCluster) -> Result<FloorChoice, Failure> {
         })?),
     };
     let ca_file = args.ca_file.as_deref();
-    // No start-up waits for this, so only the timeouts of the store's client apply.
+    // Unlike the start of a node, this command can wait. So only the timeouts of the database's
+    // client apply.
     let highest = block_on(highest_token::read(&args.fence_url, ca_file, Duration::MAX))?;
     let (seen, number) = highest.map_err(|(failure, _)| failure)?;
     match exact {
@@ -256,7 +278,7 @@ fn floor(args: &NewCluster) -> Result<FloorChoice, Failure> {
     }
 }
 
-/// Adds the flags that resolve the error.
+/// Converts an error, and adds advice on the flag that resolves it, if there is one.
 fn explain(error: RestoreFailed) -> Failure {
     let advice = match error {
         RestoreFailed::SettingsLost { .. } => {
@@ -271,9 +293,10 @@ fn explain(error: RestoreFailed) -> Failure {
     Failure::Local(leasehold_util::error_chain(&error) + advice)
 }
 
-/// The warnings come last, where the reader looks.
+/// Prints the result, and then the warnings, so that they are not lost above the long instructions.
 fn report(given: &ArgMatches, restored: &Restored) -> Result<(), Failure> {
-    // Every data directory has this file, and it is as new as the others.
+    // Find out who owns the new files. `format` serves as a sample, because every data directory
+    // has it and it was written with the others.
     let owner = fs::metadata(restored.data_dir.join("format")).ok().map(|file| file.uid());
     let more = serde_json::json!({ "owner_uid": owner, "warnings": restored.warnings });
     let shown = output::format(given).show_with(restored, more, render(restored, owner));

@@ -1,4 +1,6 @@
-//! What the command line of `exec` asks for.
+//! Validates the command line of `exec`, and derives from it the options that the rest of `exec`
+//! uses. The flags themselves are declared in `crate::exec_args`. The *job* is the command that
+//! `exec` runs under the locks.
 
 use crate::args;
 use crate::duration::Share;
@@ -13,18 +15,23 @@ use std::time::Duration;
 
 #[derive(Debug)]
 pub(crate) struct ExecOptions {
-    /// A flag overrides the credential of the environment, which may have more rights.
+    /// Whether `--credential-file` or `--credential-command` was given. The job then must not
+    /// inherit the credential of the environment, which may have more rights.
     pub(crate) has_own_credential: bool,
-    /// The resources as they stand on the command line.
+    /// The resources in the order of the command line, duplicates included.
     pub(crate) named: Vec<String>,
-    /// The distinct ones, in the order in which they are acquired.
+    /// The distinct resources, in the order in which they are acquired. They are sorted, so that
+    /// two jobs that need the same locks cannot deadlock.
     pub(crate) resources: Vec<String>,
     pub(crate) mode: Mode,
     pub(crate) permits: Option<u16>,
+    /// The value of `--ttl`, raised if necessary so that the lock lasts for `--hold-at-least` even
+    /// if `exec` is killed.
     pub(crate) ttl: Duration,
-    /// For all locks together.
+    /// The longest time to wait for all locks together.
     pub(crate) wait: Duration,
     pub(crate) metadata: Vec<(String, String)>,
+    /// The part of the TTL that is reserved for stopping the job before the lock expires.
     margin: Share,
     pub(crate) forward_to: ForwardTo,
     pub(crate) hold_at_least: Duration,
@@ -55,7 +62,9 @@ impl ExecOptions {
         };
         let connection: Connection = args::parsed(given)?;
         let hold_at_least = flags.hold_at_least.unwrap_or_default();
-        // A machine that waited would run the job again after the hold.
+        // `--hold-at-least` lets only one of several machines run a scheduled job. A machine that
+        // waited would get the lock after that time and run the job again, so by default `exec`
+        // then tries only once.
         let has_default_wait = given.value_source("wait") == Some(ValueSource::DefaultValue);
         let tries_once = has_default_wait && !hold_at_least.is_zero();
         Ok(Self {
@@ -77,16 +86,17 @@ impl ExecOptions {
         })
     }
 
+    /// Whether the metadata marks this `exec` as a candidate in a leader election.
     pub(crate) fn is_standby(&self) -> bool {
         self.metadata.iter().any(|(name, value)| name == "leasehold.election" && value == "true")
     }
 
-    /// The locks, for a message.
+    /// The names of the locks, separated by commas, for a message.
     pub(crate) fn names(&self) -> String {
         self.resources.join(", ")
     }
 
-    /// How long stopping the job may take, under the TTL that was granted.
+    /// How long stopping the job may take. `ttl` is the TTL that the service has granted.
     pub(crate) fn margin(&self, ttl: Duration) -> Duration {
         self.margin.of(ttl)
     }

@@ -1,25 +1,33 @@
-//! Decides who gets SIGTERM and who is waited for, once a job's first process has ended.
+//! Decides which processes of a job get SIGTERM and which are waited for, once the job's first
+//! process has ended. The *job* is the command that `exec` runs, with all that it starts, and its
+//! *members* are its living processes.
 //!
-//! Many programs take a second signal as the order to abort. So a process that has been asked to stop
-//! *drains*: it gets no further signal from `exec`, and no time limit. Likewise a process group is
-//! left to the process that has started it, such as a nested `exec`, for as long as that lives.
+//! Many programs take a second signal as the order to abort their clean-up. So when the user asks
+//! the job to stop, each process that receives the request *drains*: `exec` sends it no further
+//! signal of its own, and waits for it without a time limit.
+//!
+//! For the same reason, `exec` does not signal a process group that a living member of another
+//! group has started. That member, such as `timeout` or a nested `exec`, passes signals on itself.
 
 use super::process::{Identity, Process, State};
 use rustix::process::Signal;
 use std::collections::{BTreeMap, BTreeSet};
 
+/// Records which processes of the job have had a signal that asks them to stop.
 #[derive(Debug, Default)]
 pub(crate) struct Drain {
-    /// Somebody has asked the job to stop. Otherwise nothing drains.
+    /// Whether the user has asked the job to stop, with a signal or with Ctrl-C. Until then no
+    /// process drains.
     pub(crate) is_requested: bool,
+    /// The processes that have been sent a stop signal since that request, and do not ignore it.
     asked: BTreeSet<Identity>,
-    /// The process groups to which `exec` or the watchdog has sent a SIGTERM of its own.
+    /// The process groups to which `exec` or its watchdog has sent SIGTERM on its own initiative.
     pub(crate) terminated: BTreeSet<i32>,
-    /// The processes to which `exec` has sent one apart from their group.
+    /// The processes to which `exec` has sent SIGTERM individually, and not through their group.
     pub(crate) terminated_alone: BTreeSet<Identity>,
 }
 
-/// SIGHUP is not among these, because daemons reload at it.
+/// Whether `signal` is a request to stop. SIGHUP is not, because it makes many daemons reload.
 pub(crate) fn asks_to_stop(signal: Signal) -> bool {
     matches!(signal, Signal::TERM | Signal::INT | Signal::QUIT)
 }
@@ -37,8 +45,10 @@ pub(crate) fn top_groups(members: &[Process]) -> BTreeSet<i32> {
 }
 
 impl Drain {
-    /// Notes that a group gets a signal. `members` is from before that, because a process may ignore
-    /// the signal once it handles it.
+    /// Records which members of `group` start to drain because `signal` is sent to that group.
+    ///
+    /// `members` must have been read before the signal was sent. A process may start to ignore the
+    /// signal while it handles it, and would then seem not to have received it.
     pub(crate) fn note(&mut self, group: i32, members: &[Process], signal: Signal) {
         if self.is_requested && asks_to_stop(signal) {
             let hears =
@@ -47,18 +57,22 @@ impl Drain {
         }
     }
 
+    /// Whether `exec` must wait for `process` to end by itself. A suspended process would never
+    /// end, so it does not count.
     pub(crate) fn is_draining(&self, process: &Process) -> bool {
         process.state == State::Running && self.asked.contains(&process.id)
     }
 
-    /// Whether it has had a signal that asks it to end.
+    /// Whether `process` has had a signal that asks it to end, from the user or from `exec`.
     pub(crate) fn is_stopping(&self, process: &Process) -> bool {
         self.asked.contains(&process.id)
             || self.terminated.contains(&process.group)
             || self.terminated_alone.contains(&process.id)
     }
 
-    /// The orphans that have ignored an interrupt. A process that drains may wait for their output.
+    /// The members that have lost their parent and ignore SIGINT, as a command under `&` does, so
+    /// that Ctrl-C has not stopped them. The caller sends them SIGTERM, because a draining process
+    /// may be waiting for the end of their output.
     pub(crate) fn overlooked<'a>(&self, members: &'a [Process]) -> Vec<&'a Process> {
         let is_orphan = |process: &&Process| members.iter().all(|it| it.id.pid != process.parent);
         let ignores_interrupt =
@@ -66,7 +80,8 @@ impl Drain {
         members.iter().filter(ignores_interrupt).filter(is_orphan).collect()
     }
 
-    /// The groups that get SIGTERM now.
+    /// The process groups that should get SIGTERM now: the [`top_groups`] that have not had it yet
+    /// and have no draining member.
     pub(crate) fn due(&self, members: &[Process]) -> BTreeSet<i32> {
         let mut groups = &top_groups(members) - &self.terminated;
         for process in members.iter().filter(|it| self.is_draining(it)) {

@@ -1,11 +1,13 @@
-//! The variables that tell a job about its locks.
+//! Sets the environment variables from which the job, the command that `exec` runs, learns the
+//! names and fencing tokens of its locks.
 
 use super::locks::Lock;
 use crate::{holder, nesting};
 use std::io;
 use std::process::Command;
 
-/// `named` has the resources as they stand on the command line.
+/// Describes the locks `held` in the environment of `job`. `named` lists their resources in the
+/// order of the command line, and the variables without a number describe the first of them.
 pub(crate) fn set(job: &mut Command, named: &[String], held: &[Lock]) -> io::Result<()> {
     let find = |name: &String| held.iter().find(|lock| lock.grant.resource == name.as_str());
     let named: Vec<&Lock> = named.iter().filter_map(find).collect();
@@ -17,19 +19,22 @@ pub(crate) fn set(job: &mut Command, named: &[String], held: &[Lock]) -> io::Res
     if let Some(slot) = first.grant.slot {
         job.env("LEASEHOLD_SLOT", slot.to_string());
     }
-    // A script with one lock may use the numbered names for its own purposes.
+    // With a single lock the numbered variables are left alone, because a script may use those
+    // names for its own purposes.
     if named.len() > 1 {
         set_numbered(job, &named);
     }
     Ok(())
 }
 
+/// Sets `FENCING_RESOURCE_1`, `FENCING_TOKEN_1` and so on.
 fn set_numbered(job: &mut Command, named: &[&Lock]) {
     for (number, lock) in (1_usize..).zip(named) {
         job.env(format!("FENCING_RESOURCE_{number}"), &*lock.grant.resource);
         job.env(format!("FENCING_TOKEN_{number}"), lock.grant.token.to_string());
     }
-    // An enclosing `exec` may have had more locks.
+    // An enclosing `exec` may have had more locks. Remove its higher numbers, or the job would take
+    // them for locks of this `exec`.
     let is_set = |number: &usize| std::env::var_os(format!("FENCING_TOKEN_{number}")).is_some();
     for number in (named.len() + 1..).take_while(is_set) {
         job.env_remove(format!("FENCING_RESOURCE_{number}"));

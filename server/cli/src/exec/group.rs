@@ -1,15 +1,18 @@
-//! The process group in which a job starts.
+//! A handle for a process group, mainly for the group in which `exec` starts its job.
 //!
-//! The group id stays reserved until its first process is reaped. Neither the watchdog nor `exec`,
-//! which inherits that process if the watchdog dies, reaps it. So a signal cannot hit a reused id.
+//! The kernel does not reuse a group's id until the group's first process has been reaped. The
+//! job's first process is a child of the watchdog process, and passes to `exec` if the watchdog
+//! dies. Neither of them reaps it, so a signal to the job's group cannot hit an unrelated group
+//! that has got the same id.
 
 use super::process::{self, Process};
 use rustix::process::{Pid, Signal, getpid, kill_process_group};
 
-/// Bounds a walk up the process table, which changes meanwhile.
+/// Limits a walk from a process to its ancestors. The process table changes during the walk, so a
+/// reused pid could make it go round in a circle.
 const ANCESTORS_MAX: usize = 1024;
 
-/// A process group, named by its first process.
+/// A process group, identified by the pid of its first process, the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Group(Pid);
 
@@ -31,12 +34,13 @@ impl Group {
         self.0.as_raw_pid()
     }
 
-    /// Ignores errors: the group may be empty, or its processes may belong to other users.
+    /// Sends `signal` to the whole group. Ignores errors, because the group may be empty, or its
+    /// processes may belong to other users.
     pub(crate) fn signal(self, signal: Signal) {
         let _ = kill_process_group(self.0, signal);
     }
 
-    /// Whether any member can still run.
+    /// Whether the group has a process that has not exited.
     pub(crate) fn is_alive(self) -> bool {
         process::living().any(|it| it.group == self.number())
     }

@@ -1,11 +1,21 @@
-//! Which processes belong to a job, and how all of them are killed.
+//! Finds the processes that belong to the job of `exec`, and kills all of them.
 //!
-//! A job is its first process group, the watchdog's descendants in the session of `exec`, and the
-//! children of all those. So it includes a step under `timeout`, which has its own group, and one under
-//! `su -c`, which has its own session. A daemon has left both the session and its parent.
+//! The job's *first process* runs the user's command, in a process group of its own. Its parent is
+//! the *watchdog*, a helper process of `exec` that also adopts the job's orphans. The *members* of
+//! the job are:
 //!
-//! A signal can end a parent before its child, which would then look like a daemon. So before such a
-//! signal, the job *claims* the sessions of all its processes.
+//! - the processes in the first process's group,
+//! - the watchdog's descendants that are in the session of `exec`,
+//! - and the children of those descendants, at any depth.
+//!
+//! So the job includes a step under `timeout`, which has its own process group, and a step under
+//! `su -c`, which has its own session. It excludes a daemon, which has left both the session and
+//! its parent.
+//!
+//! A signal can end a parent before its child. A child in another session would then look like a
+//! daemon, and keep running after the lock has passed on. So before such a signal is sent, the job
+//! *claims* the sessions of all its members. From then on, a claimed session counts like the
+//! session of `exec`.
 
 use super::WATCHDOG;
 use super::group::Group;
@@ -14,18 +24,24 @@ use rustix::process::{Signal, getpid};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-/// Bounds the hunt for processes that were forked during a kill.
+/// How often a kill scans again for processes that were forked after the previous scan.
 const KILL_ROUNDS_MAX: usize = 100;
-/// How long the watchdog of a nested `exec` may take to kill its job. A full pipe can block its exit.
+/// How long the watchdog of a nested `exec` may take to kill its own job and exit. It is killed
+/// after that, because its last message can block for ever on a full pipe.
 const NESTED_TIMEOUT: Duration = Duration::from_secs(1);
-/// No event reports the exit of a non-child.
+/// How often to check whether such a watchdog has exited. It is not our child, so no event reports
+/// its exit.
 const NESTED_POLL: Duration = Duration::from_millis(5);
 
+/// What is needed to find a job's members. `exec` and the watchdog each have their own copy.
 #[derive(Debug)]
 pub(crate) struct Job {
+    /// The process group of the job's first process.
     pub(crate) first: Group,
-    /// The watchdog adopts the job's orphans. Without `/proc` it is unknown, and only `first` is reached.
+    /// The watchdog, from which all members descend. It is `None` without `/proc`, and signals then
+    /// reach only the group `first`.
     watchdog: Option<Process>,
+    /// The session of `exec`, and the claimed sessions.
     sessions: BTreeSet<i32>,
 }
 
@@ -35,10 +51,11 @@ impl Job {
         Self { first, watchdog, sessions }
     }
 
-    /// Its living processes.
+    /// The living processes of the job.
     pub(crate) fn members(&self) -> Vec<Process> {
         let members = self.scan();
-        // A scan can miss a process whose parent ends meanwhile.
+        // A scan can miss a process whose parent ends during the scan. An empty result lets `exec`
+        // release the lock, so confirm it with a second scan.
         if members.is_empty() { self.scan() } else { members }
     }
 
@@ -48,12 +65,14 @@ impl Job {
         for process in process::living() {
             children.entry(process.parent).or_default().push(process);
         }
+        // The pids of the members whose children are members too, whatever their session.
         let mut linking = BTreeSet::new();
         let mut descendants = self.take_roots(&mut children);
         while let Some(process) = descendants.pop() {
             descendants.extend(children.remove(&process.id.pid).unwrap_or_default());
             if self.sessions.contains(&process.session) || linking.contains(&process.parent) {
-                // The watchdog of a nested `exec` has adopted the daemons of its own job.
+                // The watchdog of a nested `exec` adopts the daemons of its own job, so being its
+                // child does not make a process a member.
                 if process.name != WATCHDOG {
                     linking.insert(process.id.pid);
                 }
@@ -65,12 +84,14 @@ impl Job {
         members
     }
 
-    /// Takes the children of the watchdog, also those that `exec` has inherited at its death.
+    /// Removes the watchdog's children from `children`, and returns them. If the watchdog has died,
+    /// `exec` has inherited them, so they are taken from the children of this process.
     fn take_roots(&self, children: &mut BTreeMap<i32, Vec<Process>>) -> Vec<Process> {
         let Some(watchdog) = &self.watchdog else { return Vec::new() };
         let mut roots = children.remove(&watchdog.id.pid).unwrap_or_default();
         if !watchdog.is_alive() {
-            // A script may have left children to `exec` that are no part of the job.
+            // A script that has replaced itself with `exec` may have left it children that are no
+            // part of the job. Those are older than the watchdog, or in our own group.
             let own_group = nix::unistd::getpgrp().as_raw();
             let is_inherited =
                 |it: &Process| it.id.started >= watchdog.id.started && it.group != own_group;
@@ -80,17 +101,19 @@ impl Job {
         roots
     }
 
-    /// Claims the sessions of these members, and returns those that are new.
+    /// Claims the sessions of `members`, and returns the sessions that were not claimed before.
     pub(crate) fn claim(&mut self, members: &[Process]) -> Vec<i32> {
         members.iter().map(|it| it.session).filter(|it| self.sessions.insert(*it)).collect()
     }
 
-    /// Adds a session that the other of `exec` and the watchdog has claimed.
+    /// Adds a session that was claimed in the other process: in the watchdog if this is `exec`, and
+    /// the other way round.
     pub(crate) fn add_session(&mut self, session: i32) {
         self.sessions.insert(session);
     }
 
-    /// Signals the members of one process group. Only the id of the first is safe from reuse.
+    /// Signals the members of one process group. Only the id of the first group is safe from reuse,
+    /// so the members of any other group are signalled one by one.
     pub(crate) fn signal_group(&self, group: i32, members: &[Process], signal: Signal) {
         if group == self.first.number() {
             return self.first.signal(signal);
@@ -100,8 +123,10 @@ impl Job {
         }
     }
 
-    /// The watchdog of a nested `exec` goes last, because only it knows which sessions its job has
-    /// claimed. It kills that job when its `exec` dies.
+    /// Kills all members with SIGKILL.
+    ///
+    /// The watchdog of a nested `exec` is killed last, because only it knows which sessions its own
+    /// job has claimed. It kills that job as soon as it sees that its `exec` has died.
     pub(crate) fn kill(&mut self) {
         let watchdogs = self.kill_all_but_watchdogs();
         let begun = Instant::now();
@@ -113,9 +138,11 @@ impl Job {
         }
     }
 
-    /// Returns the watchdogs.
+    /// Kills all members except the watchdogs of nested `exec` commands. Those are continued, in
+    /// case they are suspended, and returned.
     fn kill_all_but_watchdogs(&mut self) -> Vec<Process> {
-        // This halts most jobs at once, and keeps the parents alive for the scan.
+        // SIGSTOP halts most jobs at once. Unlike SIGKILL it leaves the parents alive, so the scan
+        // can still find their children in other sessions.
         self.first.signal(Signal::STOP);
         let mut seen = BTreeSet::new();
         let mut watchdogs = Vec::new();

@@ -1,5 +1,8 @@
-//! The socket between `exec` and its watchdog. It carries whole messages with descriptors, and
-//! closes at once when one side dies.
+//! The Unix socket between `exec` and its watchdog process, and between the watchdog and the
+//! process that starts the job.
+//!
+//! Each packet is one JSON message, and can carry file descriptors. The kernel closes the socket as
+//! soon as one side dies, which is how the other side learns of that death.
 
 use rustix::cmsg_space;
 use rustix::net::{
@@ -12,16 +15,17 @@ use std::io::{self, IoSlice, IoSliceMut};
 use std::mem::MaybeUninit;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd};
 
-/// No message is longer; all are a line of JSON.
+/// The size of the receive buffer. Every message is a short line of JSON that fits into it.
 const MESSAGE_MAX: usize = 4096;
-/// Standard input, output and error.
+/// A message carries at most the job's standard input, output and error.
 const DESCRIPTORS_MAX: usize = 3;
 
 #[derive(Debug)]
 pub(crate) struct Link(pub(super) OwnedFd);
 
 impl Link {
-    /// Both ends are close-on-exec; a child gets one only as its standard input.
+    /// Creates a link, and the other end for a child process. Both ends are close-on-exec, so a
+    /// child gets its end only as its standard input.
     pub(crate) fn pair() -> io::Result<(Self, OwnedFd)> {
         let flags = SocketFlags::CLOEXEC;
         let (ours, theirs) = socketpair(AddressFamily::UNIX, SocketType::SEQPACKET, flags, None)?;

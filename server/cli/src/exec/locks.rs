@@ -1,4 +1,8 @@
-//! The locks that `exec` holds. Each is renewed from its grant on, also while others are waited for.
+//! The locks that `exec` holds, the tasks that renew them, and the ways to give them up.
+//!
+//! `exec` acquires its locks one after the other. Each is renewed from its grant on, so that it
+//! does not expire while `exec` waits for the next. A lock's *validity* is the time until which
+//! this machine can be sure to hold it, and each confirmed renewal extends it.
 
 use super::renewal::{self, News};
 use crate::notice;
@@ -9,23 +13,28 @@ use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
-/// The time limit for cleaning up.
+/// The time limit for a request that only cleans up, such as the withdrawal of an acquire.
 pub(crate) const GRACE: Duration = Duration::from_secs(5);
-/// The longest that a release is tried. It outlasts the restart of a node with much data.
+/// The longest time for which a release is retried. It outlasts the restart of a node with much
+/// data.
 const RELEASE_MAX: Duration = Duration::from_secs(60);
-/// The time limit for reporting a loss. It is short, because an outage is the usual cause.
+/// The time limit for reporting a lost lock. It is short, because the usual cause of the loss is
+/// that the service is down.
 const REPORT_WITHIN: Duration = Duration::from_secs(1);
 
 pub(crate) struct Lock {
     pub(crate) grant: Grant<'static>,
-    /// The end of its validity.
+    /// The end of the lock's validity.
     pub(crate) until: BootInstant,
 }
 
 pub(crate) struct Locks {
     pub(crate) held: Vec<Lock>,
+    /// The result of each attempt to renew a lock.
     pub(crate) news: mpsc::Receiver<News>,
+    /// While this is true, no lock is renewed.
     pub(crate) paused: watch::Sender<bool>,
+    /// The sending end of `news`, which each renewal task clones.
     reporter: mpsc::Sender<News>,
     renewals: JoinSet<()>,
 }
@@ -37,13 +46,14 @@ impl Locks {
         Self { held: Vec::new(), news, paused, reporter, renewals: JoinSet::new() }
     }
 
+    /// Adds a lock that has just been granted, and starts to renew it.
     pub(crate) fn add(
         &mut self,
         client: &Client,
         granted: Answer<Grant<'static>>,
     ) -> Result<(), Error> {
         let mut renewer = Renewer::for_grant(client, &granted)?;
-        // A policy may have shortened the TTL.
+        // Use the granted TTL, because a policy may have shortened the one that we asked for.
         renewer.timeout = renewal::timeout(Duration::from_millis(granted.ttl_ms));
         let index = self.held.len();
         self.renewals.spawn(renewal::run(
@@ -56,6 +66,7 @@ impl Locks {
         Ok(())
     }
 
+    /// Extends the validity of the lock at `index` after a confirmed renewal.
     pub(crate) fn confirm(&mut self, index: usize, until: BootInstant) {
         let lock = &mut self.held[index];
         lock.until = lock.until.max(until);
@@ -72,7 +83,7 @@ impl Locks {
         first.expect("a lock is held")
     }
 
-    /// Until when all are valid.
+    /// The instant until which all locks are valid.
     pub(crate) fn until(&self) -> BootInstant {
         self.held[self.first_to_end()].until
     }
@@ -81,7 +92,8 @@ impl Locks {
         Duration::from_millis(self.held.iter().map(|it| it.grant.ttl_ms).min().unwrap_or_default())
     }
 
-    /// Follows the renewals before the job starts, and resolves if a lock is lost.
+    /// Applies the results of renewals while `exec` waits for a further lock. Resolves with an
+    /// error if one of the locks that it already holds is lost.
     pub(crate) async fn lost(&mut self) -> Error {
         if self.held.is_empty() {
             return std::future::pending().await;
@@ -112,10 +124,13 @@ impl Locks {
         Problem::new(410, Code::GrantEnded, detail).into()
     }
 
-    /// Keeps all until `end`, releases them, and names those for which either has failed.
+    /// Keeps the locks until `end`, the end of `--hold-at-least`, and then releases them. Prints a
+    /// message for each lock that was lost before `end` or could not be released.
     pub(crate) async fn release_at(self, client: &Client, end: BootInstant) {
         self.end_each(client, |client, Lock { grant, until }| async move {
-            // The outage may be a restart, after which the lock has its whole TTL again.
+            // If the service is down, retry for a time that grows with the TTL. After a restart the
+            // service gives the lock its whole TTL again, and other clients would have to wait for
+            // that long.
             let timeout = Duration::from_millis(grant.ttl_ms / 2).clamp(GRACE, RELEASE_MAX);
             let releaser = client.with_budget(timeout);
             let resource = grant.resource.into_owned();
@@ -133,14 +148,15 @@ impl Locks {
         .await;
     }
 
-    /// Releases all in silence, for a job that did not start.
+    /// Releases all locks of a job that did not start, and reports no errors.
     pub(crate) async fn abandon(self, client: &Client) {
         self.end_each(client, |client, lock| async move { release(&client, &lock.grant).await })
             .await;
     }
 
-    /// Has the tokens checked, so that the service lists those that have ended as stale holders.
-    /// Unlike a release, a check cannot free a lock while writes of the job are still under way.
+    /// Asks the service to check each token, so that it records this client as a stale holder of
+    /// the grants that have ended. It does not release the locks, because that could free one while
+    /// writes of the killed job are still in flight.
     pub(crate) async fn report_loss(self, client: &Client) {
         self.end_each(client, |client, Lock { grant, .. }| async move {
             let check = client.fence_check(&grant.resource, grant.token);
@@ -149,7 +165,8 @@ impl Locks {
         .await;
     }
 
-    /// Runs side by side, so that an outage costs the time limit only once.
+    /// Stops the renewals, and runs `end` for all locks concurrently, so that an outage costs one
+    /// timeout and not one for each lock.
     async fn end_each<F>(mut self, client: &Client, end: impl Fn(Client, Lock) -> F)
     where
         F: Future<Output = ()> + Send + 'static,
@@ -161,7 +178,7 @@ impl Locks {
     }
 }
 
-/// Best effort: on failure the lock ends with its TTL.
+/// Tries to release a lock. If that fails, the lock expires after its TTL.
 async fn release(client: &Client, grant: &Grant<'static>) {
     let _ = client.with_budget(GRACE).release(&grant.resource, grant.token).await;
 }

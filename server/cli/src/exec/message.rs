@@ -1,4 +1,12 @@
-//! The messages between `exec` and its watchdog.
+//! The messages between the processes of `exec`.
+//!
+//! `exec` renews the lock. Its child, the *watchdog*, stops the job (the user's command) when the
+//! renewals cease. The watchdog's child, the *starter*, waits for the order to start and then
+//! becomes the job's first process.
+//!
+//! Both `exec` and the watchdog may have to find all processes of the job. So each tells the other
+//! when it *claims* a session, which means that it counts the job's descendants in that session as
+//! part of the job and not as daemons.
 
 use leasehold_client::BootInstant;
 use serde::{Deserialize, Serialize};
@@ -12,8 +20,9 @@ pub(crate) struct Schedule {
 }
 
 impl Schedule {
-    /// SIGTERM comes `margin` before `until`, and SIGKILL half a margin later. The other half
-    /// covers scheduling delay and the kill itself.
+    /// The schedule for a lock that is valid until `until`. SIGTERM comes `margin` before that
+    /// instant, and SIGKILL half a margin later. The other half of the margin covers scheduling
+    /// delay and the kill itself.
     pub(crate) fn new(until: BootInstant, margin: Duration) -> Self {
         let term = until.saturating_sub(margin);
         let kill = until.saturating_sub(margin / 2);
@@ -32,16 +41,16 @@ impl Schedule {
 /// From `exec` to the watchdog, which forwards `Start` to the starter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Order {
-    /// Start the job with the three descriptors that come along.
+    /// Start the job. Its standard input, output and error come with this message.
     Start {
-        /// The job does not start after the SIGTERM time.
+        /// The first schedule. The job is not started if the time for SIGTERM has passed.
         schedule: Schedule,
-        /// Whether its group gets the terminal.
+        /// Whether the job's process group becomes the terminal's foreground group.
         terminal: bool,
-        /// The watchdog's pid. The job starts only if this is still its parent.
+        /// The watchdog's pid. The starter runs the job only if this is still its parent.
         watchdog: i32,
     },
-    /// The lock was renewed.
+    /// The lock was renewed, and this schedule replaces the previous one.
     Until(Schedule),
     /// `exec` has claimed this session for the job.
     Claim(i32),
@@ -54,22 +63,25 @@ pub(crate) enum Order {
 pub(crate) enum Report {
     /// The job's process group; its first process has the same number.
     Group(i32),
-    /// The last schedule has arrived.
+    /// The watchdog has received the latest [`Order::Until`], and so is not frozen.
     Acknowledged,
-    /// The job's first process was stopped by the signal with this number.
+    /// The job's first process was suspended by the signal with this number.
     Stopped(i32),
+    /// The job's first process runs again after a suspension.
     Continued,
     /// The watchdog has claimed this session for the job.
     Claim(i32),
+    /// The schedule's time for SIGTERM has come, and the job's process group has had that signal.
     TermSent,
+    /// The schedule's time for SIGKILL has come, and the whole job has been killed.
     Killed,
     /// The job's first process has ended.
     Ended {
         /// The exit status, or 128 plus the signal number.
         code: u8,
-        /// When the watchdog saw it.
+        /// When the watchdog saw the exit.
         at: BootInstant,
-        /// Whether SIGINT ended it.
+        /// Whether SIGINT killed the process.
         interrupted: bool,
     },
 }

@@ -1,35 +1,39 @@
 //! `leasehold exec`: runs a command while holding a lock.
 //!
-//! It uses three processes of this binary. The last one becomes the command.
+//! The *job* is that command with all processes that it starts. It must be gone before the lock can
+//! pass to another client, even if `exec` itself is killed or frozen. So `exec` uses three
+//! processes of this binary, and the last one becomes the command:
 //!
 //! ```text
-//! exec       gets and renews the lock, passes signals on, gives the lock back
-//!   watchdog   ends the job if exec dies or falls silent
-//!     starter -> the job, first process of a process group of its own
+//! exec         acquires, renews and releases the lock, and forwards signals
+//!   watchdog   stops the job if exec dies, or reports no renewal in time
+//!     starter  executes the command, in a process group of its own
 //! ```
 //!
 //! | file | does |
 //! | --- | --- |
-//! | `args` | what the command line asks for |
+//! | `args` | validates the command line |
 //! | `request`, `locks`, `renewal` | acquire, renew and release the locks |
-//! | `environment` | the variables of the job |
-//! | `expiry` | checks a credential that expires |
-//! | `supervisor` | watches job, lock and signals, and decides the outcome |
-//! | `watchdog`, `starter` | the other two processes |
-//! | `link`, `message` | their socket and messages |
-//! | `job`, `drain`, `readers` | which processes belong to the job, and how they end |
-//! | `process`, `group`, `signals`, `terminal` | processes and the terminal |
+//! | `environment` | sets the job's environment variables |
+//! | `expiry` | checks that the credential has not expired |
+//! | `supervisor` | watches the job, the locks and signals, and decides the outcome |
+//! | `watchdog`, `starter` | are the other two processes |
+//! | `link`, `message` | define the socket and the messages between the processes |
+//! | `job`, `drain`, `readers` | decide which processes belong to the job, and how they end |
+//! | `process`, `group`, `signals`, `terminal` | wrap processes, signals and the terminal |
 //!
-//! Invariants:
+//! A lock's *validity* is the time until which this machine can be sure to hold it. Invariants:
 //!
-//! - The job is gone when the validity ends, as long as either `exec` or the
-//!   watchdog can run. A hypervisor pause counts only once the wall clock has jumped ahead.
+//! - The job is gone when the validity ends, as long as either `exec` or the watchdog can run. If a
+//!   hypervisor pauses the machine, that time counts only once the wall clock has jumped ahead.
 //! - With several locks, the validity is the one that ends first.
 //! - The job starts only after its watchdog, and only if validity is left.
-//! - The lock is released only if the job ended by itself and none of its processes is left.
+//! - Once the job has started, the lock is released only if the job ended without losing the lock,
+//!   and none of its processes is left.
 //! - No signal goes to a group id that may have been reused.
 //!
-//! A parent-death signal alone would not do: it depends on one thread, and reaches no process group.
+//! Linux's parent-death signal could not replace the watchdog: it is tied to one thread of the
+//! parent, and reaches only one process and not its group.
 
 mod args;
 mod drain;
@@ -72,7 +76,7 @@ use supervisor::{Supervisor, Verdict};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
-/// Runs `exec` or one of its parts.
+/// Runs `exec`, or the hidden subcommand of its watchdog or starter.
 pub(crate) fn main(name: &str, given: &ArgMatches) -> ExitCode {
     match name {
         WATCHDOG => watchdog::main(&command_of(given)),
@@ -86,7 +90,8 @@ fn command_of(given: &ArgMatches) -> Vec<OsString> {
     job.map(|job| job.command).unwrap_or_default()
 }
 
-/// Runs this same binary, even if its file has been replaced.
+/// A command that runs the hidden subcommand `part` of this same binary, even if an upgrade has
+/// replaced the binary's file.
 fn myself(part: &str) -> Command {
     let mut command = Command::new("/proc/self/exe");
     command.arg0("leasehold").args(leasehold_util::loader::words()).arg(part);
@@ -96,6 +101,7 @@ fn myself(part: &str) -> Command {
     command
 }
 
+/// Registers a descriptor with tokio, so that a task can wait until it is readable.
 #[expect(deprecated, reason = "its successor is unsafe; our types own their descriptors")]
 fn register<T: AsRawFd>(owner: T) -> io::Result<AsyncFd<T>> {
     AsyncFd::with_interest(owner, Interest::READABLE)
@@ -103,7 +109,8 @@ fn register<T: AsRawFd>(owner: T) -> io::Result<AsyncFd<T>> {
 
 fn run(given: &ArgMatches) -> ExitCode {
     let outcome = ExecOptions::from(given).and_then(|options| {
-        // If the watchdog dies, we must inherit its child. Another parent would reap it.
+        // If the watchdog dies, this process must inherit the job's first process. Any other parent
+        // would reap it, and the id of the job's process group could then be reused.
         set_child_subreaper(Some(getpid())).map_err(|error| Failure::Local(error.to_string()))?;
         crate::block_on(lock_and_run(&options, given))?
     });
@@ -126,13 +133,15 @@ fn run(given: &ArgMatches) -> ExitCode {
     })
 }
 
+/// Acquires the locks, runs the job, and gives the locks up. Returns the exit code of `exec`.
 async fn lock_and_run(options: &ExecOptions, given: &ArgMatches) -> Result<ExitCode, Failure> {
     // A renewal must time out before the next one is due.
     let timeout = renewal::timeout(options.ttl);
     let own = || format!("{}/{}", own_label(), std::process::id());
     let label = options.client_id.clone().unwrap_or_else(own);
     let credential = Credential::of(given)?;
-    // The client may start threads, and they must inherit the blocked signals.
+    // Block the signals before the client is built. It may start threads, and a thread that had not
+    // inherited the block would take a signal's default action and end the process.
     let mut signals =
         Signals::catch(hang_up(options)).map_err(|error| Failure::Local(error.to_string()))?;
     let mut client = tokio::select! {
@@ -141,7 +150,8 @@ async fn lock_and_run(options: &ExecOptions, given: &ArgMatches) -> Result<ExitC
     };
     let outers = nesting::check(&client, &options.resources, options.mode).await?;
     if let (None, Some(outer)) = (&options.client_id, outers.last()) {
-        // The service sees a deadlock through the outer locks only under their label.
+        // This `exec` runs inside the job of another. The service can detect a deadlock that
+        // involves the outer locks only if both use the same client id.
         client = client.with_client_id(&outer.client_id);
     }
     let outer = nesting::holding(outers, client.client_id());
@@ -149,7 +159,8 @@ async fn lock_and_run(options: &ExecOptions, given: &ArgMatches) -> Result<ExitC
     let asking = request::get_all(options, &outer, &client, &mut locks, &mut signals);
     let outcome = tokio::select! {
         outcome = waiting::report_outages(&client, !options.wait.is_zero(), asking) => outcome,
-        // A later grant could be neither renewed nor released.
+        // Stop waiting, because without a valid credential a grant could be neither renewed nor
+        // released.
         () = expiry::until_expired(&client, timeout) => return Ok(expired(&options.names())),
     };
     match outcome {
@@ -171,7 +182,9 @@ async fn lock_and_run(options: &ExecOptions, given: &ArgMatches) -> Result<ExitC
     }
     expiry::warn(&client, &credential).await;
     if matches!(credential, Credential::Command(_)) {
-        // A warning must not hold up the command's next run, even if the job has filled the pipe.
+        // The client prints a warning when the credential command fails. If the job has filled the
+        // pipe of standard error, that would block and delay the command's next run. So write
+        // through a queue from here on.
         crate::log::STDERR.start();
     }
     let end = BootInstant::now().saturating_add(options.hold_at_least);
@@ -182,13 +195,16 @@ async fn lock_and_run(options: &ExecOptions, given: &ArgMatches) -> Result<ExitC
     Ok(conclude(options, &client, locks, end, &mut signals, verdict).await)
 }
 
-/// A service manager sends the SIGHUP for a daemon's reload to its standbys too.
+/// Decides whether SIGHUP ends the wait for the lock. It does not for a standby in a leader
+/// election that has no terminal, because a service manager that reloads the daemon sends SIGHUP to
+/// the standbys too.
 fn hang_up(options: &ExecOptions) -> HangUp {
     let is_service = options.is_standby() && terminal::Terminal::open().is_none();
     if is_service { HangUp::Reloads } else { HangUp::Ends }
 }
 
-/// Uses another thread, so that a signal ends the wait for a credential command.
+/// Builds the client on another thread. That may block on the credential command, and a signal must
+/// be able to end the wait.
 async fn build_client(
     given: ArgMatches,
     label: String,
@@ -213,7 +229,8 @@ fn expired(resource: &str) -> ExitCode {
     ExitCode::from(exit::NOT_GOT)
 }
 
-/// A refusal may name a TTL that nobody has typed.
+/// If the service has refused a TTL that `--hold-at-least` has raised, says so. The error would
+/// otherwise name a TTL that the user has never typed.
 fn explain_raised_ttl(options: &ExecOptions, error: &Error) {
     let is_raised = options.ttl == Linger::ttl(Duration::ZERO, options.hold_at_least);
     let names_ttl = error.to_string().to_lowercase().contains("ttl");
@@ -232,7 +249,8 @@ fn is_conflict(error: &Error) -> bool {
     }
 }
 
-/// Releases the locks if that is safe, and reports the outcome.
+/// Releases the locks if that is safe, reports the outcome, and returns the exit code. `end` is the
+/// end of `--hold-at-least`, before which a job that has run keeps its locks.
 async fn conclude(
     options: &ExecOptions,
     client: &Client,
@@ -247,14 +265,16 @@ async fn conclude(
             let is_holding_on = !end.has_passed();
             let releasing = waiting::report_outages(client, true, locks.release_at(client, end));
             if is_holding_on {
-                // After a signal the TTL keeps the lock.
+                // A signal or Ctrl-C ends this wait without a release. The lock then stays held
+                // until it expires, and its TTL is long enough for `--hold-at-least`.
                 tokio::select! {
                     () = releasing => {}
                     () = signals.end() => {}
                     () = std::future::ready(()), if interrupt.is_some() => {}
                 }
             } else {
-                // A signal, also the one that has ended the job, still leaves time for a release.
+                // A signal ends the retries of the release, but only after `GRACE`. Otherwise the
+                // signal that has ended the job would also prevent the release.
                 let interrupted = async {
                     tokio::time::sleep(locks::GRACE).await;
                     signals.end().await;
@@ -274,6 +294,7 @@ async fn conclude(
                 );
             }
             if let Some(target) = interrupt {
+                // Die of SIGINT as the job did, so that the calling shell ends its script or loop.
                 crate::log::flush();
                 signals::raise(Signal::INT, target);
             }

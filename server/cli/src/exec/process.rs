@@ -1,4 +1,5 @@
-//! The process table, as `/proc` shows it.
+//! Reads Linux's process table from `/proc`, so that `exec` can find and signal the processes of
+//! its job.
 
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
@@ -10,46 +11,50 @@ pub(crate) struct Process {
     pub(crate) id: Identity,
     pub(crate) name: String,
     pub(crate) state: State,
-    /// It computes or waits for a disk, and does not sleep.
+    /// Whether the process is runnable or waits for a disk, as opposed to sleeping.
     pub(crate) is_busy: bool,
     pub(crate) parent: i32,
     pub(crate) group: i32,
     pub(crate) session: i32,
-    /// A bit for each signal that it ignores.
+    /// A bit for each signal that the process ignores.
     ignored: u64,
-    /// A bit for each signal that it handles.
+    /// A bit for each signal for which the process has a handler.
     caught: u64,
 }
 
-/// Tells a process from a later one with the same number.
+/// Distinguishes a process from a later one that has got the same pid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Identity {
-    /// Its start, in clock ticks since the boot.
+    /// When the process started, in clock ticks since the boot.
     pub(crate) started: u64,
     pub(crate) pid: i32,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum State {
+    /// Neither suspended nor dead. A sleeping process counts as running.
     Running,
+    /// Suspended by a signal such as SIGSTOP.
     Stopped,
+    /// Exited, but not reaped yet.
     Dead,
 }
 
-/// Whether `/proc` is that of our PID namespace. The numbers of another would name strangers.
+/// Whether `/proc` belongs to our PID namespace. Signals to the pids of another namespace would hit
+/// unrelated processes.
 pub(crate) fn is_visible() -> bool {
     let own = std::process::id().to_string();
     fs::read_link("/proc/self").is_ok_and(|link| link.as_os_str() == own.as_str())
 }
 
-/// The numbers of all processes, or none if the table is not visible.
+/// The pids of all processes, or none unless [`is_visible`].
 pub(crate) fn numbers() -> impl Iterator<Item = i32> {
     let directory = if is_visible() { fs::read_dir("/proc").ok() } else { None };
     let entries = directory.into_iter().flatten().flatten();
     entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok())
 }
 
-/// All processes that can still run.
+/// All processes that have not exited.
 pub(crate) fn living() -> impl Iterator<Item = Process> {
     numbers().filter_map(Process::read).filter(|it| it.state != State::Dead)
 }
@@ -62,14 +67,14 @@ impl Process {
     }
 
     fn parse(stat: &str) -> Option<Self> {
-        // The name may hold anything, parentheses and spaces too.
+        // The name is in parentheses, and may itself contain parentheses and spaces.
         let (pid, rest) = stat.split_once(" (")?;
         let (name, rest) = rest.rsplit_once(") ")?;
         // The fields are numbered as in proc_pid_stat(5).
         let field = |number: usize| rest.split(' ').nth(number - 3);
         let threads: u32 = field(20)?.parse().ok()?;
         let state = match field(3)? {
-            // The letter is that of the main thread, which others may outlive.
+            // The state is that of the main thread. If other threads remain, the process lives.
             "Z" | "X" | "x" if threads <= 1 => State::Dead,
             "T" => State::Stopped,
             _ => State::Running,
@@ -87,12 +92,13 @@ impl Process {
         })
     }
 
-    /// Whether it can still run, and its number has not gone to another process.
+    /// Whether the process has not exited, and its pid has not gone to another process.
     pub(crate) fn is_alive(&self) -> bool {
         Self::read(self.id.pid).is_some_and(|now| now.id == self.id && now.state != State::Dead)
     }
 
-    /// Ignores errors: it may have ended, or belong to another user.
+    /// Sends `signal` if the process is still alive. Ignores errors, because it may end meanwhile,
+    /// or belong to another user.
     pub(crate) fn signal(&self, signal: Signal) {
         if let Some(pid) = Pid::from_raw(self.id.pid)
             && self.is_alive()
@@ -105,11 +111,12 @@ impl Process {
         super::signals::bit(self.ignored, signal.as_raw())
     }
 
+    /// Whether the process ignores or handles `signal`, and so escapes its default action.
     pub(crate) fn survives(&self, signal: Signal) -> bool {
         super::signals::bit(self.ignored | self.caught, signal.as_raw())
     }
 
-    /// Whether we may not signal it.
+    /// Whether we lack the permission to signal the process, as for one under `sudo`.
     pub(crate) fn is_out_of_reach(&self) -> bool {
         Pid::from_raw(self.id.pid).is_some_and(|pid| test_kill_process(pid) == Err(Errno::PERM))
     }

@@ -1,8 +1,13 @@
-//! Finds the processes that are still working on a job's output when its command has ended.
+//! Finds the processes that are still working on a job's output when the job's command has ended,
+//! so that `exec` waits for them instead of terminating them.
 //!
-//! A shell does not wait for `xz` in `dump | tee >(xz > dump.xz)`. Such a *reader* has lost its
-//! parent, and its standard input is a pipe of the job. It is spared with its children, while the
-//! other leftovers get SIGTERM. That closes the pipes that those have kept open.
+//! A shell does not wait for `xz` in `dump | tee >(xz > dump.xz)`, and SIGTERM would leave the file
+//! incomplete. We call such a process a *reader*: it has lost its parent, and its standard input is
+//! a pipe of the job. A reader and its descendants are *spared*, while the job's other remaining
+//! processes, the *leftovers*, get SIGTERM. Their exit closes the pipes that they have kept open,
+//! so the readers see the end of their input.
+//!
+//! Some readers would never end, so the wait depends on the reader:
 //!
 //! | reader | example | is waited for |
 //! | --- | --- | --- |
@@ -11,8 +16,8 @@
 //! | it listens on a port, or was started with `&` and has no connection | `echo x \| server &` | until it has slept for [`QUIET`] |
 //! | any other | `>(xz)`, or an upload that waits for an answer | until it ends |
 //!
-//! The reader of the first row is stopped together with its writer. If it were spared, it would take
-//! the writer's death for the end of the data, and finish a truncated file that looks whole.
+//! The reader of the first row is stopped together with its writer. If it were spared, it would
+//! take the writer's death for the end of the data, and finish a truncated file that looks whole.
 
 use super::process::{Identity, Process};
 use super::signals;
@@ -27,31 +32,35 @@ use std::time::Duration;
 
 /// The longest wait for readers.
 const WAIT_MAX: Duration = Duration::from_secs(600);
-/// Readers that may never end are spared until none has been at work for so long.
+/// The wait ends once no reader has been at work (see [`is_at_work`]) for this long.
 const QUIET: Duration = Duration::from_secs(3);
 
-/// These programs pass each line on at once. Any other, such as a compressor, may hold data until its
-/// pipe closes.
+/// These programs pass each line on at once. Any other, such as a compressor, may hold data until
+/// its pipe closes.
 const UNBUFFERED: [&str; 8] = ["tee", "cat", "logger", "systemd-cat", "ts", "bash", "sh", "zsh"];
 
-/// States of a socket in `/proc/PID/net/tcp`.
+/// The codes for an established and a listening socket in `/proc/PID/net/tcp`.
 const CONNECTED: &str = "01";
 const LISTEN: &str = "0A";
 
 #[derive(Debug, Default)]
 pub(crate) struct Readers {
-    /// They stay readers if they close their input.
+    /// The processes that have been recognised as readers. They stay readers even if they close
+    /// their standard input.
     known: BTreeSet<Identity>,
     /// When a reader was first seen, and when one was last seen at work.
     seen: Option<(BootInstant, BootInstant)>,
-    /// The readers that had not finished at the last look, with their children.
+    /// The readers that had not finished with the output at the last check, with their descendants.
     unfinished: Vec<Process>,
-    /// Those that had not finished when the wait had to end.
+    /// The processes that were `unfinished` when the wait had to end. If there are any, the job's
+    /// output may be incomplete.
     pub(crate) cut_short: Vec<Process>,
 }
 
 impl Readers {
-    /// Returns the members that must not be signalled yet. `is_stopping` tells those that have been.
+    /// Returns those of the job's living processes, `members`, that must not be signalled yet. The
+    /// caller polls this until the job is gone. `is_stopping` tells whether a process has already
+    /// been asked to stop.
     pub(crate) fn spare(
         &mut self,
         members: &[Process],
@@ -94,7 +103,7 @@ impl Readers {
         self.seen.is_some()
     }
 
-    /// Notes that the readers are being stopped.
+    /// Records which readers lose unfinished work, because they are about to be stopped.
     pub(crate) fn give_up(&mut self) {
         if self.cut_short.is_empty() {
             self.cut_short = self.unfinished.clone();
@@ -112,12 +121,13 @@ fn is_reader(process: &Process) -> bool {
     reads_pipe(process) && !(is_in_background(process) && has_writer(process))
 }
 
-/// A shell lets a command under `&` ignore SIGINT. That shows nothing if `exec` ignores it too.
+/// Whether the process seems to have been started with `&`, for which a script's shell sets SIGINT
+/// to be ignored. If `exec` itself ignores SIGINT, all processes inherit that, and we cannot tell.
 fn is_in_background(process: &Process) -> bool {
     process.ignores(Signal::INT) && !signals::is_ignored(Signal::INT)
 }
 
-/// The input of `exec` itself is no pipe of the job.
+/// Whether the process's standard input is a pipe, other than the standard input of `exec` itself.
 fn reads_pipe(process: &Process) -> bool {
     let pipe = |pid: i32| {
         let input = fs::metadata(format!("/proc/{pid}/fd/0")).ok()?;
@@ -126,23 +136,29 @@ fn reads_pipe(process: &Process) -> bool {
     pipe(process.id.pid).is_some_and(|it| Some(it) != pipe(std::process::id().cast_signed()))
 }
 
+/// Whether a reader is finishing its work: its input has ended, and it is not an idle server.
+/// `family` is the reader with its descendants.
 fn is_at_work(reader: &Process, family: &[Process]) -> bool {
     if has_writer(reader) {
         return false;
     }
     let states: Vec<String> = family.iter().flat_map(tcp_states).collect();
     let has_socket = |state| states.iter().any(|it| it == state);
-    // Some servers, such as Node.js, do not go on ignoring SIGINT. And the readers of a script that
-    // ran under `&` ignore it too, although they may be uploads.
+    // An ignored SIGINT alone does not identify a server. Some servers, such as Node.js, reset that
+    // signal, so a listening socket counts too. And all readers of a script that ran under `&`
+    // ignore SIGINT, so one with a connection is taken for an upload.
     let may_be_server = has_socket(LISTEN) || (is_in_background(reader) && !has_socket(CONNECTED));
     family.iter().any(|it| it.is_busy) || !may_be_server
 }
 
+/// Whether a reader whose pipe is still open may have buffered data, which SIGTERM would lose.
 fn may_hold_data(reader: &Process, family: &[Process]) -> bool {
     has_writer(reader) && family.iter().any(|it| !UNBUFFERED.contains(&it.name.as_str()))
 }
 
-/// Opens the pipe anew, and reads nothing. Of a named pipe, the kernel would not tell this.
+/// Whether some process still has the reader's input pipe open for writing. To find out, this opens
+/// the pipe again through `/proc` and polls it, without reading from it. The kernel would not
+/// report the hang-up of a named pipe in this way, so the result for one is false.
 fn has_writer(reader: &Process) -> bool {
     let input = format!("/proc/{}/fd/0", reader.id.pid);
     if !fs::read_link(&input).is_ok_and(|it| it.to_string_lossy().starts_with("pipe:")) {
@@ -150,7 +166,8 @@ fn has_writer(reader: &Process) -> bool {
     }
     let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC;
     let Ok(pipe) = rustix::fs::open(input, flags, Mode::empty()) else { return false };
-    // Without flags, only the hang-up of the last writer is reported.
+    // With no events requested, `poll` reports only the hang-up that follows the last writer's
+    // close.
     poll(&mut [PollFd::new(&pipe, PollFlags::empty())], Some(&Timespec::default())) == Ok(0)
 }
 

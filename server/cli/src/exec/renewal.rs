@@ -1,26 +1,33 @@
-//! Runs the client's renewal rule for the job, and suspends it while the job is paused.
+//! The task that renews one lock of `exec`.
+//!
+//! The client library's `Renewer` decides when a renewal is due. This task adds two things: it
+//! reports each result to the code that supervises the job, and that code can pause it, for example
+//! while the job is suspended.
 
 use leasehold_client::renewal::{Renewal, Renewer};
 use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, watch};
 
-/// A renewal, as reported to the supervisor.
+/// The result of one attempt to renew a lock.
 #[derive(Debug)]
 pub(crate) struct News {
-    /// Which of the job's locks it is about.
+    /// The position of the lock among those that `exec` holds.
     pub(crate) index: usize,
     pub(crate) renewal: Renewal,
-    /// Attempts have failed for a whole timeout. A shorter outage is not worth a warning.
+    /// Whether attempts will have failed for a whole [`timeout`] when the next one starts. A
+    /// shorter outage is not worth a warning.
     pub(crate) outage: bool,
 }
 
-/// The limit of one attempt. A hung service is noticed with a third of the TTL left.
+/// The timeout of one attempt: a third of the TTL, within limits. So `exec` notices a server that
+/// hangs while there is still time to retry.
 pub(crate) fn timeout(ttl: Duration) -> Duration {
     let third = Duration::from_millis(crate::args::ms(ttl) / 3);
     third.clamp(Duration::from_millis(100), Duration::from_secs(5))
 }
 
-/// Renews until a result is final or the supervisor is gone.
+/// Renews the lock whenever that is due and `paused` is false. Returns when the grant can never be
+/// renewed again, or when nobody receives `news` any more.
 pub(crate) async fn run(
     index: usize,
     mut renewer: Renewer,

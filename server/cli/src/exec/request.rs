@@ -1,4 +1,8 @@
-//! Acquires the locks, each under one request id, and withdraws a request if its wait is interrupted.
+//! Acquires the locks of `exec`, one after the other.
+//!
+//! Each acquire keeps one request id through all its retries. If the wait ends early, for example
+//! at a signal, `exec` withdraws the request by that id. Otherwise its place in the queue, or a
+//! grant whose response never arrived, would block other clients until it expired.
 
 use super::args::ExecOptions;
 use super::locks::{GRACE, Locks};
@@ -12,11 +16,14 @@ use leasehold_wire::api::{Code, Grant, Mode, Problem};
 use rustix::process::{Signal, WaitOptions, wait};
 use std::time::{Duration, Instant};
 
+/// The acquire of one lock.
 struct LockRequest<'a> {
     options: &'a ExecOptions,
     resource: &'a str,
     wait: Duration,
     request_id: String,
+    /// The resource and token of each lock that is already held, for the service's deadlock
+    /// detection.
     holding: Vec<(String, u64)>,
 }
 
@@ -26,7 +33,8 @@ pub(crate) enum WaitOutcome {
     Interrupted,
 }
 
-/// Adds the locks to `locks` one by one. `outer` has the grants of the enclosing `exec` commands.
+/// Acquires the locks and adds each to `locks`. They share the time of `--wait`. `outer` has the
+/// resource and token of each lock of the `exec` commands that this one runs inside.
 pub(crate) async fn get_all(
     options: &ExecOptions,
     outer: &[(String, u64)],
@@ -57,6 +65,11 @@ pub(crate) async fn get_all(
     Ok(WaitOutcome::Granted)
 }
 
+/// Fails with `held` if another machine has run the job while this acquire was delayed.
+///
+/// With `--hold-at-least`, several machines each try once, and only one should run the job. If an
+/// outage delays a machine's request by `delay`, it can arrive after the winner has released the
+/// lock, and would run the job a second time. The lock's history shows that.
 async fn refuse_if_run_meanwhile(
     options: &ExecOptions,
     client: &Client,
@@ -94,6 +107,7 @@ impl LockRequest<'_> {
                 caught = signals.next() => caught.signal,
                 outcome = &mut granted => {
                     if matches!(outcome, Err(Error::OutcomeUnknown { .. })) {
+                        // The service may have made a grant that we have not heard of.
                         self.withdraw(client).await;
                     }
                     locks.add(client, outcome?)?;
@@ -101,11 +115,13 @@ impl LockRequest<'_> {
                 }
             };
             if signal == Signal::TSTP {
-                // The ticket belongs to the request id and outlives the connection.
+                // Ctrl-Z suspends the process. Its place in the queue belongs to the request id,
+                // and so outlives the connection.
                 terminal::stop();
             }
             if signal == Signal::CHILD {
-                // Process 1 inherits orphans before it has a job.
+                // As PID 1 of a container, `exec` inherits orphans even before it has a job, and
+                // must reap them.
                 while let Ok(Some(_)) = wait(WaitOptions::NOHANG) {}
             }
             if signals.is_end {
@@ -116,7 +132,7 @@ impl LockRequest<'_> {
         }
     }
 
-    /// What to say if the wait takes long.
+    /// The message to print if the wait takes long. `--conflict-exit-code` asks for silence.
     async fn line(&self, client: &Client) -> Option<String> {
         match self.options.conflict_exit_code {
             None => Some(waiting::for_lock(client, self.resource, self.wait).await),
@@ -139,7 +155,8 @@ impl LockRequest<'_> {
         asked.request_id(&*self.request_id)
     }
 
-    /// If this fails, the ticket or grant expires.
+    /// Cancels the request, whether it is still queued or already granted. If that fails, the place
+    /// in the queue or the grant expires by itself.
     async fn withdraw(&self, client: &Client) {
         let withdrawal = self.request(&client.with_budget(GRACE)).withdraw(&self.request_id);
         let _ = tokio::time::timeout(GRACE, withdrawal).await;

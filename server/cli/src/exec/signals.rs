@@ -1,7 +1,8 @@
-//! The signals that `exec` passes on.
+//! Receives the signals that `exec` forwards to its job, and raises signals in `exec` itself.
 //!
-//! They are blocked and read from a descriptor. They keep their default action that way, so `exec`
-//! can stop or die by the same signal as its job, which is what a shell looks at.
+//! The signals are blocked and read from a signalfd, instead of getting handlers. They keep their
+//! default action that way. So by unblocking one, `exec` can be suspended or killed by the same
+//! signal as its job, and the calling shell reacts as if it had run the job directly.
 
 use super::drain::asks_to_stop;
 use super::register;
@@ -30,13 +31,15 @@ const PASSED_ON: &[Signal] = &[
     Signal::CONT,
 ];
 
-/// The forwarded signals that were not ignored at start, and SIGCHLD.
+/// A stream of SIGCHLD, and of the signals in [`PASSED_ON`] that were not ignored when `exec`
+/// started.
 #[derive(Debug)]
 pub(crate) struct Signals {
     passed_on: AsyncFd<SignalFd>,
-    /// A handler, because it also undoes an inherited "ignore", under which no child can be awaited.
+    /// SIGCHLD gets a real handler, because that also undoes an inherited "ignore". While SIGCHLD
+    /// is ignored, the kernel reaps children by itself, and nobody can wait for them.
     children: unix::Signal,
-    /// One of them has asked this process to end.
+    /// Whether a signal that [`Self::next`] has returned asks this process to end.
     pub(crate) is_end: bool,
     hang_up: HangUp,
 }
@@ -44,14 +47,16 @@ pub(crate) struct Signals {
 /// What SIGHUP means to `exec` itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum HangUp {
+    /// SIGHUP ends a wait of `exec`, as SIGTERM does.
     Ends,
+    /// SIGHUP is meant to reload a daemon, and `exec` keeps waiting.
     Reloads,
 }
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Caught {
     pub(crate) signal: Signal,
-    /// The terminal sent it, and so to our whole process group.
+    /// Whether the terminal sent the signal, which then went to our whole process group.
     pub(crate) from_terminal: bool,
 }
 
@@ -64,8 +69,11 @@ pub(crate) enum Target {
 }
 
 impl Signals {
-    /// Call before any thread starts. Ignored signals stay ignored, also for the job: `nohup` and
-    /// shells without job control rely on that.
+    /// Blocks the signals and starts to receive them. Call this before any thread starts, so that
+    /// all threads inherit the block.
+    ///
+    /// Signals that are ignored stay ignored, also for the job. `nohup` and shells without job
+    /// control rely on that.
     pub(crate) fn catch(hang_up: HangUp) -> io::Result<Self> {
         let ignored = own_mask("SigIgn:");
         let caught = set(PASSED_ON.iter().copied().filter(|one| !bit(ignored, one.as_raw())));
@@ -88,7 +96,7 @@ impl Signals {
         caught
     }
 
-    /// Returns once a signal has asked this process to end, also an earlier one.
+    /// Returns once a signal has asked this process to end, at once if that has already happened.
     pub(crate) async fn end(&mut self) {
         while !self.is_end {
             self.next().await;
@@ -109,8 +117,10 @@ async fn read(signals: &AsyncFd<SignalFd>) -> Caught {
     pending().await
 }
 
-/// Sends a signal and takes its default action. After a stop signal this returns when `exec` is
-/// continued, or at once where no shell could continue it: there the kernel drops the signal.
+/// Sends `signal` to `target`, and unblocks it briefly so that `exec` takes its default action.
+///
+/// After a signal such as SIGTSTP, this returns when `exec` is continued. If no shell could
+/// continue it, the kernel drops the signal, and this returns at once.
 pub(crate) fn raise(signal: Signal, target: Target) {
     let _ = match target {
         Target::Exec => kill_process(getpid(), signal),
@@ -121,12 +131,12 @@ pub(crate) fn raise(signal: Signal, target: Target) {
     let _ = only.thread_block();
 }
 
-/// Whether it has arrived and was not read yet.
+/// Whether `signal` has arrived and has not been read yet.
 pub(crate) fn is_pending(signal: Signal) -> bool {
     bit(own_mask("ShdPnd:"), signal.as_raw())
 }
 
-/// Whether `exec` ignores it. The job inherits that.
+/// Whether `exec` ignores `signal`. The job inherits that setting.
 pub(crate) fn is_ignored(signal: Signal) -> bool {
     bit(own_mask("SigIgn:"), signal.as_raw())
 }
@@ -135,6 +145,7 @@ fn set(signals: impl IntoIterator<Item = Signal>) -> SigSet {
     signals.into_iter().filter_map(|one| Number::try_from(one.as_raw()).ok()).collect()
 }
 
+/// The signal mask on the line of `/proc/self/status` that starts with `name`.
 fn own_mask(name: &str) -> u64 {
     mask(&fs::read_to_string("/proc/self/status").unwrap_or_default(), name)
 }
@@ -144,6 +155,7 @@ fn mask(status: &str, name: &str) -> u64 {
     line.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or_default()
 }
 
+/// Whether a signal mask from `/proc` contains the signal with this number.
 pub(crate) fn bit(mask: u64, number: i32) -> bool {
     mask >> (number - 1) & 1 == 1
 }

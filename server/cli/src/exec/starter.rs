@@ -1,7 +1,9 @@
-//! The starter: the job's process before it executes the command.
+//! The starter: the process that becomes the job of `exec` by executing the user's command.
 //!
-//! It waits for the watchdog's message with the job's standard streams, so the job never runs
-//! unguarded.
+//! Its parent is the watchdog, the process that stops the job before the lock expires. The watchdog
+//! creates the starter first, to learn the id of the job's process group, and then sends it the
+//! order to start together with the job's standard streams. The starter waits for that order, so
+//! the job never runs without a watchdog that can stop it.
 
 use super::link::Link;
 use super::message::Order;
@@ -47,7 +49,8 @@ pub(crate) fn main(command: &[OsString]) -> ExitCode {
     }
 }
 
-/// The cause of a "No such file" that would mislead.
+/// Explains a "No such file" error that would mislead: the program is a script whose interpreter is
+/// missing, or its name is a whole command line in quotes.
 fn why_not_found(program: &Path) -> Option<String> {
     /// The kernel reads no more of a script's first line.
     const FIRST_LINE_MAX: u64 = 256;
@@ -74,13 +77,15 @@ fn open_program(program: &Path) -> Option<File> {
     std::env::split_paths(&path).find_map(|directory| File::open(directory.join(program)).ok())
 }
 
+/// Ties this process's life to the watchdog's, and then waits for [`permission`].
 fn protect_and_ask() -> io::Result<Option<[OwnedFd; 3]>> {
     // If both `exec` and the watchdog are killed, the kernel kills at least this process.
     set_parent_process_death_signal(Some(Signal::KILL))?;
     permission(&Link::inherited()?)
 }
 
-/// The job's descriptors; none if it must not begin.
+/// Waits for the order to start, and prepares the terminal and the signal mask for the job. Returns
+/// the job's standard streams, or `None` if the lock is too close to its expiry.
 fn permission(link: &Link) -> io::Result<Option<[OwnedFd; 3]>> {
     let watchdog_died = || io::Error::other("the job's watchdog process died");
     let (order, descriptors) = link.receive()?.ok_or_else(watchdog_died)?;
@@ -94,9 +99,11 @@ fn permission(link: &Link) -> io::Result<Option<[OwnedFd; 3]>> {
         return Err(watchdog_died());
     }
     if terminal {
-        // While SIGTTOU is still blocked: this group is in the background until the call is done.
+        // Do this before the signals are unblocked. This group is still in the background, so the
+        // call would otherwise suspend it with SIGTTOU.
         terminal::give_to_own_group(&descriptors[0]);
     }
+    // The watchdog blocks all signals, and the job must not inherit that.
     SigSet::empty().thread_set_mask()?;
     Ok((!schedule.term().has_passed()).then_some(descriptors))
 }

@@ -1,8 +1,13 @@
-//! Job control: makes the job and the pipeline of `exec` look like one job to the shell.
+//! Terminal job control for `exec`: makes `exec` and the command that it runs, the *job*, look like
+//! one command to the shell.
 //!
-//! They are two process groups, and a terminal has one foreground group. The kernel stops a
-//! background group that uses the terminal; `exec` then gives it the terminal and continues it.
-//! Ctrl-C and Ctrl-Z reach the foreground group only, so `exec` repeats them for the other one.
+//! The job has a process group of its own. `exec` is in another, which it shares with the rest of
+//! its pipeline or with the script that runs it. A terminal has only one foreground group, which
+//! has two consequences:
+//!
+//! - The kernel suspends a background group that uses the terminal, with SIGTTIN or SIGTTOU. `exec`
+//!   then makes that group the foreground group, and continues it.
+//! - Ctrl-C and Ctrl-Z reach only the foreground group, so `exec` repeats them for the other group.
 
 use super::group::Group;
 use super::signals::{self, Caught, Target};
@@ -20,18 +25,21 @@ const INTERRUPTED: u8 = 130;
 pub(crate) struct Terminal {
     device: OwnedFd,
     own_group: Pid,
-    /// Input and output are both the terminal, so no pipeline competes with the job for it.
+    /// Whether standard input and output are both the terminal. If so, no other command of a
+    /// pipeline competes with the job for it.
     alone: bool,
-    /// A stop signal was passed on: `exec` stops when the job does.
+    /// Whether `exec` has forwarded SIGTSTP to the job. It suspends itself once the job is
+    /// suspended.
     stopping: bool,
-    /// The last SIGINT that was passed on.
+    /// The last SIGINT that `exec` has forwarded to the job.
     interrupt: Option<Caught>,
 }
 
 impl Terminal {
-    /// None without a controlling terminal, as under cron.
+    /// Returns `None` without a controlling terminal, as under cron.
     pub(crate) fn open() -> Option<Self> {
-        // A group outside this PID namespace is 0, and could not get the terminal back.
+        // If our process group began outside this PID namespace, its id reads as 0. We could not
+        // give the terminal back to it, so we do without job control.
         let own_group = Pid::from_raw(nix::unistd::getpgrp().as_raw())?;
         let flags = OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NONBLOCK;
         let input = || io::stdin().as_fd().try_clone_to_owned().ok();
@@ -41,12 +49,13 @@ impl Terminal {
         Some(Self { device, own_group, alone, stopping: false, interrupt: None })
     }
 
-    /// Whether the job gets the terminal before it asks for it.
+    /// Whether the job should become the foreground group at once, and not only when it first uses
+    /// the terminal.
     pub(crate) fn goes_to_job(&self) -> bool {
         self.alone && self.is_ours()
     }
 
-    /// `exec` got a signal. Returns the signal for the job, if there is one.
+    /// Handles a signal that `exec` has received. Returns the signal to send to the job, if any.
     pub(crate) fn pass_on(&mut self, caught: Caught, job: Option<Group>) -> Option<Signal> {
         match caught.signal {
             // Another process of the pipeline wants the terminal.
@@ -66,32 +75,40 @@ impl Terminal {
         Some(caught.signal)
     }
 
-    /// The job was stopped by `signal`. Stops `exec` too where the shell should get its prompt.
-    /// Returns whether to continue the job now.
+    /// Handles the suspension of the job by `signal`. Where the shell should get its prompt back,
+    /// this suspends `exec` too, and returns only when `exec` is continued. Returns whether the
+    /// caller must continue the job now.
     pub(crate) fn job_stopped(&mut self, signal: Signal, job: Group) -> bool {
         let wants_terminal = matches!(signal, Signal::TTIN | Signal::TTOU);
         if signals::is_pending(Signal::CONT) {
-            // The stop is already over, and a stop signal now would discard that SIGCONT.
+            // The user has already resumed `exec`. Suspending it now would discard that SIGCONT.
             return false;
         } else if self.is_the_jobs() && !wants_terminal {
+            // The job was suspended in the foreground, as by Ctrl-Z. Suspend our group too.
             self.give_to(self.own_group);
             signals::raise(Signal::TSTP, Target::Pipeline);
             if signal == Signal::STOP {
-                // SIGSTOP holds even where there is no shell.
+                // Unlike Ctrl-Z, SIGSTOP suspends a job even where there is no shell.
                 return false;
             }
         } else if self.stopping {
+            // The job has obeyed the SIGTSTP that we forwarded, so `exec` follows.
             signals::raise(Signal::TSTP, Target::Exec);
         } else if !wants_terminal {
+            // Somebody has suspended only the job, in the background.
             return false;
         } else if self.is_ours() || self.is_the_jobs() {
+            // The job needs the terminal, and we are free to hand it over.
             self.give_to(job.leader());
             return true;
         } else {
+            // The job needs the terminal, but the shell runs us in the background. Suspend our
+            // group with the same signal, as the kernel would.
             signals::raise(signal, Target::Pipeline);
             return false;
         }
-        // Without a shell (`ssh -t`, a container) the kernel drops Ctrl-Z, and no SIGCONT follows.
+        // If a shell has continued us, SIGCONT is pending. Without a shell (`ssh -t`, a container)
+        // the kernel drops our SIGTSTP, and nobody but us would continue the job.
         let dropped = !signals::is_pending(Signal::CONT);
         if dropped {
             self.resume(Some(job));
@@ -99,7 +116,11 @@ impl Terminal {
         dropped
     }
 
-    /// If Ctrl-C ended the job: who has to die of SIGINT too, so that a script or loop ends.
+    /// If Ctrl-C has ended the job, returns who must get SIGINT too, so that a calling script or
+    /// loop ends. If the terminal sent SIGINT to our group, only `exec` has yet to act on it. If it
+    /// sent SIGINT to the job, our whole group has missed it.
+    ///
+    /// `code` is the job's exit code, and `interrupted` says whether SIGINT killed it.
     pub(crate) fn interrupt_target(&self, code: u8, interrupted: bool) -> Option<Target> {
         match self.interrupt {
             Some(caught) => (caught.from_terminal && code == INTERRUPTED).then_some(Target::Exec),
@@ -107,7 +128,8 @@ impl Terminal {
         }
     }
 
-    /// Takes the terminal back from a job that has ended, but not from the shell after `bg`.
+    /// Takes the terminal back from a job that has ended. If the shell has the terminal, as after
+    /// `bg`, it keeps it.
     pub(crate) fn take_back(&self) {
         let abandoned = || self.foreground().is_some_and(|group| !group.is_alive());
         if self.is_the_jobs() || (self.alone && abandoned()) {
@@ -115,13 +137,15 @@ impl Terminal {
         }
     }
 
-    /// Lets Ctrl-C reach `exec` while other process groups of the job still drain.
+    /// Takes the terminal back if the foreground group has no process left. Ctrl-C then reaches
+    /// `exec` while it waits for the job's other process groups.
     pub(crate) fn take_back_if_unused(&self) {
         if self.foreground().is_some_and(|group| !group.is_alive()) {
             self.take_back();
         }
     }
 
+    /// Ends a suspension, and gives the terminal back to the job if the job should have it.
     fn resume(&mut self, job: Option<Group>) {
         self.stopping = false;
         if let Some(job) = job.filter(|_| self.goes_to_job()) {
@@ -137,7 +161,8 @@ impl Terminal {
         self.foreground() == Some(Group::of(self.own_group))
     }
 
-    /// The job may have handed it on, as a shell or another `exec` does.
+    /// Whether the foreground group is one of the job's. It need not be the first, because a shell
+    /// or a nested `exec` in the job hands the terminal on.
     fn is_the_jobs(&self) -> bool {
         self.foreground().is_some_and(Group::descends_from_us)
     }
@@ -153,7 +178,8 @@ pub(crate) fn stop() {
     signals::raise(signal, Target::Exec);
 }
 
-/// Ignores errors, because the terminal may be gone.
+/// Makes the caller's process group the foreground group. Ignores errors, because the terminal may
+/// be gone.
 pub(crate) fn give_to_own_group(terminal: &impl AsFd) {
     let _ = tcsetpgrp(terminal, getpgrp());
 }

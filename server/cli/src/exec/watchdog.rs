@@ -1,14 +1,22 @@
-//! The watchdog: a process that ends the job when `exec` cannot.
+//! The watchdog: a child process of `exec` that ends the job, the user's command, when `exec`
+//! cannot.
+//!
+//! After each renewal of the lock, `exec` sends the watchdog a new *schedule* over a socket, the
+//! *link*. The schedule has the times for SIGTERM and SIGKILL, which both lie before the lock can
+//! pass to another client.
 //!
 //! | event | action |
 //! | --- | --- |
-//! | `exec` died: the link closes without `Farewell` | kills the job at once |
-//! | no renewal arrived in time | SIGTERM, then SIGKILL, both before the validity ends |
+//! | the link closes without `Farewell`, so `exec` has died | kills the job at once |
+//! | no new schedule arrives in time | sends SIGTERM and then SIGKILL, as scheduled |
 //!
-//! It has its own process group, so signals to `exec` or to the job miss it. It shares their
-//! session, because the job needs the terminal. It is the job's parent and does not reap it (see
-//! [`super::group`]). It adopts the job's orphans, and so finds them after the death of `exec`. To be
-//! reliable at the deadline, it has one thread and uses no network.
+//! The watchdog has its own process group, so signals to the group of `exec` or of the job miss it.
+//! It shares their session, because the job needs the terminal. To be reliable at the deadline, it
+//! has one thread and uses no network.
+//!
+//! It is the parent of the job's first process, and never reaps that process, so that the id of the
+//! job's group cannot be reused. It also adopts the job's orphans, and so can find them after
+//! `exec` has died.
 
 use super::group::Group;
 use super::job::Job;
@@ -45,6 +53,7 @@ pub(crate) fn main(command: &[OsString]) -> ExitCode {
     }
 }
 
+/// Starts the job when `exec` orders it, and watches it until `exec` has finished or died.
 fn guard(command: &[OsString]) -> io::Result<()> {
     SigSet::all().thread_block()?;
     let link = Link::inherited()?;
@@ -61,7 +70,7 @@ fn guard(command: &[OsString]) -> io::Result<()> {
     let alarm = Alarm::new()?;
     if process::is_visible() {
         set_child_subreaper(Some(getpid()))?;
-        // An enclosing `exec` knows a watchdog by its name.
+        // An enclosing `exec` recognises a watchdog by its process name.
         let _ = std::fs::write("/proc/self/comm", WATCHDOG);
     }
     let (group, starter) = prepare(command)?;
@@ -86,13 +95,15 @@ fn guard(command: &[OsString]) -> io::Result<()> {
     outcome
 }
 
-/// Starts the process that becomes the job once it gets its descriptors.
+/// Spawns the starter, the process that executes `command` once [`begin`] tells it to. Returns its
+/// process group and the link to it.
 fn prepare(command: &[OsString]) -> io::Result<(Group, Link)> {
     let (ours, theirs) = Link::pair()?;
     let child = myself(STARTER).arg("--").args(command).stdin(theirs).process_group(0).spawn()?;
     Ok((Group::of(Pid::from_child(&child)), ours))
 }
 
+/// Forwards the order to start, with the job's standard streams, to the starter.
 fn begin(starter: &Link, order: Order, descriptors: &[OwnedFd]) -> io::Result<()> {
     let descriptors: Vec<_> = descriptors.iter().map(|one| one.as_fd()).collect();
     starter.send(&order, &descriptors)
@@ -100,15 +111,18 @@ fn begin(starter: &Link, order: Order, descriptors: &[OwnedFd]) -> io::Result<()
 
 struct Watchdog {
     link: Link,
+    /// Becomes readable at SIGCHLD.
     children: SignalFd,
+    /// Becomes readable at the next time of the schedule.
     alarm: Alarm,
     job: Job,
     schedule: Schedule,
-    /// Once set, later schedules are ignored.
+    /// Whether the job has been signalled to end. That is final, so later schedules are ignored.
     term_sent: bool,
     killed: bool,
+    /// Whether the exit of the job's first process has been seen.
     ended: bool,
-    /// Reports that did not fit into the socket yet.
+    /// The reports for `exec` that have not been sent yet, because the socket was full.
     reports: VecDeque<Report>,
 }
 
@@ -121,7 +135,8 @@ impl Watchdog {
             self.report();
             self.alarm.set(self.next_step())?;
             self.wait()?;
-            // Deadlines first: after a freeze, a deadline and an order may be ready together.
+            // Check the deadlines before reading orders. After a freeze, a deadline may have passed
+            // while a new schedule is waiting, and the deadline must win.
             self.enforce();
             if self.handle()? {
                 return Ok(());
@@ -132,6 +147,7 @@ impl Watchdog {
         }
     }
 
+    /// The time of the next signal to the job, if one is still to come.
     fn next_step(&self) -> Option<BootInstant> {
         match (self.term_sent, self.killed) {
             (false, _) => Some(self.schedule.term()),
@@ -148,7 +164,8 @@ impl Watchdog {
             PollFd::new(&self.children, PollFlags::IN),
             PollFd::new(&self.alarm, PollFlags::IN),
         ];
-        // The alarm does not notice a jump of the wall clock.
+        // The alarm does not notice a jump of the wall clock, which brings the deadlines closer. So
+        // wake up regularly and check.
         let check = Timespec::try_from(BootInstant::JUMP_CHECK).ok();
         match poll(&mut descriptors, check.as_ref()) {
             Ok(_) | Err(rustix::io::Errno::INTR) => Ok(()),
@@ -164,6 +181,8 @@ impl Watchdog {
             (self.term_sent, self.killed) = (true, true);
             self.reports.push_back(Report::Killed);
         } else if self.schedule.term().has_passed() && !self.term_sent {
+            // SIGTERM may end a parent whose child is in another session. Record the job's sessions
+            // first, or that child would look like a daemon and escape the SIGKILL.
             let claimed = self.job.claim(&self.job.members());
             self.reports.extend(claimed.into_iter().map(Report::Claim));
             self.job.first.signal(Signal::TERM);
@@ -172,7 +191,8 @@ impl Watchdog {
         }
     }
 
-    /// Asks for each process by its number, because a wait for any child would reap the first process.
+    /// Reaps the adopted processes that have exited. It tries each pid separately, because a wait
+    /// for any child could reap the job's first process.
     fn reap_orphans(&self) {
         let others = process::numbers().filter(|pid| *pid != self.job.first.number());
         for pid in others.filter_map(Pid::from_raw) {
@@ -180,6 +200,7 @@ impl Watchdog {
         }
     }
 
+    /// Queues a report if the job's first process has exited, or was suspended or continued.
     fn look_at_job(&mut self) {
         if self.ended {
             return;
@@ -205,7 +226,8 @@ impl Watchdog {
         }
     }
 
-    /// Sends without blocking. The next read detects a closed link.
+    /// Sends as many queued reports as the socket takes without blocking. If the link is closed,
+    /// the next read detects that.
     fn report(&mut self) {
         while let Some(report) = self.reports.front() {
             if self.link.send(report, &[]).is_err() {
@@ -238,7 +260,7 @@ impl Watchdog {
         }
     }
 
-    /// Kills before doing anything else.
+    /// Kills the job after `exec` has died. The message comes second, because writing it can block.
     fn kill_orphaned_job(&mut self) {
         self.job.kill();
         notice::coded(

@@ -1,4 +1,7 @@
-//! The command lines of `fence`, and the choice of store.
+//! The subcommands and flags of `leasehold fence`, and the choice of the database that they act on.
+//!
+//! A fence is code in that database that refuses writes with a stale fencing token. The doc
+//! comments on the argument types are the texts of `--help`.
 
 use crate::duration::duration;
 use crate::failure::Failure;
@@ -88,6 +91,7 @@ const AFTER_STATUS: &str = "\
 Exit codes: 0 the fence is installed (possibly with warnings), 1 it is not installed or has a hole
 that lets stale writes through, 64 usage error, 69 the database is unreachable.";
 
+/// The database that holds the fence.
 #[derive(Debug)]
 pub(super) enum Store {
     Postgres(postgres::Database),
@@ -95,7 +99,7 @@ pub(super) enum Store {
 }
 
 impl Store {
-    /// From flags, or else from the environment.
+    /// Chooses the store from `--postgres` or `--redis`, or without those from the environment.
     pub(super) fn new(args: &StoreArgs, output: Output) -> Result<Self, Failure> {
         let ca_file = args.ca_file.as_deref();
         let named = (args.postgres.as_deref(), args.redis.as_deref());
@@ -106,7 +110,8 @@ impl Store {
         match known {
             (Some(address), None) => {
                 let database = postgres::Database::new(&address, ca_file)?;
-                // With JSON output, programs parse standard error.
+                // With JSON output, programs parse standard error, so it must not get a line of
+                // text.
                 if ca_file.is_some() && !database.requires_tls() && output == Output::Human {
                     complain(
                         "warning: --ca-file has no effect on a connection without TLS, which this \
@@ -195,7 +200,10 @@ pub(super) struct RemoveArgs {
     pub(super) print: bool,
 }
 
+/// The heading in `--help` for the flags that test the user's statements instead of the installed
+/// fence.
 const OWN: &str = "Your own statements";
+/// The values of `--only`, which [`AFTER_TEST`] explains.
 const PARTS: [&str; 11] = [
     "guard",
     "passes",
@@ -209,7 +217,8 @@ const PARTS: [&str; 11] = [
     "call",
     "once",
 ];
-/// Not a default of the parser, because the test warns if `--lanes` is given without effect.
+/// The default of `--lanes`. clap does not fill it in, because the test warns if the flag is given
+/// without effect, and so must know whether it was given.
 pub(super) const DEFAULT_LANES: u8 = 4;
 
 #[derive(Debug, Args)]

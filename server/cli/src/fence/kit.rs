@@ -1,4 +1,9 @@
-//! `install`, `status`, `remove`.
+//! `leasehold fence install`, `status` and `remove`.
+//!
+//! They manage the *kit*: the SQL objects in PostgreSQL, or the library in Redis, that refuse
+//! writes with a stale fencing token. The crate `leasehold_fences` does the work, and this file
+//! words its results. A *finding* is something that it has noticed in the database's configuration,
+//! and a *hole* is a finding that lets stale writes through.
 
 use super::args::{InstallArgs, RemoveArgs, Store};
 use crate::escape::escape;
@@ -10,7 +15,7 @@ use leasehold_fences::{Finding, Severity, postgres, redis};
 use serde_json::json;
 use std::process::ExitCode;
 
-/// Prints what would be installed.
+/// Prints the installation script instead of running it, for `install --print`.
 pub(super) fn print(args: &InstallArgs) -> Result<(), Failure> {
     let roles = &args.grant_to;
     if args.kind != "redis" && args.store.redis.is_none() {
@@ -22,6 +27,7 @@ pub(super) fn print(args: &InstallArgs) -> Result<(), Failure> {
     output::line(&redis::INSTALL.trim_end())
 }
 
+/// Installs or upgrades the kit. `roles` are the PostgreSQL roles that may use it.
 pub(super) async fn install(
     store: &Store,
     roles: &[String],
@@ -47,6 +53,7 @@ pub(super) async fn install(
             let scope = scope(server).await?;
             let done = redis::install(server).await?;
             for found in redis::status(server).await?.findings {
+                // `scope` has already warned that the other primaries are not covered.
                 if found.severity >= Severity::Warning && found.code != redis::ONE_NODE {
                     notice::warning(&format!("{}; {}", found.detail, found.advice));
                 }
@@ -57,7 +64,8 @@ pub(super) async fn install(
     }
 }
 
-/// Warns if a Redis Cluster has other primaries, and returns the words that limit the result.
+/// A command reaches only one primary of a Redis Cluster. If there are others, this warns of them
+/// and returns a prefix for the result that says so. Otherwise it returns an empty string.
 async fn scope(server: &redis::Server) -> Result<&'static str, Failure> {
     let Some(uncovered) = redis::uncovered(server).await? else { return Ok("") };
     notice::warning(&format!("{}; {}", uncovered.detail, uncovered.advice));
@@ -72,7 +80,8 @@ fn installed(before: Option<i64>, now: i64) -> String {
     }
 }
 
-/// The exit code is non-zero if the fence is missing or has a hole.
+/// Prints the installed version and the findings. The exit code is non-zero if the fence is missing
+/// or has a hole.
 pub(super) async fn status(store: &Store, format: Output) -> Result<ExitCode, Failure> {
     match store {
         Store::Postgres(database) => {
@@ -112,6 +121,7 @@ fn code(version: Option<i64>, found: &[Finding]) -> ExitCode {
     if version.is_none() || hole { ExitCode::from(exit::REFUSED) } else { ExitCode::SUCCESS }
 }
 
+/// The first line of the status. `shipped` is the version that this binary would install.
 fn head(store: &str, version: Option<i64>, shipped: i64) -> String {
     let store = escape(store);
     match version {
@@ -180,7 +190,7 @@ fn removed(done: &postgres::Removed) -> String {
     }
 }
 
-/// A table of findings and what to do about each; nothing if there are none.
+/// The lines of a table of findings, followed by the advice for each. Empty if there are none.
 pub(super) fn findings(found: &[Finding]) -> Vec<String> {
     if found.is_empty() {
         return Vec::new();

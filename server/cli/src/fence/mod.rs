@@ -1,4 +1,7 @@
-//! `leasehold fence`: manages and tests the fence in a store. Needs no Leasehold server.
+//! `leasehold fence`: installs, inspects, tests and removes a fence in PostgreSQL or Redis.
+//!
+//! A fence is a check in the user's database that refuses writes with a stale fencing token. These
+//! commands talk only to that database, and need no Leasehold server.
 
 mod args;
 mod kit;

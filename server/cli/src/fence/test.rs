@@ -1,4 +1,12 @@
-//! `fence test`: the races, their report, and stopping them.
+//! `leasehold fence test`: checks that a fence in PostgreSQL or Redis refuses stale writes.
+//!
+//! The crate `leasehold_fences` runs the test. This file builds its plan from the flags, stops it
+//! at a signal or at the time limit, and prints its report.
+//!
+//! The test consists of *races*: scenarios in which stale and current lock holders write
+//! concurrently. Each row of the report is one race against one set of statements. A row is either
+//! *judged*, and must let no stale write through, or a *control*, which is deliberately unsafe. A
+//! control should lose writes, because that proves that the test can detect a broken fence.
 
 use super::args::{DEFAULT_LANES, Store, TestArgs};
 use super::kit::findings;
@@ -31,6 +39,7 @@ pub(super) async fn run(
     Ok(ExitCode::from(code(&report)))
 }
 
+/// The exit code for a report. It is 0 only if the fence was shown to work.
 fn code(report: &Report) -> u8 {
     match (report.verdict, report.stopped.as_ref().map(|stopped| stopped.code)) {
         (Verdict::Fenced, _) => 0,
@@ -40,7 +49,8 @@ fn code(report: &Report) -> u8 {
     }
 }
 
-/// The first signal stops the test with cleanup, the second without.
+/// Makes the first signal stop the test and let it clean up. A signal that arrives when the test is
+/// already stopping exits at once.
 fn stop_on_signals(stop: &Stop) -> Result<(), Failure> {
     let local = |error: std::io::Error| Failure::Local(error.to_string());
     for kind in [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()] {
@@ -71,7 +81,7 @@ fn stop_in_time(stop: &Stop, limit: Duration) {
     });
 }
 
-/// Refuses PostgreSQL-only flags for Redis.
+/// Builds the plan from the flags. Fails if a flag for PostgreSQL is used with Redis.
 fn test_plan(store: &Store, args: TestArgs) -> Result<TestPlan, Failure> {
     let of_postgres = args.autocommit || !args.isolation.is_empty();
     if of_postgres && matches!(store, Store::Redis(_)) {
@@ -159,11 +169,12 @@ fn table(rows: &[Row]) -> Table {
         .table()
 }
 
-/// How the figures of a row are to be read.
+/// The text of a row's `OUTCOME` column.
 fn remark(row: &Row) -> &'static str {
     let bad = match row.weight {
         Weight::Judged => row.got_through > 0 || row.denied > 0,
-        // A refused holder is not a lost write.
+        // A control must show lost writes. Refusing the current holder is not one, so it does not
+        // count here.
         Weight::Control => row.got_through > 0,
     };
     match (row.weight, bad) {

@@ -1,4 +1,8 @@
-//! The proxy's flags, and their conversion to its settings.
+//! The flags of `leasehold fence-proxy`, and their conversion to the proxy's `Settings`.
+//!
+//! The proxy stands in front of HTTP storage, its *upstream*, and refuses writes with a stale
+//! fencing token. The flags for its limits are generated from the tables [`TIMES`] and [`COUNTS`],
+//! so that `--help` shows the defaults that [`Limits`] really has.
 
 use crate::duration::{duration, human};
 use crate::failure::Failure;
@@ -48,7 +52,7 @@ Exit codes: 0 clean shutdown, 1 refused by the service, 64 usage error or invali
 unavailable, 70 the proxy could not start, 75 another proxy is running for this upstream, 79 writes
 were still in flight when --drain timed out.";
 
-/// A limit: its flag, its field, and its help. The default is that of [`Limits`].
+/// One limit: the name of its flag, an accessor for its field in [`Limits`], and its help text.
 type Bound<T> = (&'static str, fn(&mut Limits) -> &mut T, &'static str);
 
 #[rustfmt::skip]
@@ -89,7 +93,7 @@ const COUNTS: &[Bound<usize>] = &[
         "Maximum number of concurrent token checks with the cluster"),
 ];
 
-/// Rarely changed and explained in no page, so `-h` leaves them to `--help`.
+/// The limits that are rarely changed. `--help` lists them, but the short `-h` does not.
 const TUNING: [&str; 6] = [
     "upstream-idle",
     "connect-timeout",
@@ -176,6 +180,7 @@ fn count(&(flag, field, help): &Bound<usize>) -> Arg {
     bound(flag, help, *field(&mut Limits::default())).value_name("N").value_parser(parser)
 }
 
+/// Copies the value of each flag in `bounds` that was given into its field of `limits`.
 fn set_bounds<T: Copy + Send + Sync + 'static>(
     limits: &mut Limits,
     bounds: &[Bound<T>],
@@ -211,7 +216,7 @@ pub(super) fn settings(given: &ArgMatches) -> Result<Settings, Failure> {
     })
 }
 
-/// A warning for each setting that another one leaves without effect.
+/// Returns a warning for each flag that has no effect because of another setting.
 pub(super) fn without_effect(
     args: &ProxyArgs,
     given: &ArgMatches,
@@ -254,6 +259,8 @@ fn rules(args: &ProxyArgs) -> Result<Rules, Failure> {
     Ok(rules)
 }
 
+/// Parses the values of `--protect`. The first matching pattern applies, so a pattern that an
+/// earlier one covers entirely is refused: its paths would not get the lock that it names.
 fn protect(texts: &[String]) -> Result<Vec<Pattern>, String> {
     let patterns = texts.iter().map(|text| Pattern::parse(text)).collect::<Result<Vec<_>, _>>()?;
     match Rules::idle(&patterns) {

@@ -1,4 +1,9 @@
 //! `leasehold fence-proxy`: a reverse proxy that refuses stale writes to HTTP storage.
+//!
+//! The proxy itself is in the crate `leasehold_fence_proxy`. This module reads its settings, starts
+//! it, stops it at a signal, and turns the outcome into a message and an exit code. The *upstream*
+//! is the storage behind the proxy, and the *home* is the proxy's data directory, which keeps the
+//! highest token of each resource.
 
 mod args;
 mod sources;
@@ -18,7 +23,8 @@ use std::process::ExitCode;
 /// The name of the command.
 pub const NAME: &str = "fence-proxy";
 
-/// Serves until a signal arrives. `start_log` receives whether the log format is JSON.
+/// Serves until a signal arrives. `start_log` sets up logging, and its argument says whether the
+/// log format is JSON.
 #[must_use]
 pub fn main(given: &ArgMatches, start_log: fn(bool)) -> ExitCode {
     crate::init::reload_on_hangup(leasehold_util::reload::reload_all);
@@ -29,7 +35,7 @@ pub fn main(given: &ArgMatches, start_log: fn(bool)) -> ExitCode {
     };
     start_log(json_log(&given));
     crate::init::reap_orphans();
-    // First, because a misspelt variable may be why a setting is missing.
+    // Warn before the settings are checked, because a misspelt variable may be why one is missing.
     for variable in unknown_variables {
         tracing::warn!(
             variable,
@@ -54,7 +60,8 @@ fn run(given: &ArgMatches) -> Result<(), Failure> {
     }
     let dir = flags.data_dir;
     crate::data_dir::check(&dir).map_err(|why| Failure::Usage(format!("--data-dir {why}")))?;
-    // Validate first, so that a failed start leaves nothing in the directory.
+    // Validate the settings and the client's flags first, so that a mistake in them leaves nothing
+    // in the directory. The real client is built later, because its id comes from that directory.
     Proxy::check(&settings).map_err(not_started)?;
     Service::new(given, None, ATTEMPT_MAX)?;
     leasehold_process::owner::keep_new_files_private(&dir);
@@ -63,7 +70,7 @@ fn run(given: &ArgMatches) -> Result<(), Failure> {
     let client = Service::new(given, Some(home.client_id().to_owned()), ATTEMPT_MAX)?.client;
     prometheus::register(Box::new(log::DROPPED.clone()))
         .map_err(|error| Failure::Local(error.to_string()))?;
-    // Each client needs two descriptors, one of them for the upstream.
+    // Each client connection needs two file descriptors: its own, and one for the upstream.
     descriptors::raise_limit();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let runtime = runtime.map_err(|error| Failure::Local(error.to_string()))?;
@@ -87,10 +94,13 @@ fn not_started(error: StartError) -> Failure {
     }
 }
 
+/// Tells the user what the way of stopping means for the next start. Only a stop that cut off
+/// writes is a failure.
 fn stopped(how: Stopped) -> Result<(), Failure> {
     match how {
         Stopped::Clean => Ok(()),
-        // No write of this process was cut off, so the stop succeeded.
+        // The proxy was still waiting for the writes of its previous run. No write of this process
+        // was cut off, so the stop succeeded.
         Stopped::Settling => {
             complain(
                 "the proxy stopped while writes from the previous run may still be running at the \
@@ -113,6 +123,7 @@ fn stopped(how: Stopped) -> Result<(), Failure> {
     }
 }
 
+/// Prints the start-up banner.
 fn say(proxy: &Proxy, upstream: &str, dir: &Path) {
     let mut lines = vec![
         format!(

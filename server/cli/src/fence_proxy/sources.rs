@@ -1,4 +1,8 @@
-//! Turns the proxy's merged settings into a command line, so that clap parses every source.
+//! Merges the three sources of the settings of `leasehold fence-proxy`: flags, environment
+//! variables and the `--config` file, in that order of precedence.
+//!
+//! The winning value of each setting is written as a flag, and clap parses the resulting command
+//! line. So a value is validated in the same way, wherever it came from.
 
 use super::args::command;
 use crate::failure::Failure;
@@ -7,19 +11,23 @@ use crate::settings::{Environment, Origin, Sources, keys};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use std::ffi::OsString;
 
-/// Differs from the prefix of `serve`: both may share an environment, and both have `listen`.
+/// The prefix of the proxy's variables. It differs from that of `leasehold serve`, because both may
+/// run in one environment, and both have a setting `listen`.
 const PREFIX: &str = "LEASEHOLD_FENCE_PROXY_";
-/// Separates values in one variable. A protected path may contain a comma, but not this.
+/// Separates several values in one variable. It is not a comma, because a pattern of `--protect`
+/// may contain commas.
 const SEPARATOR: char = ';';
-/// Keys with a variable of the client, which overrides the file.
+/// Keys of the file, each with a variable that all client commands read. If the variable is set,
+/// the file's value is dropped. It would otherwise become a flag, and override the variable.
 const CLIENT_VARIABLES: [(&str, &str); 4] = [
     ("server", SERVER),
     ("credential_file", CREDENTIAL),
     ("credential_command", CREDENTIAL),
     ("credential_command", CREDENTIAL_COMMAND),
 ];
-/// Flags that have no variable with our prefix, and what to use. These stay errors: a proxy that
-/// ignored them would ask another service, or run without its rules.
+/// Settings that have no variable with [`PREFIX`], each with what to use instead. Other unknown
+/// variables cause only a warning, but these are errors: a proxy that ignored them would call
+/// another service than intended, or call it without its credential or headers.
 const MISPLACED: [(&str, &str); 3] =
     [("server", SERVER), ("credential_file", "--credential-file"), ("header", HEADERS)];
 
@@ -62,13 +70,16 @@ pub(super) fn complete(
     Ok((parse(command, &line).map_err(Failure::Usage)?, unknown_variables))
 }
 
-/// Each Service NAME yields `NAME_SERVICE_HOST`, `NAME_SERVICE_PORT*` and `NAME_PORT*`.
+/// Whether Kubernetes has set `variable`, which then deserves no warning. For each Service it sets
+/// `NAME_SERVICE_HOST`, `NAME_SERVICE_PORT*` and `NAME_PORT*`, and for a Service named
+/// `leasehold-fence-proxy` these start with [`PREFIX`].
 fn is_from_kubernetes(variable: &str, environment: &Environment) -> bool {
     let services = environment.keys().filter_map(|name| name.strip_suffix("SERVICE_HOST"));
     let mut rests = services.filter_map(|service| variable.strip_prefix(service));
     rests.any(|rest| rest.starts_with("SERVICE_") || rest.starts_with("PORT"))
 }
 
+/// Writes the `values` of one setting as command-line flags, and checks that they parse.
 fn to_flags(arg: &Arg, values: &[OsString]) -> Result<Vec<OsString>, String> {
     let flag = OsString::from(format!("--{}", arg.get_long().unwrap_or_default()));
     let flags = match (arg.get_action(), values) {
@@ -80,7 +91,7 @@ fn to_flags(arg: &Arg, values: &[OsString]) -> Result<Vec<OsString>, String> {
         }
         _ => return Err("this setting takes exactly one value".to_owned()),
     };
-    // Parsed alone, so that the caller can name the origin of a mistake.
+    // Parse this setting by itself, so that the caller can say which variable or key is wrong.
     parse(Command::new("alone").arg(arg.clone()), &flags).map(|_| flags)
 }
 

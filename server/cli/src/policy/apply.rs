@@ -1,7 +1,13 @@
-//! `policy apply` and `policy export`: make the bindings match a file, and write that file.
+//! `policy apply` makes the cluster's bindings match a TOML file, and `policy export` prints that
+//! file. A *binding* applies a policy, with settings, to the resources that match a pattern.
 //!
-//! `apply` checks and back-tests the whole file before its first change, and deletes last, so that no
-//! resource is without its rule in between. Each change is conditional on the revision that was compared.
+//! `apply` first checks the whole file, so that a mistake in it changes nothing. It also
+//! *back-tests* each changed binding, which means that it runs the binding on recorded past
+//! requests to show whom it would refuse. Then it makes the changes one by one. Deletions come
+//! last, so that a resource that moves to another binding is never without a policy in between.
+//!
+//! Each change is conditional on the binding's revision that was compared with the file, so it
+//! fails instead of overwriting somebody else's concurrent change.
 
 use super::args::Apply;
 use super::file::{self, Declared, Entry, File};
@@ -19,21 +25,23 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
+/// The end of the message for a mistake that is found before the first change.
 const UNCHANGED: &str = "; nothing was changed";
 
-/// One binding that differs from the file.
+/// The planned change of one binding. This is also the JSON output.
 #[derive(Serialize)]
 struct Step {
     binding: String,
     /// `create`, `change` or `delete`.
     action: &'static str,
     differences: Vec<Difference>,
-    /// What the binding would say to the recorded requests. A binding that will not run has none.
+    /// The binding's verdicts on the recorded requests. Absent if it is deleted or switched off.
     #[serde(skip_serializing_if = "Option::is_none")]
     backtest: Option<Backtested>,
-    /// Why a binding that will run has no back-test.
+    /// Why the back-test could not be run.
     #[serde(skip_serializing_if = "Option::is_none")]
     backtest_error: Option<String>,
+    /// The binding to store, or `None` to delete it.
     #[serde(skip)]
     new: Option<SetBinding>,
 }
@@ -45,6 +53,7 @@ struct Difference {
     to: Option<Value>,
 }
 
+/// Prints the bindings that the caller may change, each with the digest of its policy's code.
 pub(super) async fn export(service: &Service) -> Result<(), Failure> {
     let all = service.client.bindings().all().await?;
     let (own, others): (Vec<_>, Vec<_>) = all.into_iter().partition(|one| !one.read_only);
@@ -125,6 +134,7 @@ pub(super) async fn apply(given: &Apply, service: &Service) -> Result<(), Failur
     })
 }
 
+/// Carries out one step, and returns the text that reports it.
 async fn make(
     service: &Service,
     Step { binding: name, new, .. }: &Step,
@@ -139,7 +149,8 @@ async fn make(
     Ok(format!("the binding {name} is deleted"))
 }
 
-/// A step for each binding of a file, with its version, and with settings that its policy accepts.
+/// Checks each binding of the file against the service, and returns a step for each, even for those
+/// without differences. An error that the file has caused is reported with its line.
 async fn check_all(
     file: &[Declared],
     old: &[Binding],
@@ -161,12 +172,15 @@ async fn check_all(
     Ok(steps)
 }
 
+/// Plans the step for one binding. If it has changed, checks that its policy accepts its settings,
+/// and back-tests it.
 async fn checked(
     declared: &Declared,
     old: Option<&Binding>,
     service: &Service,
 ) -> Result<Step, Failure> {
-    // Keeping the old mode would be no remedy, because the file would no longer say what runs.
+    // The default mode is shadow, so a forgotten `mode` would silently end the enforcement. Keeping
+    // the old mode would be no remedy, because the file would then not say what runs.
     if !declared.has_mode && old.is_some_and(|old| old.current.mode == BindingMode::Enforce) {
         let why = "it is enforced, but the file gives it no `mode`: add `mode = \"enforce\"`, or \
                    `mode = \"shadow\"` to stop enforcing it";
@@ -175,10 +189,13 @@ async fn checked(
     let version = version(declared, service).await?;
     let binding = declared.bound_to(&version).map_err(Failure::Usage)?;
     let mut step = step(&declared.name, old, Some(&binding));
-    // A policy that is broken or still compiling holds up neither its own end nor another binding.
+    // Do not run the policy of a binding that is unchanged or being switched off. If it is broken
+    // or still compiling, it would otherwise block the whole file, and could not even be switched
+    // off.
     if step.differences.is_empty() || binding.mode == Some(BindingMode::Off) {
         return Ok(step);
     }
+    // A test with a dummy request makes the service validate the settings.
     let request = PolicyRequest { resource: "a".into(), ..PolicyRequest::default() };
     let test = TestPolicy::new(request, binding.settings.clone());
     service.client.test_policy(&binding.policy, version.version, &test).await?;
@@ -187,7 +204,9 @@ async fn checked(
     match service.client.backtest(&binding.policy, version.version, &asked).await {
         Ok(answer) => {
             let tested = step.backtest.insert(answer.value);
-            // The service does not know the new `count_by`, and has only the recorded counts.
+            // `count_by` says which locks count towards a quota. The recorded requests have the
+            // counts of the old value, so with a new one every verdict of the back-test is
+            // uncertain.
             if binding.count_by != Some(old.map(|old| old.current.count_by).unwrap_or_default()) {
                 tested.counted_otherwise = tested.evaluated;
             }
@@ -199,7 +218,9 @@ async fn checked(
     Ok(step)
 }
 
-/// The version with the entry's number, or else with its digest, or else the newest.
+/// Finds the policy version for a binding of the file: the one with its version number, or else
+/// with its `sha256`, or else the newest. If no stored version has that digest, this release's
+/// compatible edition of a built-in policy is accepted too.
 async fn version(declared: &Declared, service: &Service) -> Result<PolicyVersion, Failure> {
     let (Some(pinned), None) = (&declared.sha256, declared.policy.version) else {
         return versions::find(service, &declared.policy).await;
@@ -216,6 +237,7 @@ async fn version(declared: &Declared, service: &Service) -> Result<PolicyVersion
     })
 }
 
+/// Compares a stored binding with the file's, field by field.
 fn step(name: &str, old: Option<&Binding>, new: Option<&SetBinding>) -> Step {
     let from = fields(old.map(|old| old.current.clone().into()));
     let to = fields(new.cloned());
@@ -240,7 +262,8 @@ fn step(name: &str, old: Option<&Binding>, new: Option<&SetBinding>) -> Step {
     }
 }
 
-/// What the file would say of a rule, by key.
+/// Flattens a binding into the keys and values that the file would have for it, such as
+/// `settings.max_ttl_ms` and `rules.1.message`.
 fn fields(rule: Option<SetBinding>) -> BTreeMap<String, Value> {
     let mut all: BTreeMap<String, Value> =
         serde_json::from_value(json!(rule.map(Entry::from))).unwrap_or_default();
@@ -257,6 +280,7 @@ fn fields(rule: Option<SetBinding>) -> BTreeMap<String, Value> {
     all
 }
 
+/// Renders a step as a diff.
 fn shown(step: &Step) -> String {
     let lines = step.differences.iter().flat_map(|Difference { field, from, to }| {
         let line = move |sign: char, value: &Value| {
@@ -271,7 +295,8 @@ fn shown(step: &Step) -> String {
         .collect()
 }
 
-/// Whom a step would refuse. A change that is made names the holders and waiters in its own answer.
+/// Describes which recorded requests a step would refuse. The affected current holders and waiters
+/// are listed only in a dry run, because the response to a real change lists them itself.
 fn effect(step: &Step, dry_run: bool) -> String {
     if let Some(error) = &step.backtest_error {
         return format!("It could not be tried on the recorded requests: {}\n", escape(error));

@@ -1,4 +1,8 @@
-//! The command line of `policy`.
+//! The subcommands and flags of `leasehold policy`. The doc comments on the argument types are the
+//! texts of `--help`, and `AFTER` below explains the terms.
+//!
+//! [`Local`] has the subcommands that need no server, which the crate `leasehold_local` runs.
+//! `Remote` has those that call the service.
 
 use crate::args::Reason;
 use crate::service;
@@ -65,13 +69,13 @@ A binding that is enforced now must state its mode, or the file is refused:
   pattern = \"prod/**\"
   rules = [{ rule = 'has(metadata.ticket)', message = 'Name a ticket' }]";
 
-/// `NAME` or `NAME@VERSION`.
+/// A reference to a policy, written as `NAME` or `NAME@VERSION`.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Named {
     /// The name of the policy.
     pub name: String,
-    /// Without it, the newest is meant.
+    /// The number of the version, or `None` for the newest.
     pub version: Option<u64>,
 }
 

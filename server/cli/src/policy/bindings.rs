@@ -1,6 +1,11 @@
-//! `policy bind`, `shadow`, `enforce`, `rollback` and `unbind`.
+//! `policy bind`, `shadow`, `enforce`, `rollback` and `unbind`: the commands that change one
+//! binding.
 //!
-//! Each reads the binding, and changes it only if nobody else has done so in between.
+//! A *binding* applies a policy, with settings, to the resources that match a pattern. In *shadow
+//! mode* its verdicts are only recorded. Each change makes a new *revision* of the binding.
+//!
+//! Each command reads the current revision, and sends its change on the condition that this
+//! revision is still current. So it fails instead of overwriting somebody else's concurrent change.
 
 use super::args::{Bind, Named, Rollback, Target};
 use super::mistakes::point_at_mistakes;
@@ -11,6 +16,8 @@ use crate::service::Service;
 use clap::ArgMatches;
 use leasehold_wire::api::{Binding, BindingMode, SetBinding};
 
+/// Creates a binding, or changes the fields of an existing one for which flags were given. `line`
+/// has the positions of the flags, which pair each `--message` with its `--rule`.
 pub(super) async fn bind(
     given: &Bind,
     line: &ArgMatches,
@@ -18,7 +25,8 @@ pub(super) async fn bind(
 ) -> Result<(), Failure> {
     let name = given.target.binding.as_str();
     let old = versions::if_found(service.client.binding(name).await)?;
-    // Only a new binding gets its policy from a rule, so that none replaces another policy unasked.
+    // `--rule` implies the policy `cel`, but only for a new binding. Otherwise it would silently
+    // replace the policy of an existing one.
     let has_rules = !RuleSet::of_flags(line)?.is_empty();
     let cel = Named { name: rules::POLICY.to_owned(), version: None };
     let implied = (has_rules && old.is_none()).then_some(&cel);
@@ -55,6 +63,7 @@ pub(super) async fn bind(
     put(&given.target, service, &new, old.as_ref()).await
 }
 
+/// Changes only the mode of a binding, for `policy shadow` and `policy enforce`.
 pub(super) async fn switch(
     given: &Target,
     service: &Service,
@@ -71,6 +80,7 @@ fn in_mode(binding: &Binding, mode: BindingMode) -> SetBinding {
     rule
 }
 
+/// Stores `new` unless it equals `old`, and prints the result.
 async fn put(
     given: &Target,
     service: &Service,
@@ -78,7 +88,8 @@ async fn put(
     old: Option<&Binding>,
 ) -> Result<(), Failure> {
     let expected = given.if_revision.or(old.map(|old| old.current.revision));
-    // A second, equal revision would turn the next rollback into no change.
+    // Do not store an identical revision. A rollback goes back by one revision, and would then
+    // change nothing.
     if let Some(old) = old
         && expected == Some(old.current.revision)
         && *new == SetBinding::from(old.current.clone())
@@ -86,7 +97,8 @@ async fn put(
         return service.output.show(old, render::unchanged);
     }
     let now = set(service, &given.binding, new, expected, given.reason.text()).await?;
-    // Whom shadow mode would have refused is the last thing to know before it counts.
+    // When a binding goes from shadow mode to being enforced, show which requests it would have
+    // refused so far, because such requests are refused from now on.
     let was_in_shadow = |old: &&Binding| {
         old.current.mode == BindingMode::Shadow && *new == in_mode(old, BindingMode::Enforce)
     };
@@ -100,6 +112,8 @@ async fn put(
     })
 }
 
+/// Stores a binding if its revision is still `expected`. If the service refuses a CEL rule, the
+/// error shows where the rule is wrong.
 pub(super) async fn set(
     service: &Service,
     name: &str,
@@ -125,7 +139,7 @@ pub(super) async fn unbind(given: &Target, service: &Service) -> Result<(), Fail
     service.output.show(&deleted.value, |_| format!("the binding {name} is deleted"))
 }
 
-/// `--if-revision`, or else the current revision.
+/// The revision on which a change is conditional: `--if-revision`, or else the current one.
 async fn expected(given: &Target, service: &Service) -> Result<u64, Failure> {
     match given.if_revision {
         Some(revision) => Ok(revision),

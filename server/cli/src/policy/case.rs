@@ -1,4 +1,8 @@
-//! `policy case`: turns a recent denial into a case for `policy test`.
+//! `policy case`: prints a request that a binding has recently denied, as a test case for `policy
+//! test --cases`.
+//!
+//! The case has all that the policy saw. So the author can reproduce a wrong denial without a
+//! server, and keep it as a regression test.
 
 use super::args::Case;
 use super::versions::not_found;
@@ -25,14 +29,16 @@ pub(super) async fn print(given: &Case, service: &Service) -> Result<(), Failure
         "facts": facts,
         "expect": {"verdict": given.expect},
     });
-    // With the settings of the denial's revision, the case would still fail after the rule is fixed.
+    // Use the binding's current settings. With those from the time of the denial, the case would
+    // still fail after the rule has been fixed.
     if !given.no_settings {
         case["settings"] = json!(binding.current.settings);
     }
     output::line(&for_terminal(&format!("{:#}", json!([case]))))
 }
 
-/// JSON leaves some characters as they are that a terminal would obey.
+/// Writes invisible and control characters as `\u` escapes, which keeps the JSON's meaning. The
+/// serialiser leaves some of them as they are, and a client could use them to control the terminal.
 fn for_terminal(json: &str) -> String {
     let safe = |letter: char| {
         if letter == '\n' || !needs_escape(letter) {

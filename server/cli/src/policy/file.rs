@@ -1,4 +1,12 @@
-//! The bindings as a TOML file, for `policy apply`, `export` and `test`.
+//! The TOML file of bindings that `policy apply` and `policy test` read, and `policy export`
+//! writes. A *binding* applies a policy, with settings, to the resources that match a pattern.
+//!
+//! A binding takes three forms here. `Entry` is its table in the file. [`Declared`] is an entry
+//! that has passed the checks that need no policy. `SetBinding` is the API's form, which also needs
+//! the policy's version, because that defines the types of the settings.
+//!
+//! An entry can *pin* its policy's code with `sha256`. It can also have the keys `rules`,
+//! `not_before` and `max_ttl`, which are short for the settings of the built-in policy `cel`.
 
 use super::args::{Named, named};
 use super::input;
@@ -16,20 +24,24 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use toml::Spanned;
 
+/// The whole file. The key `K` is a binding's name, with its position in the text when the file is
+/// read.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct File<K: Ord> {
-    /// Required, so that an empty file prunes nothing.
+    /// This table is required. Otherwise `apply --prune` with an empty file would delete all
+    /// bindings.
     pub(super) bindings: BTreeMap<K, Entry>,
 }
 
+/// The table `[bindings.NAME]`.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Entry {
     pattern: String,
     #[serde(default, skip_serializing_if = "is_default")]
     except: Vec<String>,
-    /// `NAME` or `NAME@VERSION`. An entry with rules needs none.
+    /// `NAME` or `NAME@VERSION`. It defaults to `cel` in an entry with CEL expressions.
     #[serde(default)]
     policy: String,
     /// The digest that the policy's file must have.
@@ -60,12 +72,14 @@ pub(super) struct Entry {
 }
 
 impl Entry {
-    /// Names the policy's code by its digest, because the number of a version belongs to one cluster.
+    /// An entry that identifies the policy's code by its digest and not by its version number,
+    /// which means other code in another cluster.
     pub(super) fn portable(rule: SetBinding, sha256: String) -> Self {
         Self { policy: rule.policy.clone(), sha256: Some(sha256), ..rule.into() }
     }
 
-    /// Turns `rules`, `not_before` and `max_ttl` into the policy and the settings that they stand for.
+    /// Turns `rules`, `not_before` and `max_ttl` into the policy and the settings that they stand
+    /// for.
     fn expand_rules(&mut self) -> Result<(), String> {
         let written = RuleSet {
             rules: std::mem::take(&mut self.rules),
@@ -86,7 +100,8 @@ impl Entry {
         })
     }
 
-    /// The binding of an entry whose rules are expanded.
+    /// Converts the entry to the API's form, with explicit defaults for omitted keys. Call
+    /// [`Self::expand_rules`] first.
     fn into_rule(self, policy: String) -> SetBinding {
         let mut rule = SetBinding::new(self.pattern, policy);
         rule.except = Some(self.except);
@@ -130,26 +145,29 @@ impl From<SetBinding> for Entry {
     }
 }
 
-/// One binding of a file.
+/// One binding of a file, checked as far as that is possible without its policy.
 #[derive(Debug)]
 pub struct Declared {
-    /// Its name.
+    /// The binding's name, from `[bindings.NAME]`.
     pub name: String,
-    /// Its policy.
+    /// The policy that the binding applies.
     pub policy: Named,
-    /// The digest that the file of the policy must have.
+    /// The digest that the policy's Wasm file must have, in lower-case hex.
     pub sha256: Option<String>,
-    /// Whether the file states its mode.
+    /// Whether the entry has the key `mode`.
     pub(super) has_mode: bool,
-    /// It lacks the version, and its settings are as they were typed.
+    /// The binding without a policy version, and with its settings not yet converted to their
+    /// types.
     written: SetBinding,
     path: PathBuf,
     line: usize,
 }
 
-/// Reads a file, and checks what needs no policy. `consequence` ends the error of a binding.
+/// Reads a file, and makes the checks that need no policy. `consequence` is appended to the message
+/// for an invalid binding, such as "; nothing was changed".
 pub fn read(path: &Path, consequence: &str) -> Result<Vec<Declared>, Failure> {
-    // A rule of several lines must not differ between two checkouts of one file.
+    // Git may check the file out with CRLF. A rule of several lines would then differ from the
+    // stored one, and count as a change.
     let text = input::text(path)?.replace("\r\n", "\n");
     let line_of = |offset: usize| text.get(..offset).unwrap_or_default().matches('\n').count() + 1;
     let file: File<Spanned<String>> = toml::from_str(&text).map_err(|error| {
@@ -196,7 +214,9 @@ impl Declared {
         Ok(Self { name, policy, sha256, has_mode, written, path: path.to_owned(), line })
     }
 
-    /// The binding of this version, with its settings in the types that the version names.
+    /// Completes the binding for this version of its policy, and converts its settings to the types
+    /// that the version declares. Fails if the entry pins other code. A pin on an earlier edition
+    /// of a built-in policy also accepts this release's compatible edition.
     pub fn bound_to(&self, version: &PolicyVersion) -> Result<SetBinding, String> {
         let Named { name, .. } = &self.policy;
         let found = &version.sha256;
@@ -217,14 +237,16 @@ impl Declared {
         Ok(binding)
     }
 
-    /// Puts its place before what is wrong with it, and points at the mistakes in its rules.
+    /// A failure that says `why` after the binding's file, line and name. If `why` names a position
+    /// in a CEL rule, it also shows that line of the rule.
     #[must_use]
     pub fn wrong(&self, why: &str) -> Failure {
         point_at_mistakes(wrong(&self.path, self.line, &self.name, why), &self.written.settings)
     }
 }
 
-/// A later release may have another edition of a built-in policy than the one that a file pins.
+/// Advice to append when a pin does not match. It is empty unless `policy` is built in, in which
+/// case an upgrade of Leasehold may have changed its code.
 pub(super) fn pin_advice(policy: &str) -> &'static str {
     match leasehold_builtin_policies::wasm(policy) {
         Some(_) => ". To take any edition of this built-in policy, remove `sha256`",
@@ -232,7 +254,7 @@ pub(super) fn pin_advice(policy: &str) -> &'static str {
     }
 }
 
-/// Reads a SHA-256 as the usual tools print it.
+/// Parses a SHA-256 in hex, in either case and with an optional `sha256:` prefix.
 fn digest(typed: &str) -> Result<String, String> {
     const DIGITS: usize = 64;
     let digits = typed.trim().trim_start_matches("sha256:");

@@ -1,4 +1,8 @@
-//! Reads what a `policy` command is given: files, and settings in the types that the policy names.
+//! Reads the input of the `policy` commands: files, and the settings of a policy.
+//!
+//! Each policy describes its settings in a `PolicyAbout`. Every setting has a key and a kind:
+//! `flag` (a boolean), `int`, `texts` (a list of strings), or a single text. The text of `--set
+//! KEY=VALUE` is parsed according to that kind.
 
 use super::args::{LocalPolicy, SettingFlags};
 use super::rules::{self, LISTS, MESSAGE_EXPRESSIONS, MESSAGES, RULES, RuleSet};
@@ -14,10 +18,11 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
-/// More than any tier takes, so that the sandbox is the one to name its limit.
+/// The most that is read of a file. It is above the size limit of any policy, so that a policy that
+/// is too large is normally refused by the sandbox, whose error names the real limit.
 const FILE_MAX: u64 = 64 << 20;
 
-/// The policy that `path` names: a file, or else a built-in policy.
+/// The Wasm code in the file at `path`, or else that of the built-in policy of that name.
 pub fn wasm(path: &Path) -> Result<Vec<u8>, Failure> {
     match path.to_str().and_then(leasehold_builtin_policies::wasm) {
         Some(builtin) if !path.is_file() => Ok(builtin.to_vec()),
@@ -25,7 +30,7 @@ pub fn wasm(path: &Path) -> Result<Vec<u8>, Failure> {
     }
 }
 
-/// A file, or for `-` standard input, as text without a byte order mark.
+/// Reads a file, or standard input for `-`, as UTF-8 text, and drops a byte order mark.
 pub fn text(path: &Path) -> Result<String, Failure> {
     let text = String::from_utf8(bytes(path)?).ok().filter(|text| !text.contains('\0'));
     let text = text.ok_or_else(|| {
@@ -34,7 +39,7 @@ pub fn text(path: &Path) -> Result<String, Failure> {
     Ok(text.trim_start_matches('\u{feff}').to_owned())
 }
 
-/// Puts the path before what is wrong with a file.
+/// A usage error that reads `PATH: why`.
 pub fn wrong(path: &Path, why: impl Display) -> Failure {
     Failure::Usage(escape(&format!("{}: {why}", path.display())))
 }
@@ -56,13 +61,14 @@ fn bytes(path: &Path) -> Result<Vec<u8>, Failure> {
     }
 }
 
-/// Gives a setting of a file the type that the policy names, so that `"30s"` works as in `--set`.
+/// Converts a string from a file to the integer or boolean that the policy declares for `key`, so
+/// that `"30s"` works there as it does in `--set`.
 pub fn typed(about: &PolicyAbout, key: &str, value: SettingValue) -> Result<SettingValue, String> {
     match (kind(about, key), value) {
         (Ok("int" | "flag"), SettingValue::Text(text)) => {
             Ok(setting(about, &format!("{key}={text}"))?.1)
         }
-        // The policy names what else is wrong.
+        // Any other mismatch is reported when the policy checks its settings.
         (_, value) => Ok(value),
     }
 }
@@ -80,7 +86,7 @@ fn wrong_flag(flag: &str, typed: &str, why: impl Display) -> Failure {
     Failure::Usage(escape(&format!("--{flag} {typed}: {why}")))
 }
 
-/// Applies `--unset` to `settings`.
+/// Applies `--unset` to `settings`. A key that is neither set nor known to the policy is an error.
 pub(super) fn unset(
     keys: &[String],
     about: &PolicyAbout,
@@ -94,7 +100,7 @@ pub(super) fn unset(
     Ok(())
 }
 
-/// Applies `--set` and the rules to `settings`.
+/// Applies `--set` and the flags for CEL rules, such as `--rule`, to `settings`.
 pub fn settings(
     given: &ArgMatches,
     about: &PolicyAbout,
@@ -114,7 +120,8 @@ pub fn settings(
         }
     }
     add_rules(given, about, &mut new)?;
-    // Messages go by position, so they must not outlive the rules that they were written for.
+    // A message belongs to the rule at the same position of its list. So drop the old messages when
+    // the rules are replaced or removed, or they would be shown for other rules.
     if about.name == rules::POLICY && (new.contains_key(RULES) || !settings.contains_key(RULES)) {
         settings.remove(MESSAGES);
         settings.remove(MESSAGE_EXPRESSIONS);
@@ -124,13 +131,15 @@ pub fn settings(
     Ok(settings)
 }
 
-/// Warns of a setting that is valid, but hardly does what its author meant.
+/// Warns of a setting that is valid but probably a mistake, such as a regular expression where the
+/// policy knows only `*`.
 pub(super) fn warn_of_doubt(about: &PolicyAbout, settings: &Settings) {
     if let Some(doubt) = doubt_of_settings(&about.name, settings) {
         crate::notice::warning(&doubt);
     }
 }
 
+/// Adds the settings that `--rule` and its related flags stand for.
 fn add_rules(given: &ArgMatches, about: &PolicyAbout, new: &mut Settings) -> Result<(), Failure> {
     let written = RuleSet::of_flags(given)?;
     if !written.is_empty() && about.name != rules::POLICY {
@@ -145,11 +154,13 @@ fn add_rules(given: &ArgMatches, about: &PolicyAbout, new: &mut Settings) -> Res
     })
 }
 
-/// Whether commas belong to the items of this list, and so do not separate them.
+/// Whether `key` is a list of CEL rules or messages. Their items contain commas, so a comma does
+/// not separate them.
 fn has_commas(about: &PolicyAbout, key: &str) -> bool {
     about.name == rules::POLICY && LISTS.contains(&key)
 }
 
+/// The kind that the policy declares for the setting `key`.
 fn kind<'a>(about: &'a PolicyAbout, key: &str) -> Result<&'a str, String> {
     let found = about.settings.iter().find(|help| help.key == key);
     found.map(|help| help.kind.as_str()).ok_or_else(|| {
@@ -159,6 +170,7 @@ fn kind<'a>(about: &'a PolicyAbout, key: &str) -> Result<&'a str, String> {
     })
 }
 
+/// Parses `KEY=VALUE`.
 fn setting<'a>(about: &PolicyAbout, pair: &'a str) -> Result<(&'a str, SettingValue), String> {
     let (key, text) = pair
         .trim_start_matches('\u{feff}')
@@ -175,7 +187,8 @@ fn setting<'a>(about: &PolicyAbout, pair: &'a str) -> Result<(&'a str, SettingVa
             )
         }
         "int" => SettingValue::Int(text.parse().map_err(|_| "the value must be a whole number")?),
-        // A rule can start with a bracket too, but is never a whole list of strings.
+        // A CEL rule can start with a bracket too. So the text is a list only if all of it parses
+        // as a JSON list of strings, and is a single item otherwise.
         "texts" if has_commas(about, key) && !text.is_empty() => SettingValue::Texts(
             serde_json::from_str(text).unwrap_or_else(|_| vec![text.to_owned()]),
         ),

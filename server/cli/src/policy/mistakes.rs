@@ -1,14 +1,19 @@
-//! Shows where a rule is wrong: its line, with a caret under the column that the policy names.
+//! Adds to an error about a CEL expression the line that is wrong, with a caret under the column.
+//!
+//! The policy `cel` reports a position only as part of its error message. So this file parses that
+//! message, and looks the expression up in the settings that were refused.
 
 use super::rules::{MAX_TTL, MESSAGE_EXPRESSIONS, NOT_BEFORE, RULES, texts};
 use crate::escape::escape;
 use crate::failure::Failure;
 use leasehold_wire::api::Settings;
 
-/// How many characters are shown of a long line. If it wrapped, the caret would point elsewhere.
+/// The most characters that are shown of a line. If the terminal wrapped it, the caret would point
+/// at the wrong place.
 const WIDTH: usize = 70;
 
-/// Adds an excerpt for each position that a refusal of these settings names.
+/// Adds an excerpt for each position in `settings` that the message of `failure` names. A failure
+/// that names none is returned unchanged.
 #[must_use]
 pub fn point_at_mistakes(failure: Failure, settings: &Settings) -> Failure {
     let detail = failure.detail();
@@ -16,7 +21,9 @@ pub fn point_at_mistakes(failure: Failure, settings: &Settings) -> Failure {
     if excerpts.is_empty() { failure } else { Failure::WithExcerpt(Box::new(failure), excerpts) }
 }
 
-/// After its key, a problem reads `rule N, line L, column C: ...`. A single expression has no rule.
+/// The excerpt for one part of the message. After the setting's key, that part reads `rule N, line
+/// L, column C: ...` for a list of expressions, and `line L, column C: ...` for a single one. The
+/// numbers count from 1.
 fn excerpt(problem: &str, settings: &Settings) -> Option<String> {
     let index = |number: &str| number.parse::<usize>().ok()?.checked_sub(1);
     let in_list = |list| Some((list, problem.split_once(&format!("`{list}`: rule "))?.1));
@@ -37,6 +44,7 @@ fn excerpt(problem: &str, settings: &Settings) -> Option<String> {
     Some(with_caret(line.trim_end(), index(column)?))
 }
 
+/// Two indented lines: the part of `line` around `column`, and a caret under that column.
 fn with_caret(line: &str, column: usize) -> String {
     let visible = |c: char| match c {
         ' ' | '\t' => " ".to_owned(),

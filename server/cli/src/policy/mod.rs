@@ -1,17 +1,22 @@
 //! `leasehold policy`: the commands of policy authors and operators.
 //!
+//! A *policy* is a WebAssembly program that allows, denies or adjusts lock requests, and each
+//! upload of it is a *version*. A *binding* applies one version, with settings, to the resources
+//! that match a pattern.
+//!
 //! | file | does |
 //! | --- | --- |
-//! | `args` | the command line |
-//! | `versions`, `bindings` | the commands that call the service |
-//! | `apply`, [`file`](mod@file) | `apply` and `export`, and their TOML |
-//! | `rules`, `mistakes` | rules in CEL with their messages, and the caret under a wrong one |
-//! | `case` | `case` |
-//! | `project` | `new` |
+//! | `args` | declares the subcommands and flags |
+//! | `versions` | uploads, lists, back-tests and deletes policies |
+//! | `bindings` | changes one binding |
+//! | `apply`, [`file`](mod@file) | `apply` and `export`, and their TOML file |
+//! | `rules`, `mistakes` | handle rules in the expression language CEL, and show errors in them |
+//! | `case` | turns a recent denial into a test case |
+//! | `project` | `new`, which creates a project for a policy |
 //! | [`input`] | reads files and `--set` |
-//! | [`render`] | text for people |
+//! | [`render`] | formats results for people |
 //!
-//! `check`, `test` and `bench` need the sandbox, so the root package runs them.
+//! `check`, `test` and `bench` need the Wasm sandbox, so the crate `leasehold_local` runs them.
 
 mod apply;
 mod args;
@@ -48,7 +53,8 @@ pub(crate) fn fails_fast(given: &ArgMatches) -> bool {
 /// Runs a subcommand that calls the service.
 pub async fn run(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
     let command: Remote = parsed(given)?;
-    // Rules and their messages are paired by their positions, which only the matches have.
+    // A `--message` belongs to the `--rule` before it. The parsed arguments have lost that order,
+    // so some commands also need the subcommand's raw matches.
     let line = given.subcommand().map_or(given, |(_, line)| line);
     match &command {
         Remote::Push(given) => versions::push(given, service).await,

@@ -1,4 +1,5 @@
-//! `policy new`: writes a project that builds without this repository.
+//! `policy new`: creates a project for a custom policy from a template that is embedded in the
+//! binary. The project builds without Leasehold's repository.
 
 use crate::escape::escape;
 use crate::failure::Failure;
@@ -9,7 +10,8 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{self, Path};
 
-/// Runs `policy new`.
+/// Writes a project in `language` to `dir`, and prints the next steps. The directory must be new,
+/// or empty apart from `.git`.
 pub fn new(dir: &Path, language: &str, output: Output) -> Result<(), Failure> {
     let wrong = |why: &str| Failure::Usage(escape(&format!("{}: {why}", dir.display())));
     let whole = fs::canonicalize(dir).or_else(|_| path::absolute(dir)).unwrap_or_default();
@@ -45,13 +47,14 @@ pub fn new(dir: &Path, language: &str, output: Output) -> Result<(), Failure> {
     })
 }
 
-/// Both a policy and a crate can have such a name.
+/// Whether `name` is valid both for a policy and for a Rust crate.
 fn is_name(name: &str) -> bool {
     leasehold_wire::api::policy_version::is_name(name)
         && name.starts_with(char::is_alphabetic)
         && !name.contains('.')
 }
 
+/// Creates a file, and makes it executable if it is a script.
 fn write(path: &Path, text: &str) -> io::Result<()> {
     fs::create_dir_all(path.parent().unwrap_or(path))?;
     let mode = if text.starts_with("#!") { 0o777 } else { 0o666 };

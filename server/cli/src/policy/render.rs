@@ -1,4 +1,13 @@
-//! Policies, bindings and outcomes as text for people. All that a policy wrote is escaped.
+//! Formats the results of the `policy` commands for people. All text that a policy or a client
+//! wrote is escaped.
+//!
+//! A *binding* applies a policy to the resources that match a pattern, and each change of it is a
+//! *revision*. The policy's answer to a request is an *outcome*, whose *verdict* is allow, adjust,
+//! deny or shed (retry later). In *shadow mode*, verdicts are counted but have no effect. A
+//! *back-test* runs a policy on recorded past requests.
+//!
+//! The API's `Present` has a binding's verdicts on the current holders and waiters. Its `Coverage`
+//! says which period some counts cover, and why they may be incomplete.
 
 use super::rules::RuleSet;
 use crate::duration::human;
@@ -54,6 +63,7 @@ pub(super) fn versions(policy: &Policy) -> String {
     join(policy.versions.iter().map(|one| one.version.to_string()), ", ")
 }
 
+/// The output of `policy list`. `bindings` must be in the order in which they run.
 pub(super) fn overview(policies: &[Policy], bindings: &[Binding]) -> String {
     let table = Table::of(policies)
         .column("POLICY", |one| &one.name)
@@ -61,7 +71,8 @@ pub(super) fn overview(policies: &[Policy], bindings: &[Binding]) -> String {
         .optional("SUMMARY", |one| one.versions.last().map(|newest| &newest.about.summary))
         .table();
     let bound = revisions(bindings.iter().map(|one| (&one.name, &one.current)));
-    // The order depends on the ranks, which a leader of release 0.7.0 does not send.
+    // Bindings run in the order of their authors' ranks. A leader of release 0.7.0 does not send
+    // the ranks, and the list may then be in another order.
     let has_ranks = bindings.iter().all(|one| one.current.rank.is_some());
     let heading = if has_ranks { "Bindings run in this order:\n" } else { "" };
     let tables = match (policies, bindings) {
@@ -72,10 +83,12 @@ pub(super) fn overview(policies: &[Policy], bindings: &[Binding]) -> String {
     join([tables].into_iter().chain(policies.iter().filter_map(update)), "\n\n")
 }
 
+/// A note if this binary has a newer edition of a built-in policy than the cluster uses.
 fn update(policy: &Policy) -> Option<String> {
     leasehold_builtin_policies::update(policy).map(|advice| format!("Note: {advice}."))
 }
 
+/// The output of `policy show` for a policy: its settings, and a table of its versions.
 pub(super) fn policy(policy: &Policy) -> String {
     let newest = policy.versions.last().map(|newest| about(&newest.about)).unwrap_or_default();
     if policy.ready {
@@ -108,7 +121,7 @@ pub(super) fn unchanged(binding: &Binding) -> String {
     with_remark(binding, " (no change)")
 }
 
-/// A line that ends with `remark`, and below it the binding's rules.
+/// A line that describes the binding and ends with `remark`, followed by its CEL rules.
 fn with_remark(binding: &Binding, remark: &str) -> String {
     let (name, now) = (&binding.name, &binding.current);
     let BindingRevision { revision, policy, version, .. } = now;
@@ -136,12 +149,13 @@ fn with_remark(binding: &Binding, remark: &str) -> String {
     parts.join("\n  ")
 }
 
+/// The resources that a revision applies to: its pattern and its exceptions.
 fn reach(rule: &BindingRevision) -> String {
     let except = if rule.except.is_empty() { "" } else { " except " };
     format!("{}{except}{}", rule.pattern, rule.except.join(", "))
 }
 
-/// The answer to a change, with what the binding matches.
+/// Describes a binding that has just been stored, what it matches, and whom it affects.
 pub(super) fn changed(now: &Binding) -> String {
     let matches = now.matches.map(|of| {
         format!(
@@ -155,7 +169,7 @@ pub(super) fn changed(now: &Binding) -> String {
     join([head].into_iter().chain(affected(now.present.as_ref())), "\n\n")
 }
 
-/// The holders and waiters that break a rule, unless it is certain that none does.
+/// Like [`present`], but `None` if it is certain that no holder or waiter is affected.
 pub(super) fn affected(found: Option<&Present>) -> Option<String> {
     found.filter(|it| !it.affected.is_empty() || !it.gaps.is_empty()).map(present)
 }
@@ -164,7 +178,7 @@ fn count(number: u64, what: &str) -> String {
     format!("{number} {what}{}", if number == 1 { "" } else { "s" })
 }
 
-/// Which holders and waiters break a rule.
+/// Lists the current holders and waiters whose requests the binding would not allow as they are.
 pub(super) fn present(found: &Present) -> String {
     let mut lines = vec![format!(
         "Affected now: {} of {}, and {} of {}.",
@@ -196,7 +210,7 @@ pub(super) fn present(found: &Present) -> String {
     lines.join("\n")
 }
 
-/// What a revision has said, and to whom it has said no.
+/// The verdict counts of the current revision, and the requests that it has refused.
 pub(super) fn activity(binding: &Binding) -> Option<String> {
     let did = binding.activity.as_ref()?;
     let is_shadow = binding.current.mode == BindingMode::Shadow;
@@ -207,7 +221,7 @@ pub(super) fn activity(binding: &Binding) -> Option<String> {
     Some(join([counts, coverage(covered)].into_iter().chain(rows), "\n"))
 }
 
-/// To whom the last revision before the current one has said no.
+/// The verdict counts and refused requests of the latest earlier revision that has refused any.
 fn earlier_activity(binding: &Binding) -> Option<String> {
     let (revision, did) = binding.last_refusing()?;
     let is_shadow = revision.mode == BindingMode::Shadow;
@@ -233,7 +247,7 @@ fn more_refused(covered: Option<&Coverage>) -> u64 {
     covered.map_or(0, |covered| covered.more_refused)
 }
 
-/// Since when shadow mode counts, and a line for each thing that it may have missed.
+/// Says since when the verdicts are counted, with a line for each reason why some may be missing.
 fn coverage(covered: Option<&Coverage>) -> String {
     let Some(covered) = covered else { return String::new() };
     let word = if covered.gaps.is_empty() { "Complete" } else { "Counted" };
@@ -242,6 +256,8 @@ fn coverage(covered: Option<&Coverage>) -> String {
     join(since.into_iter().chain(gaps), "\n")
 }
 
+/// A table of refused requests under the heading `head`, or `None` if there are none. `more` is the
+/// number of further requests that the service has not listed.
 fn refused(head: &str, all: &[RefusedRequest], more: u64) -> Option<String> {
     let more = match more {
         0 => String::new(),
@@ -264,10 +280,12 @@ fn refused(head: &str, all: &[RefusedRequest], more: u64) -> Option<String> {
     (!all.is_empty()).then(|| format!("{head}\n\n{table}{more}"))
 }
 
+/// The policy's outcome, or why it failed to give one.
 fn said(answer: Option<&PolicyOutcome>, failure: Option<&str>) -> String {
     answer.map_or_else(|| format!("failed: {}", failure.unwrap_or_default()), outcome)
 }
 
+/// The output of `policy show` for a binding: its revisions, verdicts and recent denials.
 pub(super) fn history(one: &Binding) -> String {
     let all = [&one.current].into_iter().chain(&one.earlier).map(|revision| (&one.name, revision));
     let head = format!("{}\n\n{}", binding(one), revisions(all).without("BINDING"));
@@ -275,7 +293,8 @@ pub(super) fn history(one: &Binding) -> String {
     join(parts.into_iter().flatten(), "\n\n")
 }
 
-/// The recent denials with what the policy saw, or that they are gone.
+/// A table of the recent denials with the policy's input. If the binding has denied requests that
+/// the node has not kept, a sentence that says so.
 fn denials(binding: &Binding) -> Option<String> {
     if binding.denials.is_empty() {
         let said = binding.activity.as_ref()?.verdicts;
@@ -305,6 +324,7 @@ fn denials(binding: &Binding) -> Option<String> {
     ))
 }
 
+/// Summarises what the policy knew beyond the request, such as how the previous grant ended.
 fn facts(DeniedRequest { facts, at, .. }: &DeniedRequest) -> String {
     let ago = |ms| human(at.0.saturating_sub(ms));
     let parts = [
@@ -317,7 +337,7 @@ fn facts(DeniedRequest { facts, at, .. }: &DeniedRequest) -> String {
     join(parts.into_iter().flatten(), "; ")
 }
 
-/// A line for each node that reports a quarantine of this binding.
+/// A line for each node that has quarantined this binding because its policy kept failing.
 pub(super) fn quarantines(policy: &Policy, binding: &str) -> Vec<String> {
     let named = format!("binding `{binding}`");
     let nodes = policy.versions.iter().flat_map(|one| &one.nodes);
@@ -359,6 +379,7 @@ pub(super) fn settings(settings: &Settings) -> String {
     join(settings.iter().map(|(key, value)| format!("{key}={}", json!(value))), " ")
 }
 
+/// The output of `policy backtest`: the verdicts before and after, and the requests that differ.
 pub(super) fn backtested(tested: &Backtested) -> String {
     let Backtested { recorded, evaluated, changed, .. } = *tested;
     let covered = tested.coverage.as_ref();
@@ -395,7 +416,8 @@ pub(super) fn backtested(tested: &Backtested) -> String {
     )
 }
 
-/// Which of the recorded requests a changed binding would refuse, whatever they got at the time.
+/// A back-test as `policy apply` shows it: the recorded requests that a changed binding would
+/// refuse, whatever verdict they got at the time.
 pub(super) fn preview(tested: &Backtested, is_shadow: bool) -> String {
     let VerdictCounts { deny, shed, failed, .. } = tested.after;
     let head = match tested.recorded {

@@ -1,5 +1,9 @@
-//! The rules of the built-in policy `cel`. People write each rule with its message, and a binding
-//! stores them as lists that correspond by position.
+//! Converts between the two forms of the rules of the built-in policy `cel`.
+//!
+//! A *rule* is an expression in the language CEL that must be true for a request to be allowed.
+//! People write each rule together with the message for its denial, in flags or in a TOML file. But
+//! a binding's settings cannot nest, so they hold three parallel lists: the rules, their messages,
+//! and the expressions that compute messages. Items at the same position belong together.
 
 use super::args::SettingFlags;
 use crate::args::parsed;
@@ -16,9 +20,12 @@ pub(super) const MESSAGES: &str = "messages";
 pub(super) const MESSAGE_EXPRESSIONS: &str = "message_expressions";
 /// The settings whose items correspond by position.
 pub(super) const LISTS: [&str; 3] = [RULES, MESSAGES, MESSAGE_EXPRESSIONS];
+/// The setting with an expression for the earliest time of a grant.
 pub(super) const NOT_BEFORE: &str = "not_before";
+/// The setting with an expression for the longest TTL.
 pub(super) const MAX_TTL: &str = "max_ttl";
 
+/// One rule with its message. An empty string means that there is none.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a table like { rule = '...', message = '...' }")]
 pub(super) struct Rule {
@@ -30,7 +37,7 @@ pub(super) struct Rule {
 }
 
 impl Rule {
-    /// Its item of one of the [`LISTS`].
+    /// The field of this rule that is stored in `list`, which is one of the [`LISTS`].
     fn item(&mut self, list: &str) -> &mut String {
         match list {
             RULES => &mut self.rule,
@@ -40,7 +47,7 @@ impl Rule {
     }
 }
 
-/// All that one binding says in CEL.
+/// All CEL expressions of one binding, in the form in which people write them.
 #[derive(Default)]
 pub(super) struct RuleSet {
     pub(super) rules: Vec<Rule>,
@@ -49,7 +56,8 @@ pub(super) struct RuleSet {
 }
 
 impl RuleSet {
-    /// Reads `--rule`, `--message`, `--message-expression`, `--not-before` and `--max-ttl`.
+    /// Reads `--rule`, `--message`, `--message-expression`, `--not-before` and `--max-ttl`. A
+    /// message belongs to the last `--rule` before it.
     pub(super) fn of_flags(given: &ArgMatches) -> Result<Self, Failure> {
         let flags: SettingFlags = parsed(given)?;
         let positions = |flag: &str| given.indices_of(flag).into_iter().flatten();
@@ -74,7 +82,8 @@ impl RuleSet {
         Ok(Self { rules, not_before: flags.not_before, max_ttl: flags.max_ttl })
     }
 
-    /// Moves the rules out of a binding's settings. Lists that cannot be paired stay there.
+    /// Moves the CEL expressions out of the settings of a binding of `policy`. If there are more
+    /// messages than rules, they cannot be paired, and all three lists stay in `settings`.
     pub(super) fn take(policy: &str, settings: &mut Settings) -> Self {
         let mut taken = Self::default();
         if policy != POLICY {
@@ -99,7 +108,7 @@ impl RuleSet {
         taken
     }
 
-    /// Writes the rules as settings. The error is a key that `settings` has already.
+    /// Adds the expressions to `settings`. Fails with the key of a setting that is already there.
     pub(super) fn add_to(mut self, settings: &mut Settings) -> Result<(), &'static str> {
         for (key, expression) in [(NOT_BEFORE, self.not_before), (MAX_TTL, self.max_ttl)] {
             let Some(expression) = expression else { continue };
@@ -127,8 +136,8 @@ impl RuleSet {
         self.rules.is_empty() && self.not_before.is_none() && self.max_ttl.is_none()
     }
 
-    /// Each expression and message after its label, not yet escaped. A rule has the number that
-    /// the code of its denial has.
+    /// Each expression and message after a label, not yet escaped. Rules are numbered from 1, as in
+    /// the codes of their denials.
     pub(super) fn labelled(&self) -> Vec<String> {
         let mut parts = Vec::new();
         for (index, Rule { rule, message, message_expression }) in self.rules.iter().enumerate() {
@@ -146,7 +155,8 @@ impl RuleSet {
     }
 }
 
-/// A list among the settings. Policies take a single text as a list of one.
+/// The list of strings in the setting `key`. A single string counts as a list of one, as it does
+/// for policies.
 pub(super) fn texts<'a>(settings: &'a Settings, key: &str) -> &'a [String] {
     match settings.get(key) {
         Some(SettingValue::Texts(texts)) => texts,

@@ -1,4 +1,8 @@
-//! `policy push`, `list`, `show`, `delete` and `backtest`.
+//! `policy push`, `pull`, `list`, `show`, `delete` and `backtest`: the commands that manage and
+//! inspect the policies in a cluster.
+//!
+//! Each upload of a policy's Wasm file is a numbered *version*. A *binding* applies one version,
+//! with settings, to the resources that match a pattern. The API calls built-in policies `ready`.
 
 use super::args::{self, Named};
 use super::mistakes::point_at_mistakes;
@@ -17,7 +21,9 @@ use std::io::Write as _;
 
 pub(super) async fn push(given: &args::Push, service: &Service) -> Result<(), Failure> {
     let name = given.name.as_str();
-    // A quick read first, so that a long compile is not announced as a service that is down.
+    // The result of this read is not needed. The upload is answered only after the policy has
+    // compiled, and without an earlier response the command would meanwhile tell the user that it
+    // is waiting for the service.
     if_found(service.client.binding(name).await)?;
     let wasm = match &given.file {
         Some(path) => input::wasm(path)?,
@@ -54,7 +60,8 @@ pub(super) async fn pull(given: &args::Pull, service: &Service) -> Result<(), Fa
 pub(super) async fn list(service: &Service) -> Result<(), Failure> {
     let policies = service.client.policies().all().await?;
     let mut bindings = service.client.bindings().all().await?;
-    // The sort is stable, so ties stay in the order of their names, as they do on a node.
+    // Sort the bindings in the order in which a node runs them. The sort is stable, so ties stay in
+    // the order of their names, as they do on a node.
     bindings.sort_by_key(|Binding { current, .. }| {
         (Reverse(current.rank), current.role, current.order)
     });
@@ -63,7 +70,7 @@ pub(super) async fn list(service: &Service) -> Result<(), Failure> {
     service.output.show(&all, |_| render::overview(&[policies, ready].concat(), &bindings))
 }
 
-/// A policy and a binding may have the same name.
+/// Shows the policy or the binding of this name, or both, because they may have the same name.
 pub(super) async fn show(name: &str, service: &Service) -> Result<(), Failure> {
     let policy = if_found(service.client.policy(name).await)?;
     let binding = if_found(service.client.binding(name).await)?;
@@ -94,6 +101,8 @@ pub(super) async fn delete(given: &args::Delete, service: &Service) -> Result<()
     service.output.show(&deleted.value, |_| format!("{name}@{version} is deleted"))
 }
 
+/// Runs a policy on the recorded past requests, and shows which verdicts would change. `line` has
+/// the positions of the flags, which pair each `--message` with its `--rule`.
 pub(super) async fn backtest(
     given: &args::Backtest,
     line: &ArgMatches,
@@ -106,7 +115,7 @@ pub(super) async fn backtest(
         Some(name) => Some(service.client.binding(name).await?.value.current),
         None => None,
     };
-    // The same settings that `bind` would keep.
+    // Start from the binding's settings only if it has the same policy, as `policy bind` would.
     let kept = bound.filter(|bound| bound.policy == named.name).map(|bound| bound.settings);
     let mut kept = kept.unwrap_or_default();
     input::unset(&given.unset, &candidate.about, &mut kept)?;
@@ -145,6 +154,7 @@ pub(super) async fn find(service: &Service, named: &Named) -> Result<PolicyVersi
     })
 }
 
+/// Turns the error for an unknown name into `None`.
 pub(super) fn if_found<T>(answer: Result<Answer<T>, Error>) -> Result<Option<T>, Error> {
     match answer {
         Err(error) if error.code() == Some(Code::NotFound) && !is_no_route(&error) => Ok(None),
@@ -152,7 +162,8 @@ pub(super) fn if_found<T>(answer: Result<Answer<T>, Error>) -> Result<Option<T>,
     }
 }
 
-/// Whether the server's URL is wrong. Only the text tells an unknown route from an unknown name.
+/// Whether a `not_found` means that the server's URL is wrong. Only its text distinguishes an
+/// unknown route from an unknown name.
 fn is_no_route(error: &Error) -> bool {
     error
         .problem()

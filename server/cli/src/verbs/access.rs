@@ -1,4 +1,5 @@
-//! `leasehold access`: who was denied, and who still comes without a credential.
+//! `leasehold access`: lists the requests that access control has denied, and the *stragglers*, the
+//! clients that still connect without a credential or without TLS.
 
 use crate::failure::Failure;
 use crate::service::Service;

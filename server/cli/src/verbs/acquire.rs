@@ -65,8 +65,9 @@ pub(crate) async fn run(given: &Args, service: &Service) -> Result<(), Failure> 
     let wait = given.wait;
     let mode = given.sharing.mode()?;
     let outers = nesting::check(&service.client, &[resource.to_owned()], mode).await?;
-    // Inside `exec` the caller keeps its label, which owns its leases and request ids. It takes the
-    // label of `exec` only if `--holding` names that lock.
+    // Inside the job of an `exec`, this command keeps its own client id, to which its leases and
+    // request ids belong. It takes the client id of the `exec` only if `--holding` names that
+    // `exec`'s lock, because a request can name only the locks of its own client.
     let outer =
         given.holding.iter().find_map(|(name, token)| nesting::label_of(&outers, name, *token));
     let client = &match outer.filter(|_| given.client_id.is_none()) {
@@ -127,7 +128,8 @@ fn render(grant: &Grant<'_>, remaining: Duration) -> String {
     )
 }
 
-/// Splits at the last `=`, because a resource name may contain one.
+/// Parses the `RESOURCE=TOKEN` of `--holding`. Splits at the last `=`, because a resource name may
+/// contain one.
 fn held(text: &str) -> Result<(String, u64), String> {
     let (resource, token) =
         text.rsplit_once('=').ok_or("the value has no `=`: write RESOURCE=TOKEN")?;

@@ -1,4 +1,5 @@
-//! `leasehold attention`: conditions that need an operator.
+//! `leasehold attention`: lists the cluster's *concerns*, the current problems that need an
+//! operator.
 
 use super::same_cluster::Unchecked;
 use crate::failure::Failure;
@@ -21,7 +22,8 @@ pub(crate) struct Args {}
 pub(crate) async fn run(flags: &clap::ArgMatches, service: &Service) -> Result<(), Failure> {
     let reply = service.get::<Attention<'static>>("/v1/attention", &[]).await?;
     let mut attention = reply.value;
-    // A monitor looks only at the items, and must not pass beside a server that is down.
+    // Report each server that we cannot reach as a concern, and not as a warning on standard error.
+    // A monitoring script looks only at the items, and would otherwise pass while a server is down.
     let unchecked = super::same_cluster::check(flags, service).await?;
     attention.items.extend(unchecked.iter().map(Unchecked::concern));
     service.output.show(&attention, |all| table(all).text_or("Nothing needs attention."))

@@ -1,4 +1,4 @@
-//! `leasehold audit`: the records of operator actions.
+//! `leasehold audit`: lists the audit log, which records the actions of operators.
 
 use crate::failure::Failure;
 use crate::service::Service;

@@ -1,4 +1,4 @@
-//! `leasehold clients`: clients with grants, tickets or leases.
+//! `leasehold clients`: lists the clients that hold a lock, wait for one, or have a lease.
 
 use crate::failure::Failure;
 use crate::service::Service;

@@ -1,4 +1,15 @@
-//! `leasehold cluster`: status, membership changes and leadership transfer.
+//! `leasehold cluster`: shows the status of the Raft cluster, and changes its members, its leader
+//! and its cluster-wide switches. The subcommands that wait for nodes are in `members`.
+//!
+//! A member is a *voter*, or a *learner* that receives the log but does not vote. The output uses
+//! three more terms:
+//!
+//! - The *grant pause* is a period without new grants, in which leases whose records were lost can
+//!   run out. The API calls it a hold.
+//! - The *token jump* raises the fencing tokens after a majority was down, so that nodes on old
+//!   data do not issue a token twice.
+//! - The *command version* is the format of the log's entries. It rises only when all members
+//!   support the newer one.
 
 use super::cluster_args::{Action, Switch};
 use super::members::{self, Wait, change, is_behind};
@@ -21,7 +32,7 @@ pub(crate) async fn run(
     let client = &service.client;
     match action {
         Action::Status => {
-            // Side by side, because each waits for a machine that is down.
+            // Run both concurrently, because each waits for a timeout if a machine is down.
             let (cluster, checked) = tokio::join!(
                 service.get::<Cluster<'static>>("/v1/cluster", &[]),
                 super::same_cluster::check(flags, service),
@@ -76,6 +87,7 @@ fn describe_token_jump(is_on: bool) -> &'static str {
     }
 }
 
+/// Lets a cluster that requires authentication allow anonymous access again.
 async fn reopen(reason: &str, service: &Service) -> Result<(), Failure> {
     let now = service.client.reopen_cluster(reason).await?;
     crate::complain(
@@ -91,6 +103,7 @@ async fn transfer(to: Option<u64>, reason: Option<&str>, service: &Service) -> R
     service.output.show(&transferred.value, |now| format!("node {} is the leader", now.leader))
 }
 
+/// Ends the grant pause early.
 async fn lift_hold(reason: &str, service: &Service) -> Result<(), Failure> {
     let request = LiftHold { reason: reason.into() };
     service.output.show(&service.client.lift_hold(&request).await?.value, |hold| {
@@ -131,7 +144,7 @@ fn describe_pause(ms: u64) -> String {
     )
 }
 
-/// Also names the members that keep it below what another member supports.
+/// Says which command version is in use, and which members keep it from rising.
 fn describe_command_version(cluster: &Cluster<'_>) -> Option<String> {
     let in_use = cluster.command_version?;
     let newest = cluster.nodes.iter().filter_map(|node| node.commands_version).max()?;
@@ -202,7 +215,7 @@ fn details(cluster: &Cluster<'_>) -> Table {
         .table()
 }
 
-/// Describes how many more voters may fail.
+/// Says how many voters are reachable, and how many more may fail before the quorum is lost.
 fn majority(cluster: &Cluster<'_>) -> String {
     let voters = || cluster.nodes.iter().filter(|node| node.voter);
     let answering = voters().filter(|node| node.role != NodeRole::Unreachable).count();
@@ -220,11 +233,13 @@ fn majority(cluster: &Cluster<'_>) -> String {
     }
 }
 
-/// A smaller clock offset is not reported.
+/// A node's clock offset is reported from this size on.
 const CLOCK_OFF_MS: u64 = 1_000;
-/// A smaller lag is normal under load.
+/// A node is reported as behind if it has more log entries than this left to apply. A smaller lag
+/// is normal under load.
 const BEHIND: u64 = 100;
 
+/// The remarks for a node's `NOTE` column. `newest` is the highest log index of any node.
 fn notes(node: &ClusterNode<'_>, cluster: &Cluster<'_>, newest: u64) -> Vec<String> {
     let mut notes = Vec::new();
     if node.id == cluster.this_node {
@@ -253,7 +268,8 @@ fn notes(node: &ClusterNode<'_>, cluster: &Cluster<'_>, newest: u64) -> Vec<Stri
     notes
 }
 
-/// Mixed profiles break election timing.
+/// Whether the nodes use different Raft profiles, which are presets of timeouts. A mixture breaks
+/// the timing of elections, so the status then shows each node's profile.
 fn profiles_differ(cluster: &Cluster<'_>) -> bool {
     let mut profiles = cluster.nodes.iter().filter_map(|node| node.raft_profile.as_deref());
     let first = profiles.next();

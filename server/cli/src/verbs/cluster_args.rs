@@ -1,4 +1,5 @@
-//! The command line of `leasehold cluster`.
+//! The subcommands and flags of `leasehold cluster`, which `cluster` and `members` carry out. The
+//! constants and the doc comments on the argument types are the texts of `--help`.
 
 use crate::args;
 use crate::duration::duration;

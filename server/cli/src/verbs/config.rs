@@ -1,4 +1,5 @@
-//! `leasehold config`: the settings in force on the answering node.
+//! `leasehold config`: shows the effective settings of the node that answers, and where each comes
+//! from.
 
 use crate::failure::Failure;
 use crate::service::Service;

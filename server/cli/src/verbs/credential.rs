@@ -1,4 +1,7 @@
-//! `leasehold credential`: makes, lists and revokes credentials.
+//! `leasehold credential`: creates, lists and revokes credentials, and ends dashboard sessions.
+//!
+//! A credential proves an identity, the *principal*, with a secret, a JWT or a client certificate.
+//! Its *role* says what the caller may do, and its *scopes* say on which resources.
 
 use super::whoami::reach;
 use crate::duration::duration;
@@ -152,7 +155,8 @@ async fn revoke(given: &Revoke, service: &Service) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The caller's own credential comes last, so that it can revoke the others.
+/// The ids of all credentials of `principal`. The caller's own comes last, because once that is
+/// revoked, the caller could not revoke the others.
 async fn ids_of(principal: &str, service: &Service) -> Result<Vec<String>, Failure> {
     let mut ids = Vec::new();
     let mut cursor = None;
@@ -207,7 +211,7 @@ async fn create(given: &Create, service: &Service) -> Result<(), Failure> {
         escape(&who),
         reach(scopes, read_scopes)
     );
-    // Only the secret goes to standard output, so that it can be saved.
+    // Only the secret goes to standard output, so that the user can redirect it into a file.
     if secret.is_some() && service.output == Output::Human {
         complain(&format!("{line}; its secret is shown only this once"));
     }

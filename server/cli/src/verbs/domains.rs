@@ -1,4 +1,5 @@
-//! `leasehold domains`: the settings of domains.
+//! `leasehold domains`: shows and changes the queue limits and overload settings of domains. A
+//! lock's *domain* is the part of its name before the first slash.
 
 use crate::duration::{duration, human};
 use crate::escape::escape;
@@ -80,6 +81,7 @@ pub(crate) struct Reset {
     reason: args::Reason,
 }
 
+/// Parses `--hold-target`, which also accepts a `0` without a unit.
 fn hold_target(text: &str) -> Result<Duration, String> {
     if text == "0" { Ok(Duration::ZERO) } else { duration(text) }
 }
@@ -100,6 +102,11 @@ pub(crate) async fn run(action: &Action, service: &Service) -> Result<(), Failur
     }
 }
 
+/// Changes the settings for which flags were given.
+///
+/// The API replaces the settings as a whole, so this reads the old ones and sends them back with
+/// the changes. The request is conditional on the version that was read, so it fails instead of
+/// overwriting a concurrent change.
 async fn set(given: &Set, service: &Service) -> Result<(), Failure> {
     let domain = given.domain.as_str();
     let old = match service.client.domain(domain).await {
@@ -118,6 +125,7 @@ async fn set(given: &Set, service: &Service) -> Result<(), Failure> {
     settings.share = given.share.or(settings.share);
     settings.strict_latency = given.strict_latency.unwrap_or(settings.strict_latency);
     settings.long_waits = given.long_waits.unwrap_or(settings.long_waits);
+    // Unlike the other settings, the hold target stays as it is if the request omits it.
     settings.hold_target_ms = given.hold_target.map(args::ms);
     let current = old.as_ref().map(|old| &*old.version);
     let version = given.if_version.as_deref().or(current);

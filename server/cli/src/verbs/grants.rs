@@ -1,4 +1,5 @@
-//! `leasehold grants`: the history.
+//! `leasehold grants`: searches the history of grants, which tells who holds or held which lock,
+//! and how each grant ended.
 
 use crate::duration::human;
 use crate::failure::Failure;
@@ -81,10 +82,11 @@ fn table(grants: &[GrantRecord<'static>]) -> Table {
         })
         .optional("VALID THEN", |one| one.valid.map(|valid| if valid { "yes" } else { "no" }))
         .table();
-    // Only a question about a time has an answer there.
+    // The service says whether a grant was valid only if the query asks about a point in time.
     if grants.iter().any(|one| one.valid.is_some()) { table } else { table.without("VALID THEN") }
 }
 
+/// Says who has ended a grant and why, if the history records that.
 fn ended_by(grant: &GrantRecord<'_>) -> Option<String> {
     let by = grant.ended_by.as_ref()?;
     Some(format!("{} by {} from {}: {}", how(grant.how?), by.principal, by.source, by.reason))

@@ -1,4 +1,5 @@
-//! `leasehold health`: the probes, for machines without curl.
+//! `leasehold health`: calls a node's readiness or liveness probe, for machines and containers that
+//! have no curl.
 
 use crate::duration::duration;
 use crate::failure::Failure;
@@ -32,7 +33,8 @@ pub(crate) struct Args {
     pub(super) wait: Duration,
 }
 
-/// `flags` has the connection settings, for a separate client of each server.
+/// Succeeds if any server passes the probe, and warns of each one that does not. `flags` has the
+/// connection settings, from which a separate client is built for each server.
 pub(crate) async fn run(
     given: &Args,
     flags: &clap::ArgMatches,
@@ -59,13 +61,15 @@ pub(crate) async fn run(
     service.output.show(&health.value, |_| word)
 }
 
-/// Where a node with the variables of this process answers probes, as in its container.
+/// The URL of the probes of a node that was started with this process's environment. With it, a
+/// health check inside the node's container needs no `--server`.
 pub(crate) fn local_node() -> Option<String> {
     let variables = ["LEASEHOLD_OPS_LISTEN", "LEASEHOLD_LISTEN"];
     variables.into_iter().find_map(|name| probe_url(&std::env::var(name).ok()?))
 }
 
-/// A node answers probes without TLS, even if it has a certificate.
+/// The URL for the first address in `listen`, with a wildcard address replaced by loopback. It is
+/// always `http://`, because a node answers probes without TLS even if it has a certificate.
 fn probe_url(listen: &str) -> Option<String> {
     let mut address: SocketAddr = listen.split(',').next()?.trim().parse().ok()?;
     if address.ip().is_unspecified() {

@@ -1,4 +1,7 @@
-//! The flags whose value is a point in time. They are read as the dashboard reads its fields.
+//! Parses the flags `--at`, `--from` and `--to`, whose value is a point in time.
+//!
+//! They accept the same forms as the dashboard, such as `13:54` or `10 min ago`, and are converted
+//! to the exact timestamps that the API takes.
 
 use crate::escape::escape;
 use crate::failure::Failure;
@@ -18,7 +21,11 @@ pub(super) fn period(from: Option<&str>, to: Option<&str>) -> Result<[Option<Str
     Ok([from, to].map(|time| time.map(|time| time.to_string())))
 }
 
-/// A time without a zone is in this machine's, so the reading is told.
+/// Parses the value of `--flag`. Unless it is an exact timestamp, it depends on this machine's
+/// clock or time zone, so a notice tells the user how it was understood.
+///
+/// `start` is the start of the period if this is its end. A bare time of day then means its first
+/// occurrence after `start`.
 fn read(flag: &str, typed: Option<&str>, start: Option<Time>) -> Result<Option<Time>, Failure> {
     let Some(typed) = typed else { return Ok(None) };
     if let Some(exact) = Time::read(typed) {
@@ -26,6 +33,8 @@ fn read(flag: &str, typed: Option<&str>, start: Option<Time>) -> Result<Option<T
     }
     let zone = jiff::tz::TimeZone::system().into();
     let shown = escape(&format!("--{flag} {typed:.64}"));
+    // In `--from 14:00 --to 13:55`, the end would fall on the next day. If that is in the future,
+    // the user has more likely mistyped it.
     if start.is_some_and(|start| is_slip(typed, start, now(), &zone)) {
         return Err(Failure::Usage(format!("{shown} is before --from")));
     }

@@ -1,4 +1,8 @@
-//! `leasehold journal`: what happened in a period.
+//! `leasehold journal`: prints the notable events of a period, such as outages, long waits and
+//! refusals.
+//!
+//! The cluster keeps these events for a week. One entry can stand for many similar events, and an
+//! entry marked `others` sums up those that were counted without their lock and client.
 
 use crate::duration::{duration, human, ms};
 use crate::failure::Failure;
@@ -49,6 +53,7 @@ pub(crate) struct Args {
     limit: u64,
 }
 
+/// Parses `--last`.
 fn period(text: &str) -> Result<Duration, String> {
     let length = duration(text)?;
     if (Window::MIN_MS..=Journal::KEPT_MS).contains(&ms(length)) {
@@ -102,6 +107,7 @@ fn render(journal: &Journal) -> String {
     lines.join("\n")
 }
 
+/// The text of an entry's `LOCK` column.
 fn lock(entry: &JournalEntry) -> Option<String> {
     match &entry.domain {
         Some(domain) if entry.others => Some(format!("(others in {domain})")),
@@ -131,12 +137,13 @@ fn details(entry: &JournalEntry) -> String {
         entry.held_ms.map(|ms| format!("held {}", human(ms))),
         entry.late_ms.map(|ms| format!("{} late", human(ms))),
         entry.token.map(|token| format!("token {token}")),
-        // It would only say the wait and the holder again.
+        // For a wait behind another client, `detail` would only repeat the time and that client.
         if entry.behind.is_some() { None } else { entry.detail.clone() },
     ];
     parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
 }
 
+/// Describes a period for which the journal is incomplete.
 fn gap(gap: &JournalGap) -> String {
     let what = match gap.node {
         Some(node) if gap.leader => format!("The record of the leader, node {node}, is lost"),

@@ -1,4 +1,7 @@
-//! `leasehold leases`: leases that can hold many grants.
+//! `leasehold leases`: opens, renews, ends and lists leases.
+//!
+//! A lease has a TTL, and any number of locks can be attached to it. One keep-alive renews them
+//! all, and they all end with the lease.
 
 use crate::duration::{duration, human};
 use crate::escape::escape;
@@ -123,12 +126,14 @@ async fn keep_alive(id: HexId, service: &Service) -> Result<(), Failure> {
     })
 }
 
-/// A line with the grants that a new leader knows on a lease.
+/// A line that lists the tokens of all grants on the lease. The service sends them after an
+/// election, so that the client can see whether one of its grants is missing.
 fn known_tokens(tokens: &[u64]) -> String {
     format!("\nafter a recent election, the lease holds only the tokens {tokens:?}")
 }
 
-/// A line for each grant of a lease that its renewal did not keep.
+/// A line for each grant of a lease that a renewal did not extend: it has ended, or it is draining,
+/// which means that an operator has asked for its release.
 pub(crate) fn losses(ended: &[EndedGrant<'_>], draining: &[DrainingGrant<'_>]) -> String {
     let ended = ended.iter().map(|one| {
         format!(
@@ -150,7 +155,9 @@ pub(crate) fn losses(ended: &[EndedGrant<'_>], draining: &[DrainingGrant<'_>]) -
     ended.chain(draining).collect()
 }
 
-/// The service checks the client label. The lease id is the secret, so the label may be looked up.
+/// Ends a lease. The service requires the client id of the lease's owner, so without `--client-id`
+/// this looks it up first. That bypasses no protection, because the lease id is the secret, and the
+/// client id is only a label.
 async fn end(id: HexId, client_id: Option<&str>, service: &Service) -> Result<(), Failure> {
     let ended = match client_id {
         Some(_) => service.client.end_lease(id).await?,

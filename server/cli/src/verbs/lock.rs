@@ -1,4 +1,5 @@
-//! `leasehold lock`: one lock with its holders and its queue.
+//! `leasehold lock`: shows one lock with its holders and its queue of waiters. `leasehold why` uses
+//! the same tables.
 
 use crate::duration::human;
 use crate::escape::escape;

@@ -1,4 +1,11 @@
-//! The commands of `leasehold cluster` that wait for nodes.
+//! The subcommands of `leasehold cluster` that wait for nodes: `init`, `confirm-move` and
+//! `replace`.
+//!
+//! Scripts run them right after starting the nodes. The service refuses such a change while a node
+//! is unreachable or has not caught up, so each command retries for the time of its `--wait`.
+//!
+//! A member is a *voter*, or a *learner* that receives the log but does not vote yet. The API calls
+//! the bootstrap of a cluster *founding*.
 
 use super::cluster_args::Replace;
 use crate::args;
@@ -12,18 +19,22 @@ use leasehold_wire::api::{
 use serde::Serialize;
 use std::time::{Duration, Instant};
 
-/// A founding or a move takes an election, so it gets this long even with a shorter `--wait`.
+/// The shortest timeout for a bootstrap or a move, even with a shorter `--wait`. Both include an
+/// election.
 const BOOTSTRAP_TIMEOUT_MIN: Duration = Duration::from_secs(15);
-/// A fraction of an election, so that `init` returns soon after it.
+/// How often to ask whether the nodes are ready. It is a fraction of an election, so that the
+/// command returns soon after one.
 const STATUS_EVERY: Duration = Duration::from_millis(100);
-/// Healthy nodes are ready sooner, so that `init` says nothing about them.
+/// How long to wait before telling the user why the nodes are not ready. Healthy nodes are ready
+/// sooner, so a normal start prints nothing.
 const EXPLAIN_AFTER: Duration = Duration::from_secs(5);
 
+/// The request to promote or remove the node `id`.
 pub(super) fn change(id: u64, reason: &args::Reason) -> ChangeNode<'_> {
     ChangeNode { id, reason: reason.text().map(Into::into) }
 }
 
-/// The time of `--wait`.
+/// The deadline of `--wait`, which all steps of a command share.
 pub(super) struct Wait {
     began: Instant,
     limit: Duration,
@@ -34,8 +45,9 @@ impl Wait {
         Self { began: Instant::now(), limit }
     }
 
-    /// Repeats a call whose refusal `is_temporary`. The pause grows, because a refused change leaves an
-    /// audit record.
+    /// Repeats `call` until the deadline, as long as the service refuses it for a reason that
+    /// `is_temporary` accepts. The pause grows, because each refused change leaves a record in the
+    /// audit log.
     pub(super) async fn retry<T>(
         &self,
         is_temporary: fn(&Problem<'_>) -> bool,
@@ -59,11 +71,13 @@ impl Wait {
     }
 }
 
-/// The node has yet to join or catch up, or another change is in progress.
+/// Whether a change was refused only because the node has yet to join or catch up, or because
+/// another change is in progress.
 pub(super) fn is_behind(problem: &Problem<'_>) -> bool {
     problem.retry_after_ms.is_some() || (problem.code == Code::NotFound && problem.reason.is_none())
 }
 
+/// Bootstraps a new cluster from empty nodes, and waits until they are ready.
 pub(super) async fn init(wait: Wait, service: &Service) -> Result<(), Failure> {
     let budget = wait.limit.max(BOOTSTRAP_TIMEOUT_MIN);
     let client = service.client.with_budget(budget);
@@ -75,12 +89,14 @@ pub(super) async fn init(wait: Wait, service: &Service) -> Result<(), Failure> {
 }
 
 async fn wait_until_all_serve(client: &Client, budget: Duration) {
-    // This is no failure: the cluster exists, and the command must not be repeated.
+    // A timeout is only a warning. The change has been made, and a failure would make a script
+    // repeat the command.
     if tokio::time::timeout(budget, until_all_serve(client)).await.is_err() {
         crate::notice::warning("not all nodes are ready yet: `leasehold cluster status` says why");
     }
 }
 
+/// Polls the cluster's status until all nodes are ready, and reports what holds them up.
 async fn until_all_serve(client: &Client) {
     let mut quiet_since = Instant::now();
     let mut explained = String::new();
@@ -119,10 +135,12 @@ fn why_not_ready(cluster: &Cluster<'_>) -> Option<String> {
     cluster.leader.is_none().then(|| "there is no leader yet".to_owned())
 }
 
+/// Whether a change was refused because a node is unreachable, which may still be starting.
 fn is_absent(problem: &Problem<'_>) -> bool {
     problem.reason.as_deref() == Some("unreachable")
 }
 
+/// Confirms that the nodes' data has moved to new addresses, and waits until they are ready.
 pub(super) async fn confirm_move(wait: Wait, service: &Service) -> Result<(), Failure> {
     let budget = wait.limit.max(BOOTSTRAP_TIMEOUT_MIN);
     let client = service.client.with_budget(budget);
@@ -162,8 +180,11 @@ pub(super) struct Replaced {
     pub(super) promoted: u64,
 }
 
-/// Removes first. If the command is cut short, the new node is then still not ready, and the cluster
-/// has no fourth voter that raises its quorum.
+/// Replaces unreachable voters with learners.
+///
+/// Each voter is removed before its learner is promoted. If the command is interrupted in between,
+/// the new node still reports that it is not ready, so the unfinished work shows. In the other
+/// order, the cluster would be left with an extra voter that raises its quorum.
 pub(super) async fn replace(given: &Replace, service: &Service) -> Result<(), Failure> {
     let client = &service.client;
     let wait = Wait::new(given.wait);
@@ -195,7 +216,11 @@ pub(super) async fn replace(given: &Replace, service: &Service) -> Result<(), Fa
     Ok(())
 }
 
-/// Each lost voter with its learner. Not found means that the learner may still come.
+/// Pairs each unreachable voter, or only `old`, with the learner that replaces it: `new`, or else
+/// the one at the voter's peer address.
+///
+/// Without any pair, the error says why. Its code is `not_found` if a learner may still appear,
+/// which makes [`replace`] retry, and `conflict` if there is no voter to replace.
 pub(super) fn pairs(
     Cluster { nodes, leader, .. }: &Cluster<'_>,
     old: Option<u64>,

@@ -1,4 +1,8 @@
-//! The commands that call the HTTP API, one file each.
+//! The commands that call the HTTP API, which the code calls *verbs*. This file dispatches to them,
+//! and says how each one uses the client.
+//!
+//! Each command has a file of its name. `cluster_args` and `members` belong to `cluster`, and
+//! `instant` and `same_cluster` are shared helpers.
 
 mod access;
 mod acquire;
@@ -107,6 +111,7 @@ impl Verb {
         }
     }
 
+    /// The value of `--client-id`, for the commands that have this flag.
     fn client_id(&self) -> Option<&str> {
         match self {
             Self::Acquire(given) => given.client_id.as_deref(),
@@ -122,7 +127,9 @@ impl Verb {
         }
     }
 
-    /// Reads fail fast, except for `watch`: it runs unattended and should outlast a restart.
+    /// Whether the command gives up quickly if no server responds. All reads do, except `watch`,
+    /// which runs unattended and should outlast a restart, and `health`, which has its own
+    /// `--wait`.
     fn fails_fast(&self) -> bool {
         matches!(
             self,
@@ -146,6 +153,7 @@ impl Verb {
         )
     }
 
+    /// Whether the command may run for long, so that it should report outages as they happen.
     fn is_long(&self) -> bool {
         match self {
             Self::Watch(_) => true,

@@ -1,4 +1,5 @@
-//! `leasehold retention`: how much history the cluster keeps.
+//! `leasehold retention`: shows and changes how many ended grants the cluster keeps in its history,
+//! and for how long.
 
 use crate::args;
 use crate::duration::{duration, human};
@@ -51,7 +52,8 @@ pub(crate) async fn run(action: &Action, service: &Service) -> Result<(), Failur
     service.show(&reply, render)
 }
 
-/// The usual hint suggests seconds, which would wipe the history.
+/// Parses `--age`. For a number without a unit, the usual error suggests seconds, and a user who
+/// followed that advice would wipe the history. This error suggests days or hours.
 fn parse_age(text: &str) -> Result<Duration, String> {
     if text.parse::<f64>().is_ok() && duration(&format!("{text}d")).is_ok() {
         return Err(format!("{text} needs a unit: write {text}d for days or {text}h for hours"));

@@ -1,6 +1,9 @@
-//! Checks that all the servers of a command belong to one cluster.
+//! Checks that all the servers that a command was given belong to one cluster.
 //!
-//! A command talks to the first server that answers, and so would report one of two clusters as healthy.
+//! Two clusters grant the same locks independently, so clients that know servers of both have no
+//! mutual exclusion. A command normally talks only to the first server that answers, and would
+//! report that all is well. So `health`, `attention` and `cluster status` ask each server
+//! separately, and compare the answers.
 
 use crate::escape::escape;
 use crate::failure::Failure;
@@ -10,18 +13,21 @@ use leasehold_wire::api::{Cluster, ClusterNode, Concern, Health, Severity};
 use std::time::Duration;
 use tokio::task::JoinSet;
 
-/// A node waits a second for the status of a silent member.
+/// The timeout for each server. It must exceed the second for which a node waits for the status of
+/// a member that does not answer.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(2);
 
 /// What one server says of itself.
 struct Seen {
     url: String,
     cluster_id: String,
-    /// `None` if the caller may not read it.
+    /// The server's view of its cluster. `None` if that could not be read, for example because the
+    /// caller lacks the permission.
     status: Option<Cluster<'static>>,
 }
 
-/// A server that this client cannot reach or does not trust. Its cluster may report it as healthy.
+/// A server that this client cannot reach, or whose certificate it does not trust. The cluster
+/// itself may still report that server as healthy.
 #[derive(serde::Serialize)]
 pub(super) struct Unchecked {
     url: String,
@@ -29,13 +35,15 @@ pub(super) struct Unchecked {
 }
 
 impl Unchecked {
+    /// This server as an item of `leasehold attention`.
     pub(super) fn concern(&self) -> Concern<'static> {
         let message = format!("{} could not be checked: {}", self.url, self.cause);
         Concern::new(Severity::Warning, "server_unchecked", message, 1, 0)
     }
 }
 
-/// Returns the servers that did not answer. They prove nothing, like those without a cluster.
+/// Fails if two servers belong to different clusters. Otherwise returns the servers that did not
+/// answer. Those are left out of the comparison, and so are servers that have no cluster yet.
 pub(super) async fn check(
     flags: &ArgMatches,
     service: &Service,
@@ -74,7 +82,9 @@ pub(super) async fn check(
     )))
 }
 
-/// Returns `None` for a server that has no cluster yet.
+/// Asks one server for its cluster. If the status cannot be read, falls back on `/livez`, which
+/// gives the cluster's id without a credential. Returns `None` for a server that has no cluster
+/// yet.
 async fn ask(url: String, service: Service) -> Result<Option<Seen>, Unchecked> {
     let client = service.client.with_budget(ANSWERED_WITHIN).failing_fast(Duration::ZERO);
     if let Ok(status) = client.get::<Cluster<'static>>("/v1/cluster", &[]).await {
@@ -89,7 +99,8 @@ async fn ask(url: String, service: Service) -> Result<Option<Seen>, Unchecked> {
     Ok(cluster_id.map(|cluster_id| Seen { url, cluster_id, status: None }))
 }
 
-/// Copies of all nodes have the id of their cluster, but a leader and addresses of their own.
+/// Whether two servers belong to different clusters. Equal ids do not rule that out: a cluster that
+/// was started from copies of another's data has the same id, but its own leader and addresses.
 fn are_apart(a: &Seen, b: &Seen) -> bool {
     let are_copies = match (&a.status, &b.status) {
         (Some(a), Some(b)) => is_led_without(a, b) && is_led_without(b, a),
@@ -98,7 +109,8 @@ fn are_apart(a: &Seen, b: &Seen) -> bool {
     a.cluster_id != b.cluster_id || are_copies
 }
 
-/// Whether `cluster` has a leader, and no member at the address of the node that gave `other`.
+/// Whether `cluster` has a leader, and has no member at the address of the node that reported
+/// `other`.
 fn is_led_without(cluster: &Cluster<'_>, other: &Cluster<'_>) -> bool {
     let Some(outsider) = other.nodes.iter().find(|it| it.id == other.this_node) else {
         return false;
@@ -106,7 +118,8 @@ fn is_led_without(cluster: &Cluster<'_>, other: &Cluster<'_>) -> bool {
     cluster.leader.is_some() && !cluster.nodes.iter().any(|it| address(it) == address(outsider))
 }
 
-/// A standalone node has no peer address.
+/// The address that identifies a node: its peer address, or for a standalone node, which has none,
+/// its HTTP address.
 fn address<'a>(node: &'a ClusterNode<'_>) -> &'a str {
     if node.peer_addr.is_empty() { &node.http_addr } else { &node.peer_addr }
 }

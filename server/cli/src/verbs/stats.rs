@@ -1,4 +1,5 @@
-//! `leasehold stats`: the service in numbers.
+//! `leasehold stats`: shows a node's counts of locks and clients, its usage of limits, and the
+//! latency of each route.
 
 use crate::duration::human;
 use crate::escape::escape;

@@ -1,4 +1,5 @@
-//! `leasehold watch`: prints events as they happen.
+//! `leasehold watch`: prints lock events as they happen, until it is interrupted or its reader
+//! closes standard output.
 
 use crate::escape::escape;
 use crate::failure::Failure;
@@ -58,7 +59,8 @@ pub(crate) async fn run(given: &Args, service: &Service) -> Result<(), Failure> 
     }
 }
 
-/// A gap, with the same `event` field that events have.
+/// The JSON line for a gap, a range of events that the service has not kept. It has an `event`
+/// field like the events, so that a program can tell all lines apart by that field.
 #[derive(Serialize)]
 struct GapLine<'a> {
     event: &'static str,

@@ -1,4 +1,5 @@
-//! `leasehold whoami`: what the credential permits.
+//! `leasehold whoami`: shows as whom the service authenticates the caller, with which role, and for
+//! which resources.
 
 use crate::escape::escape;
 use crate::failure::Failure;
@@ -31,6 +32,8 @@ fn render(caller: &Caller) -> String {
     format!("{}: {role} of {} ({basis}{rule}{end})", escape(principal), reach(scopes, read_scopes))
 }
 
+/// Describes the resources that a credential may use, and those that it may only read. Without
+/// scopes it may use all.
 pub(super) fn reach(scopes: &[String], read_scopes: &[String]) -> String {
     let own = if scopes.is_empty() { "everything".to_owned() } else { scopes.join(", ") };
     let more = if read_scopes.is_empty() {

@@ -1,4 +1,5 @@
-//! `leasehold why`: why a client waits, or would.
+//! `leasehold why`: explains why a client waits for a lock, or would have to. The service words the
+//! explanation, and this file adds the holders, the waiters ahead and the limits.
 
 use super::lock::{holders, usage, waiters};
 use crate::duration::human;
@@ -47,7 +48,7 @@ fn render(why: &Why<'_>) -> String {
         ));
     }
     let taken = why.semaphore.as_ref().map(usage);
-    // The explanation has these words if the permits are the reason for a wait.
+    // If the permits are the reason for the wait, the explanation already has this sentence.
     parts.extend(taken.filter(|it| !why.explanation.contains(it.trim_end_matches('.'))));
     if !why.holders.is_empty() {
         parts.push(holders(&why.holders, why.semaphore.as_ref()).to_string());

@@ -1,4 +1,8 @@
-//! Copies a backup from the service to a file or a pipe, and checks it on the way.
+//! Downloads a backup from the service to a file or a pipe, and verifies it on the way.
+//!
+//! A pipe cannot be read back, so the check has to see the bytes as they pass. The checker is
+//! blocking code that pulls from a reader. It runs on a thread of its own and reads from a [`Tee`],
+//! which writes each downloaded chunk to the destination first.
 
 use leasehold_cli::complain;
 use leasehold_client::{Backup, Client, Error};
@@ -9,15 +13,20 @@ use std::io::{self, BufRead as _, Cursor, Read, Write as _};
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 
-/// How long to wait for a node that is sending another backup: half of what the timer allows a run.
+/// How long to wait for a node that is busy with another backup. It is half of the hour that the
+/// packaged systemd service and Kubernetes CronJob allow for a run.
 const TURN_WITHIN: Duration = Duration::from_secs(1_800);
-/// A destination that pauses for less is hardly the reason why a backup was cut off.
+/// If the destination has blocked for at least this long, it is named as a possible cause of a
+/// broken download.
 const STALL_MIN: Duration = Duration::from_secs(1);
 
 /// Why there is no backup.
 pub(super) enum NotSaved {
+    /// The service refused, or the download broke off.
     Service(Box<Error>),
+    /// The destination could not be written.
     Write(io::Error),
+    /// The data is not a valid backup.
     Check(BackupError),
 }
 
@@ -40,7 +49,8 @@ impl From<io::Error> for NotSaved {
     }
 }
 
-/// Returns once all of it is written, and synced if `to` is a regular file.
+/// Writes a backup to `to`. Returns once all of it is written and verified, and also synced if `to`
+/// is a regular file.
 pub(super) async fn download(client: &Client, to: &File) -> Result<BackupSummary, NotSaved> {
     let mut source = begin(client).await?;
     let (sender, chunks) = mpsc::channel(1);
@@ -50,6 +60,7 @@ pub(super) async fn download(client: &Client, to: &File) -> Result<BackupSummary
     while let Some(bytes) = source.next().await.map_err(|it| cut_off(it, longest_stall))? {
         let began = Instant::now();
         if sender.send(bytes.to_vec()).await.is_err() {
+            // The checker has stopped reading, and its result says why.
             break;
         }
         longest_stall = longest_stall.max(began.elapsed());
@@ -57,7 +68,7 @@ pub(super) async fn download(client: &Client, to: &File) -> Result<BackupSummary
     drop(sender);
     let summary = match checking.await.map_err(io::Error::other)? {
         Ok(summary) => summary,
-        // A read of the tee fails only if its write does.
+        // The checker reads from the tee, which fails only if it cannot write to the destination.
         Err(BackupError::Read(error)) => return Err(NotSaved::Write(error)),
         Err(error) => return Err(NotSaved::Check(error)),
     };
@@ -67,7 +78,8 @@ pub(super) async fn download(client: &Client, to: &File) -> Result<BackupSummary
     Ok(summary)
 }
 
-/// The node cannot say why it has hung up on a reader that did not read.
+/// Adds a hint to a broken download if the destination was slow. A node closes the connection of a
+/// client that stops reading, and has no way to tell it why.
 fn cut_off(error: Error, longest_stall: Duration) -> NotSaved {
     let error = match error {
         Error::Transport { detail } if longest_stall >= STALL_MIN => Error::Transport {
@@ -82,6 +94,7 @@ fn cut_off(error: Error, longest_stall: Duration) -> NotSaved {
     NotSaved::Service(Box::new(error))
 }
 
+/// Requests the backup. A node sends one at a time, so this waits if the node is busy.
 async fn begin(client: &Client) -> Result<Backup, NotSaved> {
     match client.backup().await {
         Err(error) if error.code() == Some(Code::Overloaded) => {
@@ -95,7 +108,7 @@ async fn begin(client: &Client) -> Result<Backup, NotSaved> {
     }
 }
 
-/// Writes each chunk out before its reader gets it.
+/// A reader of the downloaded chunks, which writes each chunk to `to` before it hands it out.
 struct Tee {
     chunks: mpsc::Receiver<Vec<u8>>,
     unread: Cursor<Vec<u8>>,

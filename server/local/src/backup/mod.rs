@@ -1,4 +1,15 @@
-//! `leasehold backup`: saves state and history to one file, or streams them.
+//! `leasehold backup`: downloads the cluster's state and history to a file, a directory or a pipe.
+//!
+//! A file is first written under a temporary name, as a `Part`. It gets its final name only after
+//! it has been read back and verified, so a file with a backup's name is always complete. The
+//! command then tells the cluster, which raises an alert if its last backup is too old.
+//!
+//! | file | does |
+//! | --- | --- |
+//! | `target` | decides what kind of destination the path is |
+//! | `download` | copies and verifies the bytes |
+//! | `part` | manages the temporary file |
+//! | `rotation` | names the backups in a directory, and deletes old ones for `--keep` |
 
 mod download;
 mod part;
@@ -88,6 +99,8 @@ pub async fn run(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
     stream(service, &path, target, &to).await
 }
 
+/// Saves a backup in `dir` under a name with the current time. With `keep`, deletes old backups
+/// afterwards. If the volume is full, it deletes them first and tries once more.
 async fn save_in(service: &Service, dir: &Path, keep: Option<usize>) -> Result<(), Failure> {
     let failed = |error: io::Error| local(dir, &error);
     owner::keep_new_files_private(dir);
@@ -110,6 +123,7 @@ async fn save_in(service: &Service, dir: &Path, keep: Option<usize>) -> Result<(
     pruned.map_err(failed)
 }
 
+/// Saves a backup as `file`. An existing file is replaced only with `force`.
 async fn save_as(service: &Service, file: &Path, force: bool) -> Result<(), Failure> {
     let parent = file.parent().filter(|parent| !parent.as_os_str().is_empty());
     let dir = parent.unwrap_or(Path::new("."));
@@ -123,7 +137,8 @@ async fn save_as(service: &Service, file: &Path, force: bool) -> Result<(), Fail
     report(service, file, &checked).await
 }
 
-/// Writes a part beside `file`, reads it back, and lets `publish` give it its name.
+/// Downloads a backup to a temporary file beside `file`, reads it back to verify it, and calls
+/// `publish` to give it its final name.
 async fn save(
     service: &Service,
     file: &Path,
@@ -136,6 +151,7 @@ async fn save(
     Ok((named, Checked::from(summary)))
 }
 
+/// Tells the cluster that a backup is saved, and prints the summary.
 async fn report(service: &Service, file: &Path, checked: &Checked) -> Result<(), Failure> {
     let told = service.client.post::<BackupSaved, _>("/v1/backup/saved", &Empty {});
     if let Err(error) = told.await {
@@ -153,7 +169,7 @@ async fn mark_saved(service: &Service) -> Result<(), Failure> {
     service.output.show(&told.value, |saved| format!("node {} has recorded the backup", saved.node))
 }
 
-/// A FIFO opens only once it has a reader.
+/// Opens a FIFO or a device on another thread, because opening a FIFO blocks until it has a reader.
 async fn open_pipe(path: PathBuf) -> io::Result<File> {
     let opening = tokio::task::spawn_blocking(move || File::options().write(true).open(path));
     let pipe = opening.await.map_err(io::Error::other)??;
@@ -166,7 +182,10 @@ async fn open_pipe(path: PathBuf) -> io::Result<File> {
     Ok(pipe)
 }
 
-/// The service is not told: the reader may still fail, and the alert must then fire.
+/// Writes a backup to standard output or a pipe, and its summary to standard error.
+///
+/// The cluster is not told. The program that reads the stream may still fail to store it, and the
+/// alert on backup age must then fire. The user runs `--mark-saved` instead.
 async fn stream(service: &Service, path: &Path, target: Target, to: &File) -> Result<(), Failure> {
     if to.is_terminal() {
         let why = "a backup cannot be written to a terminal: redirect the output, or name a file";
@@ -184,7 +203,7 @@ async fn stream(service: &Service, path: &Path, target: Target, to: &File) -> Re
     Ok(())
 }
 
-/// The JSON output.
+/// The summary of a verified backup, which is also the JSON output.
 #[derive(Debug, Serialize)]
 struct Checked {
     cluster_id: Option<String>,

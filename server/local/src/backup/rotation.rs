@@ -1,10 +1,11 @@
-//! The names of the backups in a directory, and which of them `--keep` removes.
+//! Names the backups in a directory, and deletes the old ones for `leasehold backup --keep`.
 //!
-//! A run removes only names before its own, so the newest backup survives concurrent runs.
-//! After the clock has gone back, those that seem to be newer stay and do not count.
+//! A name contains the time in UTC, so the names sort by age. A run deletes only backups whose
+//! names sort before its own, so concurrent runs cannot delete the newest backup. If the clock has
+//! gone back, the backups with later names are kept and do not count towards `--keep`.
 //!
-//! Only backups of the same cluster count and are removed. Otherwise the empty cluster that starts
-//! after a loss of data would remove the backups that the restore needs.
+//! Only backups of the same cluster are counted and deleted. Otherwise the empty cluster that
+//! starts after a loss of data would delete the backups that the restore needs.
 
 use super::part::Part;
 use leasehold_cli::notice;
@@ -14,9 +15,11 @@ use std::fs::{self, File};
 use std::io::{self, BufReader};
 use std::path::{Path, PathBuf};
 
-/// More runs than this do not begin in one second.
+/// How many consecutive seconds to try for a free name. Runs that start in the same second each
+/// need their own.
 const NAMES_TRIED: u64 = 100;
 
+/// The file name for a time, such as `leasehold-20260131T020000Z.backup`.
 pub(super) fn name_at(unix_seconds: u64) -> String {
     let time = Time(unix_seconds * 1_000).to_string().replace([':', '-'], "");
     format!("leasehold-{time:.15}Z.backup")
@@ -28,7 +31,8 @@ pub(super) fn is_ours(name: &str) -> bool {
     shape(name) == shape(&name_at(0))
 }
 
-/// Names a backup by the first second that no other has taken.
+/// Gives the finished temporary file `part` the first free name from `unix_seconds` on, and returns
+/// its path.
 pub(super) fn publish(part: &Part, dir: &Path, unix_seconds: u64) -> io::Result<PathBuf> {
     for second in unix_seconds..unix_seconds + NAMES_TRIED {
         let path = dir.join(name_at(second));
@@ -40,12 +44,16 @@ pub(super) fn publish(part: &Part, dir: &Path, unix_seconds: u64) -> io::Result<
     Err(io::ErrorKind::AlreadyExists.into())
 }
 
-/// Leaves `keep` backups of `cluster`, of which `new` is one.
+/// Deletes the oldest backups of `cluster`, so that `keep` remain, including the one at `new`.
 pub(super) fn prune(new: &Path, cluster: Option<&str>, keep: usize) -> io::Result<()> {
     older_of_cluster(new, cluster)?.iter().skip(keep - 1).try_for_each(|path| remove(path))
 }
 
-/// Prunes before `new` exists. It may never, so the newest backup that passes its check stays too.
+/// Frees space on a full volume for the backup `new`, which does not exist yet, by keeping only
+/// `keep - 1` older ones.
+///
+/// The new backup may still fail. So the newest backup that passes its check is never deleted, and
+/// neither is a newer one that could not be checked.
 pub(super) fn make_room(new: &Path, cluster: Option<&str>, keep: usize) -> io::Result<()> {
     let mut has_good = false;
     for (newer, path) in older_of_cluster(new, cluster)?.iter().enumerate() {
@@ -68,7 +76,8 @@ fn check(path: &Path) -> Result<BackupSummary, BackupError> {
     backup::check(BufReader::new(file))
 }
 
-/// After any other error, the backup may be good for another user or a newer release.
+/// Whether the error proves that a file is useless. After any other error, another user or a newer
+/// release may still be able to read it.
 fn is_damage(error: &BackupError) -> bool {
     matches!(
         error,
@@ -76,7 +85,8 @@ fn is_damage(error: &BackupError) -> bool {
     )
 }
 
-/// The backups of `cluster` before `new`, the newest first. Warns of the others, which stay.
+/// The backups of `cluster` that are older than `new`, the newest first. Warns if there are also
+/// unreadable ones or ones of other clusters, which are never deleted.
 fn older_of_cluster(new: &Path, cluster: Option<&str>) -> io::Result<Vec<PathBuf>> {
     let is_own = |path: &PathBuf| cluster.is_some() && cluster_of(path).as_deref() == cluster;
     let (own, mut others): (Vec<_>, Vec<_>) = older_than(new)?.into_iter().partition(is_own);
@@ -97,7 +107,7 @@ fn cluster_of(path: &Path) -> Option<String> {
     backup::cluster_of(File::open(path).ok()?).ok()?
 }
 
-/// The newest comes first.
+/// The backups in the directory of `new` whose names sort before it, the newest first.
 fn older_than(new: &Path) -> io::Result<Vec<PathBuf>> {
     let mut older = Vec::new();
     for entry in fs::read_dir(new.parent().unwrap_or(new))? {
@@ -115,7 +125,7 @@ fn older_than(new: &Path) -> io::Result<Vec<PathBuf>> {
 
 fn remove(path: &Path) -> io::Result<()> {
     match fs::remove_file(path) {
-        // Another run was faster.
+        // A concurrent run has already deleted the file.
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         removed => removed,
     }

@@ -1,4 +1,5 @@
-//! What the path on the command line stands for.
+//! Decides whether the path given to `leasehold backup` is a directory, a file or a stream, and
+//! refuses a path that a backup must not overwrite.
 
 use leasehold_cli::Failure;
 use leasehold_process::owner;
@@ -20,6 +21,7 @@ pub(super) enum Target {
 }
 
 impl Target {
+    /// Classifies `path`. `force` and `has_keep` say whether `--force` and `--keep` were given.
     pub(super) fn of(path: &Path, force: bool, has_keep: bool) -> Result<Self, Failure> {
         let refuse = |why: &str| Failure::Usage(format!("{}: {why}", path.display()));
         if path.as_os_str() == "-" {
@@ -52,6 +54,8 @@ impl Target {
         }
     }
 
+    /// The kind of stream at `path`, after following symbolic links such as `/dev/stdout`. Returns
+    /// `None` if it is no stream.
     fn stream_at(path: &Path) -> Option<Self> {
         let found = fs::metadata(path).ok()?;
         if is_stdout(&found) {
@@ -62,7 +66,8 @@ impl Target {
     }
 }
 
-/// Standard output without its line buffer. Opening `/dev/stdout` would fail for a socket.
+/// Standard output as a file, without Rust's line buffer. It duplicates the descriptor, because
+/// opening `/dev/stdout` fails if that is a socket.
 pub(super) fn stdout() -> io::Result<File> {
     io::stdout().as_fd().try_clone_to_owned().map(File::from)
 }

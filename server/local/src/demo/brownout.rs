@@ -1,7 +1,9 @@
-//! The ledger becomes slow during a sale, and the service sheds the payments that it cannot finish.
+//! A scene of the demo: the ledger, its database, becomes slow during a sale, and the service
+//! protects it by *shedding* requests, which means refusing them at once.
 //!
-//! Each customer has an account of its own, so no payment ever waits for a lock. Without the hold
-//! target, all of them would pile up in front of the ledger.
+//! Each customer has a separate account, so no payment ever waits for a lock, and all of them would
+//! pile up in front of the ledger. But the domain `payments` has a *hold target*: while holders
+//! keep their locks for longer than that, the service admits only as many as can finish in time.
 
 use super::ledger::Ledger;
 use super::narrator::Narrator;
@@ -14,10 +16,11 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, interval, sleep, timeout};
 
 const DOMAIN: &str = "payments";
-/// A customer waits for this long, and the hold target is half of that.
+/// How long a customer waits for a payment. The hold target is half of this.
 const DEADLINE: Duration = Duration::from_secs(2);
 const CUSTOMERS_A_SECOND: u32 = 25;
-/// The ledger's two connections then finish four payments a second.
+/// The time of one write while the ledger is slow. Its two connections then finish only four
+/// payments a second.
 const SLOW_WRITE: Duration = Duration::from_millis(500);
 
 /// What became of the payments of one phase.
@@ -35,6 +38,7 @@ pub(super) async fn set_hold_target(operator: &Client) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Runs the sale in three phases, with a quick, a slow and again a quick ledger.
 pub(super) async fn play(
     client: &Client,
     ledger: &Arc<Ledger>,
@@ -68,6 +72,7 @@ pub(super) async fn play(
     Ok(())
 }
 
+/// Waits until the service has stopped limiting the domain's holders.
 async fn until_the_limit_lifts(client: &Client) -> Result<(), Error> {
     while client.attention().await?.items.iter().any(|it| it.code == "holders_slow") {
         sleep(POLL_EVERY).await;
@@ -82,7 +87,8 @@ struct Sale<'a> {
 }
 
 impl Sale<'_> {
-    /// Customers arrive at a steady rate, however slowly they are served.
+    /// Starts payments at a steady rate for `seconds`, however slowly they are served, and waits
+    /// for all of them.
     async fn run(&mut self, seconds: u32) -> Result<Tally, Failure> {
         let mut arrivals = interval(Duration::from_secs(1) / CUSTOMERS_A_SECOND);
         let mut payments = JoinSet::new();

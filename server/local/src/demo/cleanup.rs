@@ -1,8 +1,13 @@
-//! A directory and processes that end with the demo, even if it gets SIGKILL.
+//! Makes sure that the demo's nodes and its temporary directory end with the demo, even if it gets
+//! SIGKILL and runs no destructors.
 //!
-//! Two idle processes each wait for the end of a pipe. Only the demo holds that of the *watchdog*,
-//! which then kills the nodes' process group. The demo and the nodes hold that of the *janitor*, so
-//! it removes the directory when nobody can write there any more.
+//! Two helper processes each block on reading a pipe. The read ends when the last process that has
+//! the pipe open for writing exits, however it exits.
+//!
+//! - Only the demo has the pipe of the *watchdog*. The nodes run in the watchdog's process group,
+//!   and the watchdog kills that group when the demo is gone.
+//! - The demo and all nodes have the pipe of the *janitor*. So the janitor removes the directory
+//!   only when nobody can write there any more.
 
 use super::Failure;
 use clap::{ArgMatches, CommandFactory as _, FromArgMatches as _, Parser};
@@ -25,10 +30,12 @@ const DIRECTORY_PREFIX: &str = "leasehold-demo-";
 /// The only variable that the children inherit, since the program may not start without it.
 const LIBRARIES: &str = "LD_LIBRARY_PATH";
 
-/// The temporary directory, and the place to start nodes.
+/// The demo's temporary directory with its two helper processes. Nodes are started through it, so
+/// that the helpers cover them.
 pub(super) struct Workspace {
     program: PathBuf,
-    // Fields are dropped in order: the directory goes while its janitor is still there.
+    // Fields are dropped in order. The directory is removed before the janitor is killed, so the
+    // janitor can finish the work if the demo is killed in between.
     directory: TempDir,
     watchdog: Helper,
     janitor: Helper,
@@ -37,6 +44,7 @@ pub(super) struct Workspace {
 /// A child that is killed and reaped when it is dropped.
 pub(super) struct Process(Child);
 
+/// The watchdog or the janitor, with the writing end of the pipe that is its standard input.
 struct Helper {
     process: Process,
     pipe: PipeWriter,
@@ -59,7 +67,8 @@ impl Workspace {
         self.directory.path()
     }
 
-    /// Starts `leasehold serve`.
+    /// Starts `leasehold serve` in the watchdog's process group, with the janitor's pipe as its
+    /// standard output.
     pub(super) fn serve(
         &self,
         data_dir: &Path,
@@ -78,7 +87,7 @@ impl Helper {
     fn start(command: &mut Command) -> Result<Self, Failure> {
         let (reader, pipe) = io::pipe()?;
         command.stdin(reader).stdout(Stdio::null()).stderr(Stdio::null());
-        // In a group of its own, it survives a signal to the demo's whole group.
+        // In a process group of its own, the helper survives a signal to the demo's whole group.
         command.process_group(0);
         Ok(Self { process: Process::start(command)?, pipe })
     }
@@ -156,7 +165,8 @@ fn wait_for_end_of_input() {
     let _ = io::copy(&mut io::stdin(), &mut io::sink());
 }
 
-/// Without the user's variables, which could point a node at real data or a real cluster.
+/// A command that does not inherit the user's environment variables, which could point a node at
+/// real data or a real cluster.
 fn clean_command(program: &Path) -> Command {
     let mut command = Command::new(program);
     command.args(leasehold_util::loader::words());

@@ -1,4 +1,5 @@
-//! Three `serve` processes on loopback.
+//! The demo's cluster: three `leasehold serve` processes on loopback, which the demo can start,
+//! kill and make the leader.
 
 use super::cleanup::{Process, Workspace};
 use super::port::Port;
@@ -12,11 +13,13 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
-/// The node at `--listen`. The story never kills it, so every printed link keeps working.
+/// The node that listens at `--listen`. The demo never kills it, so every printed link to the
+/// dashboard keeps working.
 pub(super) const DASHBOARD_NODE: u64 = 1;
 const NODES: [u64; 3] = [1, 2, 3];
 
-/// These keep three nodes small on one machine, however long they run, and their tokens short.
+/// Flags for every node. The limits keep three nodes small on one machine, however long they run.
+/// Without the token jump, fencing tokens are small numbers that are easy to read.
 const FLAGS: [&str; 7] = [
     "--cluster-name=demo",
     "--token-jump=off",
@@ -27,7 +30,8 @@ const FLAGS: [&str; 7] = [
     "--events-max=100000",
 ];
 
-/// A probe ends this soon, so that a node's exit is noticed.
+/// The timeout of a readiness probe. It is short, so that the demo soon notices a node that has
+/// exited instead of retrying.
 const PROBE_WITHIN: Duration = Duration::from_secs(1);
 
 pub(super) struct Cluster {
@@ -73,7 +77,8 @@ impl Cluster {
         Ok(Client::builder().servers(urls).budget(TIMEOUT).build()?)
     }
 
-    /// A client of one node. That node counts its refusals, in memory.
+    /// A client that talks only to the node `id`. A node counts the refusals that it sends in its
+    /// own memory, so the scenes use this for the node that is never killed.
     pub(super) fn client_of(&self, id: u64) -> Result<Client, Failure> {
         Ok(Client::builder().server(self.url(id)).budget(TIMEOUT).build()?)
     }
@@ -156,13 +161,15 @@ impl Cluster {
         Err("the nodes did not elect a leader".into())
     }
 
-    /// Describes a node that has ended without the demo's doing, once.
+    /// If a node has exited although the demo did not kill it, forgets its process and returns a
+    /// message about it. Each exit is reported once.
     pub(super) fn take_ended(&mut self) -> Result<Option<String>, Failure> {
         for id in NODES {
             let Some(process) = self.processes.get_mut(&id) else { continue };
             let Some(status) = process.exit_status()? else { continue };
             self.processes.remove(&id);
-            // The log goes with the directory, so the user may have no chance to read it.
+            // Quote the log's last line, because the log is deleted with the directory when the
+            // demo ends.
             let log = fs::read_to_string(self.log_path(id)).unwrap_or_default();
             let last = log.lines().next_back().unwrap_or("(nothing)");
             return Ok(Some(format!("node {id} has ended ({status}); it last logged: {last}")));

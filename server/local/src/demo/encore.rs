@@ -1,7 +1,12 @@
-//! After the story, payments go on and the harmless scenes come back, so that the charts stay alive.
+//! The *encore*: what the demo does after its scripted story, so that the dashboard's charts keep
+//! showing activity.
 //!
-//! The cluster is the user's now. So a scene is left out once the user has changed what it relies
-//! on, and its failure ends nothing.
+//! Workers keep making payments, and two harmless scenes of the story are repeated in turn without
+//! output: the worker that pauses, and the request that a policy denies.
+//!
+//! By now the user is invited to experiment with the cluster. So the scenes are skipped while a
+//! node is down or after the user has changed a policy binding, and a scene that fails does not end
+//! the demo.
 
 use super::cluster::Cluster;
 use super::ledger::Ledger;
@@ -14,12 +19,14 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
-/// The time between two scenes. It keeps the expiries below the threshold of their concern.
+/// The time between two scenes. The paused worker lets a lease expire, and more frequent expiries
+/// would be reported as a problem by `leasehold attention`.
 const INTERVAL: Duration = Duration::from_secs(60);
-/// Long enough to see on the lock's timeline, where these workers sometimes wait for each other.
+/// How long a worker holds the lock. It is long enough to be visible on the dashboard's timeline of
+/// the lock, and to make the workers sometimes wait for each other.
 const SLOW_WORK: Duration = Duration::from_secs(3);
 
-/// What the scenes rely on: the revision of each binding.
+/// The name and revision of each policy binding, to detect changes by the user.
 #[derive(PartialEq)]
 struct Rules(Vec<(String, u64)>);
 
@@ -30,13 +37,14 @@ pub(super) struct Encore {
 }
 
 impl Encore {
-    /// Notes the rules as the story has left them.
+    /// Records the bindings as the story has left them.
     pub(super) async fn new(cluster: &Cluster, ledger: Arc<Ledger>) -> Result<Self, Failure> {
         let client = cluster.client()?;
         Ok(Self { rules: Rules::read(&client).await?, client, ledger })
     }
 
-    /// Runs until the demo ends. The terminal keeps showing the things to try.
+    /// Runs until the demo ends. It prints nothing, so the suggestions for the user stay on the
+    /// screen.
     pub(super) async fn play(self, narrator: Narrator) {
         let Self { client, ledger, .. } = &self;
         let silent = narrator.silenced();
@@ -49,12 +57,13 @@ impl Encore {
                     _ => policies::play_denial(client, &silent).await,
                 }
             };
-            // The user may interfere at any moment, and the jobs report what fails then.
+            // Ignore a failure, because the user may interfere at any moment. The background jobs
+            // report what goes wrong then.
             let _ = timeout(TIMEOUT, scene).await;
         }
     }
 
-    /// Three workers share the story's account for one interval.
+    /// Lets three workers compete for the story's account for one [`INTERVAL`].
     async fn pay_slowly(&self) {
         let ends_at = tokio::time::Instant::now() + INTERVAL;
         let pay = async |name| {
@@ -68,7 +77,7 @@ impl Encore {
         tokio::join!(pay("worker-1"), pay("worker-2"), pay("worker-3"));
     }
 
-    /// Whether all nodes answer, and the rules are still those of the story.
+    /// Whether all nodes answer, and the bindings are still those of the story.
     async fn is_untouched(&self) -> Result<bool, Failure> {
         let view = self.client.cluster().await?;
         let has_all_nodes = view.nodes.iter().all(|node| node.role != NodeRole::Unreachable);

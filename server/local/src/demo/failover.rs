@@ -1,4 +1,5 @@
-//! The leader is killed, payments go on, and the node comes back.
+//! A scene of the demo: the leader is killed, a payment succeeds under the new leader, and the
+//! killed node restarts.
 
 use super::Failure;
 use super::cluster::{Cluster, DASHBOARD_NODE};
@@ -6,9 +7,10 @@ use super::narrator::Narrator;
 use super::workers::Worker;
 use std::time::Instant;
 
-/// Any node but that of the dashboard.
+/// The node to kill. It must not be the one that serves the dashboard.
 const VICTIM: u64 = 2;
-/// Nobody else uses it, so the measured time includes no wait for another worker.
+/// The account of the timed payment. No other worker uses it, so the measured time includes no wait
+/// for the lock.
 const ACCOUNT: &str = "payments/erin";
 
 pub(super) async fn play(

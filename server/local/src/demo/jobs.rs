@@ -1,4 +1,6 @@
-//! The background jobs of the demo's company. Each is a real client that holds real locks.
+//! The background jobs of the demo's fictional company, which fill the dashboard with realistic
+//! activity. Each is a real client that takes a lock, sleeps instead of working, releases the lock
+//! and starts again.
 
 use super::narrator::Narrator;
 use super::{Failure, TIMEOUT};
@@ -11,7 +13,8 @@ use tokio::time::sleep;
 /// The lock that the user is invited to take away.
 pub(super) const NIGHTLY: &str = "backups/nightly";
 const ELECTION: &str = "scheduler/leader";
-/// Short enough that a forced release ends soon, and long enough to keep renewals rare.
+/// The TTL of the jobs' locks. It is short enough that a force-released lock ends soon, and long
+/// enough to keep renewals rare.
 const TTL: Duration = Duration::from_secs(15);
 
 #[derive(Clone, Copy)]
@@ -21,13 +24,14 @@ enum Sharing {
     Permits(u16),
 }
 
-/// A kind of job. It has one client for each of its locks, so a lock that is listed twice has rivals.
+/// A kind of job. One client runs for each entry of `locks`, so a lock that is listed several times
+/// is used by several clients.
 struct Job {
     name: &'static str,
     domain: &'static str,
     locks: &'static [&'static str],
     sharing: Sharing,
-    /// The usual seconds for which it holds its lock, and for which it then rests.
+    /// The average seconds for which a client holds its lock, and for which it then rests.
     work_and_rest: [f64; 2],
 }
 
@@ -82,7 +86,7 @@ pub(super) fn start(client: &Client, narrator: &Narrator, tasks: &mut JoinSet<()
 }
 
 impl Job {
-    /// Of several failures in a row, it reports only the first.
+    /// Runs the job again and again. Of several failures in a row, it reports only the first.
     async fn keep_running(&self, client: Client, resource: String, narrator: Narrator) {
         let mut is_failing = false;
         loop {
@@ -114,7 +118,8 @@ impl Job {
     }
 }
 
-/// Leads for some minutes whenever it is elected, and then stands again.
+/// A candidate in a leader election. Whenever it is elected, it leads for some minutes and then
+/// stands again.
 async fn keep_standing(client: Client) {
     loop {
         // If the election fails, the user has stopped the cluster, and the jobs report that.

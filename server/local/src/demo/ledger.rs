@@ -1,7 +1,9 @@
-//! Account balances behind the client library's fence.
+//! The ledger: the demo's stand-in for a database, with account balances behind a fence.
 //!
-//! A worker reads a balance and writes a new one, so a late write would erase other payments. The
-//! ledger knows nothing of the service: only the fence prevents that.
+//! A worker reads a balance and then writes a new one. If it lost its lock in between, its late
+//! write would erase the payments of others. The ledger never asks the lock service. It is
+//! protected only by the client library's fence, which remembers the highest fencing token of each
+//! account and refuses lower ones.
 
 use super::Failure;
 use leasehold_client::fence::{Fence as _, MemoryFence, Usage};
@@ -15,7 +17,8 @@ use std::path::Path;
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
-/// The journal starts anew after this many payments, which keeps it near 10 MB.
+/// The file of accepted writes is emptied after this many payments, so that it grows to only about
+/// 10 MB however long the demo runs.
 const JOURNAL_LINES_MAX: u64 = 100_000;
 /// Like a database behind a pool, the ledger makes only so many writes at a time.
 const CONNECTIONS: usize = 2;
@@ -24,8 +27,9 @@ pub(super) struct Ledger {
     fence: MemoryFence,
     books: Mutex<Books>,
     connections: Semaphore,
+    /// An artificial delay of each write, to simulate a slow database.
     write_time: Mutex<Duration>,
-    /// One line of JSON for each accepted write.
+    /// A file for the user to look at, with one line of JSON for each accepted write.
     journal: File,
 }
 
@@ -47,13 +51,15 @@ impl Ledger {
         })
     }
 
-    /// Reads the account of a grant. From here on, the fence refuses older tokens.
+    /// Reads the balance of the account that `grant` locks. It first shows the token to the fence,
+    /// so that no earlier holder can change the balance after this read.
     pub(super) async fn read(&self, grant: &Grant<'static>) -> Result<u64, Failure> {
         self.fence.seal(&grant.resource, grant.token).await?;
         Ok(self.balance(&grant.resource))
     }
 
-    /// Adds a payment to the balance that the worker has `read`, and returns the new balance.
+    /// Stores `read + amount` as the new balance and returns it, where `read` is the balance that
+    /// the worker has read. Fails if the fence has seen a higher token.
     pub(super) async fn write(
         &self,
         grant: &Grant<'static>,

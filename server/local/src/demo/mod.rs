@@ -1,16 +1,20 @@
-//! `leasehold demo`: three nodes, workers and a fenced ledger show what the service is for.
+//! `leasehold demo`: starts three nodes, and shows with a fictional company what the service is
+//! for.
 //!
-//! The nodes are ordinary `serve` processes, and the demo is their client.
+//! The company's workers make payments into a *ledger*, a small database behind a fence. The demo
+//! plays a scripted *story* of several *scenes* and narrates it on standard output. The nodes are
+//! ordinary `serve` processes, and the demo is their client.
 //!
 //! | file | does |
 //! | --- | --- |
-//! | `story`, `encore` | the order of the scenes, and their repeats after the story |
+//! | `story`, `encore` | play the scenes in order, and repeat some after the story |
 //! | `pause`, `policies`, `brownout`, `failover` | the scenes |
 //! | `jobs` | the company's other locks, its semaphore and its election |
 //! | `workers`, `ledger` | the payments, and the storage behind the fence |
 //! | `narrator` | prints events and links |
 //! | `cluster`, `port` | the nodes and their addresses |
-//! | [`cleanup`], `stop` | leaves nothing behind; notices when to end |
+//! | `stop` | notices when the demo has to end |
+//! | [`cleanup`] | removes the nodes and their directory, even after SIGKILL |
 
 mod brownout;
 pub mod cleanup;
@@ -48,9 +52,9 @@ Example:
 
 Exit codes: 0 clean shutdown, 64 usage error, 70 the demo could not start or a step failed.";
 
-/// The bound of each step. It is generous, so that a slow machine only makes the story longer.
+/// The timeout of each step. It is generous, so that a slow machine only makes the story longer.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// How often the demo looks at what has no event to wait for.
+/// The interval at which the demo polls for a condition, such as a node becoming ready.
 const POLL_EVERY: Duration = Duration::from_millis(100);
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
@@ -89,7 +93,7 @@ fn run(listen: SocketAddr) -> Result<(), Failure> {
 }
 
 async fn play_until_stopped(listen: SocketAddr) -> Result<(), Failure> {
-    // The handlers are installed before there is anything to clean up.
+    // Install the signal handlers first, so that an early Ctrl-C cannot skip the clean-up.
     let stopped = stop::listen()?;
     let mut cluster = cluster::Cluster::start(listen)?;
     tokio::select! {

@@ -1,4 +1,5 @@
-//! Prints the story. A slow reader of the output delays no worker.
+//! Prints the demo's story: headings, timed events and links to the dashboard. The lines go through
+//! a queue, so a slow reader of the output delays no worker.
 
 use leasehold_process::log::STDOUT;
 use std::time::Instant;
@@ -33,7 +34,7 @@ impl Narrator {
         self.line(format_args!("{:5.1} s  {text}", self.began.elapsed().as_secs_f64()));
     }
 
-    /// Links the page that shows the last events.
+    /// Prints a link to the dashboard's `page`, on which the user can see the events just reported.
     pub(super) fn link(&self, page: &str) {
         self.line(format_args!("         See {}{page}", self.dashboard));
     }

@@ -1,4 +1,6 @@
-//! A worker pauses past its TTL, and the fence refuses its late write.
+//! A scene of the demo: a worker pauses for longer than its lock's TTL, and a second worker gets
+//! the lock and makes a payment. When the first worker wakes up, the ledger's fence refuses its
+//! write, because its fencing token is older.
 
 use super::Failure;
 use super::ledger::Ledger;
@@ -10,7 +12,8 @@ use leasehold_client::fence::Refused;
 use leasehold_wire::api::Grant;
 use std::time::Duration;
 
-/// Short enough to watch it run out, and above the minimum of a cluster.
+/// The TTL of the paused worker. It is short enough for the user to watch it run out, and above the
+/// minimum that a cluster accepts.
 const TTL: Duration = Duration::from_secs(3);
 // The amounts differ, so that the balance shows whose write was accepted.
 const LATE_AMOUNT: u64 = 100;
@@ -23,7 +26,7 @@ pub(super) async fn play(
 ) -> Result<(), Failure> {
     narrator.heading("Two workers compete, and one pauses past its TTL");
     let paused = client.with_client_id("worker-1");
-    // Nothing renews a grant without a guard, as in a process that is frozen.
+    // `grant()` returns no guard, so nothing renews the lock, just as in a process that is frozen.
     let grant = lock(&paused, STORY_ACCOUNT).ttl(TTL).grant().await?.value;
     narrator.event(&format!(
         "worker-1 locks {STORY_ACCOUNT} with token {} and a TTL of {} ms.",
@@ -44,6 +47,7 @@ pub(super) async fn play(
     Ok(())
 }
 
+/// Lets the second worker wait until the lock has expired, and make its payment.
 async fn overtake(client: &Client, ledger: &Ledger, narrator: &Narrator) -> Result<(), Failure> {
     narrator.event("worker-2 asks for the same lock.");
     let guard = lock(client, STORY_ACCOUNT).await?;
@@ -80,7 +84,7 @@ async fn write_late(
     Ok(())
 }
 
-/// The service's words for a grant that has ended. Any other outcome is a failure.
+/// Returns the service's message for a grant that has ended. Any other outcome fails the demo.
 fn ended<T>(outcome: Result<T, Error>) -> Result<String, Failure> {
     match outcome {
         Err(Error::Ended(problem)) => Ok(problem.detail.to_string()),

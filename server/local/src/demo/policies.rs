@@ -1,4 +1,5 @@
-//! The policies of the demo's company, and the scene in which one denies a request.
+//! Sets up the policies of the demo's fictional company, and plays the scene in which one of them
+//! denies a request. A *binding* applies a policy to the locks that match a pattern.
 
 use super::Failure;
 use super::narrator::Narrator;
@@ -7,10 +8,13 @@ use leasehold_client::Client;
 use leasehold_client::api::Error;
 use leasehold_wire::api::{BindingMode, SetBinding, SettingValue};
 
+/// The name of the binding that requires the metadata `ticket` on every payment.
 const TICKETS: &str = "payment-tickets";
+/// The name under which the example policy is uploaded.
 const UPLOADED: &str = "ticket-and-ttl";
 
-/// Binds a built-in policy, two CEL rules and an upload.
+/// Creates four bindings: one of a built-in policy, two with a rule in the expression language CEL,
+/// and one of an uploaded policy.
 pub(super) async fn bind(operator: &Client, narrator: &Narrator) -> Result<(), Failure> {
     narrator.heading("The company sets up its policies");
     let set = async |name, mut binding: SetBinding, mode, reason| {
@@ -43,6 +47,7 @@ pub(super) async fn bind(operator: &Client, narrator: &Narrator) -> Result<(), F
         .await
 }
 
+/// A binding that denies a request with `message` unless the CEL expression `condition` is true.
 fn rule(pattern: &str, condition: &str, message: &str) -> SetBinding {
     let mut binding = SetBinding::new(pattern, "cel");
     for (key, text) in [("rules", condition), ("messages", message)] {
@@ -62,7 +67,8 @@ pub(super) async fn play_denial(client: &Client, narrator: &Narrator) -> Result<
     };
     narrator.event(&format!("The service answers: {}", problem.detail));
 
-    // A job that is always denied would become a concern.
+    // Let the client succeed too. The scene is repeated, and `leasehold attention` would report a
+    // client that is always denied as a problem.
     let guard = lock(&script, STORY_ACCOUNT).await?;
     narrator.event(&format!("With a ticket, old-script gets token {}.", guard.token()));
     guard.release().await?;

@@ -20,7 +20,8 @@ pub(super) fn listen() -> io::Result<impl Future<Output = ()>> {
     })
 }
 
-/// A failed write would not do: the demo is silent after its story.
+/// Resolves when the reader has closed standard output. It polls, because the demo prints almost
+/// nothing after its story, and so would not notice a failed write.
 async fn output_closed() {
     while !is_output_closed() {
         tokio::time::sleep(POLL_EVERY).await;

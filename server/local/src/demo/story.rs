@@ -1,4 +1,7 @@
-//! The story from start to end. A step that does not go as told is a failure.
+//! The demo's script: it waits for the nodes, starts the background traffic, and plays the scenes
+//! in order. It then suggests experiments to the user, and keeps running.
+//!
+//! Each scene checks its own outcome, and the demo fails if a step does not go as narrated.
 
 use super::cluster::{Cluster, DASHBOARD_NODE};
 use super::encore::Encore;
@@ -11,17 +14,18 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
 
-/// About as long as a call to a payment provider.
+/// How long a checkout worker holds its lock: about as long as a call to a payment provider.
 const QUICK_WORK: Duration = Duration::from_millis(100);
 /// The node that the user is invited to kill.
 const SPARE_NODE: u64 = 3;
 
-/// Returns only on a failure.
+/// Plays the story, and then runs until the future is dropped. Returns only on a failure.
 pub(super) async fn play(cluster: &mut Cluster) -> Result<(), Failure> {
     let narrator = Narrator::new(&cluster.url(DASHBOARD_NODE));
     STDOUT.line(format_args!("Starting three nodes in {}", cluster.directory().display()));
     cluster.ready().await?;
-    // A crash loses a node's last statistics, so the first scenes play on the node that survives.
+    // A node that is killed loses its most recent statistics. So the node that is never killed
+    // leads during the first scenes, and the dashboard can still show them later.
     cluster.elect(DASHBOARD_NODE).await?;
     let journal = cluster.directory().join("ledger.jsonl");
     let ledger = Arc::new(Ledger::create(&journal)?);
@@ -29,7 +33,7 @@ pub(super) async fn play(cluster: &mut Cluster) -> Result<(), Failure> {
     STDOUT.line(format_args!("Dashboard: {}", narrator.dashboard()));
 
     let client = cluster.client_of(DASHBOARD_NODE)?;
-    // Bound early, so that every node has compiled the policies before it has to lead.
+    // Bind the policies early, so that every node has compiled them before it becomes the leader.
     policies::bind(&client, &narrator).await?;
     brownout::set_hold_target(&client).await?;
     pause::play(&client, &ledger, &narrator).await?;
@@ -54,6 +58,7 @@ pub(super) async fn play(cluster: &mut Cluster) -> Result<(), Failure> {
     report_ended_nodes(cluster, &narrator).await
 }
 
+/// Prints three things for the user to try.
 fn invite(cluster: &Cluster, narrator: &Narrator) {
     let dashboard = narrator.dashboard();
     narrator.heading(&format!("The company works on at {dashboard}"));
@@ -72,7 +77,7 @@ fn invite(cluster: &Cluster, narrator: &Narrator) {
     }
 }
 
-/// The user may kill more nodes, to see what happens.
+/// Reports each node that exits, since the user may kill nodes to see what happens.
 async fn report_ended_nodes(cluster: &mut Cluster, narrator: &Narrator) -> Result<(), Failure> {
     loop {
         if let Some(ended) = cluster.take_ended()? {

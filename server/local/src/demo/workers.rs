@@ -1,4 +1,5 @@
-//! Workers that pay into the ledger, each one payment at a time.
+//! The demo's payment workers. For each payment, a worker locks an account, reads its balance from
+//! the ledger, writes the new balance and releases the lock.
 
 use super::jobs::about;
 use super::ledger::Ledger;
@@ -9,12 +10,14 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// The account of the paused worker.
+/// The account that the narrated scenes use, such as that of the worker that pauses.
 pub(super) const STORY_ACCOUNT: &str = "payments/alice";
-/// They are few, so that workers sometimes wait for each other.
+/// The accounts of the background payments. They are few, so that workers sometimes wait for each
+/// other.
 const OTHER_ACCOUNTS: [&str; 3] = ["payments/bob", "payments/carol", "payments/dave"];
 
-/// The workers take these in turn. The rule in shadow mode objects to the last.
+/// The amounts of the payments, used in turn. The last is above 1,000, so that the binding
+/// `large-payments`, which only records its verdicts, has a denial to show.
 const AMOUNTS: [u64; 7] = [25, 140, 60, 10, 480, 75, 2_500];
 /// The pause between two payments of a worker keeps the traffic light.
 const REST_SECONDS: f64 = 0.4;
@@ -22,12 +25,12 @@ const REST_SECONDS: f64 = 0.4;
 pub(super) struct Worker {
     pub(super) client: Client,
     pub(super) ledger: Arc<Ledger>,
-    /// About how long it holds the lock between its read and its write.
+    /// The average time between a worker's read and its write.
     pub(super) work: Duration,
 }
 
 impl Worker {
-    /// Makes one payment, and returns its token.
+    /// Makes one payment, and returns the fencing token that it used.
     pub(super) async fn pay(&self, account: &str) -> Result<u64, Failure> {
         let amount = AMOUNTS[self.ledger.payments() as usize % AMOUNTS.len()];
         let guard = lock(&self.client, account).metadata("amount", amount.to_string()).await?;
@@ -39,7 +42,8 @@ impl Worker {
         Ok(token)
     }
 
-    /// Pays into the accounts in turn until the demo ends. Of failures in a row it reports the first.
+    /// Pays into the accounts in turn until the demo ends. Of several failures in a row, it reports
+    /// only the first.
     pub(super) async fn keep_paying(self, narrator: Narrator) {
         let mut is_failing = false;
         let mut next = 0;

@@ -1,4 +1,12 @@
-//! `policy test FILE.toml`: puts requests to the bindings of a file, as a node would.
+//! `policy test FILE.toml`: evaluates requests against all bindings of a file as a node would, but
+//! without a server.
+//!
+//! A *binding* applies a policy to the resources that match a pattern, and the file is the one that
+//! `policy apply` takes. It only names the policies, so the code of each comes from `--module`, or
+//! is built in. Policies and bindings are loaded into an `Offline`, a catalogue that lives only in
+//! this process.
+//!
+//! A binding in *shadow mode* has no effect on the verdict, unless `--enforce` is given.
 
 use super::local;
 use clap::ArgMatches;
@@ -16,7 +24,7 @@ pub(super) fn is_file_of_bindings(path: &Path) -> bool {
     path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("toml"))
 }
 
-/// The bindings of the file, checked and compiled.
+/// Reads the file, compiles its policies, and checks and binds each binding.
 pub(super) fn load(flags: &Test) -> Result<Offline, Failure> {
     if input::has_settings(&flags.policy) {
         return Err(input::wrong(&flags.policy.file, "write settings and rules into this file"));
@@ -49,7 +57,7 @@ pub(super) fn load(flags: &Test) -> Result<Offline, Failure> {
     Ok(offline)
 }
 
-/// One `--module`.
+/// One `--module POLICY[@VERSION]=FILE`, which supplies the Wasm file of a policy.
 struct Module<'a> {
     policy: Named,
     path: &'a Path,
@@ -60,7 +68,8 @@ impl<'a> Module<'a> {
         let wrong = |why: &str| Failure::Usage(escape(&format!("--module {typed}: {why}")));
         let (policy, path) = typed.split_once('=').ok_or_else(|| wrong("write POLICY=FILE"))?;
         let module = Self { policy: named(policy).map_err(wrong)?, path: Path::new(path) };
-        // A misspelt name would leave a built-in policy in its place.
+        // Refuse a module that no binding uses. With a misspelt name, the test would otherwise
+        // silently run the built-in policy that the module was meant to replace.
         if !all.iter().any(|declared| module.fits(declared)) {
             return Err(wrong("no binding of the file has this policy"));
         }
@@ -73,7 +82,8 @@ impl<'a> Module<'a> {
     }
 }
 
-/// The module that names the binding's policy most exactly, or else the built-in policy.
+/// The Wasm code for a binding. A module that names the policy's version is preferred to one that
+/// names only the policy, and either to the built-in policy.
 fn file_of(declared: &Declared, modules: &[Module<'_>]) -> Result<Vec<u8>, Failure> {
     let fitting = modules.iter().filter(|module| module.fits(declared));
     if let Some(module) = fitting.max_by_key(|module| module.policy.version) {
@@ -86,18 +96,20 @@ fn file_of(declared: &Declared, modules: &[Module<'_>]) -> Result<Vec<u8>, Failu
     })
 }
 
+/// Evaluates one request against all bindings that match it.
 pub(super) fn judge(offline: &Offline, input: PolicyInput, facts: PolicyFacts) -> Judged {
     offline.judge(Question { input, facts, ..Question::default() })
 }
 
-/// What an author who expected another verdict may have overlooked.
+/// Names the matching bindings that had no effect because they are in shadow mode. An author who
+/// expected another verdict may have overlooked that.
 pub(super) fn shadow_hint(Judged { in_shadow, .. }: &Judged) -> Option<String> {
     let names = in_shadow.join(", ");
     let hint = format!("in shadow mode, and so without effect: {names}. Test them with --enforce");
     (!in_shadow.is_empty()).then_some(hint)
 }
 
-/// `--request`
+/// Runs `policy test FILE.toml --request`, and prints the outcome.
 pub(super) fn test(flags: &Test, given: &ArgMatches) -> Result<(), Failure> {
     let asked = local::asked(flags.request.as_deref(), &flags.context)?;
     let facts = local::facts(&flags.context)?;

@@ -1,4 +1,9 @@
-//! `policy test --cases`: compares the outcomes of a policy, or of bindings, with a list of expected ones.
+//! `policy test --cases`: runs a JSON file of test cases against one policy, or against a TOML file
+//! of bindings.
+//!
+//! A case has a request, and the fields that it expects in the *outcome*, the policy's answer. Only
+//! those fields are compared. The outcome's `verdict` is `allow`, `deny`, `shed` (retry later), or
+//! `adjust`, which allows the request with changes such as a cap on its TTL.
 
 use super::{bindings, local, written};
 use clap::ArgMatches;
@@ -15,11 +20,12 @@ use serde_json::{Map, Value, json};
 use std::path::Path;
 use std::process::ExitCode;
 
-/// The fields of an outcome.
+/// The fields of an outcome that a case can expect.
 const FIELDS: [&str; 8] =
     ["verdict", "code", "reason", "ttl_ms", "wait_ms", "priority", "retry_after_ms", "notes"];
 
-/// A file of bindings also tells which of them has refused.
+/// A further field that a case can expect with a file of bindings: the binding that has refused the
+/// request.
 const BINDING: &str = "binding";
 
 #[derive(Deserialize)]
@@ -33,22 +39,24 @@ struct Case {
     load: Map<String, Value>,
     #[serde(default)]
     facts: PolicyFacts,
-    /// `null` expects a field to be absent.
+    /// The expected fields of the outcome. A `null` expects the field to be absent.
     expect: Map<String, Value>,
 }
 
+/// The result of one case, which is also its JSON output.
 #[derive(Serialize)]
 struct Tried {
     name: String,
-    /// Why the case failed.
+    /// Why the case failed, or `None` if it passed.
     failure: Option<String>,
-    /// Only of a single policy.
+    /// The fuel (Wasm instructions) that the evaluation used. Absent with a file of bindings.
     #[serde(skip_serializing_if = "Option::is_none")]
     fuel: Option<u64>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     notes: Vec<String>,
 }
 
+/// Runs the cases in `path` against one policy.
 pub(super) fn run(
     source: &LocalPolicy,
     path: &Path,
@@ -59,6 +67,7 @@ pub(super) fn run(
     report(cases.into_iter().map(|(case, asked)| try_one(&policy, case, &asked)).collect(), given)
 }
 
+/// Runs the cases in `path` against a file of bindings.
 pub(super) fn run_on_bindings(
     flags: &Test,
     path: &Path,
@@ -93,7 +102,8 @@ fn report(tried: Vec<Tried>, given: &ArgMatches) -> Result<ExitCode, Failure> {
     Ok(ExitCode::from(if failed == 0 { 0 } else { exit::REFUSED }))
 }
 
-/// Refuses a file that could not fail.
+/// Parses the cases, which may expect only `fields`. Refuses an empty list and a case that expects
+/// nothing, because such a test could never fail.
 fn parse(text: &str, fields: &[&str]) -> Result<Vec<(Case, PolicyInput)>, String> {
     let cases: Vec<Case> = serde_json::from_str(text).map_err(|error| {
         let is_list = text.trim_start().starts_with('[');
@@ -126,6 +136,7 @@ fn parse(text: &str, fields: &[&str]) -> Result<Vec<(Case, PolicyInput)>, String
     }
 }
 
+/// Runs one case against a single policy.
 fn try_one(policy: &Policy, mut case: Case, asked: &PolicyInput) -> Tried {
     let typed = |(key, value): (String, _)| match input::typed(policy.about(), &key, value) {
         Ok(value) => Ok((key, value)),
@@ -155,6 +166,7 @@ fn try_one(policy: &Policy, mut case: Case, asked: &PolicyInput) -> Tried {
     tried
 }
 
+/// Runs one case against all bindings of a file.
 fn try_all(offline: &Offline, mut case: Case, asked: PolicyInput) -> Tried {
     let judged = bindings::judge(offline, asked, case.facts);
     let binding = judged.binding.as_deref();
@@ -184,13 +196,16 @@ fn try_all(offline: &Offline, mut case: Case, asked: PolicyInput) -> Tried {
     Tried { name: case.name, failure, fuel: None, notes }
 }
 
-/// A node counts a request that is within its TTL cap as allowed.
+/// Lets a case that expects `allow` pass on the verdict `adjust`. Call this if the only adjustment
+/// is a TTL cap that the request is already within, because a node counts such a request as
+/// allowed.
 fn accept_cap_for_allow(expect: &mut Map<String, Value>) {
     if let Some(verdict) = expect.get_mut("verdict").filter(|verdict| **verdict == "allow") {
         *verdict = "adjust".into();
     }
 }
 
+/// Says how the outcome differs from the expected fields, or returns `None` if the case passes.
 fn difference(
     expect: &Map<String, Value>,
     outcome: &PolicyOutcome,
@@ -206,11 +221,14 @@ fn difference(
     if !expect.iter().all(equal) {
         return Some(format!("expected {}, got {got}", json!(expect)));
     }
+    // A CEL rule that cannot be evaluated denies the request. A case that expects a denial would
+    // pass by accident, so it must name that error's code to pass.
     let code = outcome.code.as_deref().filter(|code| is_error_of_rule(code))?;
     (!expect.contains_key("code")).then(|| format!("it is denied only because a rule could not be evaluated; if that is intended, expect \"code\": \"{code}\". Got {got}"))
 }
 
-/// `cel` denies a request on which a rule fails, as it does on a misspelt key.
+/// Whether the policy `cel` has denied a request because an expression could not be evaluated, for
+/// example because it reads a misspelt key.
 fn is_error_of_rule(code: &str) -> bool {
     let number = code.strip_prefix("rule_").and_then(|rest| rest.strip_suffix("_error"));
     matches!(code, "max_ttl_error" | "not_before_error")

@@ -1,4 +1,10 @@
-//! `policy check`, `policy test --request` and `policy bench`.
+//! `policy check`, `policy test --request` and `policy bench`: the commands that run a single
+//! policy on this machine.
+//!
+//! They load the policy into the same Wasm sandbox that a node uses. A policy sees its settings,
+//! the request, the server's *load*, and further *facts* such as the locks that the client already
+//! holds. All of these come from flags here. *Fuel* is the sandbox's count of executed
+//! instructions.
 
 use super::written;
 use clap::ArgMatches;
@@ -12,6 +18,7 @@ use serde_json::{Value, json};
 use std::path::Path;
 use std::time::Instant;
 
+/// Validates a policy, and its settings if any are given, and prints its description.
 pub(super) fn check(source: &LocalPolicy, given: &ArgMatches) -> Result<(), Failure> {
     let wasm = input::wasm(&source.file)?;
     let policy = load(source, &wasm)?;
@@ -26,6 +33,7 @@ pub(super) fn check(source: &LocalPolicy, given: &ArgMatches) -> Result<(), Fail
     })
 }
 
+/// Evaluates one request, and prints the outcome.
 pub(super) fn test(flags: &Test, given: &ArgMatches) -> Result<(), Failure> {
     let asked = asked(flags.request.as_deref(), &flags.context)?;
     let (at, ttl_ms) = (Time(asked.request.received_ms), asked.request.ttl_ms);
@@ -42,6 +50,7 @@ pub(super) fn test(flags: &Test, given: &ArgMatches) -> Result<(), Failure> {
     })
 }
 
+/// Evaluates one request many times, and prints percentiles of the time.
 pub(super) fn bench(flags: &Bench, given: &ArgMatches) -> Result<(), Failure> {
     let asked = asked(Some(flags.request.as_str()), &flags.context)?;
     let evaluate = evaluator(&flags.policy, &flags.context, given, asked)?;
@@ -66,7 +75,7 @@ pub(super) fn bench(flags: &Bench, given: &ArgMatches) -> Result<(), Failure> {
     })
 }
 
-/// A function that asks the given policy about the given request.
+/// Loads the policy and checks its settings. Returns a function that evaluates the request `asked`.
 fn evaluator(
     source: &LocalPolicy,
     context: &Context,
@@ -79,6 +88,7 @@ fn evaluator(
     Ok(move || policy.evaluate(&asked, &facts, &settings).map_err(failed))
 }
 
+/// Converts a policy's failure, and attaches the notes that the policy wrote before it failed.
 fn failed(why: sandbox::Failure) -> Failure {
     let failure = Failure::Policy(why.to_string());
     match why.last_words {
@@ -99,11 +109,12 @@ pub(super) fn facts(context: &Context) -> Result<PolicyFacts, Failure> {
     facts.map_err(|why| Failure::Usage(escape(&format!("--facts: {why}"))))
 }
 
+/// Builds the policy's input from `--request`, `--at` and `--load`.
 pub(super) fn asked(request: Option<&str>, context: &Context) -> Result<PolicyInput, Failure> {
     let wrong = |flag: &str, why: String| Failure::Usage(escape(&format!("--{flag}: {why}")));
     let mut request = object("request", request)?;
     if let (Some(text), Some(fields)) = (context.at.as_deref(), request.as_object_mut()) {
-        // The windows of `hours` are written without seconds.
+        // Accept a time without seconds, because the policy `hours` writes its windows that way.
         let text = &match text.split_at_checked("2026-12-24T18:00".len()) {
             Some((minute, zone)) if !zone.starts_with(':') => format!("{minute}:00{zone}"),
             _ => text.to_owned(),
@@ -116,7 +127,8 @@ pub(super) fn asked(request: Option<&str>, context: &Context) -> Result<PolicyIn
         .map_err(|(flag, why)| wrong(flag, why))
 }
 
-/// The JSON in a flag, or in the file that it names, also after an `@` as for curl.
+/// Parses the value of `--flag`, which is JSON or the name of a JSON file. The name may start with
+/// `@`, as for curl. Without a value, the result is an empty object.
 fn object(flag: &str, typed: Option<&str>) -> Result<Value, Failure> {
     let typed = typed.unwrap_or("{}").trim_start_matches('\u{feff}');
     let text = match typed.contains(['{', '[']) && !Path::new(typed).is_file() {
@@ -132,7 +144,8 @@ pub(super) fn sandbox(source: &LocalPolicy) -> Sandbox {
     Sandbox::new(source.large).with_cache(cache)
 }
 
-/// The sandbox knows only the flag of a node.
+/// Adds our flag `--large` to the sandbox's message about a large policy, which names only the flag
+/// of `leasehold serve`.
 pub(super) fn with_own_flag(rejection: &str) -> String {
     rejection
         .replace("needs --large-policies", "needs --large here, and --large-policies on the nodes")
@@ -150,7 +163,7 @@ fn settings(given: &ArgMatches, policy: &Policy) -> Result<Prepared, Failure> {
     prepare(policy, &settings).map_err(|failure| point_at_mistakes(failure, &settings))
 }
 
-/// Refuses the settings that a binding could not have.
+/// Checks settings as a node does when they are bound, and converts them for the sandbox.
 pub(super) fn prepare(policy: &Policy, settings: &Settings) -> Result<Prepared, Failure> {
     let prepared = Prepared::new(settings).map_err(|problem| invalid(problem.message))?;
     let problems = policy.check(&prepared).map_err(|why| Failure::Policy(why.to_string()))?;

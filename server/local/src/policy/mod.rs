@@ -1,4 +1,8 @@
-//! `leasehold policy`: runs `check`, `test` and `bench` in the sandbox of a node, without a node.
+//! The entry point of `leasehold policy`.
+//!
+//! `check`, `test` and `bench` run a policy in the same Wasm sandbox that a node uses, without a
+//! server, and are implemented here. The other subcommands need no sandbox, and are passed on to
+//! `leasehold_cli::policy`.
 
 mod bindings;
 mod cases;
@@ -14,8 +18,9 @@ use std::process::ExitCode;
 
 pub use policy::NAME;
 
-/// Compiles a policy if the sandbox has started this process for that. Every binary that can load
-/// policies calls this first, before it starts a thread.
+/// The sandbox compiles a policy in a child process of the same binary. If this process is such a
+/// child, this compiles the policy and returns the exit code. Every binary that can load policies
+/// must call this first, before it starts a thread.
 #[must_use]
 pub fn compile_if_asked() -> Option<ExitCode> {
     (std::env::args_os().nth(1)? == sandbox::COMPILE_COMMAND).then(sandbox::compile_main)
@@ -30,7 +35,8 @@ pub fn main(given: &ArgMatches) -> ExitCode {
     execute(line, |line| run_local(&parsed::<Local>(given)?, line))
 }
 
-/// `line` has the output format, and the positions that pair rules with their messages.
+/// Runs a subcommand that needs no server. `line` is its raw matches, which have the output format,
+/// and the positions that pair each `--message` with its `--rule`.
 fn run_local(command: &Local, line: &ArgMatches) -> Result<ExitCode, Failure> {
     match command {
         Local::New { dir, language } => policy::new(dir, language, output::format(line))?,

@@ -1,10 +1,15 @@
-//! Requests and loads as an author writes them: with a date for the time, and with fields left out.
+//! Parses the input of a policy as an author writes it in a test: the request, and the simulated
+//! load of the server.
+//!
+//! Unlike in the API's own format, the request's time `received_ms` may be a date, and omitted
+//! fields get plausible defaults.
 
 use leasehold_cli::when;
 use leasehold_wire::api::{PolicyInput, PolicyRequest, Shape, Time};
 use serde_json::Value;
 
-/// A time in seconds, from 2001 to 2286. In milliseconds it would be early in 1970.
+/// The Unix times of the years 2001 to 2286, in seconds. A `received_ms` in this range is refused
+/// as a mistake, because in milliseconds it would be early in 1970.
 const SECONDS: std::ops::Range<u64> = 1_000_000_000..10_000_000_000;
 
 /// Reads a request. An error names its field.
@@ -27,12 +32,14 @@ fn request(mut given: Value) -> Result<PolicyRequest, String> {
     Ok(request)
 }
 
-/// Reads a request and its load. An error names the part and its field.
+/// Reads a request and its load. An error consists of the part that is wrong, `request` or `load`,
+/// and a message that names the field.
 pub(super) fn input(asked: Value, load: &Value) -> Result<PolicyInput, (&'static str, String)> {
     let request = request(asked).map_err(|why| ("request", why))?;
     Ok(PolicyInput::new(request, shape(load).map_err(|why| ("load", why))?))
 }
 
+/// Parses JSON into a type of the API, with the same validation and messages as the service.
 pub(super) fn shape<T: for<'a> Shape<'a>>(given: &Value) -> Result<T, String> {
     leasehold_wire::api::parse(given.to_string().as_bytes()).map_err(|wrong| {
         let allowed = wrong.allowed.as_ref().map(|allowed| format!("; allowed: {allowed}"));

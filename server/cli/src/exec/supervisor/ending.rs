@@ -1,4 +1,18 @@
-//! Signals the job, and waits until all of it has ended.
+//! The part of the supervisor that signals the job, and waits until all its processes have ended.
+//!
+//! The job's *members* are its living processes. When its first process has ended, `exec` must not
+//! release the lock while any member remains. There are three kinds:
+//!
+//! - A *draining* process has received the user's request to stop. It may take as long as it needs.
+//! - A *reader* still works on the job's output, like `xz` in `tee >(xz)`. It is *spared* for a
+//!   limited time.
+//! - Any other is a *leftover*, and gets SIGTERM and later SIGKILL.
+//!
+//! If the lock is lost, none of them may outlive the lock's validity.
+//!
+//! A signal can kill a parent whose child is in another session, and the child would then look like
+//! a daemon, which is no part of the job. So before such a signal, the supervisor *claims* the
+//! sessions of all members, which keeps their processes in the job.
 
 use super::{FirstProcess, Supervisor};
 use crate::exec::drain::{asks_to_stop, top_groups};
@@ -16,20 +30,22 @@ use tokio::time::{Instant, sleep_until};
 /// The delay before leftover processes get SIGTERM. A daemon may be about to call `setsid`, or
 /// `tee` about to write its last line.
 const LEFTOVER_GRACE: Duration = Duration::from_millis(100);
-/// The delay from their SIGTERM to SIGKILL.
+/// The time between SIGTERM and SIGKILL for leftover processes.
 const LEFTOVER_TIMEOUT: Duration = Duration::from_secs(5);
 /// After SIGKILL, how long to wait for processes that we may not signal.
 const OUT_OF_REACH_TIMEOUT: Duration = Duration::from_secs(1);
-/// The growing poll interval while a job ends. No event reports the exit of a non-child.
+/// The range of the pause between two scans of the process table, which doubles after each scan. We
+/// have to poll, because no event reports the exit of a process that is not our child.
 const LOOK_AGAIN: RangeInclusive<Duration> = Duration::from_millis(5)..=Duration::from_millis(100);
-/// A look at thousands of processes blocks the thread that renews. So the rest after a look is this
-/// many times as long as the look.
+/// The pause after a scan is at least this many times as long as the scan took. A scan of thousands
+/// of processes blocks the thread that also renews the locks, and must leave it time for that.
 const REST_PER_LOOK: u32 = 9;
-/// A look seems long if `exec` was frozen during it, and the release must not wait for that.
+/// The limit of that pause. If `exec` was frozen during a scan, the scan seems very long, and the
+/// release would otherwise be delayed by a multiple of that time.
 const REST_MAX: Duration = Duration::from_secs(2);
 
 impl Supervisor<'_> {
-    /// Passes a signal on.
+    /// Forwards a signal to the job, or queues it if the job's process group is not known yet.
     pub(super) fn forward(&mut self, signal: Signal, to: ForwardTo) {
         let Some(first) = self.first_group() else {
             if !self.early.contains(&signal) {
@@ -38,7 +54,8 @@ impl Supervisor<'_> {
             return;
         };
         match signal {
-            // `exec` may have been stopped too, for longer than the lock lasted.
+            // `exec` may have been suspended along with the job, for longer than the lock was
+            // valid. The job must not run again then.
             Signal::CONT if self.overdue().has_passed() => return,
             Signal::CONT | Signal::TSTP | Signal::TTIN | Signal::TTOU | Signal::WINCH => {
                 return first.signal(signal);
@@ -50,7 +67,8 @@ impl Supervisor<'_> {
             self.readers.give_up();
         }
         let members = self.members();
-        // A reload that ends no parent must not cost a daemon that the job will leave behind.
+        // Claim sessions only if the signal may end a parent. Otherwise a mere reload would turn a
+        // daemon that the job is just starting into a member, and `exec` would kill it later.
         let is_parent = |process: &&Process| members.iter().any(|it| it.parent == process.id.pid);
         let mut parents = members.iter().filter(|it| it.group == first.number()).filter(is_parent);
         if asks_to_stop(signal) || parents.any(|it| !it.survives(signal)) {
@@ -67,7 +85,8 @@ impl Supervisor<'_> {
         }
     }
 
-    /// The terminal has sent SIGINT to the job, and not to `exec`.
+    /// Records that the user has asked the job to stop with Ctrl-C. The terminal has sent SIGINT
+    /// directly to the job's process group, so it did not pass through [`Self::forward`].
     pub(super) fn note_ctrl_c(&mut self) {
         if let Some(first) = self.first_group() {
             self.drain.is_requested = true;
@@ -77,6 +96,7 @@ impl Supervisor<'_> {
         }
     }
 
+    /// Kills the whole job, or does so as soon as its process group is known.
     pub(super) fn kill(&mut self) {
         match &mut self.job {
             Some(job) => {
@@ -87,8 +107,8 @@ impl Supervisor<'_> {
         }
     }
 
-    /// Waits for the readers of the job's output, and ends the rest of the job. After a lost lock it
-    /// has until the margin ends. Says which processes remain, if we may not signal them.
+    /// Terminates the leftovers, and waits until the job has no members. If processes remain that
+    /// we lack the permission to signal, gives up and returns a message that names them.
     pub(super) async fn end_remaining_processes(&mut self) -> Option<String> {
         let begun = BootInstant::now();
         let grace = begun.saturating_add(LEFTOVER_GRACE);
@@ -112,6 +132,8 @@ impl Supervisor<'_> {
             } else if now >= grace {
                 self.terminate_leftovers(&members);
             }
+            // While only readers remain or a process drains, the time for SIGKILL keeps moving
+            // ahead.
             if spared.len() == members.len() {
                 kill_at = now.saturating_add(LEFTOVER_TIMEOUT);
             }
@@ -124,6 +146,7 @@ impl Supervisor<'_> {
                     }
                 }
             }
+            // After the loss of the lock, no member may run past the last moment for a kill.
             if self.is_lost {
                 kill_at = kill_at.min(self.overdue().as_of(begun).max(begun));
             }
@@ -144,7 +167,8 @@ impl Supervisor<'_> {
         }
     }
 
-    /// Handles events for this long, or until the lock is lost.
+    /// Handles events such as renewals and signals for `length`. Returns early if the lock is lost
+    /// meanwhile.
     async fn rest(&mut self, length: Duration) {
         let end = Instant::now() + length;
         let was_lost = self.is_lost;
@@ -158,6 +182,7 @@ impl Supervisor<'_> {
         }
     }
 
+    /// Sends SIGTERM to the process groups of the leftovers, once to each.
     fn terminate_leftovers(&mut self, members: &[Process]) {
         for group in self.drain.due(members) {
             self.claim(members);
@@ -169,10 +194,11 @@ impl Supervisor<'_> {
         }
     }
 
-    /// Signals one process after the other, because readers share their group with other leftovers.
+    /// Sends SIGTERM to the leftovers one by one, because a signal to their process group would
+    /// also hit the readers in `spared`.
     fn terminate_all_but(&mut self, spared: &[Process], members: &[Process]) {
         let groups = self.drain.due(members);
-        // A process that is stopping may start others to clean up.
+        // A process that is stopping may start children to clean up, so leave its children alone.
         let stopping = members.iter().filter(|it| self.drain.is_stopping(it));
         let stopping: Vec<i32> = stopping.map(|it| it.id.pid).collect();
         let mut due = members.to_vec();
@@ -204,7 +230,8 @@ impl Supervisor<'_> {
         self.job.as_ref().map(Job::members).unwrap_or_default()
     }
 
-    /// Tells the watchdog too, which has to find the same processes if `exec` is killed.
+    /// Claims the sessions of `members`. Tells the watchdog too, because it has to find the same
+    /// processes if `exec` is killed.
     fn claim(&mut self, members: &[Process]) {
         for session in self.job.iter_mut().flat_map(|job| job.claim(members)) {
             let _ = self.link.get_ref().send(&Order::Claim(session), &[]);
@@ -219,6 +246,7 @@ impl Supervisor<'_> {
     }
 }
 
+/// Warns that these readers were stopped before they had finished with the job's output.
 pub(super) fn explain_cut(readers: &[Process]) {
     let detail = format!(
         "the job's output may be incomplete: stopped {}, which had not finished with it; `exec` \
@@ -229,7 +257,8 @@ pub(super) fn explain_cut(readers: &[Process]) {
 }
 
 fn explain_wait(members: &[Process]) {
-    // The job may have filled the pipe, and renewals must go on.
+    // Write through a queue from here on. If the job has filled the pipe of standard error, a
+    // direct write would block this thread, and with it the renewals.
     crate::log::STDERR.start();
     let detail =
         format!("keeping the lock until the rest of the job has ended: {}", describe(members));

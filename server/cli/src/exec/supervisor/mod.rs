@@ -1,4 +1,17 @@
-//! Watches job, lock and signals, and decides the outcome.
+//! The event loop of `exec` while its job, the user's command, runs.
+//!
+//! The supervisor starts the *watchdog*, a separate process that starts the job. After each
+//! confirmed renewal it sends the watchdog a new *schedule*: the times for SIGTERM and SIGKILL,
+//! both within the *margin*, the last part of the lock's validity. If renewals fail or `exec`
+//! freezes, no new schedule arrives, and the watchdog stops the job in time.
+//!
+//! The supervisor guards against the watchdog's failure in turn. It kills the job itself if the
+//! watchdog dies or is late, and it pauses the renewals while the watchdog does not acknowledge its
+//! schedules.
+//!
+//! It also forwards signals to the job. When the job's first process has ended, the module `ending`
+//! deals with the remaining ones. The result is a [`Verdict`], which tells the caller whether the
+//! locks may be released.
 
 mod ending;
 
@@ -28,85 +41,98 @@ use std::os::unix::process::CommandExt as _;
 use std::time::Duration;
 use tokio::io::unix::AsyncFd;
 
-/// With more unacknowledged schedules for one lock, the watchdog counts as frozen.
+/// If the renewals of one lock have produced more schedules than this since the watchdog's last
+/// acknowledgement, the watchdog counts as frozen.
 const UNACKNOWLEDGED_MAX: u32 = 1;
 
+/// How the job has ended.
 #[derive(Debug)]
 pub(crate) enum Verdict {
-    /// The job ended by itself, within the validity of the lock.
+    /// The job ended within the validity of the lock, and none of its processes is left.
     Ended {
         code: u8,
-        /// The processes that it left running, which were stopped.
+        /// The names of the processes that the job left running, and that `exec` has terminated.
         leftovers: Option<String>,
         /// Who gets SIGINT after the release, if Ctrl-C ended the job.
         interrupt: Option<Target>,
     },
-    /// The job ended by itself, but has processes that we may not signal.
+    /// The job's first process ended in time, but processes remain that we lack the permission to
+    /// signal. The lock must not be released.
     Left { code: u8, why: String },
-    /// The job was stopped, or ended too late, and why.
+    /// The job was stopped to protect the lock, or ended after its validity. The text says why.
     Lost(String),
-    /// The job did not start, and why.
+    /// The job did not start. The text says why.
     NotStarted(String),
 }
 
 enum Event {
-    /// `None` if the watchdog died.
+    /// A message from the watchdog, or `None` if the watchdog has died.
     Report(Option<Report>),
+    /// The result of an attempt to renew a lock.
     News(News),
     Signal(Caught),
     /// The watchdog should have killed the job by now.
     Overdue,
 }
 
+/// The state of the process that runs the user's command.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum FirstProcess {
     Running,
-    /// A signal has suspended it.
+    /// A signal such as SIGSTOP has suspended the process.
     Suspended,
-    /// It has ended, or has had SIGKILL.
+    /// The process has ended, or has been sent SIGKILL.
     Gone,
 }
 
 /// How the renewals of one lock are going.
 #[derive(Clone, Default)]
 struct Status {
-    /// Schedules sent since the watchdog's last acknowledgement.
+    /// How many schedules this lock's renewals have produced since the watchdog's last
+    /// acknowledgement.
     unacknowledged: u32,
+    /// Whether the user has had a warning since the last confirmed renewal.
     warned: bool,
-    /// Why renewals stopped, if known.
+    /// Why the lock is not being renewed, for the message if it is lost.
     reason: Option<String>,
 }
 
 pub(crate) struct Supervisor<'a> {
     locks: &'a mut Locks,
-    /// One for each lock.
+    /// The status of each lock, in the order of `locks.held`.
     statuses: Vec<Status>,
     /// The index of a lock that the service has ended.
     ended: Option<usize>,
+    /// How long before the end of the validity the job gets SIGTERM.
     margin: Duration,
+    /// The socket to the watchdog.
     link: AsyncFd<Link>,
     watchdog: Pid,
-    /// It is read at its start, because it may be gone by its first report.
+    /// The watchdog's entry in the process table. It is read right after the spawn, because the
+    /// watchdog may be gone by the time its first report is handled.
     watchdog_process: Option<Process>,
     watchdog_lives: bool,
-    /// Whether the children of this process may be reaped.
+    /// Whether the children of this process may still be reaped. See [`Self::reap`].
     reaping: bool,
     /// [`Event::Overdue`] has happened.
     was_overdue: bool,
     signals: &'a mut Signals,
     terminal: Option<Terminal>,
-    /// Known as soon as the watchdog has prepared it.
+    /// `None` until the watchdog has reported the job's process group.
     job: Option<Job>,
     forward_to: ForwardTo,
+    /// Which processes of the job have been asked to stop.
     drain: Drain,
+    /// The processes that still work on the job's output after its first process has ended.
     readers: Readers,
-    /// Signals that arrived before the job was known, each kind once.
+    /// The signals to deliver once `job` is known.
     early: Vec<Signal>,
+    /// The end of the validity of the lock that expires first.
     until: BootInstant,
-    /// The job was asked to end or killed because of the lock.
+    /// Whether a lock counts as lost, so that the job has been sent SIGTERM or SIGKILL.
     is_lost: bool,
     first_process: FirstProcess,
-    /// The processes that were still running when the job had ended.
+    /// The processes that `exec` has terminated because the job left them running.
     leftovers: Vec<Process>,
 }
 
@@ -118,7 +144,7 @@ impl<'a> Supervisor<'a> {
         signals: &'a mut Signals,
     ) -> io::Result<Self> {
         let until = locks.until();
-        // A policy may have shortened the TTL.
+        // Use the granted TTL, because a policy may have shortened the one that we asked for.
         let margin = options.margin(locks.shortest_ttl());
         let terminal = Terminal::open();
         let (link, theirs) = Link::pair()?;
@@ -127,7 +153,8 @@ impl<'a> Supervisor<'a> {
             watchdog.env_remove(service::CREDENTIAL_FILE);
             watchdog.env_remove(service::CREDENTIAL_COMMAND);
         }
-        // Without the credential that `exec` keeps from it, the job would act as the admin.
+        // The job does not inherit the credential that `exec` uses in these cases. If it inherited
+        // the directory of secrets, it would fall back on the admin's secret in there.
         if options.has_own_credential || std::env::var_os(service::CREDENTIAL).is_some() {
             watchdog.env_remove(service::SECRETS_DIR);
         }
@@ -173,7 +200,8 @@ impl<'a> Supervisor<'a> {
         })
     }
 
-    /// Returns when all of the job has ended, or is out of reach.
+    /// Supervises the job until all its processes have ended, or only processes remain that we lack
+    /// the permission to signal.
     pub(crate) async fn run(mut self) -> Verdict {
         let verdict = loop {
             let event = self.next().await;
@@ -183,6 +211,8 @@ impl<'a> Supervisor<'a> {
         };
         let was_lost = self.is_lost;
         let out_of_reach = self.end_remaining_processes().await;
+        // The lock may have been lost after the first process ended. That counts as a loss only if
+        // it interrupted real work: a shutdown that the user asked for, or the writing of output.
         let had_work = self.drain.is_requested || !self.readers.cut_short.is_empty();
         let is_cut_short = had_work && self.is_lost && !was_lost;
         let mut verdict = if is_cut_short { self.lost() } else { verdict };
@@ -195,7 +225,8 @@ impl<'a> Supervisor<'a> {
         if let Some(terminal) = &self.terminal {
             terminal.take_back();
         }
-        // The watchdog's daemons must not become our children: an outer `exec` would take them for steps.
+        // The watchdog is about to exit. The daemons that it has adopted must not become our
+        // children, or an enclosing `exec` would take them for part of its job and kill them.
         let _ = rustix::process::set_child_subreaper(None);
         let _ = self.link.get_ref().send(&Order::Farewell, &[]);
         match (verdict, out_of_reach) {
@@ -252,7 +283,8 @@ impl<'a> Supervisor<'a> {
                 }
             }
             Some(Report::Claim(session)) => self.job.as_mut()?.add_session(session),
-            // A kill begins with SIGSTOP.
+            // Our own kill begins with SIGSTOP, which must not be taken for a suspension of the
+            // job.
             Some(Report::Stopped(_) | Report::Continued)
                 if self.first_process == FirstProcess::Gone => {}
             Some(Report::Stopped(signal)) => {
@@ -298,14 +330,16 @@ impl<'a> Supervisor<'a> {
         None
     }
 
-    /// Final: once the job was signalled to end, its lock is never renewed.
+    /// Records that a lock is lost, and stops all renewals for good. Once the job has been
+    /// signalled to end for this reason, a late renewal must not keep its locks.
     fn mark_lost(&mut self) {
         self.is_lost = true;
         self.readers.give_up();
         self.locks.stop_renewing();
     }
 
-    /// The job's first process has ended at `at`.
+    /// The verdict for a job whose first process ended at `at`. `interrupted` says whether SIGINT
+    /// killed it.
     fn judge(&self, code: u8, at: BootInstant, interrupted: bool) -> Verdict {
         if self.is_lost || at >= self.until.as_of(at) {
             return self.lost();
@@ -315,6 +349,7 @@ impl<'a> Supervisor<'a> {
         Verdict::Ended { code, leftovers: None, interrupt }
     }
 
+    /// The verdict for a lost lock, with the best known reason.
     fn lost(&self) -> Verdict {
         let index = self.ended.unwrap_or_else(|| self.locks.first_to_end());
         let which = match self.locks.held.len() {
@@ -341,7 +376,8 @@ impl<'a> Supervisor<'a> {
     fn handle_renewal(&mut self, news: News) {
         let index = news.index;
         match news.renewal {
-            // A loss is final; `Overdue` follows.
+            // A confirmation after the end of the validity does not undo the loss. The event
+            // `Overdue` will end the job.
             Renewal::Confirmed(_) if self.until.has_passed() => {}
             Renewal::Confirmed(reply) => {
                 self.locks.confirm(index, reply.valid_until());
@@ -385,11 +421,14 @@ impl<'a> Supervisor<'a> {
         }
     }
 
+    /// Warns that the lock at `index` is at risk, once until its next confirmed renewal. `word` is
+    /// the code of the message.
     fn warn(&mut self, index: usize, word: &str, why: &str) {
         let left = self.locks.held[index].until.saturating_sub(self.margin).remaining();
         if !std::mem::replace(&mut self.statuses[index].warned, true) {
             let left = human(args::ms(left));
-            // The job may have filled the pipe, and renewals must go on.
+            // Write through a queue from here on. If the job has filled the pipe of standard error,
+            // a direct write would block this thread, and with it the renewals.
             crate::log::STDERR.start();
             notice::coded(
                 word,
@@ -414,7 +453,9 @@ impl<'a> Supervisor<'a> {
         }
     }
 
-    /// The job was stopped. Unless it only needed the terminal, its lock is not renewed.
+    /// Reacts to `signal` having suspended the job's first process. The job is continued if it only
+    /// needed the terminal, or if no shell could continue it. Otherwise the renewals pause, so that
+    /// a suspended job does not keep its lock for ever.
     fn handle_suspension(&mut self, signal: Signal) {
         if let Some(group) = self.first_group()
             && let Some(terminal) = &mut self.terminal
@@ -426,8 +467,8 @@ impl<'a> Supervisor<'a> {
         self.update_pause();
     }
 
-    /// Renews only while the job runs and the watchdog responds. A frozen watchdog could not end
-    /// the job if we were killed.
+    /// Pauses the renewals while the job is suspended or the watchdog does not respond, and resumes
+    /// them otherwise. A frozen watchdog could not end the job if `exec` were killed.
     fn update_pause(&mut self) {
         let unguarded = self.statuses.iter().position(|it| it.unacknowledged > UNACKNOWLEDGED_MAX);
         if let Some(index) = unguarded {
@@ -457,8 +498,9 @@ impl<'a> Supervisor<'a> {
         self.job.as_ref().map(|job| job.first)
     }
 
-    /// Reaps inherited orphans. Stops once the watchdog is dead, because its child may then be
-    /// among them, and that pid must stay reserved.
+    /// Reaps the orphans that this process has inherited, until the watchdog dies. After that, the
+    /// job's first process may be among them. Reaping it would free the id of the job's process
+    /// group, and a later signal could hit an unrelated group.
     fn reap(&mut self) {
         while self.reaping {
             match wait(WaitOptions::NOHANG) {
@@ -469,13 +511,14 @@ impl<'a> Supervisor<'a> {
         }
     }
 
-    /// When the watchdog counts as late. This leaves a quarter of the margin for our own kill.
+    /// The instant at which `exec` kills the job itself. The watchdog should have done so half a
+    /// margin before the validity ends, and this leaves a quarter of the margin for our own kill.
     fn overdue(&self) -> BootInstant {
         self.until.saturating_sub(self.margin / 4)
     }
 }
 
-/// The next report; `None` if the watchdog died.
+/// The watchdog's next report, or `None` if the watchdog has died.
 async fn report(link: &AsyncFd<Link>) -> Option<Report> {
     loop {
         let Ok(mut ready) = link.readable().await else { return None };
