@@ -1,4 +1,11 @@
-//! Lets the conformance runner in `plugins/clients/conformance` drive this client.
+//! The *driver* through which the conformance runner in `plugins/clients/conformance` tests this
+//! client.
+//!
+//! It reads *orders* from standard input, one JSON object per line, such as
+//! `{"op":"acquire","id":"a","resource":"r","ttl_ms":3000}`. It runs each order in a task of its
+//! own, and prints the results as JSON *events* with the order's `id`. A later order, such as
+//! `release`, names its lock by the `id` of the acquire. The runner's README lists all orders and
+//! events.
 
 #![allow(clippy::print_stdout, reason = "the runner reads it")]
 
@@ -15,9 +22,13 @@ use tokio::sync::OnceCell;
 
 struct Driver {
     client: Client,
-    /// Many locks share a lease, and so one renewal.
+    /// The lease for acquires with the field `many`, so that hundreds of locks need only one
+    /// renewal.
     lease: OnceCell<Lease>,
+    /// The lock of each acquire, by the order's id. The `Belief` stays after the guard is gone, so
+    /// that the order `state` still works.
     guards: Mutex<HashMap<String, (Belief, Option<Guard>)>>,
+    /// The locks of each acquire that named several resources, by the order's id.
     several: Mutex<HashMap<String, Guards>>,
 }
 
@@ -26,7 +37,7 @@ tokio::task_local! {
     static TRACE: Option<String>;
 }
 
-/// Reports the end of a leader's task, which is stopped by being dropped.
+/// Prints the event `stopped` when it is dropped, which is how the client stops a leader's task.
 struct Term(Value);
 
 impl Drop for Term {
@@ -82,6 +93,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     std::process::exit(0)
 }
 
+/// Prints an event with the id of its order.
 fn say(order: &Value, mut event: Value) {
     event["id"] = order["id"].clone();
     println!("{event}");
@@ -111,7 +123,8 @@ fn deadline(order: &Value) -> Duration {
     order["deadline_ms"].as_u64().map_or(Duration::MAX, Duration::from_millis)
 }
 
-/// A value that the type cannot hold becomes 0, which the client refuses too.
+/// The order's `permits`. A value that does not fit into `u16` becomes 0, which the client refuses
+/// too.
 fn permits(order: &Value) -> u16 {
     serde_json::from_value(order["permits"].clone()).unwrap_or(0)
 }
@@ -153,7 +166,7 @@ impl Driver {
 
     async fn acquire_all(&'static self, order: &Value) -> Result<Value, Error> {
         if order.get("permits").is_some() {
-            // The compiler refuses this to a Rust program.
+            // `AcquireAll` has no method `permits`, so a Rust program cannot make this mistake.
             return Ok(json!({"event": "failed", "kind": "invalid", "detail": "no `permits`"}));
         }
         let Ok(guards) = tokio::time::timeout(deadline(order), self.request_all(order)).await
@@ -204,6 +217,7 @@ impl Driver {
         }))
     }
 
+    /// Carries out an order, and returns the event that answers it.
     async fn obey(&'static self, order: &Value) -> Result<Value, Error> {
         let id = order["id"].to_string();
         let belief = self.guards.lock().get(&id).map(|it| it.0.clone());

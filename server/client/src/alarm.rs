@@ -1,4 +1,5 @@
-//! A descriptor for instants on the clock that runs through a suspend.
+//! A timer in the form of a file descriptor, for programs that wait with `poll`. Its clock keeps
+//! running while the machine is suspended, so it can watch the end of a lock's validity.
 
 use crate::clock::BootInstant;
 use crate::platform::Timer;
@@ -26,7 +27,8 @@ impl Alarm {
         self.0.set(due)
     }
 
-    /// Succeeds once after the alarm is due, else fails with [`io::ErrorKind::WouldBlock`].
+    /// Consumes the alarm's expiry. Succeeds once after the alarm has become due, and otherwise
+    /// fails with [`io::ErrorKind::WouldBlock`].
     pub fn ring(&self) -> io::Result<()> {
         rustix::io::read(&self.0, &mut [0; 8])?;
         Ok(())

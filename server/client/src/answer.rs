@@ -1,4 +1,5 @@
-//! A response with its metadata.
+//! [`Answer`], which pairs the body of a successful response with its headers and with the time at
+//! which the request was sent.
 
 use crate::clock::BootInstant;
 use crate::wire::{DrainingGrant, EndedGrant, Grant, LeaseOpened, Renewed};
@@ -14,9 +15,10 @@ pub struct Answer<T> {
     pub value: T,
     /// When the request was sent. `valid_for_ms` counts from here.
     pub sent: BootInstant,
-    /// The revision that a linearizable answer saw: watch from it to miss nothing.
+    /// The revision (the sequence number of the cluster's state) that a linearizable read saw. A
+    /// watch that starts from this revision misses no later change.
     pub revision: Option<String>,
-    /// How old a stale answer is, in milliseconds, if the server can tell.
+    /// For a stale read, how old its data is, in milliseconds, if the server can tell.
     pub age_ms: Option<u64>,
 }
 
@@ -44,7 +46,8 @@ pub struct Extension {
     pub(crate) ended_grants: Vec<EndedGrant<'static>>,
     #[serde(default)]
     pub(crate) draining_grants: Vec<DrainingGrant<'static>>,
-    /// The tokens of all grants on the lease, for a while after an election.
+    /// The tokens of all grants on the lease. The service lists them only for a while after an
+    /// election, so that the client notices a grant that the service has lost.
     pub(crate) tokens: Option<HashSet<u64>>,
 }
 

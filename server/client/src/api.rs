@@ -1,7 +1,7 @@
 //! The types of the requests and answers, and the [`Error`] that carries a [`Problem`].
 //!
-//! [`crate::wire`] names the same types. They may gain fields in any release, so build one with its
-//! constructor where it has one, and match it with `..`.
+//! [`crate::wire`] names the same types. They may gain fields in any release. So build a value with
+//! its type's constructor, if there is one, and end a struct pattern with `..`.
 //!
 //! ```
 //! use leasehold_client::Client;

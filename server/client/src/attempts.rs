@@ -1,11 +1,17 @@
-//! One call: attempts within a budget, on one server after the other.
+//! Runs a call: makes attempts, on one server after the other, until the service has answered or
+//! the call's deadline is near.
 //!
-//! The first attempt of an acquire or a release may travel in a batch (`combiner`). Every later attempt
-//! goes alone, and an acquire then takes a turn (`turns`). After a failure, `retry` decides whether and
-//! when the call goes on, and `servers` chooses where.
+//! A *call* is one thing that the client wants from the service, such as an acquire. An *attempt*
+//! is one HTTP request, or one operation in a batch. The first attempt of an acquire or a release
+//! may share a batch with concurrent calls (`combiner`). Every later attempt *goes alone*, which
+//! means as a request of its own (`turns` bounds how many acquires do so at once). After a failure,
+//! `retry` decides whether and when the call goes on, and `servers` chooses the server.
 //!
-//! A repeat is safe because the request stays the same: an acquire has a request id, and a renewal or a
-//! release has a token. `docs/client-design.md` has the rules, which all clients share.
+//! A retry is safe because the request stays the same: an acquire has a request id, and a renewal
+//! or a release has a token. `docs/client-design.md` has the rules, which all clients share.
+//!
+//! Two time limits occur throughout. `attempt_limit` is how long a healthy server may take to
+//! answer, not counting a wait for a lock. `limit` is the time that the whole call has left.
 
 use crate::answer::Answer;
 use crate::call::{Call, Done, Reader};
@@ -25,13 +31,16 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
-/// A connection that was closed already fails within a round trip.
+/// A pooled connection that the other side had already closed fails within a round trip. A
+/// connection that breaks later than this counts as a failure of the server.
 const RESET_WITHIN: Duration = Duration::from_secs(1);
 
-/// The timeout of a first attempt, as a share of the attempt timeout.
+/// With several servers, the timeout of a first attempt is this share of the configured attempt
+/// timeout.
 const FIRST_SHARE: f64 = 0.25;
 
-/// Counts an attempt when it ends or is dropped, if it has had a connection.
+/// Adds an attempt to `Call::sent` when the attempt ends or is cancelled, unless it never got a
+/// connection. An acquire that was never sent then needs no withdrawal.
 struct Counted<'a> {
     call: &'a Call,
     connection: CaptureConnection,
@@ -46,12 +55,13 @@ impl Drop for Counted<'_> {
 }
 
 impl Client {
-    /// Makes a call within the client's budget.
+    /// Runs a call within the client's budget, which is its time limit for a call with all retries.
     pub(crate) async fn run<T: DeserializeOwned>(&self, call: Call) -> Result<Answer<T>, Error> {
         self.run_until(&call, Instant::now() + self.budget, &Done::read).await
     }
 
-    /// Repeats a call until it is done, refused, or `deadline` is near.
+    /// Makes attempts until one succeeds, the service refuses the call for good, or no time is left
+    /// before `deadline`.
     pub(crate) async fn run_until<T>(
         &self,
         call: &Call,
@@ -69,7 +79,8 @@ impl Client {
             let (choice, outcome) = match travel {
                 Travel::Shared(outcome) => (self.inner.servers.choice(), outcome.and_then(read)),
                 Travel::Alone(_under_way) => {
-                    // Boxed, because its size would be copied with every call that shares a request.
+                    // Boxed, or this large future would also enlarge the future of every call that
+                    // goes in a batch.
                     Box::pin(self.go_alone(call, attempt_limit, deadline, read)).await
                 }
             };
@@ -80,6 +91,8 @@ impl Client {
             self.inner.turns.learn_from(call, &failure);
             let waited = call.wait_ends.map(|_| begun.elapsed());
             let pause = match retries.after(&Attempt { choice, attempt_limit, waited }, failure) {
+                // A candidate in an election retries `Unavailable` for ever. If all servers are
+                // misconfigured, it needs another error to be able to give up.
                 Err(Error::Unavailable { detail, .. })
                     if call.is_standby && retries.is_hopeless() =>
                 {
@@ -91,8 +104,8 @@ impl Client {
         }
     }
 
-    /// The timeout of one attempt. With several servers it starts short, so that a frozen one
-    /// cannot use up the budget. It doubles each round, so that slow calls finish.
+    /// The timeout of a call's next attempt. A call that must not be repeated gets the whole
+    /// attempt timeout at once, because it has no second chance.
     pub(crate) fn attempt_limit(&self, call: &Call, failures: u32) -> Duration {
         match call.repeat {
             Repeat::IfNothingWasDone => self.inner.times.attempt,
@@ -100,7 +113,10 @@ impl Client {
         }
     }
 
-    /// That timeout for a repeatable call.
+    /// The timeout of an attempt that may be repeated, after `failures` failed attempts.
+    ///
+    /// With several servers it starts short, so that a frozen server cannot use up the call's time.
+    /// It doubles with each round over the servers, so that a slow service can still answer.
     pub(crate) fn repeatable_limit(&self, failures: u32) -> Duration {
         let (attempt, servers) = (self.inner.times.attempt, self.server_count());
         if servers == 1 {
@@ -110,8 +126,8 @@ impl Client {
         attempt.mul_f64(FIRST_SHARE).saturating_mul(1 << doublings).min(attempt)
     }
 
-    /// Makes one attempt, and fails over if the server cannot serve. A wait in the queue extends
-    /// `attempt_limit` but not `limit`.
+    /// Makes one attempt on the chosen server, reads the result, and fails over if that server
+    /// cannot serve. A wait for a lock extends `attempt_limit`, but not `limit`.
     pub(crate) async fn once<T>(
         &self,
         call: &Call,
@@ -130,7 +146,11 @@ impl Client {
         outcome
     }
 
-    /// Learns from an attempt whether its server serves.
+    /// Records what the outcome of an attempt says about its server, and fails over if necessary.
+    ///
+    /// Two failures are not held against the server. One is a first quick reset after an answer,
+    /// which probably hit a pooled connection that was already closed. The other is an attempt that
+    /// had no time left, and so was never sent.
     pub(crate) fn judge_attempt(
         &self,
         choice: Choice,
@@ -179,22 +199,26 @@ impl Client {
             .inspect_err(|failure| self.fail_over(choice, failure))
     }
 
+    /// Reports a timeout as a DNS failure if the server's name has never been resolved.
     pub(crate) fn blame_dns(&self, choice: Choice, failure: Failure) -> Failure {
         self.inner.transport.blame_dns(self.inner.servers.base(choice), failure)
     }
 
-    /// Leaves a server that has failed.
+    /// Logs a server's failure, and moves later attempts to another server.
     pub(crate) fn fail_over(&self, choice: Choice, failure: &Failure) {
         self.inner.servers.log(choice, Some(failure.detail()));
         self.leave(choice, failure.server_fault().unwrap_or(Fault::Unable));
     }
 
+    /// Moves later attempts to another server, without logging.
     pub(crate) fn leave(&self, choice: Choice, fault: Fault) {
         self.inner.transport.drop_idle_connections(self.inner.servers.base(choice));
         self.inner.servers.move_on(choice, fault);
         self.look_for_recovered(choice);
     }
 
+    /// Sends one request and waits for its response. The caller must pass the outcome to
+    /// `judge_attempt`.
     pub(crate) async fn attempt(
         &self,
         call: &Call,
@@ -208,10 +232,13 @@ impl Client {
         }
         let mut request = call.request(self.inner.servers.base(choice), announced)?;
         let _counted = Counted { call, connection: capture_connection(&mut request) };
-        // Taken before connecting: an earlier start of the validity is safe, a later one is not.
+        // A lock's validity counts from this instant, so we take it before connecting. An instant
+        // that is too early only shortens the validity, but a late one would be unsafe.
         let sent = BootInstant::now();
         let end_outage_once_heard = async {
-            // A frozen server does not refuse the request either, but it answers no probe.
+            // A wait gets no response for a long time, so it cannot show that an outage is over.
+            // Silence alone proves nothing, since a frozen server is silent too. So the outage ends
+            // once the server has answered something else, such as a probe.
             let begun = Instant::now();
             while self.inner.servers.last_heard(choice) <= Some(begun) {
                 sleep(OUTAGE_MIN).await;

@@ -1,16 +1,17 @@
-//! How long to pause before a repeat: exponential, with full jitter.
+//! How long to pause before a retry: exponential backoff with full jitter.
 
 use std::time::Duration;
 
 const FIRST: Duration = Duration::from_millis(50);
 const LONGEST: Duration = Duration::from_secs(2);
 
-/// The upper end of the pause after so many failures in a row.
+/// The longest pause after `failures` failures in a row.
 fn ceiling(failures: u32) -> Duration {
     FIRST.saturating_mul(1 << failures.min(16)).min(LONGEST)
 }
 
-/// The service's `retry_after` plus jitter, so that clients do not retry in step.
+/// A random time up to the ceiling, added to the service's `retry_after`. The randomness keeps
+/// clients that failed together from retrying together.
 pub(crate) fn pause(failures: u32, retry_after: Option<Duration>) -> Duration {
     let jitter = ceiling(failures).mul_f64(fastrand::f64());
     retry_after.unwrap_or_default().saturating_add(jitter)

@@ -1,4 +1,5 @@
-//! Streams a backup of the whole service.
+//! Downloads a backup of the whole service as a stream. The client retries only until the download
+//! has begun; it cannot resume a download that breaks.
 
 use crate::client::Client;
 use crate::error::Error;
@@ -9,16 +10,18 @@ use hyper::body::Incoming;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// A backup download. Only its trailer proves it complete, so the caller must check the file.
+/// A backup download. The end of the stream does not prove that the backup is complete. Only the
+/// trailer at the end of the file does, so the caller must check the file.
 #[derive(Debug)]
 pub struct Backup {
     body: Incoming,
+    /// How long the download may deliver no data before it counts as stalled.
     silence: Duration,
     revision: Option<String>,
 }
 
 impl Backup {
-    /// The revision that it reflects.
+    /// The revision (the sequence number of the cluster's state) at which the backup was taken.
     #[must_use]
     pub fn revision(&self) -> Option<&str> {
         self.revision.as_deref()

@@ -1,4 +1,8 @@
-//! A shared handle on the client's view of one grant or lease.
+//! [`Belief`], the client's view of whether one grant or lease is still valid.
+//!
+//! A belief is a shared `Validity`. The task that renews the lock updates it, and the application
+//! queries or awaits it. Each query reads the clocks itself. So after a pause of the process, the
+//! application sees the loss even if no background task has run yet.
 
 use crate::clock::BootInstant;
 use crate::timer;
@@ -28,19 +32,19 @@ impl Belief {
         self.look(Validity::state)
     }
 
-    /// How long the present validity still lasts; zero once it is lost.
+    /// How long the validity lasts without a further renewal. Zero once the lock is lost.
     #[must_use]
     pub fn remaining(&self) -> Duration {
         self.look(Validity::remaining)
     }
 
-    /// The instant at which the present validity is over.
+    /// The instant at which the validity ends, unless a renewal extends it.
     #[must_use]
     pub fn valid_until(&self) -> BootInstant {
         self.look(|validity, _| validity.until())
     }
 
-    /// Resolves once it is lost, with the reason: at the latest when the validity is over.
+    /// Resolves with the reason once the lock is lost, at the latest when the validity ends.
     pub async fn lost(&self) -> Lost {
         self.when(|validity, now| match validity.lost(now) {
             Some(lost) => Ok(lost),
@@ -49,8 +53,8 @@ impl Belief {
         .await
     }
 
-    /// Resolves once no more than `margin` of the validity is left, or it is lost: the moment to
-    /// stop work that takes up to `margin` to stop.
+    /// Resolves once at most `margin` of the validity is left, or the lock is lost. Work that needs
+    /// `margin` to stop must begin to stop then.
     pub async fn closing(&self, margin: Duration) {
         self.when(|validity, now| match validity.remaining(now) {
             left if left <= margin => Ok(()),
@@ -70,7 +74,7 @@ impl Belief {
         .await
     }
 
-    /// Why it is lost, if it is.
+    /// Why the lock is lost, or `None` if it is still valid.
     #[must_use]
     pub fn lost_now(&self) -> Option<Lost> {
         self.look(Validity::lost)
@@ -80,7 +84,8 @@ impl Belief {
         self.change(|validity, now| validity.end(now, why));
     }
 
-    /// Settles first, so that a loss stays final when the wall clock jumps back again.
+    /// Reads the validity at the present instant. It first stores any expiry or jump of the wall
+    /// clock, so that a lock that was reported lost stays lost if the wall clock jumps back.
     fn look<T>(&self, look: impl FnOnce(&Validity, BootInstant) -> T) -> T {
         let mut validity = self.validity.lock();
         let now = BootInstant::now();
@@ -97,13 +102,14 @@ impl Belief {
         self.changes.notify_waiters();
     }
 
-    /// Runs `look` after each change, and at the instant that its last `Err` named.
+    /// Calls `look` until it returns `Ok`. `Err(Some(instant))` means to call it again at that
+    /// instant or after the next change, whichever comes first. `Err(None)` means to wait for ever.
     async fn when<T>(
         &self,
         look: impl Fn(&Validity, BootInstant) -> Result<T, Option<BootInstant>>,
     ) -> T {
         loop {
-            // Before the look, so that no change is missed.
+            // Subscribe before reading, or a change between the two would be missed.
             let changed = self.changes.notified();
             let again_at = match self.look(&look) {
                 Ok(value) => return value,

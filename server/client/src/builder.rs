@@ -1,4 +1,4 @@
-//! Client settings.
+//! [`Builder`], which collects the settings of a client, checks them, and puts the client together.
 
 use crate::client::{Client, Inner, SPAN_MAX, Times};
 use crate::combiner::Combiner;
@@ -20,10 +20,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The default limit of one attempt. A node that works answers sooner, even through an election.
+/// The default timeout of one attempt. A healthy node answers sooner, even during an election.
 const ATTEMPT_MAX: Duration = Duration::from_secs(5);
 
-/// Settings of a [`Client`]; start with [`Client::builder`]. An empty text counts as left out.
+/// The settings of a [`Client`]; start with [`Client::builder`]. An empty string counts as a
+/// setting that was left out.
 #[derive(Clone)]
 pub struct Builder {
     servers: Vec<String>,
@@ -33,6 +34,7 @@ pub struct Builder {
     certificate: Option<(PathBuf, PathBuf)>,
     proxy: Option<String>,
     headers: Vec<(String, String)>,
+    /// Set for a client of `testing::Fake`, which answers in place of the network.
     memory: Option<Arc<Memory>>,
     on_warning: OnWarning,
     trace_context: Option<TraceContext>,
@@ -78,12 +80,13 @@ impl fmt::Debug for Builder {
 }
 
 impl Client {
-    /// A client of one server, with a unique label. [`Error::Invalid`] means a wrong URL.
+    /// A client of one server, with default settings and a unique client id. Fails with
+    /// [`Error::Invalid`] if the URL is wrong.
     pub fn new(url: impl Into<String>) -> Result<Self, Error> {
         Self::builder().server(url).build()
     }
 
-    /// A client with settings.
+    /// Starts a [`Builder`] with the default settings and no server.
     #[must_use]
     pub fn builder() -> Builder {
         Builder::default()
@@ -123,33 +126,36 @@ impl Builder {
         self
     }
 
-    /// A file with the credential. It is read again every few seconds and after a 401, so that a
-    /// secret or a token can be replaced under a held lock.
+    /// Reads the credential from a file. The client reads the file again every few seconds and
+    /// after a 401, so that the credential can be rotated while a lock is held.
     #[must_use]
     pub fn credential_file(mut self, path: impl Into<PathBuf>) -> Self {
         self.credential = unless_blank(path.into()).map(Source::File);
         self
     }
 
-    /// A command for `/bin/sh` that prints the credential, within 30 s and 64 KiB.
+    /// Gets the credential from a command for `/bin/sh`, which must print it within 30 s and 64
+    /// KiB.
     ///
-    /// [`Builder::build`] blocks for its first run. A thread runs it again when half of the time
-    /// until a JSON web token's `exp` is over, and after a 401. Only refused requests wait for
-    /// that. After a failure the last credential stays in use, with a warning.
+    /// [`Builder::build`] blocks during the first run. A thread runs the command again after a 401,
+    /// and when half of the time until a JWT's `exp` has passed. Only a request that got a 401
+    /// waits for such a run. If a run fails, the client warns and keeps the last credential.
     #[must_use]
     pub fn credential_command(mut self, command: impl Into<String>) -> Self {
         self.credential = trimmed(&command.into()).map(Source::Command);
         self
     }
 
-    /// A PEM file with the authorities to trust for `https`. Default: those of the machine.
+    /// A PEM file with the certificate authorities to trust for `https`. By default the client
+    /// trusts the machine's authorities.
     #[must_use]
     pub fn ca_file(mut self, path: impl Into<PathBuf>) -> Self {
         self.ca_file = unless_blank(path.into());
         self
     }
 
-    /// The PEM files of a client certificate and its key. New connections follow their changes.
+    /// The PEM files of a client certificate and its key. If the files change, new connections use
+    /// the new certificate. An empty `key` means that the key is in the certificate's file.
     #[must_use]
     pub fn certificate(mut self, certificate: impl Into<PathBuf>, key: impl Into<PathBuf>) -> Self {
         let certificate = certificate.into();
@@ -173,17 +179,17 @@ impl Builder {
         self
     }
 
-    /// Receives each warning of the service once, such as that it does not check the credential.
-    /// Left out: warnings are logged through `tracing`.
+    /// Sets a function that receives each distinct warning once, such as that the service does not
+    /// check the credential. By default, warnings are logged through `tracing`.
     #[must_use]
     pub fn on_warning(mut self, report: fn(&str)) -> Self {
         self.on_warning = report;
         self
     }
 
-    /// Gives each request the W3C `traceparent` that `current` returns in the task that makes the call.
-    /// What runs in the background, such as renewals and the release of a dropped guard, has a task of
-    /// its own.
+    /// Gives each request the W3C `traceparent` that `current` returns in the calling task.
+    /// Background work, such as renewals and the release of a dropped guard, runs in other tasks,
+    /// and so is not part of the caller's trace.
     #[must_use]
     pub fn trace_context(mut self, current: fn() -> Option<String>) -> Self {
         self.trace_context = Some(current);
@@ -198,15 +204,15 @@ impl Builder {
         self
     }
 
-    /// The limit of a call with all retries, excluding the wait in the queue. Default 15 s.
+    /// The time limit of a call with all its retries, not counting a wait for a lock. Default 15 s.
     #[must_use]
     pub fn budget(mut self, budget: Duration) -> Self {
         self.times.budget = budget.min(SPAN_MAX);
         self
     }
 
-    /// The limit of one attempt. Default 5 s. With several servers, a repeatable call starts with a
-    /// quarter of it and doubles that each round.
+    /// The timeout of one attempt. Default 5 s. With several servers, a call that can be retried
+    /// starts with a quarter of this timeout, and doubles that with each round over the servers.
     #[must_use]
     pub fn attempt_timeout(mut self, timeout: Duration) -> Self {
         self.times.attempt = timeout.min(SPAN_MAX);
@@ -233,7 +239,8 @@ impl Builder {
         builder.build().expect("the defaults are valid")
     }
 
-    /// Whoever names a CA or a client certificate expects TLS.
+    /// Warns if a secret would be sent over `http://` although a CA or a client certificate is set.
+    /// Whoever sets one of those expects TLS, and has probably mistyped the URL.
     fn warn_of_plain_text(&self, servers: &Servers) {
         let expects_tls = self.ca_file.is_some() || self.certificate.is_some();
         let may_send_secret = self.credential.is_some() || !self.headers.is_empty();
@@ -269,7 +276,7 @@ impl Builder {
             .transpose();
         let own = own.map_err(|why| Error::invalid("certificate", why))?;
         let has_certificate = own.is_some();
-        // Reading the machine's authorities takes milliseconds.
+        // Loading the machine's authorities takes milliseconds, so skip that if no server uses TLS.
         let is_plain = servers.bases().iter().all(|base| base.starts_with("http://"));
         let tls = tls::client_with(roots.or_else(|| is_plain.then(RootCertStore::empty)), own);
         let client_id = self.client_id.unwrap_or_else(own_label);
@@ -309,7 +316,7 @@ pub fn trimmed(text: &str) -> Option<String> {
     (!rest.is_empty()).then(|| rest.to_owned())
 }
 
-/// `None` for an empty path, which is what an unset variable leaves.
+/// Returns `None` for an empty or blank path, such as a shell makes of an unset variable.
 #[must_use]
 pub fn unless_blank(path: PathBuf) -> Option<PathBuf> {
     (!path.to_string_lossy().trim().is_empty()).then_some(path)

@@ -1,4 +1,9 @@
-//! What a call sends, and what it gets back.
+//! Describes a *call*, which is one thing that the client wants from the service, such as an
+//! acquire.
+//!
+//! A [`Call`] holds the HTTP request, and says whether it may be repeated and how long it may take.
+//! `attempts` sends it, as often as necessary; each sending is an *attempt*. A [`Done`] is the
+//! successful response, before its body is parsed.
 
 use crate::answer::Answer;
 use crate::clock::BootInstant;
@@ -23,44 +28,55 @@ use std::sync::atomic::AtomicU16;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The largest `Leasehold-Timeout-Ms`: a day.
+/// The largest value that the service accepts in the header `Leasehold-Timeout-Ms`: a day.
 const TIMEOUT_MS_MAX: u64 = 86_400_000;
-/// Lets the service end a wait with a proper response before our timeout cuts it.
+/// Added to a wait in the timeout that we send to the service, so that the service can end the wait
+/// with a proper response before that timeout ends the request.
 const WAIT_SLACK: Duration = Duration::from_millis(250);
 
-/// Turns a successful response into the call's result, if it is the answer to that call.
+/// Turns a successful response into the call's result. Fails if the response is malformed or
+/// answers another request.
 pub(crate) type Reader<'a, T> = &'a (dyn Fn(Done) -> Result<T, Failure> + Sync);
 
-/// A request that is the same, byte for byte, at every attempt.
+/// A request whose method, target and body are the same in every attempt.
 #[derive(Debug, Clone)]
 pub(crate) struct Call {
     method: Method,
-    /// Path and query, encoded.
+    /// The path and the query, percent-encoded.
     target: String,
     pub(crate) body: Bytes,
     media_type: Option<&'static str>,
-    /// The header that makes it conditional.
+    /// The `If-Match` or `If-None-Match` header of a conditional request.
     condition: Option<(&'static str, HeaderValue)>,
     pub(crate) repeat: Repeat,
-    /// When the wait in the queue ends.
+    /// For an acquire that waits for its lock, when that wait ends.
     pub(crate) wait_ends: Option<Instant>,
+    /// An acquire's request id, which `Error::OutcomeUnknown` passes on to the caller.
     pub(crate) request_id: Option<String>,
-    /// The time that a live server gets on top of every limit.
+    /// Extra time for a slow operation, such as compiling a policy. It is added to every timeout,
+    /// and the server is probed meanwhile, so that a frozen server does not get that time.
     pub(crate) work: Duration,
+    /// Records whether any attempt may have reached the service.
     pub(crate) sent: Arc<Sent>,
-    /// Set for a call that the combiner or the turns deal with.
+    /// Set for an acquire, a release or a guard's renewal, which may share a batch with other
+    /// calls.
     pub(crate) lock_call: Option<LockCall>,
-    /// Its caller outlasts every outage, so a refused certificate must not look like one.
+    /// Set for a candidate in a leader election, which retries through every outage. If all servers
+    /// are misconfigured, such a call must fail with an error that does not look like an outage, or
+    /// the candidate would retry for ever.
     pub(crate) is_standby: bool,
-    /// Receives the status of each answer, which no error has if a gateway sent it.
+    /// If set, receives the HTTP status of each response. The error for a gateway's response has no
+    /// status, and some callers need it to tell that the gateway refuses a route.
     pub(crate) last_status: Option<Arc<AtomicU16>>,
 }
 
-/// What the turns and the combiner must know of a call for one lock.
+/// Identifies a call for one lock to the combiner, which puts concurrent calls into batches, and to
+/// `turns`, which bounds the concurrent acquires.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct LockCall {
     pub(crate) verb: Verb,
-    /// A hash of the lock's name. A collision only makes a call go alone.
+    /// A hash of the lock's name. If two names collide, a call at worst misses a batch or takes no
+    /// turn.
     pub(crate) lock: u64,
     /// Whether its first attempt may be part of a batch.
     pub(crate) may_share: bool,
@@ -73,7 +89,7 @@ impl LockCall {
     }
 }
 
-/// A successful response.
+/// A successful response, whose body is not parsed yet. The fields mean the same as in [`Answer`].
 #[derive(Debug)]
 pub(crate) struct Done {
     pub(crate) sent: BootInstant,
@@ -82,7 +98,7 @@ pub(crate) struct Done {
     pub(crate) age_ms: Option<u64>,
 }
 
-/// A time-out as the service takes it.
+/// Converts a timeout to milliseconds, within the range that the service accepts.
 pub(crate) fn timeout_ms(timeout: Duration) -> u64 {
     ms(timeout).clamp(1, TIMEOUT_MS_MAX)
 }
@@ -106,7 +122,8 @@ impl Call {
         }
     }
 
-    /// A read. `path` is encoded already, the values of the query are not.
+    /// A GET request. `path` must be percent-encoded already, and the values of `query` must not
+    /// be.
     pub(crate) fn get(path: &str, query: &[(&str, &str)]) -> Self {
         Self::new(Method::GET, with_query(path, query.iter().copied()), Repeat::Reading)
     }
@@ -138,11 +155,13 @@ impl Call {
         self
     }
 
+    /// Allows the server `work` more time than for an ordinary call.
     pub(crate) fn slow(self, work: Duration) -> Self {
         Self { work, ..self }
     }
 
-    /// Makes it conditional on the version of its subject. `None`: the subject must not exist.
+    /// Makes the request conditional: the object that it changes must have this version, or must
+    /// not exist if `version` is `None`.
     pub(crate) fn only_at(mut self, version: Option<impl Display>) -> Result<Self, Error> {
         let (name, value) = match version {
             Some(version) => ("if-match", format!("\"{version}\"")),
@@ -168,7 +187,8 @@ impl Call {
         self.wait_ends.is_some()
     }
 
-    /// The same acquire as a try. `None` if the call has no wait.
+    /// A copy of this acquire that fails at once if the lock is held. `None` if the call has no
+    /// wait.
     pub(crate) fn without_wait(&self) -> Option<Self> {
         self.wait_ends?;
         let mut acquire: Acquire<'_> = serde_json::from_slice(&self.body).ok()?;
@@ -178,7 +198,9 @@ impl Call {
         Self { wait_ends: None, ..self.clone() }.json(&acquire).ok()
     }
 
-    /// Returns the local timeout of one attempt, and the timeout to send to the service.
+    /// Returns the local timeout of one attempt, and the timeout to send to the service. `attempt`
+    /// is the time that a healthy server may take, and `left` is the time until the call's
+    /// deadline.
     pub(crate) fn times(&self, attempt: Duration, left: Duration) -> (Duration, Duration) {
         match self.wait_ends {
             Some(wait_ends) => {
@@ -189,6 +211,8 @@ impl Call {
         }
     }
 
+    /// Builds the HTTP request for the server at `base`. `announced` tells the service for how long
+    /// the client wants an answer.
     pub(crate) fn request(
         &self,
         base: &str,
@@ -225,7 +249,7 @@ impl Done {
                 "the answer is not from Leasehold, or its JSON cannot be parsed: {error}"
             ))
         };
-        // One check of the whole text is quicker than serde's of each string.
+        // Checking the whole body for UTF-8 once is faster than letting serde check each string.
         let text = str::from_utf8(&self.body).map_err(|error| malformed(&error))?;
         serde_json::from_str(text).map_err(|error| malformed(&error))
     }
@@ -235,7 +259,8 @@ impl Done {
         Ok(Answer { value, sent: self.sent, revision: self.revision, age_ms: self.age_ms })
     }
 
-    /// A grant has all fields of a renewal's answer, but a faulty proxy must not pass it off as one.
+    /// Reads the response to a renewal, and rejects a grant. A grant has all the fields of that
+    /// response, so a faulty proxy could otherwise extend a lock with the answer to an acquire.
     pub(crate) fn read_renewal<T: DeserializeOwned>(self) -> Result<Answer<T>, Failure> {
         if serde_json::from_slice::<Grant<'_>>(&self.body).is_ok() {
             return Err(Failure::of_other_request());

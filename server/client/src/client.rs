@@ -1,4 +1,5 @@
-//! The handle, and what all its calls share.
+//! [`Client`], the handle through which an application makes calls, and the state that its clones
+//! share. Other files add the calls themselves as methods.
 
 use crate::combiner::Combiner;
 use crate::keeper::Starter;
@@ -39,36 +40,45 @@ pub(crate) const SPAN_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 pub struct Client {
     pub(crate) inner: Arc<Inner>,
     pub(crate) client_id: Arc<str>,
+    /// The time limit of a call with all its retries, not counting a wait for a lock.
     pub(crate) budget: Duration,
+    /// Set by [`Client::failing_fast`].
     pub(crate) fail_fast: Option<Duration>,
 }
 
+/// The state that all clones of a client share.
 pub(crate) struct Inner {
     pub(crate) servers: Servers,
     pub(crate) transport: Transport,
-    /// `None` if each call has a request of its own.
+    /// Puts concurrent acquires and releases into batches. `None` if combining is off.
     pub(crate) combiner: Option<Combiner>,
     /// Renewals have a combiner of their own, so that they never queue behind acquires.
     pub(crate) renewal_combiner: Option<Combiner>,
+    /// Bounds the connections of acquires and renewals that are not sent in a batch.
     pub(crate) turns: Turns,
+    /// The task that is about to start the renewal tasks of new locks.
     pub(crate) starter: Mutex<Option<Starter>>,
     pub(crate) times: Times,
     pub(crate) shutdown: Shutdown,
+    /// Retries failed releases in the background.
     pub(crate) leftovers: Leftovers,
+    /// Whether the client presents a TLS client certificate.
     pub(crate) has_certificate: bool,
-    /// Set during a search for the leader and the pause after it.
+    /// Set while a task asks the servers which of them is the leader, and during the pause after
+    /// that. It keeps such searches from overlapping or following each other closely.
     pub(crate) searching: AtomicBool,
 }
 
+/// The configured timeouts.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Times {
-    /// A whole call with its retries, excluding the wait in the queue.
+    /// The time limit of a call with all its retries, not counting a wait for a lock.
     pub(crate) budget: Duration,
-    /// One attempt, excluding the wait in the queue.
+    /// The timeout of one attempt, not counting a wait for a lock.
     pub(crate) attempt: Duration,
-    /// One connection to one server.
+    /// The timeout for opening a connection.
     pub(crate) connect: Duration,
-    /// A watch without a single byte.
+    /// How long a watch or a backup may deliver no data before it counts as broken.
     pub(crate) silence: Duration,
 }
 
@@ -85,7 +95,8 @@ impl Client {
     /// Shuts down this client and its clones. Acquires fail, and guards report
     /// [`crate::Lost::Closed`]. Each lock is freed when its guard is released or dropped.
     ///
-    /// Returns whether that happened to all within `timeout`. The others end with their TTL.
+    /// Returns whether all locks were freed within `timeout`. Any other lock stays held until its
+    /// TTL ends.
     pub async fn close(&self, timeout: Duration) -> bool {
         let deadline = tokio::time::Instant::now() + timeout.min(SPAN_MAX);
         let is_all_freed = self.inner.shutdown.run(deadline).await;
@@ -99,20 +110,22 @@ impl Client {
         Self { budget: budget.min(SPAN_MAX), ..self.clone() }
     }
 
-    /// A clone that stops retrying after `limit` if no server responds. Any response, even
-    /// `no_leader`, keeps the whole budget. Watches and backups keep it too.
+    /// A clone whose calls stop retrying after `limit` if no server responds at all. While a server
+    /// responds, even with `no_leader`, a call keeps its whole time limit. Watches and backups are
+    /// not affected.
     #[must_use]
     pub fn failing_fast(&self, limit: Duration) -> Self {
         Self { fail_fast: Some(limit.min(SPAN_MAX)), ..self.clone() }
     }
 
-    /// The same connections and credential under another label.
+    /// A clone with another client id. It shares the connections and the credential.
     #[must_use]
     pub fn with_client_id(&self, client_id: &str) -> Self {
         Self { client_id: client_id.into(), ..self.clone() }
     }
 
-    /// True while calls have found no server that serves for some seconds.
+    /// A channel whose value is true during an outage: from when all attempts have failed for three
+    /// seconds, until a server serves again.
     #[must_use]
     pub fn outage(&self) -> tokio::sync::watch::Receiver<bool> {
         self.inner.servers.outage.subscribe()
@@ -130,7 +143,8 @@ impl Client {
         self.inner.transport.was_served()
     }
 
-    /// The time that the credential has left by this machine's clock, if it is a JSON web token.
+    /// The time until the credential expires, by this machine's clock. `None` unless it is a JWT
+    /// with an `exp`.
     pub async fn credential_expires_in(&self) -> Option<Duration> {
         self.inner.transport.credential.as_ref()?.expires_in().await
     }

@@ -1,4 +1,8 @@
-//! The clock that validity is counted on.
+//! [`BootInstant`], the clock on which the validity of a lock is counted.
+//!
+//! If this clock missed any time, a holder would still believe in a lock that the service has
+//! already given to another client. So it counts the time of a suspend, and also any forward *jump*
+//! (step) of the wall clock.
 
 use crate::platform::boottime;
 use serde::{Deserialize, Serialize};
@@ -6,10 +10,13 @@ use std::cmp::Ordering;
 use std::hash::{Hash, Hasher};
 use std::time::{Duration, SystemTime};
 
-/// A reading of both clocks that took longer was interrupted, and would look like a jump.
+/// `now` reads two clocks. If that takes longer than this, the thread was interrupted between them,
+/// and the gap would look like a jump of the wall clock. So `now` reads them again.
 const READING_MAX: Duration = Duration::from_millis(1);
+/// How often `now` tries to read both clocks without an interruption.
 const READINGS_MAX: usize = 8;
-/// A smaller difference between the clocks is noise. The service's margin of 20 ms covers it.
+/// A smaller change in the difference between the two clocks counts as noise. The safety margin of
+/// 20 ms that the service takes off every validity covers it.
 const JUMP_MIN: Duration = Duration::from_millis(10);
 
 /// An instant on `CLOCK_BOOTTIME`: time since the machine started, suspends included. On macOS,
@@ -53,20 +60,20 @@ impl BootInstant {
         now
     }
 
-    /// The instant that lies this far after the start of the machine; for tests and tables. No
-    /// jump of the wall clock affects it.
+    /// The instant that lies `since` after the start of the machine, for tests and tables. It has
+    /// no wall clock reading, so no jump affects it.
     #[must_use]
     pub const fn from_start(since: Duration) -> Self {
         Self { boot: since, wall_offset_us: None }
     }
 
-    /// How far after the start of the machine it lies.
+    /// The time from the start of the machine to this instant.
     #[must_use]
     pub const fn since_start(self) -> Duration {
         self.boot
     }
 
-    /// How long it is from `earlier` to here; zero if `earlier` is later.
+    /// The time from `earlier` to this instant, or zero if `earlier` is later.
     #[must_use]
     pub const fn saturating_since(self, earlier: Self) -> Duration {
         self.boot.saturating_sub(earlier.boot)
@@ -84,14 +91,16 @@ impl BootInstant {
         Self { boot: self.boot.saturating_sub(span), ..self }
     }
 
-    /// How far the wall clock jumped ahead between the reading behind `earlier` and this one.
+    /// How far the wall clock jumped ahead between the clock readings from which `earlier` and this
+    /// instant were derived. `None` if it did not, or by less than 10 ms.
     #[must_use]
     pub fn jump_since(self, earlier: Self) -> Option<Duration> {
         let jump = self.wall_offset_us?.saturating_sub(earlier.wall_offset_us?);
         Some(Duration::from_micros(jump.try_into().ok()?)).filter(|jump| *jump >= JUMP_MIN)
     }
 
-    /// This deadline as seen at `now`: earlier by a forward jump of the wall clock, never later.
+    /// This deadline, corrected at `now`. If the wall clock has jumped ahead since the deadline was
+    /// set, the result is earlier by that jump. It is never later.
     #[must_use]
     pub fn as_of(self, now: Self) -> Self {
         let moved = |jump| Self { boot: self.boot.saturating_sub(jump), ..now };

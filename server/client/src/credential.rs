@@ -1,4 +1,9 @@
-//! The bearer credential of a client.
+//! Supplies the `Authorization` header of each request, from a fixed text, a file or a command.
+//!
+//! A credential may expire or be rotated while a lock is held, and the lock would be lost if its
+//! renewals then got 401. So a file is read again regularly, and a thread runs a command again
+//! before its token expires. A slow file system or command must not delay a renewal either, so
+//! requests go on with the last known credential meanwhile.
 
 use crate::credential_command;
 use crate::error::Error;
@@ -13,13 +18,17 @@ use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 use tokio::sync::watch;
 
-/// Kubernetes replaces a token minutes before it ends.
+/// How often a credential file is read again. That is often enough for Kubernetes, which replaces a
+/// token minutes before it expires.
 const READ_EVERY: Duration = Duration::from_secs(5);
-/// Several runs that hang fit into the second half of a five-minute token.
+/// The timeout of one run of the command. If runs hang, several still fit into the second half of a
+/// five-minute token's life.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
-/// Keeps the runs of a command apart, so that refused requests do not flood the issuer.
+/// The shortest pause between two runs of the command, so that a stream of 401s does not flood the
+/// token's issuer.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
-/// The pause after a failure doubles up to this, so that an issuer that is back is soon noticed.
+/// The pause after a failed run doubles up to this limit. The limit is low, so that the client soon
+/// notices when the issuer is back.
 const BACKOFF_MAX: Duration = Duration::from_secs(16);
 
 #[derive(Clone)]
@@ -54,7 +63,8 @@ impl Credential {
         }
     }
 
-    /// The header to send after a 401. It is `refused` again if the source has no other.
+    /// The header to send after `refused` has got a 401. Reads the file or waits for the command.
+    /// Returns `refused` again if that yields no new credential.
     pub(crate) async fn instead_of(&self, refused: &HeaderValue) -> HeaderValue {
         match self {
             Self::Fixed(header) => header.clone(),
@@ -75,7 +85,8 @@ fn bearer(text: &str) -> Result<HeaderValue, String> {
     Ok(header)
 }
 
-/// The time until the `exp` of a JWT. Only the service verifies the token.
+/// The time until the `exp` of a JWT, or `None` for another kind of credential. The signature is
+/// not checked here; the service does that.
 fn expires_in(header: &HeaderValue) -> Option<Duration> {
     let payload = header.to_str().ok()?.split('.').nth(1)?;
     let payload = URL_SAFE_NO_PAD.decode(payload).ok()?;
@@ -86,6 +97,7 @@ fn expires_in(header: &HeaderValue) -> Option<Duration> {
 
 pub(crate) struct FromFile {
     path: PathBuf,
+    /// The last header, and when the last read of the file began.
     known: Mutex<(HeaderValue, Instant)>,
 }
 
@@ -99,7 +111,8 @@ impl FromFile {
         bearer(&file::credential(path)?)
     }
 
-    /// A file that cannot be read now leaves the last header in use.
+    /// Returns the header, after reading the file again if the last read is older than `age`. If
+    /// the file cannot be read, the last header stays in use.
     async fn not_older_than(&self, age: Duration) -> HeaderValue {
         let (known, read_at) = self.known.lock().clone();
         if read_at.elapsed() < age {
@@ -107,9 +120,10 @@ impl FromFile {
         }
         self.known.lock().1 = Instant::now();
         let path = self.path.clone();
-        // A pipe, as from `<(command)`, gives its text only once.
+        // Read only a regular file again. A pipe, as from the shell's `<(command)`, gives its text
+        // only once.
         let read = tokio::task::spawn_blocking(move || path.is_file().then(|| Self::read(&path)));
-        // A file system that hangs must not cost a lock.
+        // Without this timeout, a file system that hangs would block renewals until locks are lost.
         match tokio::time::timeout(Duration::from_millis(100), read).await {
             Ok(Ok(Some(Ok(new)))) => {
                 self.known.lock().0 = new.clone();
@@ -122,8 +136,10 @@ impl FromFile {
 
 /// The handle of a [`Refresher`], whose thread ends when this is dropped.
 pub(crate) struct FromCommand {
-    /// It is marked as changed after every run, also one that failed.
+    /// The latest header. It is marked as changed after every run, even a failed one, so that
+    /// requests that wait for the run go on.
     newest: watch::Receiver<HeaderValue>,
+    /// Asks the thread to run the command, after a 401.
     refusals: mpsc::SyncSender<()>,
 }
 
@@ -149,7 +165,7 @@ impl FromCommand {
         let mut newest = self.newest.clone();
         let is_current = *newest.borrow_and_update() == *refused;
         if is_current {
-            // If the channel is full, another request has asked for the run.
+            // If the channel is full, another request has already asked for a run.
             let _ = self.refusals.try_send(());
             let _ = newest.changed().await;
         }
@@ -161,7 +177,8 @@ fn fetch(command: &str) -> Result<HeaderValue, String> {
     bearer(&credential_command::run(command, COMMAND_TIMEOUT)?)
 }
 
-/// Runs the command again when half of a token's time is over, and after a 401.
+/// The thread that runs the command again when half of a token's remaining life has passed, and
+/// after a 401.
 struct Refresher {
     command: String,
     publisher: watch::Sender<HeaderValue>,
@@ -174,7 +191,7 @@ impl Refresher {
         let mut failures = 0_u32;
         while self.wait_until_due(failures) {
             let fetched = fetch(&self.command);
-            // This run also answers the refusals that came in meanwhile.
+            // A 401 that came during this run was for the old credential, and needs no further run.
             let _ = self.refused.try_recv();
             match fetched {
                 Ok(header) => {
@@ -192,7 +209,8 @@ impl Refresher {
         }
     }
 
-    /// Returns false if the client is gone.
+    /// Sleeps until the next run is due or a 401 asks for it. Returns false if the client was
+    /// dropped.
     fn wait_until_due(&self, failures: u32) -> bool {
         let left = expires_in(&self.publisher.borrow());
         let rest = pause(left, failures).saturating_sub(PAUSE_MIN);
@@ -206,7 +224,8 @@ fn pause(left: Option<Duration>, failures: u32) -> Duration {
     let backoff = PAUSE_MIN.saturating_mul(2_u32.saturating_pow(failures)).min(BACKOFF_MAX);
     match left {
         None => Duration::MAX,
-        // This machine's clock may be wrong. If it is not, a 401 starts the run sooner.
+        // The token looks expired, but this machine's clock may be wrong, so do not run the command
+        // every second. If the token really has expired, a 401 starts the run sooner.
         Some(left) if left.is_zero() => BACKOFF_MAX,
         Some(left) if failures > 0 => backoff.min(left / 2),
         Some(left) => left / 2,

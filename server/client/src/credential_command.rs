@@ -1,7 +1,10 @@
-//! Runs a shell command that prints a credential, within bounds on its time and output.
+//! Runs a shell command that prints a credential, with limits on its time and its output.
 //!
-//! The command runs from a thread of the client, in its own process group. `exec` reaps every child, so
-//! the exit status comes through the pipe, and a watchdog in the group ends the command.
+//! The usual `wait` and `kill` are not reliable here, because this code also runs in
+//! `leasehold exec` and as process 1, which reap every child. `wait` may then miss the exit status,
+//! and `kill` could hit a process id that has been reused. So the command runs inside a wrapper
+//! script, in a process group of its own. The wrapper prints the exit status to the pipe, and a
+//! watchdog process in the group kills the group when we close the wrapper's standard input.
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
@@ -10,15 +13,15 @@ use std::os::unix::process::CommandExt as _;
 use std::process::{ChildStdout, Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// This is twice the size of a token with hundreds of groups.
+/// The limit of the command's output: twice the size of a JWT that lists hundreds of groups.
 const OUTPUT_BYTES_MAX: usize = 64 << 10;
 
-/// Runs `$1`, and prints its exit status between two NUL bytes.
+/// Runs `$1`, and then prints its exit status between two NUL bytes.
 ///
-/// `leasehold exec` and process 1 reap every child. So `wait` may not get the status, and a signal
-/// from here could hit a reused id. Instead, a watchdog in the process group kills that group when
-/// its input closes, which also happens if this process dies. With SIGTTIN ignored, a prompt fails
-/// and does not stop the watchdog.
+/// The background job is the watchdog. It kills the process group when the wrapper's standard input
+/// closes, which also happens if this process dies. The script ignores SIGTTIN and SIGTTOU, so a
+/// command that prompts on the terminal fails instead of stopping the whole group, watchdog
+/// included.
 const WRAPPER: &str = r#"trap '' TTIN TTOU
 exec 3<&0
 { read -r line <&3; kill -s KILL 0; } >/dev/null 2>&1 &
@@ -27,7 +30,8 @@ code=$?
 { kill -s KILL $!; wait $!; } 2>/dev/null
 printf '\000%s\000' "$code""#;
 
-/// The credential that `command` prints. An error quotes neither, since both may hold a secret.
+/// Returns the credential that `command` prints. An error quotes neither the command nor its
+/// output, since both may contain a secret.
 pub(crate) fn run(command: &str, timeout: Duration) -> Result<String, String> {
     let printed = output_of(command, timeout);
     let credential = printed.and_then(|printed| credential_in(&printed));
@@ -46,12 +50,14 @@ fn output_of(command: &str, timeout: Duration) -> io::Result<String> {
         .map_err(|error| io::Error::other(format!("/bin/sh cannot be started: {error}")))?;
     let mut output = wrapper.stdout.take().expect("the output is piped");
     let printed = read_until_status(&mut output, timeout);
+    // If the command is still running, this makes the watchdog kill it.
     drop(wrapper.stdin.take());
     let _ = wrapper.wait();
     printed
 }
 
-/// Does not wait for the end of the pipe, which an agent that the command started may keep open.
+/// Reads the output up to the second NUL byte. It does not wait for the end of the pipe, because a
+/// background agent that the command has started may keep the pipe open.
 fn read_until_status(output: &mut ChildStdout, timeout: Duration) -> io::Result<String> {
     let deadline = Instant::now() + timeout;
     let mut printed = String::new();
@@ -91,7 +97,8 @@ fn is_readable_by(output: &ChildStdout, deadline: Instant) -> io::Result<bool> {
 fn credential_in(printed: &str) -> io::Result<String> {
     let (text, status) = printed.split_once('\0').unwrap_or_default();
     let text = text.trim_start_matches('\u{feff}').trim();
-    // A quote shows that the issuer's JSON was not unpacked.
+    // A double quote shows that the command has printed the issuer's JSON instead of the token in
+    // it.
     let is_word = text.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'"');
     let why = match status.trim_end_matches('\0').parse::<u8>() {
         Ok(code @ 1..) => format!("it exited with status {code}"),

@@ -1,4 +1,9 @@
-//! Leader election among the instances of an application: whoever holds the lock leads.
+//! Leader election among the instances of an application: the instance that holds the lock leads.
+//!
+//! Each candidate waits in the lock's queue without a time limit, as a *standby*. When it gets the
+//! lock, it runs the application's task; that period is its *term*. If it loses the lock, it stops
+//! the task and joins the queue again. A standby retries through outages and policy denials,
+//! because an application whose standbys have given up would have no leader after the next crash.
 
 use crate::acquire::{Acquire, SHED_PAUSE_MAX};
 use crate::backoff;
@@ -13,7 +18,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// By this metadata the service knows a standby, and raises no alert for its wait.
+/// The name of the metadata that marks a waiter as a standby. The service raises no alert for a
+/// standby's long wait.
 const ELECTION: &str = "leasehold.election";
 
 /// A candidate in an election; see [`Lead::run`].
@@ -29,16 +35,16 @@ pub struct Lead {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Leader {
-    /// Its label.
+    /// The leader's client id.
     pub client_id: String,
-    /// Its term, which is the fencing token of its lock.
+    /// The fencing token of the leader's lock, which identifies its term.
     pub token: u64,
-    /// What it gave to [`Lead::metadata`].
+    /// The pairs that the leader gave to [`Lead::metadata`].
     pub metadata: BTreeMap<String, String>,
 }
 
 impl Client {
-    /// Prepares to stand for the election that has this lock.
+    /// Prepares a candidate for the election that uses the lock `resource`.
     pub fn lead(&self, resource: impl Into<String>) -> Lead {
         let request = self.acquire(resource).wait(SPAN_MAX).metadata(ELECTION, "true").standby();
         Lead { client: self.clone(), request }
@@ -53,7 +59,8 @@ impl Client {
 }
 
 impl Lead {
-    /// How long nobody leads after a leader's crash. Default 10 s.
+    /// Sets the lock's TTL, which is the longest time without a leader after the leader has
+    /// crashed. Default 10 s.
     pub fn ttl(self, ttl: Duration) -> Self {
         Self { request: self.request.ttl(ttl), ..self }
     }
@@ -62,22 +69,24 @@ impl Lead {
     pub fn metadata(self, name: impl Into<String>, value: impl Into<String>) -> Self {
         let name: String = name.into();
         if name == ELECTION {
-            // It is there already, and the service refuses a repeated name.
+            // `lead` has set this name already, and the service refuses a repeated name.
             return self;
         }
         Self { request: self.request.metadata(name, value), ..self }
     }
 
-    /// Runs the task whenever this instance leads. At a loss it drops the task's future, releases
-    /// the lock and stands again. What the task has spawned is not stopped.
+    /// Runs the task whenever this instance leads. If the lock is lost, this method drops the
+    /// task's future, releases the lock and joins the queue again. It does not stop anything that
+    /// the task has spawned.
     ///
-    /// Returns the task's value if it ends while it leads, and `None` after [`Client::close`].
-    /// Dropping this future stops the task and then releases the lock.
+    /// Returns the task's value if the task ends while this instance still leads, and `None` after
+    /// [`Client::close`]. Dropping this future stops the task and then releases the lock.
     ///
     /// # Errors
-    /// Only those that last, such as [`Error::Invalid`], [`Error::Denied`], and
-    /// [`Error::Transport`] if the URL or certificate has been wrong from the start. A policy's denial
-    /// counts only before the first term, and within the client's budget from the call.
+    /// Only errors that a retry cannot cure, such as [`Error::Invalid`], [`Error::Denied`], and
+    /// [`Error::Transport`] if the URL or certificate has been wrong from the start. A policy's
+    /// denial is an error only at the start: before the first term, and within the client's budget
+    /// (its time limit for a call). Later denials are retried.
     pub async fn run<T>(self, mut task: impl AsyncFnMut(&Guard) -> T) -> Result<Option<T>, Error> {
         let mut start_ends = Instant::now() + self.client.budget;
         loop {
@@ -88,7 +97,8 @@ impl Lead {
             };
             start_ends = Instant::now();
             let value = tokio::select! {
-                // After a pause both are ready, and the task must not take another step.
+                // After a pause of the process both branches can be ready. The loss must win, or
+                // the task would take another step without the lock.
                 biased;
                 _ = guard.lost() => None,
                 value = nesting::inside(self.client.clone(), &guard, task(&guard)) => Some(value),
@@ -102,7 +112,9 @@ impl Lead {
         }
     }
 
-    /// A policy that denies after `start_ends` is a freeze or a quota, and no mistake of the caller.
+    /// Retries the acquire until it succeeds or fails for good. A policy's denial is retried once
+    /// `start_ends` has passed, because such a late denial comes from a change freeze or a quota,
+    /// and not from a mistake in the request.
     async fn elected(&self, start_ends: Instant) -> Result<Guard, Error> {
         let mut failures = 0_u32;
         loop {
@@ -111,7 +123,8 @@ impl Lead {
                 Err(error) if !self.is_permanent(&error) => error,
                 outcome => return outcome,
             };
-            // The warning about the server names only the first failure of an outage.
+            // An outage has its own warning, but that names only the first failure. Without this
+            // warning, a denial or a wrong answer that comes later would stay hidden.
             if is_denial(&error) || matches!(error, Error::Transport { .. }) {
                 tracing::warn!(%error, "standing for election again");
             } else {
@@ -122,6 +135,8 @@ impl Lead {
         }
     }
 
+    /// Whether retrying after this error is pointless. A `Transport` error counts only if every
+    /// attempt so far has shown a wrong address or certificate.
     fn is_permanent(&self, error: &Error) -> bool {
         match error {
             Error::Invalid(_) | Error::Denied(_) | Error::WouldDeadlock(_) => true,

@@ -1,4 +1,5 @@
-//! Text and times as they stand in requests.
+//! Encodes values for requests: percent-encoding for queries and headers, and durations as
+//! milliseconds.
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use std::fmt::Write as _;
@@ -8,14 +9,14 @@ use std::time::Duration;
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 const RESERVED_BUT_SLASH: &AsciiSet = &RESERVED.remove(b'/');
 
-/// A resource as it stands in the `Fencing-Resource` header: percent-encoded UTF-8, all but the
-/// unreserved characters of RFC 3986 and `/`.
+/// Encodes a resource name for the `Fencing-Resource` header. It percent-encodes every byte of the
+/// UTF-8, except `/` and the unreserved characters of RFC 3986.
 #[must_use]
 pub fn fencing_resource(resource: &str) -> String {
     utf8_percent_encode(resource, RESERVED_BUT_SLASH).to_string()
 }
 
-/// A path with a query, every value encoded.
+/// Appends a query to a path, and percent-encodes each value.
 pub(crate) fn with_query<'a>(
     path: &str,
     query: impl IntoIterator<Item = (&'a str, &'a str)>,
@@ -29,7 +30,7 @@ pub(crate) fn with_query<'a>(
     target
 }
 
-/// Whole milliseconds, rounded up so that a short time does not become none.
+/// Whole milliseconds, rounded up so that a very short duration does not become zero.
 pub(crate) fn ms(span: Duration) -> u64 {
     u64::try_from(span.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
 }

@@ -11,23 +11,27 @@ pub enum Error {
     /// Another client holds the lock, and the call had no wait. Nothing changed.
     #[error("{}", .0.detail)]
     Held(Box<Problem<'static>>),
-    /// The wait ended without a grant. The ticket is cancelled.
+    /// The wait ended without a grant. The request has left the lock's queue, unless it had
+    /// [`crate::Acquire::keep_place`].
     #[error("{}", .0.detail)]
     WaitTimeout(Box<Problem<'static>>),
-    /// The wait would never end; the problem names the cycle.
+    /// The wait would close a cycle of clients that wait for each other. The problem lists the
+    /// cycle.
     #[error("{}", .0.detail)]
     WouldDeadlock(Box<Problem<'static>>),
-    /// A policy, the caller's role, or a missing credential: trying again does not help.
+    /// A policy denied the request, the caller's role forbids it, or the credential is missing or
+    /// not accepted. An immediate retry does not help.
     #[error("{}", .0.detail)]
     Denied(Box<Problem<'static>>),
     /// The grant or lease has ended, or is somebody else's.
     #[error("{}", .0.detail)]
     Ended(Box<Problem<'static>>),
-    /// A quota is reached, or the resource behind the lock is slow; see [`Error::retry_after`].
+    /// The request was refused because of load: a quota is reached, or the resource behind the lock
+    /// is slow. It had no effect; see [`Error::retry_after`].
     #[error("{}", .0.detail)]
     Shed(Box<Problem<'static>>),
-    /// No server could serve the call before its budget was over, or a policy failed on it.
-    /// Nothing was done.
+    /// No server could serve the call within its time limit, or a policy failed while evaluating
+    /// it. The call had no effect.
     #[error("{}{detail}", preface(.problem.as_ref().map(|it| it.code)))]
     Unavailable {
         /// The failure of the last attempt.
@@ -35,7 +39,8 @@ pub enum Error {
         /// The last refusal, if a server answered at all.
         problem: Option<Box<Problem<'static>>>,
     },
-    /// The call may or may not have taken effect, and the budget was over before this was settled.
+    /// The call may or may not have taken effect. Its time ran out before a retry could tell, or it
+    /// is a call that must not be repeated.
     #[error("the request may or may not have taken effect: {detail}")]
     OutcomeUnknown {
         /// The failure of the last attempt.
@@ -51,7 +56,8 @@ pub enum Error {
     /// Any other refusal.
     #[error("{}", .0.detail)]
     Problem(Box<Problem<'static>>),
-    /// The response does not follow the protocol.
+    /// A response does not follow the protocol, for example because the URL is not Leasehold's. A
+    /// few local failures, such as a broken download of a backup, are reported this way too.
     #[error("{detail}")]
     Transport {
         /// What was wrong with the answer.
@@ -89,7 +95,7 @@ impl Error {
         }
     }
 
-    /// When the service asks to be called again.
+    /// How long the service advises the caller to wait before a retry.
     #[must_use]
     pub fn retry_after(&self) -> Option<Duration> {
         self.problem()?.retry_after_ms.map(Duration::from_millis)
@@ -106,7 +112,8 @@ impl Error {
     }
 }
 
-/// A policy's problem explains itself, and may end a call at once.
+/// The start of the message of `Error::Unavailable`. A failed policy gets none: the service's text
+/// explains it, and the call may have ended at once instead of running out of time.
 fn preface(code: Option<Code>) -> &'static str {
     match code {
         Some(Code::PolicyUnavailable) => "",

@@ -1,4 +1,8 @@
-//! Classifies a failed attempt for the retry logic.
+//! [`Failure`], the ways in which one attempt (one request) of a call can fail.
+//!
+//! The retry logic asks three things about a failure: whether the request may have taken effect,
+//! whether a retry can succeed, and whether another server would do better. When a call gives up,
+//! its last failure becomes the public `Error`.
 
 use crate::error::Error;
 use crate::servers::Fault;
@@ -9,23 +13,24 @@ use std::time::Duration;
 
 #[derive(Debug, Clone)]
 pub(crate) enum Failure {
-    /// Nothing left this machine.
+    /// The request was not sent, for example because no connection could be opened.
     NotSent(String),
-    /// Like `NotSent`, and the lookup of the server's name is still running.
+    /// The request was not sent, because DNS has not yet returned an address for the server.
     Unresolved(String),
-    /// Like `NotSent`, and no retry helps: a certificate or a tunnel is refused, or the server has no TLS.
+    /// The request was not sent, and a retry would fail too: a certificate or a proxy tunnel is
+    /// refused, or the server does not speak TLS.
     Misconfigured(String),
-    /// The request may have taken effect.
+    /// The connection broke, or the call's deadline came first. The request may have taken effect.
     Unanswered(String),
-    /// Like `Unanswered`, and the server was silent for its whole timeout.
+    /// The server did not answer within its whole timeout, and so may be frozen. The request may
+    /// have taken effect.
     Silent(String),
-    /// A gateway could not serve, or the answer is to another request. Ours may have taken effect.
-    Foreign {
-        detail: String,
-        retry_after: Option<Duration>,
-    },
+    /// A gateway has reported a temporary failure, or the response belongs to another request. Our
+    /// request may have taken effect.
+    Foreign { detail: String, retry_after: Option<Duration> },
+    /// Leasehold itself has answered with an error.
     Refused(Box<Problem<'static>>),
-    /// The response does not follow the protocol.
+    /// The response does not follow the protocol, and waiting will not change that.
     Malformed(String),
 }
 
@@ -47,7 +52,9 @@ impl Failure {
         Self::Foreign { detail, retry_after: seconds.map(Duration::from_secs) }
     }
 
-    /// A server counts as silent only if no limit of the caller has cut its `attempt_limit` short.
+    /// The failure of an attempt that got no response `within` that time. The server counts as
+    /// silent only if it had its whole `attempt_limit`. Otherwise a caller with a short deadline
+    /// would make the client avoid a healthy server.
     pub(crate) fn timed_out(within: Duration, attempt_limit: Duration) -> Self {
         let detail = format!("no answer from the server within {within:.1?}");
         if within < attempt_limit { Self::Unanswered(detail) } else { Self::Silent(detail) }
@@ -60,7 +67,7 @@ impl Failure {
         Self::Foreign { detail, retry_after: None }
     }
 
-    /// Neither a grant nor a place in the queue can have come of this refusal.
+    /// Whether this is a refusal that cannot have created a grant or a place in a lock's queue.
     pub(crate) fn leaves_nothing(&self) -> bool {
         matches!(self, Self::Refused(problem) if matches!(problem.status, 401 | 403 | 429))
     }
@@ -69,12 +76,13 @@ impl Failure {
         matches!(self, Self::NotSent(_) | Self::Unresolved(_) | Self::Misconfigured(_))
     }
 
-    /// Only another server can do better.
+    /// Whether the server's address or certificates seem to be wrong, so that a retry on the same
+    /// server is pointless.
     pub(crate) fn is_misconfiguration(&self) -> bool {
         matches!(self, Self::Misconfigured(_) | Self::Malformed(_))
     }
 
-    /// The attempt cannot have changed anything.
+    /// Whether the attempt certainly changed nothing in the service.
     pub(crate) fn nothing_was_done(&self) -> bool {
         match self {
             Self::Refused(problem) => problem.code != Code::OutcomeUnknown,
@@ -82,6 +90,7 @@ impl Failure {
         }
     }
 
+    /// Whether a later attempt may succeed.
     pub(crate) fn is_transient(&self) -> bool {
         match self {
             Self::Refused(problem) => {
@@ -96,7 +105,8 @@ impl Failure {
         matches!(self, Self::Refused(problem) if problem.code == Code::Shed)
     }
 
-    /// The server's fault, if another server might succeed right now.
+    /// How the server has failed, if another server might succeed right now. `None` for a refusal
+    /// that every server would give.
     pub(crate) fn server_fault(&self) -> Option<Fault> {
         match self {
             Self::Silent(_) => Some(Fault::Silent),
@@ -143,7 +153,8 @@ impl Failure {
         }
     }
 
-    /// The final error of a call. `doubt` means that some attempt may have changed something.
+    /// Converts the last failure of a call into its error. `doubt` says that some attempt may have
+    /// taken effect.
     pub(crate) fn into_error(self, request_id: Option<&str>, doubt: bool) -> Error {
         let detail = self.detail().to_owned();
         let problem = match self {
@@ -160,12 +171,14 @@ impl Failure {
     }
 }
 
-/// Whether a gateway or a proxy that answers so may do better later.
+/// Whether a gateway or proxy that answers with this status may let the request through later.
 pub(crate) fn is_temporary(status: StatusCode) -> bool {
     matches!(status.as_u16(), 408 | 429 | 500..)
 }
 
-/// A policy ran and failed on this request. Repeats would get the caller held back.
+/// Whether a policy crashed or exceeded a limit on this request. The client does not retry then,
+/// because the service blocks a caller whose requests keep making a policy fail. The reason
+/// `held_back` means that the caller is blocked already.
 fn policy_failed(problem: &Problem<'_>) -> bool {
     problem.code == Code::PolicyUnavailable
         && matches!(

@@ -1,4 +1,5 @@
-//! Filters for lists and for the history.
+//! The filters of the lists of locks, grants and leases, and their conversion to query parameters.
+//! A field that is `None` does not restrict the list.
 
 use crate::wire::Time;
 
@@ -7,15 +8,15 @@ type Query = Vec<(&'static str, String)>;
 /// Which locks [`crate::Client::locks`] lists.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LocksFilter {
-    /// Names that start with this.
+    /// Only locks whose names start with this prefix.
     pub prefix: Option<String>,
-    /// Names in this domain.
+    /// Only locks in this domain, which is the part of a name before the first slash.
     pub domain: Option<String>,
-    /// Held by this client.
+    /// Only locks that this client holds.
     pub client_id: Option<String>,
-    /// `held`, or `contended`: held and waited for.
+    /// Only locks in this state: `held`, or `contended` (held and waited for).
     pub state: Option<String>,
-    /// Items a page, 1 to 1,000.
+    /// The number of items per page, from 1 to 1,000.
     pub limit: Option<usize>,
     /// Allows a stale read from any node.
     pub stale: bool,
@@ -24,24 +25,24 @@ pub struct LocksFilter {
 /// Which grants [`crate::Client::grants`] lists.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct GrantsFilter {
-    /// Of this resource.
+    /// Only grants of this resource.
     pub resource: Option<String>,
-    /// With this token.
+    /// Only the grant with this token.
     pub token: Option<u64>,
-    /// Of this client.
+    /// Only grants of this client.
     pub client_id: Option<String>,
-    /// Valid at this time.
+    /// Only grants that were valid at this time.
     pub at: Option<Time>,
-    /// Items a page, 1 to 1,000.
+    /// The number of items per page, from 1 to 1,000.
     pub limit: Option<usize>,
 }
 
 /// Which leases [`crate::Client::leases`] lists.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LeasesFilter {
-    /// Of this client.
+    /// Only leases of this client.
     pub client_id: Option<String>,
-    /// Items a page, 1 to 1,000.
+    /// The number of items per page, from 1 to 1,000.
     pub limit: Option<usize>,
     /// Allows a stale read from any node.
     pub stale: bool,

@@ -1,4 +1,12 @@
-//! One lock that is held.
+//! [`Guard`], the object that represents a held lock to the application.
+//!
+//! The guard itself sends no renewals. Its *keeper*, a background task, renews the lock, unless the
+//! lock is on a `Lease`, which renews all its locks together. Both record the results in a
+//! `Belief`, the shared view of whether the lock is still valid, and the guard's methods read that
+//! view.
+//!
+//! The guard always marks the lock as lost before it sends a release. So no task can still see the
+//! lock as held after the service has given it to another client.
 
 use crate::belief::Belief;
 use crate::client::Client;
@@ -56,17 +64,20 @@ pub struct Guard {
     belief: Belief,
     client: Client,
     keeper: Arc<KeeperHandle>,
+    /// Makes `Client::close` wait until this lock is released.
     pending: Pending,
-    /// Of a grant on a lease that was opened before.
+    /// The `Lease` that the lock is on, if it has no lease of its own.
     lease: Option<Arc<lease::Shared>>,
     runtime: Handle,
-    /// The lock was released or handed to the caller.
+    /// Whether the lock was released or handed to the caller, so that `drop` has nothing to do.
     settled: bool,
-    /// A drop releases it no earlier.
+    /// Set by `Acquire::run_if_free`. If the guard is dropped sooner, the lock is kept until then.
     kept_until: Option<BootInstant>,
 }
 
 impl Guard {
+    /// Creates the guard of a new grant, and starts its keeper. `claimed` says that the acquire had
+    /// `Acquire::claim`, so the grant passes to the next waiter unless it is renewed promptly.
     pub(crate) fn new(
         client: &Client,
         granted: Granted,
@@ -122,7 +133,7 @@ impl Guard {
         })
     }
 
-    /// What is locked.
+    /// The name of the lock.
     #[must_use]
     pub fn resource(&self) -> &str {
         &self.grant.resource
@@ -134,13 +145,15 @@ impl Guard {
         self.grant.token
     }
 
-    /// Exclusive or shared. Only the token of an exclusive grant fences.
+    /// Whether the lock is exclusive or shared. Only an exclusive lock's token can be used for
+    /// fencing.
     #[must_use]
     pub fn mode(&self) -> Mode {
         self.grant.mode
     }
 
-    /// The slot of a permit: below [`crate::Acquire::permits`], and no other holder has it.
+    /// For a semaphore's permit, its slot: a number below [`crate::Acquire::permits`] that no other
+    /// holder has.
     #[must_use]
     pub fn slot(&self) -> Option<u16> {
         self.grant.slot
@@ -152,10 +165,10 @@ impl Guard {
         &self.grant
     }
 
-    /// The headers that identify this grant to storage.
+    /// The headers that identify this grant to fenced HTTP storage.
     ///
-    /// A fence refuses writes with `Fencing-Mode: shared`: if it recorded a reader's token, the
-    /// next reader's would make it stale.
+    /// A fence refuses writes with `Fencing-Mode: shared`. If it recorded the token of a shared
+    /// holder, the next shared holder's token would make that token stale while both hold the lock.
     #[must_use]
     pub fn fencing_headers(&self) -> [(&'static str, String); 3] {
         let mode = match self.mode() {
@@ -169,32 +182,33 @@ impl Guard {
         ]
     }
 
-    /// The current state.
+    /// Whether the lock is held, uncertain or lost at this moment.
     #[must_use]
     pub fn state(&self) -> State {
         self.belief.state()
     }
 
-    /// How long the present validity still lasts; zero once it is lost.
+    /// How long the lock stays valid without a further renewal. Zero once the lock is lost.
     #[must_use]
     pub fn remaining(&self) -> Duration {
         self.belief.remaining()
     }
 
-    /// The instant at which the present validity is over.
+    /// The instant at which the lock's validity ends, unless a renewal extends it.
     #[must_use]
     pub fn valid_until(&self) -> BootInstant {
         self.belief.valid_until()
     }
 
-    /// Resolves once it is lost, with the reason: at the latest when the validity is over, also
-    /// after a suspend. A pause by a hypervisor counts once the wall clock has jumped ahead.
+    /// Resolves with the reason once the lock is lost, at the latest when its validity ends. The
+    /// time of a suspend counts. A pause by a hypervisor counts once the wall clock has jumped
+    /// ahead.
     pub async fn lost(&self) -> Lost {
         self.belief.lost().await
     }
 
-    /// Resolves once no more than `margin` of the validity is left, or it is lost: the moment to
-    /// stop work that takes up to `margin` to stop.
+    /// Resolves once at most `margin` of the validity is left, or the lock is lost. Work that needs
+    /// `margin` to stop must begin to stop then.
     pub async fn closing(&self, margin: Duration) {
         self.belief.closing(margin).await;
     }
@@ -204,7 +218,8 @@ impl Guard {
         self.belief.changed(seen).await
     }
 
-    /// A handle on the belief for other tasks. It does not keep the lock.
+    /// A handle through which other tasks can watch the lock's state. It does not keep the lock
+    /// held.
     #[must_use]
     pub fn belief(&self) -> Belief {
         self.belief.clone()
@@ -227,7 +242,7 @@ impl Guard {
     }
 
     /// Stops renewing and hands the grant over to the caller, who renews and releases it with
-    /// [`Client::renew`] and [`Client::release`]. Every [`Belief`] in this guard ends.
+    /// [`Client::renew`] and [`Client::release`]. Every [`Belief`] from this guard becomes lost.
     #[must_use]
     pub fn into_grant(mut self) -> Grant<'static> {
         self.detach();
@@ -235,7 +250,7 @@ impl Guard {
         self.grant.clone()
     }
 
-    /// Marks it as lost and stops renewing.
+    /// Marks the lock as lost, and stops its renewals.
     fn detach(&self) {
         self.belief.end(Lost::Released);
         self.keeper.stop();
@@ -276,7 +291,9 @@ impl Drop for Guard {
     }
 }
 
-/// A lost grant is not renewed, but it needs its release: a lease would keep it for ever.
+/// Keeps a lock until its `at_least` time is over, and then releases it. A lock that is already
+/// lost is not renewed meanwhile. It still needs the release, because a lease that goes on being
+/// renewed would keep it for ever.
 async fn release_at_end(rest: Linger, is_lost: bool) {
     let Linger { client, resource, token, end, .. } = &rest;
     if is_lost {

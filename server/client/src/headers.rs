@@ -1,14 +1,18 @@
-//! The headers that an application adds to every request. A value may be a secret, so no error shows it.
+//! Validates the custom headers that an application adds to every request. A value may be a secret,
+//! so no error shows it.
 
 use crate::error::Error;
 use hyper::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue, PROXY_AUTHORIZATION};
 
-/// The headers that HTTP or the client sets, besides those that begin with `leasehold-`.
+/// The headers that HTTP or the client sets, and that an application therefore must not set. Names
+/// that begin with `leasehold-` are reserved too.
 const RESERVED: &str = "accept-encoding connection content-encoding content-length content-type \
     expect host if-match if-none-match keep-alive te trailer transfer-encoding upgrade user-agent";
-/// Gateways commonly refuse more.
+/// The limit of all names and values together. Gateways commonly refuse larger headers.
 const BYTES_MAX: usize = 16 * 1024;
 
+/// Checks the headers. A later header replaces an earlier one of the same name, and an empty value
+/// removes it.
 pub(crate) fn parse(
     pairs: &[(String, String)],
     has_credential: bool,
@@ -21,7 +25,7 @@ pub(crate) fn parse(
     }
     let mut headers = HeaderMap::new();
     for (number, (name, value)) in (1_usize..).zip(pairs) {
-        // A wrong name is not shown, because it may include the value.
+        // The error does not show an invalid name, because the value may have been typed into it.
         let Ok(name) = name.parse::<HeaderName>() else {
             return refused(format!("header number {number} has no valid name, such as X-Key"));
         };

@@ -1,8 +1,13 @@
-//! The task behind a guard. It renews the lock, and acts when the holder is told to stop.
+//! The *keeper*, the background task behind each `Guard`. It renews the lock, and handles the end
+//! of the lock's maximum hold time and the shutdown of the client.
 //!
-//! The other clients have one keeper for all their locks. Here each lock has its own, on the runtime
-//! that took the lock. Several runtimes can share a client, and a common keeper would let all locks
-//! expire if its runtime stopped. `renewal` has the rule, and `validity` the state that it changes.
+//! The clients for other languages have one keeper for all their locks. Here each lock has its own,
+//! on the runtime that took the lock. Several runtimes can share a client, and a common keeper
+//! would let all locks expire if its runtime stopped.
+//!
+//! Most locks are released within moments, so a keeper starts only after `START_PAUSE`. A lock that
+//! is released sooner then costs no task and no timer. `renewal` decides when and how to renew, and
+//! the results go to the lock's `Belief`, the shared view of whether the lock is still valid.
 
 use crate::belief::Belief;
 use crate::client::Client;
@@ -17,21 +22,23 @@ use tokio::runtime::{self, Handle};
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 
-/// How long work has to stop after its longest hold, before the lock passes on.
+/// When a lock reaches its maximum hold time, the application gets this long to stop its work
+/// before the client releases the lock.
 const GRACE: Duration = Duration::from_secs(1);
-/// A keeper that starts this late notices a jump of the clock no later than a running keeper does.
+/// How long a new keeper waits before it starts. A keeper that has not started cannot react to a
+/// jump of the wall clock, so the pause is no longer than the interval of checks for such jumps.
 const START_PAUSE: Duration = BootInstant::JUMP_CHECK;
 
-/// The guard aborts it when the lock is released.
+/// What the task needs to keep one lock. The guard aborts the task when the lock is released.
 pub(crate) struct Keeper {
     pub(crate) client: Client,
     pub(crate) resource: String,
     pub(crate) token: u64,
     pub(crate) belief: Belief,
-    /// `None` for a grant that its lease renews.
+    /// `None` for a lock on a `Lease`, which renews all its locks itself.
     pub(crate) renewer: Option<Renewer>,
     pub(crate) has_max_hold: bool,
-    /// The lock is released no earlier.
+    /// Set by `Acquire::run_if_free`: the keeper does not release the lock before this instant.
     pub(crate) kept_until: Option<BootInstant>,
 }
 
@@ -44,7 +51,8 @@ enum Stage {
     Stopped,
 }
 
-/// The newest task that is about to start keepers: its runtime, and the way to hand it another keeper.
+/// The newest `start_after_pause` task: the id of its runtime, and a channel through which other
+/// new keepers of that runtime can share its pause.
 pub(crate) type Starter = (runtime::Id, mpsc::UnboundedSender<Weak<KeeperHandle>>);
 
 impl KeeperHandle {
@@ -70,13 +78,15 @@ impl fmt::Debug for KeeperHandle {
     }
 }
 
-/// Pauses, and then starts the keepers of the locks that are still held. The runtime's timer stands
-/// still in a suspend, but a guard reads the clocks itself.
+/// Waits for `START_PAUSE`, and then starts the keepers whose locks are still held.
+///
+/// Tokio's timer stands still during a suspend, so the keepers may start late. That is safe,
+/// because a guard reads the clocks itself to tell whether its lock is valid.
 async fn start_after_pause(client: Client, first: Weak<KeeperHandle>) {
     let (sender, mut keepers) = mpsc::unbounded_channel();
     _ = sender.send(first);
-    // Other keepers may join only once this task runs. Until then it can be stuck behind the first
-    // lock's holder, if that blocks its thread.
+    // Let other keepers join only now that this task is running. Until then, it can be stuck behind
+    // the first lock's holder, if that holder blocks its thread, and their locks would expire too.
     *client.inner.starter.lock() = Some((Handle::current().id(), sender));
     _ = tokio::time::timeout(START_PAUSE, client.inner.shutdown.begun()).await;
     keepers.close();
@@ -86,9 +96,8 @@ async fn start_after_pause(client: Client, first: Weak<KeeperHandle>) {
 }
 
 impl Keeper {
-    /// Most locks are released within moments, and then need no task and no timer. So a keeper starts
-    /// after a pause, which it shares with the other new keepers of its runtime, unless something is
-    /// due soon.
+    /// Starts the keeper after a pause, which it shares with the other new keepers of its runtime.
+    /// It starts at once if a renewal is due soon, or if the lock has a maximum hold time.
     pub(crate) fn start_soon(self, client: &Client, runtime: &Handle) -> Arc<KeeperHandle> {
         let is_due = |renewer: &Renewer| renewer.due.remaining() <= 2 * START_PAUSE;
         let is_urgent = self.has_max_hold || self.renewer.as_ref().is_some_and(is_due);
@@ -119,14 +128,16 @@ impl Keeper {
         }
     }
 
+    /// Renews the lock until it is lost or the client begins to shut down, and returns the reason.
     async fn hold(&mut self) -> Lost {
         let belief = &self.belief;
         let renewed = async {
             if let Some(renewer) = &mut self.renewer {
                 renewer.run(belief, |renewal| renewal.apply_to(belief)).await;
             } else if !self.has_max_hold {
-                // Waiting for the loss would wake this task at each renewal, and a lease
-                // may have thousands of locks.
+                // The lease renews this lock, so only a shutdown needs the keeper. Waiting for the
+                // loss would wake this task at each renewal, and a lease may have thousands of
+                // locks.
                 std::future::pending::<()>().await;
             }
             belief.lost().await
@@ -138,7 +149,8 @@ impl Keeper {
         belief.lost().await
     }
 
-    /// The work is still running, so nobody else may get the lock.
+    /// Goes on renewing until the shutdown's deadline. The application has been told to stop, but
+    /// its work may still be running, so no other client may get the lock yet.
     async fn renew_during_shutdown(self) {
         let Some(mut renewer) = self.renewer else { return };
         let renewed = async {

@@ -1,7 +1,9 @@
-//! Keeps a scheduled job from running again because its try was delayed.
+//! Keeps a scheduled job from running twice because one machine's acquire was delayed.
 //!
-//! An outage on one machine can hold up a try until another machine has run the job, and has kept the
-//! lock for its time. The lock is free then, so only the history can tell.
+//! Several machines try to take the job's lock at about the same time. The winner runs the job, and
+//! keeps the lock for a minimum time, `at_least`, so that the others find it held and skip the job.
+//! But an outage can delay one machine's acquire until that time is over. That machine then gets
+//! the lock, and only the lock's history shows that the job has already run.
 
 use crate::client::Client;
 use crate::encode::ms;
@@ -9,11 +11,13 @@ use crate::error::Error;
 use leasehold_wire::api::{GrantRecord, Page};
 use std::time::Duration;
 
-/// A try that took less has met no outage, and is spared the read.
+/// An acquire that took less time than this has met no outage, so the history is not read.
 const LATE_AFTER: Duration = Duration::from_secs(1);
 
 impl Client {
-    /// Whether the holder before `token` was within its `at_least` when this client began to ask, `delay` ago.
+    /// Whether the job must be skipped although the lock was granted with `token`. That is so if
+    /// the previous holder was still within its `at_least` when this client began to ask, `delay`
+    /// ago.
     #[doc(hidden)]
     pub async fn has_run_meanwhile(
         &self,
@@ -33,7 +37,8 @@ impl Client {
                 apart_ms < ms(at_least.saturating_add(delay))
             }
             [own] if own.token == token => false,
-            // Its own grant has ended, and somebody else has had the lock since.
+            // Our grant is not the newest, so it has ended and another client has had the lock
+            // since.
             _ => true,
         })
     }

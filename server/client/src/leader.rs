@@ -1,6 +1,9 @@
-//! Finds the leader among the servers, to avoid forwarding.
+//! Finds out which of the configured servers is the cluster's leader. A follower forwards each
+//! request to the leader, so asking the leader directly saves a hop.
 //!
-//! A follower names the leader by node id. A background task asks each server for its id.
+//! The response to a forwarded request names the leader in a header, but only by its node id. If
+//! the client does not know which URL has that id, a background task, the *search*, asks every
+//! server for its id.
 
 use crate::client::{Client, Inner};
 use crate::servers::{Choice, Hint};
@@ -25,7 +28,7 @@ struct NodeIdentity {
 }
 
 impl Client {
-    /// Follows the leader header of a response.
+    /// Switches to the leader that a response names, or starts a search if its URL is unknown.
     pub(crate) fn take_hint(&self, choice: Choice, answer: &FullResponse) {
         // An unavailable node may name a former leader.
         if answer.status.as_u16() == 503 {

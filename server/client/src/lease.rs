@@ -1,4 +1,9 @@
-//! A lease that can hold many grants.
+//! [`Lease`], which keeps many locks alive with one renewal.
+//!
+//! The lease and each grant on it have a `Belief` of their own, the client's view of whether it is
+//! still valid. One background task renews the lease, and applies each result to all those beliefs.
+//! A single grant can also end while the lease lives on, for example if an operator frees it. The
+//! response to a renewal lists such grants, and they are not extended.
 
 use crate::answer::Answer;
 use crate::belief::Belief;
@@ -46,6 +51,7 @@ pub struct Lease {
     pub(crate) client: Client,
     renewals: AbortHandle,
     runtime: Handle,
+    /// Whether `end` has run to completion, so that `drop` has nothing to do.
     settled: bool,
 }
 
@@ -61,11 +67,13 @@ pub(crate) struct Shared {
 #[derive(Debug, Default)]
 struct Grants {
     tracked: HashMap<u64, Tracked>,
-    /// Losses that the last renewal reported. The service repeats them for a while, so they also
-    /// apply to a grant whose acquire response arrives late.
+    /// What the last renewal reported about single grants. The service repeats these reports for a
+    /// while, and we keep them, so that they also apply to a grant whose acquire response arrives
+    /// late.
     reported: HashMap<u64, Report>,
 }
 
+/// A grant on the lease that has a guard.
 #[derive(Debug)]
 struct Tracked {
     belief: Belief,
@@ -77,6 +85,7 @@ struct Tracked {
 #[derive(Debug)]
 enum Report {
     Ended(Lost),
+    /// An operator is freeing the lock. The grant lasts until its current deadline.
     Draining,
 }
 
@@ -84,8 +93,8 @@ impl Client {
     /// Opens a lease that can hold many grants, and renews it in the background.
     ///
     /// # Errors
-    /// [`Error::OutcomeUnknown`] if the answer was lost: the lease may be open, with nothing on
-    /// it, until its TTL is over. It is not asked for again, since that could open two.
+    /// [`Error::OutcomeUnknown`] if the response was lost. The client does not retry then, because
+    /// that could open two leases. An empty lease may stay open until its TTL ends.
     pub async fn open_lease(&self, ttl: Duration) -> Result<Lease, Error> {
         let body =
             OpenLease { client_id: self.client_id().into(), ttl_ms: ms(ttl), metadata: None };
@@ -112,31 +121,31 @@ impl Client {
 }
 
 impl Lease {
-    /// The lease id. It is a secret: it suffices to use and end the lease.
+    /// The lease's id. Keep it secret, because the id is enough to use and end the lease.
     #[must_use]
     pub fn id(&self) -> HexId {
         self.shared.id
     }
 
-    /// The current state.
+    /// Whether the lease is held, uncertain or lost at this moment.
     #[must_use]
     pub fn state(&self) -> State {
         self.shared.belief.state()
     }
 
-    /// How long the present validity still lasts; zero once it is lost.
+    /// How long the lease stays valid without a further renewal. Zero once the lease is lost.
     #[must_use]
     pub fn remaining(&self) -> Duration {
         self.shared.belief.remaining()
     }
 
-    /// The instant at which the present validity is over.
+    /// The instant at which the lease's validity ends, unless a renewal extends it.
     #[must_use]
     pub fn valid_until(&self) -> BootInstant {
         self.shared.belief.valid_until()
     }
 
-    /// Resolves once it is lost, with the reason.
+    /// Resolves with the reason once the lease is lost.
     pub async fn lost(&self) -> Lost {
         self.shared.belief.lost().await
     }
@@ -146,7 +155,8 @@ impl Lease {
         self.shared.belief.changed(seen).await
     }
 
-    /// A handle on the belief for other tasks. It does not keep the lease.
+    /// A handle through which other tasks can watch the lease's state. It does not keep the lease
+    /// alive.
     #[must_use]
     pub fn belief(&self) -> Belief {
         self.shared.belief.clone()
@@ -164,7 +174,7 @@ impl Lease {
         outcome
     }
 
-    /// Marks it as lost and stops renewing.
+    /// Marks the lease and its grants as lost, and stops the renewals.
     fn detach(&self) {
         self.shared.end(&Lost::Released);
         self.renewals.abort();
@@ -197,7 +207,8 @@ async fn end(client: &Client, id: HexId) -> Result<(), Error> {
 }
 
 impl Shared {
-    /// Tracks a new grant, which may already have ended.
+    /// Starts to apply the lease's renewals to a new grant. If the lease or the grant is already
+    /// known to have ended, the grant is marked as lost at once.
     pub(crate) fn add_grant(&self, grant: &Grant<'_>, belief: &Belief) {
         let mut grants = self.grants.lock();
         if let Some(lost) = self.belief.lost_now() {
@@ -228,7 +239,7 @@ impl Shared {
 
     /// Marks the lease and its grants as lost.
     fn end(&self, why: &Lost) {
-        // Hold the lock, so that a concurrent `add_grant` cannot miss the end.
+        // Hold the mutex throughout, so that a concurrent `add_grant` cannot miss the end.
         let mut grants = self.grants.lock();
         self.belief.end(why.clone());
         for (_, Tracked { belief, .. }) in grants.tracked.drain() {
@@ -238,8 +249,9 @@ impl Shared {
 }
 
 impl Grants {
-    /// Gives up the grants that the service has forgotten. One that came after the request may just be too
-    /// new for the list.
+    /// Marks the grants as lost that are missing from the response's list of tokens, if it has one.
+    /// The service may have forgotten them by restarting on an old copy of its data. A grant that
+    /// we received after sending the renewal is kept, because it may be newer than the list.
     fn end_unlisted(&mut self, reply: &Answer<Extension>) {
         let Some(listed) = &reply.tokens else { return };
         let forgotten =

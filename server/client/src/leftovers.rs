@@ -1,7 +1,9 @@
-//! Frees in the background what an outage has kept this client from freeing.
+//! Retries a failed release, withdrawal or end of a lease in the background. Each of these is a
+//! *leftover*: something that may still block a lock in the service, and that nobody uses.
 //!
-//! No clock can tell that a grant is gone, because a restart or a failover gives it its whole TTL
-//! again. So the attempts go on until the service answers, or the client has closed.
+//! The client cannot simply wait for the TTL, because a restart or a failover of the service gives
+//! each grant its whole TTL again. So the retries go on until the service answers, or the client
+//! has closed.
 
 use crate::client::Client;
 use crate::error::Error;
@@ -11,17 +13,22 @@ use std::time::Duration;
 use tokio::sync::{Mutex, Semaphore};
 use tokio::time::sleep;
 
-/// As many locks as one lease can have. Further ones end with their TTL.
+/// The most leftovers that are retried, which is as many locks as one lease can have. Further
+/// leftovers are left to expire with their TTL.
 const LEFTOVERS_MAX: usize = 10_000;
-/// The limit of one turn, so that a leftover which always fails does not keep the others waiting.
+/// How long one leftover is retried before the next gets its turn, so that a leftover that always
+/// fails does not keep the others waiting.
 const TURN_MAX: Duration = Duration::from_secs(5);
-/// A foreign answer fails at once, and would otherwise make a busy loop.
+/// The pause after a failed turn. A response that is not Leasehold's fails a call at once, and
+/// would otherwise cause a busy loop.
 const PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(crate) struct Leftovers {
+    /// Has one permit for each further leftover that may be added.
     room: Arc<Semaphore>,
-    /// They take turns, so that a service that returns is not met by a flood.
+    /// Only the leftover that holds this mutex sends requests, so that a service that has just come
+    /// back is not flooded.
     turn: Mutex<()>,
 }
 
@@ -32,7 +39,8 @@ impl Default for Leftovers {
 }
 
 impl Client {
-    /// Repeats `free`, whose first attempt has failed with `error`, unless that is the service's last word.
+    /// Retries `free` in the background after its first run has failed with `error`, unless that
+    /// error is the service's final answer. `subject` names the lock in the log.
     pub(crate) fn free_later<F>(
         &self,
         subject: &str,
@@ -80,7 +88,7 @@ impl Client {
     }
 }
 
-/// Whether the service itself has answered, and a repeat would get the same.
+/// Whether the service itself has answered, and a retry would get the same answer.
 fn is_final(error: &Error) -> bool {
     match error {
         Error::Unavailable { .. } | Error::OutcomeUnknown { .. } | Error::Transport { .. } => false,

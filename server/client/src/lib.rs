@@ -13,14 +13,14 @@
 //! // Several servers may be named; any of them answers for the cluster.
 //! let client = Client::builder().server(url).client_id("billing-worker-7").build()?;
 //!
-//! // Waits in the queue for up to a minute. The guard renews in the background until it is dropped.
+//! // Waits for up to a minute. The guard renews the lock in the background until it is dropped.
 //! let guard = client
 //!     .acquire("invoice/42")
 //!     .ttl(Duration::from_secs(10))
 //!     .wait(Duration::from_secs(60))
 //!     .await?;
 //!
-//! // Storage that compares the token refuses a holder that was overtaken without noticing it.
+//! // Storage that checks the token refuses a holder that has lost the lock without noticing.
 //! for (name, value) in guard.fencing_headers() {
 //!     println!("{name}: {value}");
 //! }
@@ -40,7 +40,8 @@
 //!
 //! [`api`] has the types of the requests and answers. They may gain fields in any release.
 //!
-//! A file imports only files that stand below it or in its own row. Several add methods to [`Client`].
+//! The table lists the source files, from the highest layer to the lowest. Many of them add methods
+//! to [`Client`].
 //!
 //! | file | holds |
 //! | --- | --- |
@@ -49,11 +50,11 @@
 //! | [`AcquireAll`] (`several`), [`Lead`] (`election`) | several locks in one call; leader election |
 //! | [`Acquire`], `semaphore`, `nesting`, `late_try`, [`Guard`], `keeper`, [`Lease`], `renewal` | a lock request, a held lock, a lease with many locks; the renewal rule |
 //! | `operator`, `policies`, `readers`, `verbs`, `filters`, [`Watch`], `sse`, [`Pages`], [`Backup`] | the calls; events, lists, backups |
-//! | `call`, `combiner`, `turns`, `retry`, `leader`, `liveness`, `backoff`, `leftovers` | how an attempt travels; retries, also of failed releases; leader discovery, probes |
-//! | [`Builder`], [`Client`], `shutdown`, `transport`, `headers`, `proxy`, `memory`, `failure`, `servers` | the handle, its connections, failover |
+//! | `call`, `attempts`, `sent`, `combiner`, `turns`, `retry`, `leader`, `liveness`, `backoff`, `leftovers` | sending a call, alone or in a batch; retries, also of failed releases; leader discovery, probes |
+//! | [`Builder`], [`Client`], `shutdown`, `transport`, `credential`, `headers`, `proxy`, `memory`, `failure`, `servers` | the handle, its connections, failover |
 //! | [`Answer`], [`Error`], `encode` | what calls take and return |
-//! | [`Belief`], [`validity`] | held, uncertain, lost |
-//! | `timer`, [`Alarm`], [`BootInstant`] (`clock`) | the clock that runs through a suspend |
+//! | [`Belief`], [`validity`] | whether a lock is held, uncertain or lost |
+//! | `timer`, `sleepers`, [`Alarm`], [`BootInstant`] (`clock`) | the clock that runs through a suspend |
 //! | `platform` | that clock and its timers, on Linux and elsewhere |
 //! | [`fence`], `stale` | fencing for storage written in Rust; the refusals of other fences |
 //!
@@ -64,12 +65,15 @@
 //!   jumps or the service responds; see [`BootInstant`].
 //! - A call that may have taken effect is repeated only with the same `request_id`, or if it is
 //!   idempotent.
-//! - No call outlives its budget, but one that may wait for a policy to compile gets three minutes
-//!   more. An abandoned acquire leaves no ticket and no grant, once the service is reachable.
+//! - No call takes longer than its wait for a lock plus its time limit, [`Builder::budget`]. A call
+//!   that may wait for a policy to compile gets three minutes more, and a transfer of the
+//!   leadership gets 20 s more.
+//! - An abandoned acquire leaves neither a grant nor a place in the lock's queue, once the service
+//!   is reachable.
 //!
-//! It needs a service of release 0.6.0 or later.
+//! The client needs a service of release 0.6.0 or later.
 //!
-//! It is for Linux, and for development on macOS, where a waiting task notices a suspend up to
+//! It is made for Linux, and for development on macOS, where a waiting task notices a suspend up to
 //! 50 ms after the machine wakes up. The code for macOS is tested only on Linux.
 
 mod acquire;

@@ -1,11 +1,17 @@
-//! Probes servers, to tell those that are frozen from those that have nothing to say or have recovered.
+//! Detects a frozen server, and moves calls away from it.
 //!
-//! A queued request and an idle watch are silent for long, and so is a frozen server, whose kernel keeps
-//! its connections alive. An only server is probed too: its address may lead to several nodes, and its
-//! user wants to know.
+//! A wait for a lock and an idle watch get no data for a long time. A frozen server sends no data
+//! either, and its kernel keeps the connections alive. To tell the two apart, the client sends a
+//! *probe*, a request to `/livez`, and gives the server up if the probe times out (`until_silent`).
+//! It probes even if it has only one server, because that address may lead to several nodes, and
+//! because the application wants to learn of the outage.
 //!
-//! A cluster replaces a frozen leader sooner than an attempt or a probe times out. So while a server
-//! answers neither, the client also asks the other servers whether the leader has changed.
+//! A cluster replaces a frozen leader sooner than an attempt or a probe times out. Shorter timeouts
+//! would harm distant clients, so a client with several servers looks out for a new leader instead
+//! (`watch_leader`). A server is *quiet* if an attempt is open at it, and it has answered nothing
+//! for `QUIET_AFTER`. The client then probes it, and meanwhile asks the other servers how long ago
+//! the leader changed. If that was during the silence, the open attempts end and are retried
+//! elsewhere.
 
 use crate::client::Client;
 use crate::failure::Failure;
@@ -17,22 +23,29 @@ use std::time::Duration;
 use tokio::time::error::Elapsed;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
-/// The probe interval, as a share of the attempt timeout. Together with the first timeout it must
-/// stay below the 3 s that a ticket outlives its node: 1 s of detection and 2 s of claim window.
+/// The interval between the probes during a wait, as a share of the attempt timeout.
+///
+/// If a waiter's node freezes, the service keeps the waiter's place in the queue for about 3 s: 1 s
+/// to detect the freeze, and 2 s for the waiter to reconnect. This interval plus the timeout of a
+/// first probe must be shorter than that, or the waiter would lose its place.
 const EVERY_SHARE: f64 = 0.3;
 
-/// A server with an open attempt is probed when it has answered nothing for this long. Every waiting
-/// `exec` probes at this rate, so it is no shorter than an election needs.
+/// A server with an open attempt is probed once it has answered nothing for this long. Every
+/// waiting `leasehold exec` probes at this interval, and an election takes about as long, so a
+/// shorter interval would only add load.
 const QUIET_AFTER: Duration = Duration::from_millis(500);
-/// The other servers name the old leader until the election, so one question would not do.
+/// The interval at which the other servers are asked in turn. They name the old leader until the
+/// election is over, so asking once would not be enough.
 const ASK_EVERY: Duration = Duration::from_millis(100);
+/// The header of `/livez` that says how many milliseconds ago the node saw the leader change.
 const LEADER_AGE: &str = "leasehold-leader-age-ms";
 
 type Outcome = Result<FullResponse, Failure>;
 
 impl Client {
-    /// Waits `within` for the answer to an attempt. One that `may_move` to another server ends early if
-    /// its server is silent, and the leader has changed meanwhile.
+    /// Waits up to `within` for the response to an attempt. If the attempt `may_move`, which means
+    /// that it can safely be repeated elsewhere, it fails early when its server is quiet and the
+    /// leader has changed meanwhile.
     pub(crate) async fn await_answer(
         &self,
         mut sending: Pin<&mut impl Future<Output = Outcome>>,
@@ -63,7 +76,9 @@ impl Client {
         answered.unwrap_or_else(|| Ok(Err(Failure::Silent(detail.to_owned()))))
     }
 
-    /// Returns when the client has left the server, because the leader changed during its silence.
+    /// Returns when the leader has changed while this server was quiet, after switching to another
+    /// server. Only one attempt at a time watches a server, and it ends the others through
+    /// `was_left`.
     async fn watch_leader(&self, choice: Choice, begun: Instant) {
         let servers = &self.inner.servers;
         let _one = servers.watch(choice).watcher.lock().await;
@@ -84,7 +99,8 @@ impl Client {
     }
 
     /// Asks the other servers in turn, and returns the first that has seen the leader change since
-    /// `quiet` was last `heard`. Returns `None` if `quiet` is heard again.
+    /// the `quiet` server last answered, at `heard`. Returns `None` if the quiet server answers
+    /// again.
     async fn ask_others(
         &self,
         quiet: Choice,
@@ -110,7 +126,8 @@ impl Client {
         select_all(servers.besides(quiet).into_iter().zip(1..).map(keep_asking)).await.0
     }
 
-    /// Asks a server how long ago it saw the leader change, unless it is being probed already.
+    /// Asks a server how long ago it saw the leader change. `None` if it does not say, or if
+    /// another probe of that server is open.
     async fn leader_age(&self, choice: Choice) -> Option<Duration> {
         let _one = self.inner.servers.probe_lock(choice).try_lock().ok()?;
         let request = transport::request(self.inner.servers.base(choice), "/livez").ok()?;
@@ -122,7 +139,8 @@ impl Client {
         transport::header(&answer.headers, LEADER_AGE)?.parse().ok().map(Duration::from_millis)
     }
 
-    /// Resolves when a probe gets no response within `time_limit`, and marks the server as silent.
+    /// Probes the server whenever it has not been heard for a while. Resolves when a probe cannot
+    /// connect or gets no response within `time_limit`, after switching to another server.
     pub(crate) async fn until_silent(&self, choice: Choice, time_limit: Duration) -> Failure {
         let servers = &self.inner.servers;
         let begun = Instant::now();
@@ -150,8 +168,8 @@ impl Client {
         Failure::Silent("timed out waiting for data from the server".to_owned())
     }
 
-    /// Probes the other servers that seem frozen. They get no calls, so nothing else would show that one
-    /// has recovered and can replace the server that has failed.
+    /// After a server has failed, probes the other servers that seem frozen. They get no calls, so
+    /// nothing else would show that one of them has recovered and can take over.
     pub(crate) fn look_for_recovered(&self, failed: Choice) {
         for choice in self.inner.servers.frozen_besides(failed) {
             let client = self.clone();
@@ -166,7 +184,8 @@ impl Client {
         }
     }
 
-    /// Any response counts as alive, even a 404 or a closed connection.
+    /// Whether the server is alive. Any reaction counts, even a 404 or a broken connection; only a
+    /// failure to connect does not. The caller must set a timeout.
     async fn probe(&self, choice: Choice) -> bool {
         let base = self.inner.servers.base(choice);
         let Ok(request) = transport::request(base, "/livez") else { return true };

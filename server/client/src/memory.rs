@@ -1,4 +1,8 @@
-//! The lock table of [`crate::testing::Fake`]. It answers in place of the network.
+//! The in-memory lock table behind [`crate::testing::Fake`].
+//!
+//! The transport hands each request to [`Memory::answer`] instead of sending it, so an
+//! application's tests run the real client code. The table has no clock and no queue: locks never
+//! expire, and all waiters try again whenever a lock is freed.
 
 use crate::belief::Belief;
 use crate::validity::Lost;
@@ -12,7 +16,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
-/// A day, so that no pause of a test loses a lock.
+/// The validity of every grant and lease: a day, so that a test that pauses loses no lock.
 const VALID_FOR_MS: u64 = 86_400_000;
 
 type Answered = Result<Value, Box<Problem<'static>>>;
@@ -20,14 +24,17 @@ type Answered = Result<Value, Box<Problem<'static>>>;
 #[derive(Debug, Default)]
 pub(crate) struct Memory {
     table: Mutex<Table>,
+    /// Wakes all waiting acquires when any lock is freed.
     freed: Notify,
 }
 
 #[derive(Debug, Default)]
 struct Table {
-    /// By token.
+    /// The live grants, by token.
     grants: BTreeMap<u64, Held>,
+    /// The tokens of the grants that `Fake::lose` has ended. Releasing such a grant fails.
     forced: BTreeSet<u64>,
+    /// The error that a test has set for every acquire of a resource.
     refusals: BTreeMap<String, Problem<'static>>,
     last_token: u64,
     has_clock_tokens: bool,
@@ -41,6 +48,7 @@ struct Held {
     /// What readers of the lock see.
     holder: Value,
     lease_id: String,
+    /// The guard's view of the lock, through which `force` marks the guard as lost.
     belief: Option<Belief>,
 }
 
@@ -59,7 +67,7 @@ impl Memory {
             ("POST", "/v1/renew-lock", _) => self.renew(&api::parse(body).map_err(invalid)?),
             ("POST", "/v1/release-lock", _) => self.release(&api::parse(body).map_err(invalid)?),
             ("GET", "/v1/lock", _) => Ok(self.read(uri.query().unwrap_or_default())),
-            // A wait ends with its future, so nothing is left of it.
+            // A wait ends when its future is dropped, so there is never anything to cancel.
             ("POST", "/v1/cancel-wait", _) => Ok(json!({ "cancelled": true })),
             ("POST", "/v1/withdraw", _) => {
                 let asked: api::Withdraw<'_> = api::parse(body).map_err(invalid)?;
@@ -131,7 +139,8 @@ impl Memory {
         Ok(json!({ "released": released }))
     }
 
-    /// Lets [`Memory::force`] reach a guard without a renewal.
+    /// Registers a guard's belief, so that [`Memory::force`] can mark the guard as lost at once,
+    /// and not only at its next renewal.
     pub(crate) fn attach(&self, token: u64, belief: &Belief) {
         match self.table.lock().grants.get_mut(&token) {
             Some(held) => held.belief = Some(belief.clone()),
@@ -139,6 +148,8 @@ impl Memory {
         }
     }
 
+    /// Ends all grants of a resource, as an operator's force-release does. Returns whether there
+    /// were any.
     pub(crate) fn force(&self, resource: &str) -> bool {
         let table = &mut *self.table.lock();
         let before = table.grants.len();
@@ -168,7 +179,8 @@ impl Memory {
 }
 
 impl Table {
-    /// `None` means that the request waits.
+    /// Grants or refuses the request, or returns `None` if it must wait. A wait counts as a
+    /// deadlock if the grants that the request declares in `holding` are enough to block it.
     fn try_acquire(&mut self, asked: &Acquire<'_>) -> Option<Answered> {
         if let Some(refusal) = self.refusals.get(&*asked.resource) {
             return Some(Err(Box::new(refusal.clone())));
@@ -225,20 +237,22 @@ impl Table {
     }
 }
 
-/// Whether these grants alone keep the request waiting.
+/// Whether the request conflicts with `grants`, or they have taken all permits of its semaphore.
 fn is_blocked<'a>(asked: &Acquire<'_>, grants: impl Iterator<Item = &'a Held>) -> bool {
     let holders: Vec<_> = grants.filter(|held| held.resource == asked.resource).collect();
     let is_full = asked.permits.is_some_and(|permits| holders.len() as u64 >= permits);
     is_full || holders.iter().any(|held| [held.mode, asked.mode].contains(&Mode::Exclusive))
 }
 
+/// Adds the fields that state a validity to a response.
 fn valid(mut answer: Value) -> Value {
     answer["expires_in_ms"] = VALID_FOR_MS.into();
     answer["valid_for_ms"] = VALID_FOR_MS.into();
     answer
 }
 
-/// The microseconds since 1970, or more if a fake of this process has already given those out.
+/// The microseconds since 1970, raised if necessary above the last token that any fake in this
+/// process has taken from the clock.
 fn clock_token() -> u64 {
     static LAST: Mutex<u64> = Mutex::new(0);
     let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_micros();

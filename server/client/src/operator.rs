@@ -1,8 +1,8 @@
-//! Operator calls: force-release, membership, domains and credentials.
+//! The calls of operators: force-release, cluster membership, domains and credentials.
 //!
-//! A change is never retried once it may have taken effect: the retry would conflict with the first
-//! attempt, which may still wait for silent members, and add an audit record. After
-//! [`Error::OutcomeUnknown`], read the current state.
+//! Apart from `reopen_cluster`, a change is never retried once it may have taken effect. The retry
+//! would conflict with the first attempt, which may still be waiting for silent members, and would
+//! add a second audit record. After [`Error::OutcomeUnknown`], read the current state instead.
 
 use crate::answer::Answer;
 use crate::call::Call;
@@ -36,23 +36,27 @@ impl Client {
         self.get("/v1/cluster", &[]).await
     }
 
-    /// Founds a cluster of empty nodes that have `--node-id auto`.
+    /// Bootstraps a new cluster from empty nodes that have `--node-id auto`.
     ///
     /// # Errors
-    /// [`Error::Problem`] with `conflict`; the reason `founded` means that there is one.
+    /// [`Error::Problem`] with the code `conflict`. The reason `founded` means that the cluster
+    /// exists already.
     pub async fn found_cluster(&self) -> Result<Answer<ClusterFounded>, Error> {
         self.post_once("/v1/cluster/found", &Empty {}).await
     }
 
-    /// Confirms that all nodes with `--node-id auto` have moved, and that the old ones are gone.
+    /// Confirms that all nodes with `--node-id auto` have moved to new addresses, and that the
+    /// original nodes are gone.
     ///
     /// # Errors
-    /// [`Error::Problem`] with `conflict`; the reason `original_answers` means that one is not.
+    /// [`Error::Problem`] with the code `conflict`. The reason `original_answers` means that an
+    /// original node is still running.
     pub async fn confirm_move(&self) -> Result<Answer<MoveConfirmed>, Error> {
         self.post_once("/v1/cluster/confirm-move", &Empty {}).await
     }
 
-    /// Adds an empty node as a learner. An existing member is unchanged.
+    /// Adds an empty node as a learner, which receives the log but does not vote. If the node is a
+    /// member already, nothing changes.
     ///
     /// # Errors
     /// [`Error::Problem`] with `conflict`, whose `reason` names the obstacle.
@@ -60,8 +64,8 @@ impl Client {
         self.post_once("/v1/cluster/add", request).await
     }
 
-    /// Makes a caught-up learner a voter. Fails like [`Client::add_node`]; the reason `behind` is
-    /// worth a retry.
+    /// Makes a learner a voter. Fails like [`Client::add_node`]. The reason `behind` means that the
+    /// learner has not caught up yet, so a later retry may succeed.
     pub async fn promote_node(
         &self,
         request: &ChangeNode<'_>,
@@ -96,7 +100,8 @@ impl Client {
         self.run(call.json(request)?).await
     }
 
-    /// Ends the hold after a restore or a lost end of the log, so that locks are granted again.
+    /// Ends the grant pause that follows a restore or a possible loss of log entries, so that locks
+    /// are granted again.
     ///
     /// # Errors
     /// [`Error::OutcomeUnknown`] if the answer was lost.
@@ -104,7 +109,7 @@ impl Client {
         self.post_once("/v1/cluster/lift-hold", request).await
     }
 
-    /// Makes or replaces a credential. A new secret is in this answer alone.
+    /// Creates or replaces a credential. A new secret is shown only in this response.
     pub async fn create_credential(
         &self,
         request: &CreateCredential,
@@ -112,7 +117,7 @@ impl Client {
         self.post_once("/v1/credentials", request).await
     }
 
-    /// Ends the dashboard sessions that a person has under rules.
+    /// Ends the dashboard sessions of a person who has signed in through an identity provider.
     pub async fn end_sessions(
         &self,
         principal: &str,
@@ -123,7 +128,8 @@ impl Client {
         self.run(Call::change(Method::DELETE, "/v1/sessions", query)).await
     }
 
-    /// Lets each member of a closed cluster follow its own `--auth` again.
+    /// Lifts the cluster-wide requirement to authenticate, so that each member follows its own
+    /// `--auth` setting again.
     pub async fn reopen_cluster(&self, reason: &str) -> Result<Answer<ClusterAccess>, Error> {
         self.post("/v1/cluster/reopen", &serde_json::json!({ "reason": reason })).await
     }
@@ -137,14 +143,16 @@ impl Client {
         if !id.starts_with("cred-") && !id.starts_with("file-")
             || !crate::wire::policy_version::is_name(id)
         {
-            // Not quoted, and not sent: it may be the secret.
+            // The caller may have passed the secret instead of the id, so we neither quote nor send
+            // it.
             return Err(Error::invalid("id", "a credential id must look like cred-0123456789ab"));
         }
         let path = format!("/v1/credentials/{id}");
         self.run(Call::change(Method::DELETE, &path, reason.map(|reason| ("reason", reason)))).await
     }
 
-    /// The domains that have settings.
+    /// Lists the domains that have settings. A domain is the part of a lock's name before the first
+    /// slash.
     #[must_use]
     pub fn domains(&self) -> Pages<Domain<'static>> {
         Pages::new(self, "/v1/domains", Vec::new())
@@ -155,12 +163,12 @@ impl Client {
         self.get("/v1/domains", &[("domain", domain)]).await
     }
 
-    /// Replaces a domain's settings if its version is `version`, or creates them if that is `None`.
-    /// `reason` goes into the audit record.
+    /// Replaces a domain's settings if their version is `version`, or creates them if `version` is
+    /// `None`. `reason` goes into the audit record.
     ///
     /// # Errors
-    /// [`Error::Problem`] with `precondition_failed` if somebody changed or created them in between;
-    /// [`Error::OutcomeUnknown`] if the answer was lost.
+    /// [`Error::Problem`] with `precondition_failed` if somebody else has changed or created the
+    /// settings meanwhile. [`Error::OutcomeUnknown`] if the response was lost.
     pub async fn set_domain(
         &self,
         domain: &str,

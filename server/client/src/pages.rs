@@ -1,4 +1,5 @@
-//! Lists, page by page.
+//! [`Pages`], which reads a long list from the service one page at a time. Each page has a cursor,
+//! which the request for the next page passes back.
 
 use crate::answer::Answer;
 use crate::call::Call;
@@ -69,7 +70,7 @@ impl<T: DeserializeOwned> Pages<T> {
         Ok(Some(page))
     }
 
-    /// All items, page after page as they are wanted.
+    /// A stream of all items. It fetches a page only when the items before it have been consumed.
     pub fn items(self) -> impl Stream<Item = Result<T, Error>> {
         stream::try_unfold(self, |mut pages| async move {
             let page = pages.next_page().await?;
@@ -79,7 +80,7 @@ impl<T: DeserializeOwned> Pages<T> {
         .try_flatten()
     }
 
-    /// Every item at once. For lists that are known to be short.
+    /// Fetches all pages into memory. Use this only for lists that are known to be short.
     pub async fn all(self) -> Result<Vec<T>, Error> {
         self.items().try_collect().await
     }

@@ -1,8 +1,9 @@
-//! Operator calls for policies and their bindings.
+//! The calls of operators for policies and bindings. A *policy* is a WebAssembly program that the
+//! service runs on requests, and a *binding* applies one version of it to a pattern of resources.
 //!
 //! A change of a binding names the revision that it replaces, and fails with `precondition_failed`
-//! if that is not the current one. It is never retried once it may have taken effect. Every
-//! `reason` goes into the audit record.
+//! if that is not the current revision. Such a change is never retried once it may have taken
+//! effect. Every `reason` goes into the audit record.
 
 use crate::answer::Answer;
 use crate::call::{Call, Repeat};
@@ -19,7 +20,8 @@ use hyper::Method;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long the service may compile, or wait for a compile, before it answers.
+/// The extra time of a call during which the service may compile a policy, or wait for a
+/// compilation.
 const COMPILE_MAX: Duration = Duration::from_secs(180);
 
 impl Client {
@@ -29,7 +31,7 @@ impl Client {
         Pages::new(self, "/v1/policies", Vec::new())
     }
 
-    /// The ready policies of the leader's release that are not stored yet.
+    /// The built-in policies of the leader's release that are not stored in the cluster yet.
     #[must_use]
     pub fn ready_policies(&self) -> Pages<Policy> {
         Pages::new(self, "/v1/ready-policies", Vec::new())
@@ -40,7 +42,8 @@ impl Client {
         self.get(&path("policies", name)?, &[]).await
     }
 
-    /// Uploads a version. The same bytes again give the same version.
+    /// Uploads a new version of a policy. Uploading the same bytes again returns the same version,
+    /// so the client can retry this call.
     ///
     /// # Errors
     /// [`Error::Invalid`] with `invalid_policy`, which names the check that failed.
@@ -63,7 +66,7 @@ impl Client {
         self.run_until(&call, Instant::now() + self.budget, &|done| Ok(done.bytes())).await
     }
 
-    /// Puts one request to a version. Changes nothing.
+    /// Runs a version of a policy on one sample request. Changes nothing.
     ///
     /// # Errors
     /// [`Error::Invalid`] with `invalid_policy` if the version refuses the settings.
@@ -148,7 +151,7 @@ impl Client {
     }
 }
 
-/// A valid name needs no encoding.
+/// The path of a policy or binding. It checks the name, and a valid name needs no percent-encoding.
 fn path(list: &str, name: &str) -> Result<String, Error> {
     if !is_name(name) {
         return Err(Error::invalid(

@@ -1,4 +1,7 @@
-//! Connections through an HTTP proxy: a tunnel for `https`, and forwarded requests for `http`.
+//! Opens the client's TCP connections, directly or through an HTTP proxy.
+//!
+//! For an `https` URL, the client asks the proxy for a tunnel with `CONNECT`, and TLS runs inside
+//! that tunnel. For an `http` URL, it sends its requests to the proxy, which forwards them.
 
 use crate::error::Error;
 use crate::failure::is_temporary;
@@ -40,6 +43,7 @@ impl Proxy {
                 Ok(Self { address, authorization: login.and_then(basic) })
             }
             _ => {
+                // Keep the proxy's password out of the error.
                 let shown = login.map_or_else(|| url.to_owned(), |it| url.replace(it, "..."));
                 let detail =
                     format!("the proxy `{shown}` is not a URL like http://proxy.example:3128");
@@ -54,6 +58,7 @@ fn is_host_and_port(address: &Uri) -> bool {
     (has_no_port || address.port().is_some()) && address.path() == "/" && address.query().is_none()
 }
 
+/// Builds the `Proxy-Authorization` header from the `USER:PASSWORD` of a URL.
 fn basic(login: &str) -> Option<HeaderValue> {
     let (user, password) = login.split_once(':').unwrap_or((login, ""));
     let login: Vec<u8> = percent_decode_str(&format!("{user}:{password}")).collect();
@@ -85,7 +90,8 @@ impl Route {
 }
 
 impl Proxy {
-    /// The tunnel of hyper-util does not tell the status of a refusal.
+    /// Opens a tunnel to the URL's host. We do not use hyper-util's tunnel, because it hides the
+    /// status of a refusal, and the status tells whether a retry can help.
     async fn tunnel(self, io: Stream, url: &Uri) -> Result<Stream, Failure> {
         let host = url.host().ok_or("the URL has no host")?;
         let target = format!("{host}:{}", url.port_u16().unwrap_or(443));
@@ -135,7 +141,8 @@ impl Service<Uri> for Route {
     }
 }
 
-/// Tells hyper whether a request line must have the whole URL.
+/// A TCP connection that also tells hyper whether it leads to a forwarding proxy. If so, hyper puts
+/// the whole URL into the request line.
 #[derive(Debug)]
 pub(crate) struct Socket {
     io: Stream,

@@ -1,4 +1,4 @@
-//! Read-only calls, which are retried on any server.
+//! The calls that only read. They change nothing, so the client can retry them on any server.
 
 use crate::answer::Answer;
 use crate::client::Client;
@@ -35,7 +35,7 @@ impl Client {
         self.get("/v1/lock/why", &[("resource", resource), ("client_id", client_id)]).await
     }
 
-    /// Like [`Client::why`], for one request.
+    /// Like [`Client::why`], but for the acquire with this request id.
     pub async fn why_request(
         &self,
         resource: &str,
@@ -50,7 +50,7 @@ impl Client {
         Pages::new(self, "/v1/grants", filter.query())
     }
 
-    /// The clients with grants, tickets or leases.
+    /// The clients that hold a lock, wait for a lock or have a lease.
     #[must_use]
     pub fn clients(&self) -> Pages<ClientSummary<'static>> {
         Pages::new(self, "/v1/clients", Vec::new())
@@ -62,12 +62,13 @@ impl Client {
         Pages::new(self, "/v1/leases", filter.query())
     }
 
-    /// One lease with its grants and its earliest and latest end, or [`Error::Ended`].
+    /// One lease, with its grants and the earliest and latest time at which it can end. Fails with
+    /// [`Error::Ended`] if the lease has ended.
     pub async fn lease_status(&self, lease: HexId) -> Result<Answer<Lease<'static>>, Error> {
         self.get(&format!("/v1/leases/{lease}"), &[]).await
     }
 
-    /// The service in numbers.
+    /// The service's statistics, as `/v1/stats` reports them.
     pub async fn stats(&self) -> Result<Answer<Stats<'static>>, Error> {
         self.get("/v1/stats", &[]).await
     }
@@ -93,8 +94,10 @@ impl Client {
         self.get("/readyz", &[]).await
     }
 
-    /// Whether a token is the one of a live exclusive grant. For storage that cannot keep the
-    /// highest token itself; weaker than a comparison inside the write.
+    /// Asks the service whether a token belongs to a live exclusive grant.
+    ///
+    /// This is for storage that cannot remember the highest token itself. It is weaker than a
+    /// comparison inside the write, because the lock can be lost between the check and the write.
     pub async fn fence_check(
         &self,
         resource: &str,

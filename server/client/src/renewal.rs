@@ -1,13 +1,20 @@
-//! The renewal rule that guards, leases and `leasehold exec` share. Not part of the stable API.
+//! Renews one grant or lease. Guards, leases and `leasehold exec` share this code. It is not part
+//! of the stable API.
 //!
-//! Renew when two thirds of the TTL are left. Retry a failed renewal until the holder gives up.
-//! Stop when the service reports the grant as ended or draining.
+//! A [`Renewer`] makes an *attempt* when two thirds of the TTL are left, and retries a failed
+//! attempt until the holder gives up. It stops when the service reports that the grant has ended,
+//! or is *draining*: an operator is freeing the lock, so it cannot be renewed.
 //!
-//! A renewal that gets no answer is hedged: the next server gets it too. After `timeout` it counts as
-//! failed, but its first request goes on, and a late answer to that still renews the lock.
+//! A frozen node must not cost the lock. So while an attempt has no response, it is *hedged*: a
+//! copy of the request goes to the next server. After [`Renewer::timeout`] the attempt counts as
+//! failed. Its first request is then *overdue*, but stays open, because on a slow network a late
+//! response still renews the lock.
 //!
-//! Concurrent renewals share a batch. Otherwise a busy machine would fall behind with thousands of
-//! locks, and the hedges would add to its load until the locks are lost.
+//! Concurrent renewals of grants share one request, a *batch*. Otherwise a busy machine would fall
+//! behind with thousands of locks, and the hedges would add to its load until the locks are lost.
+//! If a grant's renewal *goes alone*, as a request of its own, it needs a permit from `turns`.
+//!
+//! [`Linger`] keeps a lock for a minimum time after its work is done.
 
 use crate::answer::Answer;
 use crate::belief::Belief;
@@ -31,23 +38,31 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 pub use crate::answer::Extension;
 
-/// A renewal is due with this share of the TTL left, which is room for three time-outs.
+/// A renewal is due when this share of the TTL is left. That leaves time for three attempts that
+/// time out.
 const RENEW_AT_SHARE: f64 = 2.0 / 3.0;
+/// The default timeout of an attempt, as a share of the TTL.
 const TIMEOUT_SHARE: f64 = 0.2;
-/// After a long wait, the work begins with at least this share of the TTL. That is more than the half
-/// that `exec` may reserve for stopping its job. Yet the default TTL never needs a repeat of its
-/// acquire, which an overloaded service could shed.
+/// After a long wait, the application gets its lock with at least this share of the TTL left;
+/// otherwise the client repeats the acquire first.
+///
+/// The share is more than the half that `leasehold exec` may reserve for stopping its job. It is
+/// also low enough that the default TTL never needs the repeat, which an overloaded service could
+/// refuse.
 const BEGIN_WITH_SHARE: f64 = 0.6;
-/// The backoff is short, so that a new leader is found soon after its election.
+/// The longest pause after a failed attempt, as a share of the TTL, and `BACKOFF_MAX` at most. The
+/// pause is short, so that the client finds a new leader soon after its election.
 const BACKOFF_SHARE: f64 = 0.05;
 const BACKOFF_MAX: Duration = Duration::from_millis(300);
 
-/// A renewal is hedged after this share of the TTL, so that each of three servers is asked
-/// between the end of a slow failover and the end of the lock.
+/// The interval between hedges, as a share of the TTL. It is short enough to ask each of three
+/// servers in the time that the lock has left after a slow failover.
 const HEDGE_SHARE: f64 = 0.05;
-/// Bounds the overdue requests of a lock with a long TTL.
+/// The longest time for which a request stays open. Without this limit, a lock with a long TTL
+/// would pile up overdue requests.
 const LATE_ANSWER_MAX: Duration = Duration::from_secs(30);
-/// An ordinary renewal through a distant follower is answered sooner.
+/// The shortest interval between hedges. A healthy service answers sooner, even through a distant
+/// follower, and so gets no needless copies.
 const HEDGE_MIN: Duration = Duration::from_millis(400);
 
 type Outcome = Result<Answer<Extension>, Failure>;
@@ -57,9 +72,10 @@ type Outcome = Result<Answer<Extension>, Failure>;
 pub enum Renewal {
     /// The service extended the validity.
     Confirmed(Answer<Extension>),
-    /// Not confirmed; a later attempt may be.
+    /// The attempt has failed, but a later attempt may succeed.
     Failed(Error),
-    /// The grant lasts until its current deadline and cannot be renewed.
+    /// An operator is freeing the lock. The grant lasts until its current deadline, and cannot be
+    /// renewed.
     Draining,
     /// The grant or lease has ended. The text is the service's explanation.
     Ended(Lost, String),
@@ -84,7 +100,8 @@ impl Renewal {
     }
 }
 
-/// What a renewer renews. Most grants end before their first renewal, so it makes its calls late.
+/// What a renewer renews. The request is built only when it is needed, because most grants end
+/// before their first renewal.
 #[derive(Debug)]
 enum Renewed {
     Grant { resource: String, token: u64 },
@@ -114,10 +131,11 @@ pub struct Renewer {
     client: Client,
     renewed: Renewed,
     ttl: Duration,
+    /// How many attempts in a row have failed.
     failures: u32,
-    /// The first requests of attempts that have timed out.
+    /// The first requests of attempts that have timed out, which may still get a late response.
     overdue: JoinSet<Outcome>,
-    /// The limit of one attempt. By default several attempts fit into the validity.
+    /// The timeout of one attempt. By default, several attempts fit into the validity that is left.
     pub timeout: Duration,
     /// When to call [`Renewer::renew`] next.
     pub due: BootInstant,
@@ -159,7 +177,8 @@ impl Renewer {
             Ok(reply) => {
                 self.failures = 0;
                 self.overdue = JoinSet::new();
-                // Keeps renewals apart, however short the confirmed validity is.
+                // Without this minimum interval, a response that confirms only a short validity
+                // would make the next renewal due at once.
                 let earliest = reply.sent.saturating_add(self.ttl / 10);
                 self.due = next_due(reply.valid_until(), self.ttl).max(earliest);
                 Renewal::Confirmed(reply)
@@ -174,7 +193,7 @@ impl Renewer {
         }
     }
 
-    /// Ends with the answer to a new request, or with the late answer to an earlier one.
+    /// Makes a new attempt, but succeeds as soon as an overdue request of an earlier attempt does.
     async fn attempt(&mut self) -> Outcome {
         let mut overdue = std::mem::take(&mut self.overdue);
         let mut unanswered = None;
@@ -190,19 +209,22 @@ impl Renewer {
         outcome
     }
 
-    /// The first request of an attempt. After a failure it avoids the batches if it can, because a
-    /// gateway may fail every batch in a way that looks like an outage.
+    /// Builds the first request of an attempt, which normally goes in a batch. A lease's renewal
+    /// always goes alone. So does a retry if a permit is free, because a gateway may fail every
+    /// batch in a way that looks like an outage.
     fn request(&self, limit: Duration) -> BoxFuture<'static, Outcome> {
         let client = self.client.clone();
         let is_repeat = self.failures > 0;
         let is_of_lease = self.renewed.grant().is_none();
         let mut call = self.renewed.call(&client);
-        // Renewals need no order, so each request counts as a lock of its own.
+        // The combiner keeps calls for the same lock in order, and out of batches. Renewals need no
+        // order, so each gets a random lock id.
         let lock = fastrand::u64(..);
         call.lock_call = Some(LockCall { verb: Verb::Renew, lock, may_share: true });
         Box::pin(async move {
             let turns = &client.inner.turns;
-            // It chooses its server late, since the client may leave a frozen node while it waits.
+            // Choose the server only when the request is sent. The client may leave a frozen node
+            // while this renewal waits for a permit.
             let alone = async {
                 let choice = client.inner.servers.choice();
                 client.once(&call, choice, limit, limit, &Done::read_renewal).await
@@ -222,7 +244,8 @@ impl Renewer {
         })
     }
 
-    /// Waits for the answer until `end`, and then leaves the running request in `unanswered`.
+    /// Sends the attempt's first request, and waits for the response until `end`. If none comes, it
+    /// fails over, and leaves the open request in `unanswered`.
     async fn first_request(
         &self,
         choice: Choice,
@@ -242,8 +265,11 @@ impl Renewer {
         Err(failure)
     }
 
-    /// While there is no answer, it also asks the next server, or the only one over a new
-    /// connection. The earlier requests go on, since the whole service may be slow.
+    /// Sends the first request, and a hedge after each interval without a response. A hedge goes to
+    /// the next server, or over a new connection to the only server.
+    ///
+    /// The earlier requests stay open, since the whole service may just be slow. The attempt ends
+    /// with the first success or refusal about the lock, or when all its requests have failed.
     async fn hedged(&self, unanswered: &mut Option<BoxFuture<'static, Outcome>>) -> Outcome {
         let (client, servers) = (&self.client, &self.client.inner.servers);
         let attempt_limit = client.inner.times.attempt;
@@ -259,7 +285,8 @@ impl Renewer {
         loop {
             let hedge_at = Instant::now() + every;
             while let Ok(Some((asked, outcome))) = timeout_at(hedge_at, running.next()).await {
-                // The first request may have waited, and then gone to another server than `first`.
+                // Stay with the server that has answered. The first request may have waited and
+                // then gone to another server than `first`, so check that `asked` was really heard.
                 if is_hedged && outcome.is_ok() && servers.last_heard(asked) > Some(begun) {
                     servers.switch_to(first, asked);
                 }
@@ -267,7 +294,8 @@ impl Renewer {
                     return outcome;
                 }
             }
-            // The other locks' hedges find a server that answers, and the next attempt goes there.
+            // If no permit is free, skip this hedge. The hedges of other locks will find a server
+            // that answers, and our next attempt goes there.
             let Ok(repeat) = client.inner.turns.repeated_renewals.try_acquire() else { continue };
             is_hedged = true;
             client.leave(choice, Fault::Unable);
@@ -292,7 +320,8 @@ impl Renewer {
                 self.renew().await
             };
             let renewal = tokio::select! {
-                // After a suspend both are ready, and a lost lock must not be renewed.
+                // After a suspend both branches are ready. The loss must win, because a lost lock
+                // must not be renewed.
                 biased;
                 _ = belief.lost() => return,
                 renewal = next => renewal,
@@ -313,7 +342,9 @@ impl Renewer {
         }
     }
 
-    /// Claims a grant on a lease with one renewal. The lease's renewer learns of any loss.
+    /// Renews a grant on a lease once, so that it does not pass to the next waiter (see
+    /// `Acquire::claim`). A failure is only logged, because the lease's own renewals report any
+    /// loss.
     pub(crate) async fn claim(self) {
         if let Err(error) = self.client.run::<Extension>(self.renewed.call(&self.client)).await {
             tracing::debug!(%error, "a grant could not be claimed");
@@ -321,7 +352,8 @@ impl Renewer {
     }
 }
 
-/// Holds a permit for the start of a request only, so that a frozen node cannot use up all permits.
+/// Runs the request, but holds the permit for `HEDGE_MIN` at most. Otherwise requests that hang at
+/// a frozen node would keep all permits, and no renewal could go to a healthy node.
 async fn count_for_a_while(permit: impl Sized, request: impl Future<Output = Outcome>) -> Outcome {
     let mut request = pin!(request);
     if let Ok(outcome) = timeout(HEDGE_MIN, &mut request).await {
@@ -339,34 +371,39 @@ async fn first_success(requests: &mut JoinSet<Outcome>) -> Option<Answer<Extensi
     }
 }
 
-/// A renewal that is refused at once must not make a busy loop.
+/// The shortest pause between the renewals of a [`Linger`], so that a renewal that is refused at
+/// once causes no busy loop.
 const LINGER_PAUSE_MIN: Duration = Duration::from_millis(200);
 
-/// A grant whose work is done, and which stays until `end` so that nobody does that work again.
+/// A grant whose work is done, but which is kept until `end`. That keeps another machine, whose
+/// schedule starts the same job a little later, from running the job again.
 #[derive(Debug)]
 pub struct Linger {
-    /// Its client.
+    /// The client that holds the grant.
     pub client: Client,
-    /// The lock.
+    /// The name of the lock.
     pub resource: String,
     /// The token of the grant.
     pub token: u64,
-    /// The end of its validity.
+    /// When the grant's validity ends, unless it is renewed.
     pub until: BootInstant,
-    /// When to release it.
+    /// When to release the grant.
     pub end: BootInstant,
 }
 
 impl Linger {
-    /// The TTL under which a grant lasts `at_least` even if its process dies.
+    /// The TTL to request, so that the grant lasts for `at_least` even if its process dies.
     #[must_use]
     pub fn ttl(wanted: Duration, at_least: Duration) -> Duration {
-        // The rest leaves time for the release. More would not fit 23 hours into a TTL of a day.
+        // The extra 4 % leaves time for the release. With much more, an `at_least` of 23 hours
+        // would exceed a TTL limit of one day.
         wanted.max(at_least.saturating_add(at_least / 25))
     }
 
-    /// Renews it until the end. Returns false if the service has ended it before that. The end of its
-    /// validity proves nothing, since a grant outlasts an outage.
+    /// Renews the grant until `end`. Returns false if the service has ended the grant before that.
+    ///
+    /// It goes on even after the validity has run out, because the service keeps a grant through an
+    /// outage.
     pub async fn keep(&mut self) -> bool {
         while !self.end.has_passed() {
             if self.until < self.end {
@@ -383,7 +420,7 @@ impl Linger {
         true
     }
 
-    /// Keeps it until the end, and releases it.
+    /// Keeps the grant until `end`, and then releases it.
     pub async fn release(mut self) {
         if !self.keep().await {
             tracing::warn!(
@@ -395,13 +432,14 @@ impl Linger {
     }
 }
 
-/// Every server would give the same refusal.
+/// Whether the failure is a refusal about the grant or lease itself, which every server would give.
 fn is_about_the_lock(failure: &Failure) -> bool {
     let Failure::Refused(problem) = failure else { return false };
     matches!(problem.status, 409 | 410) || is_unknown_lease(problem)
 }
 
-/// A wrong route gets `not_found` too, but that answer names no field.
+/// Whether the service does not know the lease. A wrong route gets `not_found` too, but that
+/// response names no field, and must not end a lock.
 fn is_unknown_lease(problem: &Problem<'_>) -> bool {
     problem.code == Code::NotFound && problem.field.as_deref() == Some("lease_id")
 }
@@ -424,19 +462,21 @@ fn classify(failure: Failure) -> Renewal {
 
 /// Whether a long wait has left a new grant too little validity.
 ///
-/// The service's margin for clock drift grows with the wait. A repeat of the acquire does not wait, so
-/// it brings the whole validity. If the request took less than a TTL, the cause is a slow network, and
-/// a repeat would gain nothing.
+/// The service shortens a validity by a margin for clock drift, which grows with the wait. A repeat
+/// of the acquire does not wait, so it brings the whole validity. If the request took less than a
+/// TTL, the cause is a slow network, and a repeat would gain nothing.
 pub(crate) fn is_short_after_wait(ttl: Duration, took: Duration, left: Duration) -> bool {
     took > ttl && left < ttl.mul_f64(BEGIN_WITH_SHARE)
 }
 
-/// The jitter spreads the renewals of grants that were made together.
+/// When to renew a lock that is valid until `until`. The jitter spreads out the renewals of grants
+/// that were made together.
 fn next_due(until: BootInstant, ttl: Duration) -> BootInstant {
     until.saturating_sub(ttl.mul_f64(RENEW_AT_SHARE + fastrand::f64() / 20.0))
 }
 
-/// A pause must leave room for more attempts. The service can stretch it to the normal interval.
+/// The longest pause after a failed attempt, which must leave time for further attempts. The
+/// service's `retry_after` can lengthen it, up to the normal interval between renewals.
 fn longest_pause(failure: &Failure, ttl: Duration) -> Duration {
     let backoff = BACKOFF_MAX.min(ttl.mul_f64(BACKOFF_SHARE));
     backoff.saturating_add(failure.retry_after().unwrap_or_default()).min(ttl / 3)

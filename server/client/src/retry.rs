@@ -1,4 +1,9 @@
-//! Decides after each failed attempt whether a call goes on, and after what pause.
+//! Decides after each failed attempt whether a call is retried, and after what pause.
+//!
+//! A call is retried until its deadline, unless the service has refused it for good, every server
+//! is misconfigured, or the call must not be repeated and may already have taken effect. After a
+//! failure of a server, the next server is tried at once. The client backs off only after a
+//! *round*, which is as many attempts as there are servers.
 
 use crate::backoff;
 use crate::client::Client;
@@ -9,17 +14,20 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A wait that was cut after this long had reached the queue: a proxy's idle timeout ended it.
+/// If a wait for a lock is cut after at least this long, we assume that it had reached the lock's
+/// queue, and that a proxy's idle timeout has ended it.
 const QUEUED_AFTER: Duration = Duration::from_millis(500);
-/// A client certificate that was just replaced is in use after this time.
+/// The time within which the client picks up a replaced client certificate. During this first part
+/// of a call, a client with a certificate retries even a failure that looks like a
+/// misconfiguration.
 const RELOAD_WITHIN: Duration = Duration::from_secs(3);
 
 /// When a call may be sent again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Repeat {
-    /// It changes nothing.
+    /// At any time, because the call changes nothing.
     Reading,
-    /// It is idempotent.
+    /// At any time, because the call is idempotent.
     Freely,
     /// Only while it is certain that no earlier attempt took effect.
     IfNothingWasDone,
@@ -27,7 +35,9 @@ pub(crate) enum Repeat {
 
 /// An attempt that has failed.
 pub(crate) struct Attempt {
+    /// The server that was asked.
     pub(crate) choice: Choice,
+    /// The time that the server had for its answer.
     pub(crate) attempt_limit: Duration,
     /// How long it lasted, if it was a wait for a lock.
     pub(crate) waited: Option<Duration>,
@@ -40,15 +50,18 @@ pub(crate) struct Retries<'a> {
     request_id: Option<&'a str>,
     began: Instant,
     deadline: Instant,
-    /// Applies while no server responds.
+    /// The earlier deadline of `Client::failing_fast`, which applies only while no server responds.
     fast_deadline: Option<Instant>,
     pub(crate) failures: u32,
-    /// Attempts in a row that found no service.
+    /// How many attempts in a row have found no sign of the service. `fast_deadline` applies once
+    /// that has happened for a whole round.
     absent: u32,
-    /// Some attempt may have taken effect.
+    /// Whether some attempt may have taken effect.
     is_in_doubt: bool,
-    /// The servers whose last failure no retry will cure.
+    /// The indexes of the servers whose last failure no retry will cure, such as a bad certificate.
     hopeless: BTreeSet<usize>,
+    /// The last error that Leasehold itself has sent. If time runs out, it explains more than a
+    /// later connection failure.
     last_refusal: Option<Failure>,
 }
 
@@ -105,9 +118,9 @@ impl<'a> Retries<'a> {
         }
         self.absent = match failure {
             Failure::Refused(_) => 0,
-            // A resolver asks its second name server after 5 s.
+            // The lookup may still succeed: a resolver asks its second name server only after 5 s.
             Failure::Unresolved(_) => 0,
-            // It may only be slow, and gets more time in the next round.
+            // The server may only be slow, and gets more time in the next round.
             Failure::Silent(_) if attempt.attempt_limit < self.client.inner.times.attempt => 0,
             _ => self.absent + 1,
         };
@@ -128,10 +141,11 @@ impl<'a> Retries<'a> {
         failure.is_transient()
     }
 
-    /// `None` if no time is left after it.
+    /// The pause before the next attempt, or `None` if it would end after the deadline.
     fn pause(&self, attempt: &Attempt, failure: &Failure) -> Option<Duration> {
         let mut pause = match failure {
-            // The ticket is kept for the claim window only.
+            // Resume a wait at once. The service keeps a disconnected waiter's place in the queue
+            // only briefly, for 2 s by default.
             Failure::Unanswered(_) | Failure::Foreign { retry_after: None, .. }
                 if attempt.waited >= Some(QUEUED_AFTER) =>
             {
@@ -153,7 +167,8 @@ impl Client {
         u32::try_from(self.inner.servers.count()).unwrap_or(u32::MAX)
     }
 
-    /// The pause after a failure: zero while this round has an untried server.
+    /// The pause after a failure. It is zero if the server was at fault and this round still has an
+    /// untried server.
     pub(crate) fn pause(&self, failure: &Failure, failures: u32) -> Duration {
         let servers = self.server_count();
         if failure.server_fault().is_some() && !failures.is_multiple_of(servers) {

@@ -1,21 +1,27 @@
-//! What the attempts of one call may have left in the service.
+//! Tracks whether an acquire may have reached the service.
+//!
+//! If a cancelled or failed acquire may have left a grant or a place in the lock's queue, the
+//! client must withdraw it. If no attempt can have taken effect, the client saves that request.
 
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 use tokio::sync::watch;
 
-/// What the attempts of one call may have left in the service.
+/// What the attempts of one call may have left in the service. The code that sends the attempts
+/// writes it, and the clean-up of an acquire reads it.
 #[derive(Debug, Default)]
 pub(crate) struct Sent {
-    /// The attempts that may have taken effect.
+    /// How many attempts may have taken effect.
     count: AtomicI32,
-    /// It closes when the batch that has carried the call has ended.
+    /// Set if the call was sent in a batch with other calls. The channel closes when that batch has
+    /// ended.
     pub(crate) batch: Mutex<Option<watch::Receiver<()>>>,
     /// Whether the acquire may have a place in its lock's queue.
     pub(crate) is_waiter: AtomicBool,
 }
 
 impl Sent {
+    /// Counts an attempt with 1. With -1, takes back an attempt that turned out to have no effect.
     pub(crate) fn add(&self, attempts: i32) {
         self.count.fetch_add(attempts, Ordering::Relaxed);
     }
@@ -24,7 +30,8 @@ impl Sent {
         self.count.load(Ordering::Relaxed) > 0
     }
 
-    /// Resolves when the call's batch has ended. `None` if it is in no open batch.
+    /// Returns a future that resolves when the call's batch has ended, or `None` if the call is in
+    /// no batch that is still in flight.
     pub(crate) fn end_of_batch(&self) -> Option<impl Future<Output = ()> + use<>> {
         let mut batch = self.batch.lock().take().filter(|batch| batch.has_changed().is_ok())?;
         Some(async move { while batch.changed().await.is_ok() {} })

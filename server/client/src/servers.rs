@@ -1,6 +1,15 @@
-//! Chooses the server: the leader if known, else the last one that served.
+//! Keeps track of the configured servers, and chooses the one for the next attempt. It also parses
+//! their URLs.
 //!
-//! Leader hints only choose among the configured servers, so a credential goes nowhere else.
+//! All calls of a client use the same *current* server: the leader if it is known, and otherwise
+//! the last server that served. When that server fails, the client switches to the server whose
+//! last failure is longest ago. It avoids a server that *seems frozen*, which means that the server
+//! has recently timed out and not answered since, because each attempt there costs a whole timeout.
+//!
+//! A follower that forwards a request names the leader's node id in its response. Such a *hint*
+//! only chooses among the configured servers, so the credential is never sent to any other address.
+//!
+//! An *outage* begins with a failed attempt, and lasts until any server serves again.
 
 use crate::error::Error;
 use hyper::Uri;
@@ -10,53 +19,66 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
-/// How long a silent server is avoided if others respond, unless it answers a probe.
+/// How long a server that has timed out is avoided while others respond, unless it answers a probe
+/// (a request to `/livez`).
 const AVOID_FOR: Duration = Duration::from_secs(30);
-/// How long leader hints to a failed server are ignored.
+/// How long hints are ignored that point to a server that could not be reached or could not serve.
+/// Otherwise a follower's outdated hint would send calls straight back to a leader that has just
+/// failed.
 const UNABLE_FOR: Duration = Duration::from_secs(2);
 
-/// Longer than a failover.
+/// An outage is reported to the application only after this long, so that an ordinary failover is
+/// not reported.
 pub(crate) const OUTAGE_MIN: Duration = Duration::from_secs(3);
 
 /// The servers in the order in which they were named, with what is known of each.
 #[derive(Debug)]
 pub(crate) struct Servers {
-    /// Without the slash at the end.
+    /// The base URLs, without a trailing slash.
     bases: Vec<String>,
     known: Mutex<Known>,
-    /// One liveness probe per server at a time.
+    /// One mutex for each server, held during a probe, so that many waiting calls do not all probe
+    /// it.
     probe_locks: Vec<tokio::sync::Mutex<()>>,
     watches: Vec<LeaderWatch>,
-    /// Whether attempts have only failed for [`OUTAGE_MIN`].
+    /// Whether an outage has lasted for [`OUTAGE_MIN`].
     pub(crate) outage: watch::Sender<bool>,
 }
 
-/// Lets one attempt at a server look out for a new leader on behalf of all.
+/// Lets one of the attempts that are open at a server watch for a new leader on behalf of them all;
+/// see `liveness`.
 #[derive(Debug, Default)]
 pub(crate) struct LeaderWatch {
+    /// Held by the attempt that is watching.
     pub(crate) watcher: tokio::sync::Mutex<()>,
-    /// Ends the repeatable attempts that are open at the server.
+    /// Notified when the client leaves the server for a new leader. That ends the open attempts
+    /// that can be repeated elsewhere.
     pub(crate) was_left: Notify,
 }
 
 #[derive(Debug)]
 struct Known {
-    /// How often another server was chosen.
+    /// How often `current` has changed.
     switches: u64,
+    /// The index of the server that new attempts use.
     current: usize,
+    /// When the present outage began.
     failing_since: Option<Instant>,
     is_address_plausible: bool,
+    /// One entry for each server, in the order of `Servers::bases`.
     marks: Vec<Mark>,
 }
 
 /// What is known of one server.
 #[derive(Debug, Clone, Copy, Default)]
 struct Mark {
+    /// When and how the server last failed. A success clears this.
     failed: Option<(Instant, Fault)>,
+    /// When the server last responded in any way.
     heard: Option<Instant>,
-    /// Its present outage is in the log.
+    /// Whether its present run of failures has been logged.
     is_logged: bool,
-    /// Its last request was answered, so the next one probably reuses a connection.
+    /// Whether it has responded since the last excused reset; see `excuses_reset`.
     has_served: bool,
     /// Its node id, once fetched.
     node: Option<u64>,
@@ -67,15 +89,17 @@ struct Mark {
 pub(crate) enum Fault {
     /// No connection to it could be made.
     Absent,
-    /// It refused, or the connection broke.
+    /// It answered that it cannot serve, its answer was not Leasehold's, or the connection broke.
     Unable,
     /// It timed out.
     Silent,
 }
 
-/// The server of one attempt, and the number of switches before it was chosen.
+/// The server that was chosen for one attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Choice {
+    /// `Known::switches` at the time of the choice. If that count has risen since, another call has
+    /// already switched servers, and this attempt's failure must not cause a second switch.
     number: u64,
     pub(crate) server: usize,
 }
@@ -136,12 +160,14 @@ impl Servers {
         }
     }
 
-    /// Counts the time that it took to notice a failure as a part of the outage.
+    /// Dates the start of an outage back to `since`, unless an outage is already under way. The
+    /// time that it took to notice the failure then counts as part of the outage.
     pub(crate) fn fails_since(&self, since: Instant) {
         self.known.lock().failing_since.get_or_insert(since);
     }
 
-    /// Stays with the server that has answered in the place of `first`, and avoids one that it overtook.
+    /// Makes `winner` the current server, because it has answered while `first` was silent. If the
+    /// two differ, `first` counts as timed out.
     pub(crate) fn switch_to(&self, first: Choice, winner: Choice) {
         let mut known = self.known.lock();
         if winner.server != first.server {
@@ -150,8 +176,9 @@ impl Servers {
         known.choose(winner.server);
     }
 
-    /// Whether any attempt has ended otherwise than by a lasting failure. A wait is silent, so a
-    /// standby may have reached Leasehold without an answer.
+    /// Whether any attempt has ended in another way than by showing a wrong address or certificate.
+    /// A timeout is enough, because a request that waits for a lock gets no response although it
+    /// has reached Leasehold.
     pub(crate) fn is_address_plausible(&self) -> bool {
         self.known.lock().is_address_plausible
     }
@@ -183,7 +210,8 @@ impl Servers {
         }
     }
 
-    /// Whether a broken connection may be one that a proxy closed while it was idle. That counts once.
+    /// Whether a broken connection may just be a pooled one that a proxy closed while it was idle,
+    /// so that the server need not be blamed. That is true only once after each response.
     pub(crate) fn excuses_reset(&self, choice: Choice) -> bool {
         std::mem::take(&mut self.known.lock().marks[choice.server].has_served)
     }
@@ -196,7 +224,7 @@ impl Servers {
         mark.heard = Some(Instant::now());
     }
 
-    /// Records that the service works, even if it refuses.
+    /// Ends the outage, because the service has shown that it works, if only by refusing a request.
     pub(crate) fn end_outage(&self) {
         if self.known.lock().failing_since.take().is_some() {
             self.outage.send_if_modified(std::mem::take);
@@ -218,7 +246,7 @@ impl Servers {
         others.map(|server| Choice { number, server }).collect()
     }
 
-    /// Those of them that have given no sign of life since a recent time-out.
+    /// The other servers that seem frozen.
     pub(crate) fn frozen_besides(&self, choice: Choice) -> Vec<Choice> {
         let mut others = self.besides(choice);
         others.retain(|other| self.known.lock().marks[other.server].seems_frozen());
@@ -229,12 +257,13 @@ impl Servers {
         &self.watches[choice.server]
     }
 
-    /// The server's probe lock.
+    /// The mutex to hold while probing the server.
     pub(crate) fn probe_lock(&self, choice: Choice) -> &tokio::sync::Mutex<()> {
         &self.probe_locks[choice.server]
     }
 
-    /// Handles a forwarded request: prefers `leader` if it is configured and has not just failed.
+    /// Handles a hint from the server `choice`: switches to the server with the node id `leader`,
+    /// if that server is known and has not just failed.
     pub(crate) fn follow_leader(&self, choice: Choice, leader: u64) -> Hint {
         if self.count() == 1 {
             return Hint::Settled;
@@ -251,7 +280,8 @@ impl Servers {
         Hint::Settled
     }
 
-    /// Stores the node ids from a search; `None` for a server that did not respond.
+    /// Stores each server's node id, and then follows the hint to `leader`. An entry of `nodes` is
+    /// `None` if that server did not tell its id.
     pub(crate) fn learn(&self, nodes: &[Option<u64>], leader: u64) {
         let mut known = self.known.lock();
         for (mark, node) in known.marks.iter_mut().zip(nodes) {
@@ -268,7 +298,8 @@ impl Servers {
 }
 
 impl Known {
-    /// The next server: avoids those that seem frozen, then picks the one that failed longest ago.
+    /// The server to use after `server` has failed. It prefers those that do not seem frozen, and
+    /// among them the one whose last failure is longest ago.
     fn after(&self, server: usize) -> usize {
         let avoids_frozen = !self.has_only_slow_ones();
         let count = self.marks.len();
@@ -281,14 +312,19 @@ impl Known {
         ring.min_by_key(key).unwrap_or(server)
     }
 
-    /// Whether a server has timed out in this outage, and all others are silent or absent. It may be
-    /// merely slow. One that fell silent while others still served is taken for frozen.
+    /// Whether the whole service may just be slow: a server has timed out during this outage, and
+    /// every server seems frozen or is unreachable. Servers that seem frozen are then tried again,
+    /// or all attempts would go to an unreachable one.
+    ///
+    /// A server that timed out before this outage, while others still served, does not make this
+    /// true. It is probably frozen, and calls to it would end with an unknown outcome.
     fn has_only_slow_ones(&self) -> bool {
         let Some(since) = self.failing_since else { return false };
         let has_timed_out = self.marks.iter().any(|mark| mark.is_silent_since(since));
         has_timed_out && !self.marks.iter().any(Mark::may_respond)
     }
 
+    /// Switches to the server unless it has failed recently.
     fn prefer(&mut self, server: usize) {
         let mark = &self.marks[server];
         let failed = mark.is_within(Fault::Silent, AVOID_FOR)
@@ -326,20 +362,23 @@ impl Mark {
     }
 }
 
-/// The addresses in a list with commas, as URLs where their meaning is clear.
+/// Splits a comma-separated list of addresses, and turns each into a URL where that is unambiguous.
 #[must_use]
 pub fn addresses(list: &str) -> Vec<String> {
-    // A password may have a comma, and the error must know where the password ends.
+    // A URL with a password is refused later, by an error that hides everything before the `@`.
+    // Splitting at a comma in the password would let a part of the password into that error.
     if list.contains('@') {
         return vec![url(list.trim())];
     }
     list.split(',').map(str::trim).filter(|one| !one.is_empty()).map(url).collect()
 }
 
-/// Reads the address that a node prints, and one from the browser's address bar.
+/// Accepts two forms that people paste: a local `HOST:PORT` as a node prints it, and the
+/// dashboard's address from a browser, from which it removes `/ui` and the rest.
 fn url(typed: &str) -> String {
     let Some((scheme, rest)) = typed.split_once("://") else {
-        // To another machine, plain HTTP could give a credential away.
+        // Assume `http://` only for this machine. To another machine, plain HTTP could expose the
+        // credential.
         let address = typed.parse::<SocketAddr>();
         let local_port = typed.strip_prefix("localhost:").and_then(|it| it.parse::<u16>().ok());
         let is_local = address.is_ok_and(|it| it.ip().is_loopback()) || local_port.is_some();
@@ -348,7 +387,8 @@ fn url(typed: &str) -> String {
     let scheme = scheme.to_ascii_lowercase();
     let path = rest.split(['?', '#']).next().unwrap_or(rest);
     let of_page = path.rsplit_once('/').and_then(|(folder, page)| {
-        // Behind a gateway, `/ui/prod` may be the prefix of a node, but no prefix has a query.
+        // `/ui/NAME` counts as a page of the dashboard only if it has a query or a fragment.
+        // Without one, it may be the path under which a gateway serves a node, such as `/ui/prod`.
         let is_page = page.is_empty() || path != rest;
         if is_page { folder.strip_suffix("/ui") } else { None }
     });
@@ -371,7 +411,7 @@ fn base(url: &str) -> Result<String, Error> {
         }
         _ => return refused("is not a URL like http://127.0.0.1:7070"),
     }
-    // The connector would take a port that is no number for 80.
+    // The connector would silently use port 80 in place of a port that is not a valid number.
     let has_port = uri.authority().is_some_and(|all| all.as_str() != all.host());
     if has_port && uri.port_u16().is_none_or(|port| port == 0) {
         return refused("has an invalid port: it must be from 1 to 65535");

@@ -1,4 +1,8 @@
-//! Several locks in one call. Every client takes them in the same order, so no two calls deadlock.
+//! Acquires several locks in one call, all or none.
+//!
+//! The service grants locks only one at a time, so the client takes them in turn, and releases them
+//! all if one fails. Every client library sorts the names in the same way, so two such calls cannot
+//! deadlock each other.
 
 use crate::acquire::Acquire;
 use crate::client::Client;
@@ -12,7 +16,8 @@ use std::pin::Pin;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Each lock has renewals of its own, and blocks others while the later ones are waited for.
+/// The most locks in one call. Each lock needs its own renewals, and blocks other clients while
+/// this call waits for the later locks.
 const LOCKS_MAX: usize = 16;
 /// The service's bound on the name of a lock.
 const NAME_BYTES_MAX: usize = 512;
@@ -25,7 +30,7 @@ const NAME_BYTES_MAX: usize = 512;
 #[non_exhaustive]
 pub struct AcquireAll {
     resources: Vec<String>,
-    /// Has the options, and no resource yet.
+    /// The template for each lock's request. It has the options, but no resource yet.
     each: Acquire,
     wait: Duration,
 }
@@ -53,7 +58,8 @@ impl Client {
 }
 
 impl AcquireAll {
-    /// How long to wait for all locks together. Default zero. Each is tried at least once.
+    /// How long to wait for all locks together. Default zero. Each lock is tried at least once,
+    /// even if the time has run out.
     pub fn wait(self, wait: Duration) -> Self {
         Self { wait, ..self }
     }
@@ -121,7 +127,8 @@ impl AcquireAll {
                 request = request.holding(earlier);
             }
             let granted = tokio::select! {
-                // A shutdown ends both, and is reported as for a single lock.
+                // A shutdown makes both branches ready. The request's error must win, so that the
+                // caller gets the same error as for a single lock.
                 biased;
                 guard = request.guard() => Some(guard?),
                 _ = held.lost(), if !held.guards.is_empty() => None,
@@ -167,10 +174,10 @@ impl Guards {
         self.guards.iter()
     }
 
-    /// Checks that no lock is lost.
+    /// Checks that none of the locks is lost.
     ///
     /// # Errors
-    /// [`Error::Ended`], which names a lock that is.
+    /// [`Error::Ended`], which names the first lost lock.
     pub fn check(&self) -> Result<(), Error> {
         for guard in &self.guards {
             if let Some(why) = guard.belief().lost_now() {
@@ -201,7 +208,8 @@ impl Guards {
     }
 }
 
-/// The distinct names, sorted by their UTF-8 bytes. `leasehold exec` shares it.
+/// Validates the names, and returns them in the order in which to lock them: sorted by their UTF-8
+/// bytes, without duplicates. It is public for `leasehold exec`.
 #[doc(hidden)]
 pub fn lock_order(mut resources: Vec<String>) -> Result<Vec<String>, Error> {
     resources.sort_unstable();

@@ -1,4 +1,8 @@
-//! The orderly end of a client: it tells the holders to stop, and waits for their releases.
+//! The state behind `Client::close`, which tells all holders to stop and waits for their releases.
+//!
+//! A shutdown has two moments. When it has *begun*, acquires fail and guards report their locks as
+//! lost. The locks are still renewed, because the application's work may still be running. When it
+//! is *over*, at its deadline, renewals and retries stop too.
 
 use crate::error::Error;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -7,21 +11,23 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 #[derive(Debug, Default)]
 pub(crate) struct Shutdown {
-    /// Set once it has begun.
+    /// `None` until the shutdown begins.
     deadline: watch::Sender<Option<Instant>>,
     /// Has one receiver for each [`Pending`].
     pending: watch::Sender<()>,
+    /// Whether a release has failed for good during the shutdown.
     has_failed: AtomicBool,
 }
 
-/// A request, a held lock or a release that a shutdown waits for.
+/// A shutdown waits until all values of this type are dropped. Each open acquire, held lock and
+/// running release has one.
 #[derive(Debug, Clone)]
 pub(crate) struct Pending {
     _counted: watch::Receiver<()>,
 }
 
 impl Shutdown {
-    /// Returns whether everything was freed by the deadline.
+    /// Begins the shutdown, and waits for it. Returns whether everything was freed by the deadline.
     pub(crate) async fn run(&self, deadline: Instant) -> bool {
         self.deadline.send_replace(Some(deadline));
         let has_ended = timeout_at(deadline, self.pending.closed()).await.is_ok();
@@ -32,22 +38,23 @@ impl Shutdown {
         Pending { _counted: self.pending.subscribe() }
     }
 
-    /// Resolves with the deadline.
+    /// Resolves once the shutdown has begun, with its deadline.
     pub(crate) async fn begun(&self) -> Instant {
         let mut changes = self.deadline.subscribe();
         let deadline = changes.wait_for(Option::is_some).await.ok().and_then(|it| *it);
         deadline.expect("the sender is in `self`")
     }
 
-    /// Resolves when nothing is to be renewed any more.
+    /// Resolves once the shutdown's deadline has passed.
     pub(crate) async fn over(&self) {
-        // A second call may move the deadline.
+        // A second call of `Client::close` may move the deadline, so check it again after sleeping.
         while self.begun().await > Instant::now() {
             sleep_until(self.begun().await).await;
         }
     }
 
-    /// Notes a release that left its lock to the TTL.
+    /// Logs that the client has given up on a release, and makes a running shutdown report failure.
+    /// A grant that had already ended is no failure.
     pub(crate) fn release_failed(&self, resource: &str, error: &Error) {
         if matches!(error, Error::Ended(_)) {
             return;

@@ -1,8 +1,10 @@
-//! One timer for all tasks that sleep until an instant on the clock that runs through a suspend.
+//! One timer for all *sleepers*: the tasks that sleep until an instant on the clock that keeps
+//! running while the machine is suspended.
 //!
-//! Such a timer is a descriptor, and each held lock has two sleepers. With a timer for each, a few
-//! hundred locks would use up the process's descriptors, and leave none for their renewals. So the
-//! sleepers stand in one ordered map, and one thread wakes them, whatever runtime they are on.
+//! A timer on that clock is a file descriptor, and each held lock has two sleepers, for its next
+//! renewal and for the end of its validity. With a timer for each, a few hundred locks would use up
+//! the process's descriptors, and leave none for their renewals. So all sleepers are in one ordered
+//! map, and one thread wakes them, whatever runtime they are on.
 
 use crate::platform::{self, Timer};
 use parking_lot::Mutex;
@@ -14,7 +16,7 @@ use std::thread;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// When a sleeper is due, and its number.
+/// When a sleeper is due, and a serial number that tells apart sleepers with the same time.
 type Key = (Duration, u64);
 
 /// `None` until a timer and its thread could be started.
@@ -22,7 +24,8 @@ static SLEEPERS: Mutex<Option<Sleepers>> = Mutex::new(None);
 
 struct Sleepers {
     timer: Arc<Timer>,
-    /// A sleeper that leaves does not move the timer, which saves most system calls.
+    /// The time to which the timer is set. A cancelled sleep leaves the timer as it is, which saves
+    /// most system calls and at worst wakes the thread for nothing.
     set_for: Option<Duration>,
     /// Dropping a sender wakes its sleeper.
     by_due: BTreeMap<Key, oneshot::Sender<()>>,
@@ -61,7 +64,7 @@ impl Registration {
 
 impl Drop for Registration {
     fn drop(&mut self) {
-        // The sender is dropped after the mutex is free, because that can run a waker.
+        // Keep the sender until the mutex is unlocked, because dropping the sender can run a waker.
         let _wake = SLEEPERS.lock().as_mut().and_then(|sleepers| sleepers.by_due.remove(&self.0));
     }
 }
@@ -81,8 +84,8 @@ impl Sleepers {
         Ok(())
     }
 
-    /// Takes out the sleepers that are due, and sets the timer for the next. If the timer fails, it
-    /// takes out all, so that none oversleeps.
+    /// Removes the sleepers that are due, and sets the timer for the next one. If the timer cannot
+    /// be set, it removes all sleepers, so that they wake early instead of never.
     fn take_due(&mut self) -> BTreeMap<Key, oneshot::Sender<()>> {
         let later = self.by_due.split_off(&(platform::boottime(), u64::MAX));
         let mut due = std::mem::replace(&mut self.by_due, later);
@@ -93,7 +96,8 @@ impl Sleepers {
     }
 }
 
-/// Setting the timer also takes back its expiry, so the descriptor need not be read.
+/// The thread's loop, which wakes the due sleepers by dropping their senders. It need not read the
+/// descriptor, because setting the timer again also clears its expiry.
 fn wake(timer: &Timer) {
     loop {
         _ = poll(&mut [PollFd::new(timer, PollFlags::IN)], None);

@@ -1,6 +1,8 @@
-//! An incremental parser of server-sent events.
+//! An incremental parser of server-sent events, the format of a watch stream.
 //!
-//! It follows the WHATWG format and adds size limits. A truncated block is not an event.
+//! The stream consists of *blocks*: lines of the form `name: value`, ended by an empty line. The
+//! parser follows the WHATWG standard, and adds size limits, so that a broken stream cannot use up
+//! the memory. A block that is cut off before its empty line is never returned.
 
 use std::mem;
 
@@ -14,13 +16,13 @@ const DATA_BYTES_MAX: usize = 256 * 1024;
 pub(crate) struct Block {
     /// The last id seen, up to and including this block.
     pub(crate) id: String,
-    /// The kind; empty where the block names none.
+    /// The event's type, or an empty string if the block names none.
     pub(crate) event: String,
-    /// The data; `None` in a block that only moves the id on.
+    /// The event's data. `None` in a block that only advances the id.
     pub(crate) data: Option<String>,
 }
 
-/// Why a stream cannot be read on.
+/// Why the rest of a stream cannot be parsed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Broken {
     #[error("a line of the watch stream is longer than {LINE_BYTES_MAX} bytes")]
@@ -29,15 +31,16 @@ pub(crate) enum Broken {
     DataTooLong,
 }
 
-/// Reads one connection.
+/// The parser's state for one connection.
 #[derive(Debug, Default)]
 pub(crate) struct Parser {
     line: Vec<u8>,
     block: Block,
-    /// This block had an id field.
+    /// Whether the current block has an `id` field.
     moved: bool,
+    /// Whether the last byte was a CR, so that a following LF belongs to the same line end.
     after_cr: bool,
-    /// The first line may begin with a byte order mark.
+    /// Whether the first line has been read. Only that line may begin with a byte order mark.
     begun: bool,
 }
 
@@ -86,7 +89,7 @@ impl Parser {
                     None => self.block.data = Some(value.to_owned()),
                 }
             }
-            // A comment has an empty name. Unknown fields are for newer readers.
+            // Ignore comments, which have an empty name, and fields that a newer service may add.
             _ => {}
         }
         Ok(())

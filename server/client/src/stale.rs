@@ -1,9 +1,12 @@
-//! Recognises a fence's refusal of a stale token. Without a dependency on the drivers, only the
-//! text of their errors can be read.
+//! Recognises the error with which a fence refuses a stale token. A *fence* is a check in the
+//! storage that rejects a token below the highest one that it has seen.
+//!
+//! This crate does not depend on the PostgreSQL and Redis drivers, so it can only match the text of
+//! their errors.
 
 use std::error::Error;
 
-/// A chain of sources can be a cycle.
+/// How many errors of a chain of sources are examined. The chain could be a cycle.
 const SOURCES_MAX: usize = 32;
 
 /// Whether this error, or one of its sources, says that the PostgreSQL kit or the Redis library has
@@ -16,11 +19,12 @@ pub fn is_stale_token(error: &(dyn Error + 'static)) -> bool {
         .any(|text| is_from_postgres(&text) || is_from_redis(&text))
 }
 
-/// The whole message must match, since other errors quote the values of a statement.
+/// Matches the message of Leasehold's PostgreSQL kit. The whole message must match, because other
+/// errors quote a statement's values, which could contain the same words.
 fn is_from_postgres(text: &str) -> bool {
     let text = text.split_once("\nDETAIL: ").map_or(text, |(message, _)| message);
     let message = match text.split_once(": ") {
-        // The server translates the severity.
+        // Skip any single word as the severity, because PostgreSQL translates `ERROR`.
         Some((severity, message)) if !severity.contains(' ') => message,
         _ => text,
     };
@@ -40,7 +44,8 @@ fn is_from_redis(text: &str) -> bool {
     is_stale_reply(text)
 }
 
-/// Drivers differ in the punctuation around the code.
+/// Matches the `STALETOKEN` reply of Leasehold's Redis library. Drivers differ in the punctuation
+/// that they put around that code.
 fn is_stale_reply(text: &str) -> bool {
     text.split_once(' ').is_some_and(|(code, detail)| {
         code.trim_matches(['"', ':']) == "STALETOKEN"

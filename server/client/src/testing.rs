@@ -5,9 +5,11 @@ use crate::memory::Memory;
 use crate::wire::{Code, Problem};
 use std::sync::Arc;
 
-/// Gives out real [`Client`]s that need no server. Tokens rise, and holders exclude each other.
-/// Locks never expire, and it has no policies or watches. Its only read is that of one lock's
-/// holders, as by [`Client::leader`]. Of deadlocks it detects only a lock inside itself.
+/// An in-memory service that gives out real [`Client`]s, which need no server.
+///
+/// Tokens rise, and holders exclude each other. But locks never expire, and there are no policies
+/// and no watches. The only supported read is that of one lock's holders, as by [`Client::leader`].
+/// The only deadlock that it detects is a wait for a lock that the caller itself is known to hold.
 ///
 /// ```
 /// # use leasehold_client::{Error, State, testing::Fake};
@@ -36,8 +38,11 @@ impl Fake {
         Self::default()
     }
 
-    /// Takes tokens from the clock instead of counting from 1, so that they pass a real fence in test
-    /// after test. That fence then takes the tokens of a real service for stale.
+    /// Derives tokens from the clock instead of counting from 1. They then keep rising from one
+    /// test to the next, so a real fenced database accepts them.
+    ///
+    /// Use this only with a test database, because that database afterwards refuses the tokens of a
+    /// real service as stale.
     #[must_use]
     pub fn clock_tokens(self) -> Self {
         self.memory.use_clock_tokens();
@@ -60,7 +65,7 @@ impl Fake {
         self.memory.set_refusal(resource, Some(problem));
     }
 
-    /// Ends a refusal.
+    /// Undoes [`Fake::refuse`] or [`Fake::refuse_with`] for this lock.
     pub fn allow(&self, resource: &str) {
         self.memory.set_refusal(resource, None);
     }
@@ -70,7 +75,7 @@ impl Fake {
         self.memory.force(resource)
     }
 
-    /// The resources that are held, in order.
+    /// The names of the locks that are held, sorted.
     #[must_use]
     pub fn held(&self) -> Vec<String> {
         self.memory.held()

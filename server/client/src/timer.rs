@@ -1,4 +1,10 @@
-//! Sleeping until an instant on the clock that runs through a suspend.
+//! Sleeps until a [`BootInstant`], a deadline that counts the time of a suspend and any forward
+//! jump of the wall clock.
+//!
+//! `sleepers` provides the timer that runs through a suspend. That timer knows nothing of the wall
+//! clock, whose jump may be the only sign that a hypervisor has paused the machine. So one thread
+//! watches the wall clock, and after a jump wakes all sleeping tasks, which check their deadlines
+//! again.
 
 use crate::clock::BootInstant;
 use crate::{platform, sleepers};
@@ -11,7 +17,8 @@ use tokio::sync::watch;
 /// The polling step when no timer descriptor is available.
 const STEP_MAX: Duration = Duration::from_millis(100);
 
-/// Linux reports a step of the wall clock at once. This is for systems and sandboxes that do not.
+/// How often the thread checks the wall clock. Linux reports a jump at once, so this interval
+/// matters only on systems and in sandboxes that do not.
 const JUMP_CHECK: Duration = Duration::from_millis(500);
 
 impl BootInstant {
@@ -32,7 +39,8 @@ pub(crate) async fn sleep_until(instant: BootInstant) {
         tokio::select! {
             _ = jumps.changed() => {}
             waited = wait(instant) => if waited.is_err() {
-                // No descriptor left. Short steps read the right clock often enough.
+                // The timer could not be set up, probably for lack of descriptors. Sleep in short
+                // steps instead, and read the right clock after each.
                 tokio::time::sleep(instant.remaining().min(STEP_MAX)).await;
             },
         }
@@ -42,8 +50,9 @@ pub(crate) async fn sleep_until(instant: BootInstant) {
 /// Changes when the wall clock jumps ahead.
 static JUMPS: LazyLock<watch::Sender<()>> = LazyLock::new(watch::Sender::default);
 
-/// One thread checks for the whole process, so that the cost does not grow with the number of locks
-/// and does not depend on one runtime.
+/// The thread that watches the wall clock. There is one for the whole process, so that the cost
+/// does not grow with the number of locks, and no lock depends on another lock's runtime. It is
+/// parked while no task sleeps.
 static CHECKER: LazyLock<Option<Thread>> = LazyLock::new(|| {
     let since = BootInstant::now();
     let builder = thread::Builder::new().name("leasehold-clock".to_owned());
@@ -71,7 +80,7 @@ fn report_jumps(mut last: BootInstant) {
     }
 }
 
-/// May return before `instant`.
+/// Sleeps on the shared timer. It may return before `instant`, so the caller must check the clock.
 async fn wait(instant: BootInstant) -> io::Result<()> {
     let due = instant.as_of(BootInstant::now()).since_start();
     sleepers::sleep(due).await

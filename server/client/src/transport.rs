@@ -1,4 +1,10 @@
-//! HTTP connections and bodies.
+//! Sends one HTTP request to one server, and reads the response. Timeouts and failover are the
+//! caller's job.
+//!
+//! The transport keeps a pool of connections for each server, and adds the common headers: the
+//! credential, the application's own headers, the trace context and a random correlation id. The
+//! service echoes that id, so the client notices if a faulty proxy hands it the response to another
+//! request. The only retry at this level is after a 401, if the credential has changed.
 
 use crate::credential::Credential;
 use crate::failure::Failure;
@@ -24,11 +30,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// More than any page can have.
+/// The limit of a response's body, which is more than any page of a list can have.
 const BODY_BYTES_MAX: usize = 32 * 1024 * 1024;
-/// Shorter than servers keep idle connections, so that few requests meet one that just closed.
+/// How long an idle connection stays in the pool. Servers keep idle connections for longer, so few
+/// requests meet a connection that the server has just closed.
 const IDLE_MAX: Duration = Duration::from_secs(20);
 
+/// TCP keep-alive begins after this much silence. It sends a packet every `KEEPALIVE_EVERY`, and
+/// breaks the connection after `KEEPALIVE_PROBES` unanswered packets.
 const KEEPALIVE_AFTER: Duration = Duration::from_secs(10);
 const KEEPALIVE_EVERY: Duration = Duration::from_secs(5);
 const KEEPALIVE_PROBES: u32 = 3;
@@ -52,18 +61,20 @@ pub(crate) type TraceContext = fn() -> Option<String>;
 /// Connections to all servers.
 pub(crate) struct Transport {
     connector: tls::Connector<Route>,
-    /// One for each server, so that a failure costs only that server's connections.
+    /// One pool for each server, so that a server's failure drops only that server's connections.
     pools: Mutex<HashMap<Option<Authority>, Pool>>,
     proxy_authorization: Option<HeaderValue>,
     /// What the application adds to every request.
     pub(crate) headers: HeaderMap,
-    /// Answers in place of all servers.
+    /// The in-memory service of `testing::Fake`. If set, it answers in place of all servers.
     pub(crate) memory: Option<Arc<Memory>>,
     pub(crate) trace_context: Option<TraceContext>,
     resolver: Resolver,
     pub(crate) credential: Option<Credential>,
     on_warning: OnWarning,
+    /// The warnings that have been reported already.
     warned: Mutex<Vec<String>>,
+    /// Whether any response has had a status below 500.
     served: AtomicBool,
 }
 
@@ -84,7 +95,8 @@ impl Transport {
     ) -> Self {
         let resolver = Resolver::default();
         let dialer = Dialer::new(resolver.clone(), connect, |connector| {
-            // A queued request is silent for long, so TCP keep-alive detects a dead server.
+            // A request that waits for a lock is silent for long. TCP keep-alive detects meanwhile
+            // if the server's machine has died.
             connector.set_keepalive(Some(KEEPALIVE_AFTER));
             connector.set_keepalive_interval(Some(KEEPALIVE_EVERY));
             connector.set_keepalive_retries(Some(KEEPALIVE_PROBES));
@@ -104,7 +116,8 @@ impl Transport {
         }
     }
 
-    /// Makes the next request dial. The idle connections may all lead to the same dead node.
+    /// Makes the next request to this server open a new connection. After one connection has
+    /// failed, the idle ones may all lead to the same dead node.
     pub(crate) fn drop_idle_connections(&self, base: &str) {
         let url = base.parse::<hyper::Uri>().unwrap_or_default();
         self.pools.lock().remove(&url.authority().cloned());
@@ -130,7 +143,8 @@ impl Transport {
         self.pools.lock().entry(server).or_insert_with(new_pool).request(request)
     }
 
-    /// Replaces the time-out of an attempt that is still waiting for the server's first address.
+    /// Turns a timeout into a DNS failure if the server's name has never been resolved. The request
+    /// cannot have been sent then, and the error names the real cause.
     pub(crate) fn blame_dns(&self, base: &str, failure: Failure) -> Failure {
         let url = base.parse::<hyper::Uri>().unwrap_or_default();
         let unresolved = url.host().filter(|host| self.resolver.awaits_first_answer(host));
@@ -155,7 +169,8 @@ impl Transport {
         }
     }
 
-    /// A fault in the tracing must not cost a lock, so the request goes without it.
+    /// The calling task's `traceparent`, if it has one. An invalid value is left out with a
+    /// warning, because a fault in the tracing must not make a lock operation fail.
     pub(crate) fn traceparent(&self) -> Option<HeaderValue> {
         let text = self.trace_context.and_then(|current| current())?;
         let value = HeaderValue::from_str(&text);
@@ -167,7 +182,8 @@ impl Transport {
         value.ok()
     }
 
-    /// Sends a request and reads the head of the answer.
+    /// Sends a request with the credential, and reads the response's status and headers. After a
+    /// 401 it sends the request again if there is a newer credential.
     async fn open(&self, mut request: Request<Full<Bytes>>) -> Result<Response<Incoming>, Failure> {
         let Some(credential) = &self.credential else { return self.open_as_is(request).await };
         let mut sent = credential.header().await;
@@ -178,8 +194,10 @@ impl Transport {
             if answer.status() != StatusCode::UNAUTHORIZED {
                 return Ok(answer);
             }
-            // Nothing was done. A command prints a new token each time, so it is asked only once.
-            // A wait that outlasts that token too goes on with one from the background.
+            // A request that got 401 had no effect, so it can be sent again. Force a refresh only
+            // after the first 401: a command may print a new token at each run, and this loop would
+            // never end. If a long wait outlasts the new token too, it goes on with the token from
+            // the regular background refresh.
             let newest = match is_repeat {
                 false => credential.instead_of(&sent).await,
                 true => credential.header().await,
@@ -198,10 +216,11 @@ impl Transport {
     ) -> Result<Response<Incoming>, Failure> {
         let server = request.uri().authority().map(ToString::to_string).unwrap_or_default();
         for (name, value) in &self.headers {
-            // A stream needs its own `Accept`.
+            // The request's own headers win, because a stream needs its own `Accept`.
             request.headers_mut().entry(name).or_insert_with(|| value.clone());
         }
-        // From the system, since a fork or a seed would repeat the numbers of a generator.
+        // Use the system's randomness. A generator in this process would repeat its numbers after a
+        // fork, or if the application seeds it.
         let id = HeaderValue::from(getrandom::u64().unwrap_or_else(|_| fastrand::u64(..)));
         request.headers_mut().insert(CORRELATION_ID, id.clone());
         request.headers_mut().insert(USER_AGENT, HeaderValue::from_static(AGENT));
@@ -218,6 +237,8 @@ impl Transport {
         }
         for warning in answer.headers().get_all("leasehold-warning") {
             let warning = String::from_utf8_lossy(warning.as_bytes());
+            // The correlation id is our own header, so the application could do nothing about a
+            // warning that concerns it.
             if !warning.contains(CORRELATION_ID.as_str()) {
                 self.warn_once(&warning);
             }
@@ -269,12 +290,14 @@ async fn ask_memory(memory: &Memory, request: Request<Full<Bytes>>) -> FullRespo
     FullResponse { status, headers: HeaderMap::new(), body: body.to_string().into() }
 }
 
+/// Decides from hyper's error whether the request may have been sent, and whether a retry can help.
 fn classify(server: &str, error: &legacy::Error) -> Failure {
     let of_tls = tls::error_in(error);
     let detail = format!("{server}: {}", of_tls.map_or_else(|| cause(error), explain));
     let is_plain_port =
         error.is_connect() && matches!(of_tls, Some(rustls::Error::InvalidMessage(_)));
-    // A server judges a client's certificate before it reads a request.
+    // A server checks the client's certificate before it reads a request. So after a refused
+    // certificate the request had no effect, even if the error came after connecting.
     let is_refused_certificate = of_tls.is_some_and(|it| {
         is_of_certificate(it) || matches!(it, rustls::Error::InvalidCertificate(_))
     });
@@ -288,7 +311,7 @@ fn classify(server: &str, error: &legacy::Error) -> Failure {
     }
 }
 
-/// A whole body, within the bound.
+/// Reads a whole body, up to `BODY_BYTES_MAX`.
 async fn whole(body: Incoming) -> Result<Bytes, Failure> {
     let collected = Limited::new(body, BODY_BYTES_MAX).collect().await;
     Ok(collected.map_err(|error| Failure::Unanswered(error.to_string()))?.to_bytes())
@@ -299,6 +322,7 @@ pub(crate) fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> 
     headers.get(name)?.to_str().ok()
 }
 
+/// Whether the error is a TLS alert with which the server refuses this client's certificate.
 fn is_of_certificate(error: &rustls::Error) -> bool {
     use rustls::AlertDescription::*;
     matches!(
@@ -355,7 +379,7 @@ pub(crate) fn request(base: &str, target: &str) -> Result<Request<Full<Bytes>>, 
     request.map_err(|error| Failure::Malformed(format!("invalid request URL: {error}")))
 }
 
-/// The next bytes of a streamed body; `None` at its end.
+/// The next bytes of a streamed body, or `None` at its end. Fails if nothing arrives for `silence`.
 pub(crate) async fn next_chunk(
     body: &mut Incoming,
     silence: Duration,

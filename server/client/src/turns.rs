@@ -1,11 +1,18 @@
-//! Bounds the connections of acquires and renewals that go alone.
+//! Bounds the connections of acquires and renewals that *go alone*, which means as a request of
+//! their own and not in a batch. A burst of calls could otherwise use up the application's file
+//! descriptors.
 //!
-//! Such an acquire takes a turn for each attempt. A waiter takes none, because it could keep the turn
-//! for as long as its lock is held. But only the service knows whether a lock is held. So when turns
-//! are scarce, an acquire first goes without its wait, and becomes a waiter if that is refused.
+//! An acquire that goes alone takes a *turn*, one of `TURNS_MAX` permits, for each attempt. A
+//! *waiter*, an acquire that waits for a held lock, takes no turn, because it would keep the turn
+//! for as long as the lock is held, and block acquires of free locks.
 //!
-//! No other call takes a turn, so a renewal, a release or a withdrawal never queues behind acquires.
-//! `docs/client-design.md` has the rules, which all clients share.
+//! But only the service knows whether a lock is held. So when turns are scarce, an acquire is first
+//! sent without its wait. If that is refused, it gives its turn back, and is sent again as a
+//! waiter. The client also remembers for a moment which locks were *found held*, so that other
+//! acquires of those locks become waiters at once.
+//!
+//! No other call takes a turn, so a renewal, a release or a withdrawal never queues behind
+//! acquires. `docs/client-design.md` has the rules, which all clients share.
 
 use crate::call::{Call, Reader};
 use crate::client::Client;
@@ -21,22 +28,28 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, timeout_at};
 
 const TURNS_MAX: usize = 64;
-/// An acquire takes its wait along only while at most so many turns are taken. So acquires that turn
-/// out to wait leave the other turns free.
+/// An acquire with a turn is sent with its wait only while at most this many turns are taken. So
+/// acquires that turn out to wait leave the other turns free.
 const WAITING_TURNS_MAX: usize = 32;
-/// So many repeats of renewals may go alone, and so many first renewals.
+/// The number of permits in each of the two semaphores for renewals that go alone.
 const CONNECTIONS_MAX: usize = 64;
-/// How long the client remembers that a lock was found held, and for how many locks.
+/// How long the client remembers that a lock was found held.
 const HELD_FOR: Duration = Duration::from_secs(1);
+/// The most locks that are remembered as held.
 const HELD_LOCKS_MAX: usize = 1_024;
 
+/// The permits for requests that go alone, and the locks that were recently found held.
 pub(crate) struct Turns {
+    /// The turns of acquires.
     free: Semaphore,
-    /// Nobody waits for these. Without one, a retry goes in a batch, and a hedge is not sent.
+    /// Permits for the retries of renewals, and for hedges (copies of an unanswered renewal).
+    /// Nobody waits for these permits: without one, a retry goes in a batch, and a hedge is not
+    /// sent.
     pub(crate) repeated_renewals: Semaphore,
-    /// For renewals that a gateway or a policy keeps out of batches.
+    /// Permits for renewals that the combiner sends alone, for example because a gateway or a
+    /// policy keeps them out of batches. Such a renewal waits for its permit.
     pub(crate) first_renewals: Semaphore,
-    /// When each lock was found held.
+    /// When each lock was found held, by the hash of its name.
     held: Mutex<HashMap<u64, Instant>>,
 }
 
@@ -54,7 +67,7 @@ impl Default for Turns {
 impl Turns {
     pub(crate) fn mark_held(&self, lock: u64) {
         let held = &mut self.held.lock();
-        // A forgotten mark costs only a round trip.
+        // Simply forget all locks when the map is full. A forgotten lock costs only a round trip.
         if held.len() >= HELD_LOCKS_MAX {
             held.clear();
         }
@@ -65,7 +78,7 @@ impl Turns {
         self.held.lock().get(&lock).is_some_and(|at| at.elapsed() < HELD_FOR)
     }
 
-    /// Marks the call's lock if the failure says that the lock is held.
+    /// Remembers the call's lock as held, if the failure says that it is.
     pub(crate) fn learn_from(&self, call: &Call, failure: &Failure) {
         if let (Some(lock_call), Failure::Refused(problem)) = (call.lock_call, failure)
             && matches!(problem.code, Code::Held | Code::WaitTimeout)
@@ -74,7 +87,8 @@ impl Turns {
         }
     }
 
-    /// `None` if the call needs no turn, or if its deadline has passed. Dropping a turn gives it back.
+    /// Waits for a turn. Returns `None` if the call needs no turn, or if its deadline has passed.
+    /// Dropping the turn gives it back.
     async fn take(&self, call: &Call, deadline: Instant) -> Option<SemaphorePermit<'_>> {
         let lock = call.lock_call.filter(|it| it.verb == Verb::Acquire)?.lock;
         let is_waiter = || {
@@ -85,7 +99,7 @@ impl Turns {
             return None;
         }
         let turn = timeout_at(deadline, self.free.acquire()).await.ok()?.ok()?;
-        // An acquire that had its turn earlier may have found the lock held.
+        // While this acquire waited for its turn, another may have found the lock held.
         (!is_waiter()).then_some(turn)
     }
 
@@ -95,7 +109,8 @@ impl Turns {
 }
 
 impl Client {
-    /// Makes one attempt as a request of its own, and tells which server it has asked.
+    /// Makes one attempt as a request of its own. Returns the server that was asked, and the
+    /// outcome.
     pub(crate) async fn go_alone<T>(
         &self,
         call: &Call,
@@ -120,6 +135,9 @@ impl Client {
                 outcome => return (choice, outcome),
             }
         }
+        // Once the acquire is sent with its wait, it may have a place in the lock's queue. Its
+        // later attempts must then keep the wait, because an attempt without it would not resume
+        // that place.
         call.sent.is_waiter.store(call.has_wait(), Ordering::Relaxed);
         (choice, self.once(call, choice, attempt_limit, left(), read).await)
     }

@@ -1,13 +1,15 @@
-//! How long a grant or lease is valid. Pure: the current instant is an argument.
+//! The state machine that says whether a grant or lease is still valid. It reads no clock and sends
+//! nothing: the caller passes in the present instant and the result of each renewal.
 //!
-//! Invariants:
+//! The *validity* is the period in which the holder may act under the lock. These invariants make
+//! it end before the service can grant the lock to another client:
 //!
-//! - Validity ends at most `valid_for_ms` after the confirmed request was *sent*, however late the
-//!   response came.
-//! - A forward jump of the wall clock counts as time passed. A backward jump adds none.
-//! - Lost is final, whatever responses or clock readings follow.
-//! - A draining grant is never extended.
-//! - Validity ends before a release is sent.
+//! - The validity ends at most `valid_for_ms` after the confirmed request was *sent*, however late
+//!   the response came.
+//! - A forward jump of the wall clock counts as time passed. A backward jump adds no time.
+//! - A lost lock stays lost, whatever responses or clock readings follow.
+//! - A *draining* grant, which an operator is freeing, is never extended.
+//! - The validity ends before a release is sent.
 
 use crate::clock::BootInstant;
 use leasehold_wire::Code;
@@ -16,12 +18,12 @@ use std::time::Duration;
 /// The holder's view of its lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum State {
-    /// It holds: the service confirmed it, and the validity is not over.
+    /// The service has confirmed the lock, and the validity has not ended.
     Held,
     /// Still valid, but the last renewal failed or the grant is draining. Prepare to stop work:
     /// without a confirmed renewal the lock is lost when the validity ends.
     Uncertain,
-    /// It does not hold any more, and never will again.
+    /// The lock is no longer held. This state is final.
     Lost,
 }
 
@@ -31,16 +33,16 @@ pub enum State {
 pub enum Lost {
     /// No renewal was confirmed in time, so somebody else may have it now.
     ValidityOver,
-    /// The service says that it has ended.
+    /// The service has reported that the grant or lease has ended.
     Ended {
         /// The service's code for it.
         code: Code,
         /// How it ended: `expired`, `forced`, ...
         how: Option<String>,
     },
-    /// This client released it or stopped tracking it.
+    /// This client has released the lock, or has handed the grant over to the caller.
     Released,
-    /// It was held for [`crate::Acquire::max_hold`].
+    /// The lock has been held for the time that was given to [`crate::Acquire::max_hold`].
     MaxHold,
     /// [`crate::Client::close`] was called.
     Closed,
@@ -67,10 +69,12 @@ impl std::fmt::Display for Lost {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Validity {
     until: BootInstant,
+    /// False after a failed renewal and while the grant is draining, which makes the state
+    /// uncertain.
     confirmed: bool,
-    /// No renewal moves the end any more.
+    /// Whether an operator is freeing the lock, so that no renewal extends `until` any more.
     draining: bool,
-    /// No renewal moves the end beyond this.
+    /// The end of the maximum hold time. No renewal extends `until` beyond it.
     latest: Option<BootInstant>,
     lost: Option<Lost>,
 }
@@ -89,7 +93,7 @@ impl Validity {
         self.until
     }
 
-    /// How much of it is left; zero if it is lost.
+    /// How much of the validity is left. Zero if the lock is lost.
     #[must_use]
     pub fn remaining(&self, now: BootInstant) -> Duration {
         if self.lost.is_some() {
@@ -111,7 +115,7 @@ impl Validity {
         }
     }
 
-    /// Why it is lost, if it is.
+    /// Why the lock is lost at `now`, or `None` if it is still valid.
     #[must_use]
     pub fn lost(&self, now: BootInstant) -> Option<Lost> {
         match &self.lost {
@@ -120,18 +124,19 @@ impl Validity {
         }
     }
 
-    /// A renewal that was sent at `sent` was confirmed, and the answer is here at `now`.
+    /// Extends the validity after a renewal that was sent at `sent`, and whose response has arrived
+    /// at `now`. It has no effect if the lock is already lost or draining.
     pub fn confirm(&mut self, now: BootInstant, sent: BootInstant, valid_for: Duration) {
         self.settle(now);
         if self.lost.is_none() && !self.draining {
             self.until = self.until.max(sent.saturating_add(valid_for).as_of(now));
             self.confirmed = true;
-            // The validity may have ended in transit.
+            // Even the new validity may have ended while the response was on its way.
             self.settle(now);
         }
     }
 
-    /// A renewal was not confirmed.
+    /// Records a failed renewal, which makes the state uncertain.
     pub fn doubt(&mut self, now: BootInstant) {
         self.settle(now);
         self.confirmed = false;
@@ -143,7 +148,7 @@ impl Validity {
         self.draining = true;
     }
 
-    /// Ends the validity at `latest` at the latest.
+    /// Sets the maximum hold time: no renewal extends the validity beyond `latest`.
     pub(crate) fn limit(&mut self, now: BootInstant, latest: BootInstant) {
         self.latest = Some(latest);
         self.settle(now);
@@ -155,7 +160,8 @@ impl Validity {
         self.lost.get_or_insert(why);
     }
 
-    /// Makes a passed deadline final, whatever the clock says later.
+    /// Applies any forward jump of the wall clock, and records a loss if the validity has ended by
+    /// `now`. The loss then stays, whatever the clocks say later.
     pub fn settle(&mut self, now: BootInstant) {
         self.latest = self.latest.map(|latest| latest.as_of(now));
         self.until = self.until.as_of(now);

@@ -1,6 +1,7 @@
-//! The calls that change locks and leases.
+//! The low-level calls that change locks and leases, such as renew and release, and the generic
+//! `get` and `post`. Each makes one call with retries, and starts no renewals.
 //!
-//! Most callers want [`Client::acquire`] and [`Client::open_lease`], which also renew.
+//! Most applications want [`Client::acquire`] and [`Client::open_lease`], which also renew.
 
 use crate::answer::Answer;
 use crate::call::{Call, Done, LockCall, Repeat};
@@ -41,7 +42,7 @@ impl Client {
         Call::post(&format!("/v1/leases/{lease}/keep-alive"), &body)
     }
 
-    /// Ends a lease with all its grants and tickets.
+    /// Ends a lease, with all its grants and its places in the queues of locks.
     ///
     /// # Errors
     /// [`Error::Ended`] if it has ended before.
@@ -89,7 +90,8 @@ impl Client {
         self.run(call).await
     }
 
-    /// Releases a grant whose holder does not wait for the outcome.
+    /// Releases a grant when no caller is there to receive an error. A failed release is retried in
+    /// the background.
     pub(crate) async fn release_or_retry(&self, resource: &str, token: u64) {
         let _pending = self.inner.shutdown.pending();
         if let Err(error) = self.release(resource, token).await {
@@ -97,7 +99,8 @@ impl Client {
         }
     }
 
-    /// Repeats a release that has failed.
+    /// Retries in the background a release that has failed with `error`, unless that error is
+    /// final.
     pub(crate) fn release_later(&self, resource: &str, token: u64, error: &Error) {
         let name = resource.to_owned();
         self.free_later(resource, error, move |client| {
@@ -106,8 +109,8 @@ impl Client {
         });
     }
 
-    /// Cancels a ticket. Returns false if the request was not queued; it may then have been
-    /// granted.
+    /// Takes a waiting acquire out of its lock's queue. Returns false if the request was not in the
+    /// queue, in which case it may have been granted.
     pub async fn cancel_wait(&self, request_id: &str) -> Result<bool, Error> {
         let body = CancelWait { client_id: self.client_id().into(), request_id: request_id.into() };
         match self.post::<WaitCancelled, _>("/v1/cancel-wait", &body).await {
@@ -137,8 +140,8 @@ impl Client {
         self.post("/v1/batch", &Batch::new(operations)).await
     }
 
-    /// Any read that this version has no method for. `path` is encoded already, the values of the
-    /// query are not.
+    /// Sends any GET, with retries, for a route that has no method here. `path` must be
+    /// percent-encoded already, and the values of `query` must not be.
     pub async fn get<T: DeserializeOwned>(
         &self,
         path: &str,
@@ -178,8 +181,9 @@ pub fn new_request_id() -> Result<String, Error> {
         Error::transport(format!("cannot generate a random request id: {error}"))
     })?;
     let random = u128::from_ne_bytes(bytes);
-    // A node keeps an id of this length without an allocation, in a sorted map. An id that begins with
-    // the time lands beside the last one, where that map is in the processor's cache.
+    // The id has 4 digits of the time and 19 random digits. A node stores an id of that length
+    // without an allocation, in a sorted map. Because of the time, consecutive ids land close
+    // together, in a part of that map that is still in the processor's cache.
     let time = last_digits(ms(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default()), 4);
     let unique = last_digits(random as u64, 10).chain(last_digits((random >> 64) as u64, 9));
     Ok(time.chain(unique).map(char::from).collect())

@@ -1,4 +1,9 @@
-//! The event stream: ordered and without duplicates across reconnects.
+//! [`Watch`], the stream of the service's events, which stays in order and free of duplicates
+//! across reconnects.
+//!
+//! Every event has a *revision*, the sequence number of its change. The reader remembers the last
+//! revision that it has received as its *position*. After a broken connection it asks the next
+//! server for the events after that position, and drops any event that is not later.
 
 use crate::backoff;
 use crate::client::Client;
@@ -20,18 +25,18 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// Caps the server's `retry_after`.
+/// The longest pause that a server's `retry_after` can cause.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
-/// A connection that lasted this long resets the backoff, even without events.
+/// A connection that has lasted this long resets the backoff, even if it brought no events.
 const STABLE_AFTER: Duration = Duration::from_secs(5);
 
 /// What is watched.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum WatchFilter {
-    /// Everything.
+    /// All events of the service.
     #[default]
     All,
-    /// One resource.
+    /// The events of one resource.
     Resource(String),
     /// The resources whose names start with this.
     Prefix(String),
@@ -45,14 +50,14 @@ pub enum WatchFilter {
 pub enum WatchItem {
     /// A change.
     Event(Event<'static>),
-    /// Events are no longer retained, or the service was restored to an earlier state. Read the
-    /// current state again. The watch continues after [`Gap::to`], which may be an earlier
-    /// revision.
+    /// Some events are missing, because the service no longer retains them or was restored to an
+    /// earlier state. Read the current state again. The watch continues after [`Gap::to`], which
+    /// may be an earlier revision.
     Gap(Gap<'static>),
 }
 
 impl WatchItem {
-    /// The revision to watch from to get what follows this.
+    /// The revision from which a new watch would continue after this item.
     #[must_use]
     pub fn revision(&self) -> &str {
         match self {
@@ -62,13 +67,13 @@ impl WatchItem {
     }
 }
 
-/// A stream of events that reconnects and resumes by itself. Each event comes once and in order.
-/// Unavailable events come as a [`WatchItem::Gap`].
+/// A stream of events that reconnects and resumes by itself. Each event comes once and in order. If
+/// the service no longer has some events, a [`WatchItem::Gap`] takes their place.
 ///
-/// It ends after the first error: when the service refuses it, or when no server could be reached
-/// within the client's budget at the very start.
+/// The stream ends after its first error. That happens if the service refuses the watch or sends
+/// something unreadable, or if the first connection cannot be made within the client's time limit.
 ///
-/// To list and then watch without a hole, watch from the revision of the list:
+/// To read a state and then watch it without missing a change, watch from the revision of the read:
 ///
 /// ```
 /// # use leasehold_client::{Client, WatchFilter, WatchItem, wire::EventKind};
@@ -86,7 +91,7 @@ impl WatchItem {
 ///         assert_eq!(event.event, EventKind::Granted);
 ///         assert_eq!(event.token, Some(guard.token()));
 ///     }
-///     Some(Ok(WatchItem::Gap(gap))) => println!("read again: events are missing up to {}", gap.to),
+///     Some(Ok(WatchItem::Gap(gap))) => println!("events are missing up to {}", gap.to),
 ///     Some(Err(error)) => return Err(error.into()),
 ///     None => println!("refused before"),
 /// }
@@ -140,18 +145,21 @@ impl Watch {
     }
 }
 
+/// The state behind a [`Watch`].
 struct Reader {
     client: Client,
     filter: WatchFilter,
     /// The last revision received.
     position: Option<String>,
     connection: Option<Connection>,
+    /// Items that were received but not yet returned.
     ready: VecDeque<WatchItem>,
     /// The error to return once `ready` is empty.
     broken: Option<Error>,
-    /// Connections in a row that brought nothing and did not last.
+    /// How many connections in a row have failed or broken early without delivering an item.
     failures: u32,
-    /// Some connection was made.
+    /// Whether a connection has ever been made. From then on, the watch retries without a time
+    /// limit.
     connected: bool,
     begun: Instant,
 }
@@ -207,7 +215,8 @@ impl Reader {
         );
     }
 
-    /// Tries to connect once. Pauses only after a round of all servers.
+    /// Tries to connect once. It backs off only after each round over all servers. `Ok` means that
+    /// the watch goes on, whether or not this try has succeeded.
     async fn connect(&mut self) -> Result<(), Error> {
         let count = self.client.server_count();
         if self.failures > 0 && self.failures.is_multiple_of(count) {
@@ -258,6 +267,7 @@ impl Reader {
         Ok(())
     }
 
+    /// Parses the next bytes of the stream, and queues the items that they complete.
     fn take(&mut self, bytes: &[u8]) -> Result<(), Error> {
         let Some(connection) = &mut self.connection else { return Ok(()) };
         let mut blocks = Vec::new();
@@ -305,12 +315,12 @@ fn read<T: DeserializeOwned>(data: &str) -> Result<T, Error> {
         .map_err(|error| Error::transport(format!("cannot parse a watch event: {error}")))
 }
 
-/// How many failures there were in a row once a connection that lasted this long is cut.
+/// The new value of `Reader::failures` after a connection that had `lasted` this long has broken.
 fn failures_after(before: u32, lasted: Duration) -> u32 {
     if lasted >= STABLE_AFTER { 1 } else { before.saturating_add(1) }
 }
 
-/// Revisions are decimal numbers of any length.
+/// Compares two revisions, which are decimal numbers of any length, without parsing them.
 fn is_later(revision: &str, position: &str) -> bool {
     let number = |text: &str| {
         let digits = text.trim_start_matches('0');

@@ -23,12 +23,14 @@ pub fn duration(text: &str) -> Result<Duration, String> {
         if after.is_empty() {
             return Ok(Duration::from_millis(total));
         }
-        // Only smaller units may follow: `1m30m` is a typing error.
+        // Only smaller units may follow, because `1m30m` is probably a typing error. `UNITS` is
+        // sorted from small to large.
         (rest, units) = (after, &units[..at]);
     }
 }
 
-/// A decimal number of units, exactly.
+/// Converts a decimal number of units to milliseconds. It uses integers, so that nothing is
+/// rounded.
 fn milliseconds(number: &str, unit_ms: u64) -> Result<u64, &'static str> {
     let (whole, fraction) = number.split_once('.').unwrap_or((number, "0"));
     if whole.is_empty() || fraction.is_empty() || fraction.contains('.') {

@@ -1,4 +1,7 @@
-//! Times and durations, as people type them in the dashboard and on the command line.
+//! Parses times and durations as people type them into the dashboard and on the command line.
+//!
+//! An input that could mean two things is refused, and not guessed at. A time without a zone of its
+//! own is read in the user's [`Zone`].
 
 mod duration;
 mod zone;
@@ -10,8 +13,12 @@ use leasehold_wire::api::Time;
 
 const DAY_MS: u64 = 86_400_000;
 
-/// Reads `03:12`, `yesterday 3:12 pm`, `2026-05-04 03:12:07.5 +01:00`, `10 min ago`, `now` and
-/// Unix time. Forms with two meanings are refused: `04/05`, `03:12 CST`, and an hour that is repeated.
+/// Parses a time such as `03:12`, `yesterday 3:12 pm`, `2026-05-04 03:12:07.5 +01:00`,
+/// `10 min ago`, `now`, or Unix time in seconds or milliseconds. A clock time without a day means
+/// its last occurrence up to `now`.
+///
+/// Returns `None` for anything else, and for ambiguous forms: `04/05`, `03:12 CST`, and a time in
+/// the hour that occurs twice when the clocks go back.
 #[must_use]
 pub fn read(text: &str, now: Time, zone: &Zone) -> Option<Time> {
     let text = text.split_whitespace().collect::<Vec<_>>().join(" ").to_ascii_uppercase();
@@ -42,7 +49,8 @@ pub fn read(text: &str, now: Time, zone: &Zone) -> Option<Time> {
     zone.instant(Time(today.checked_add_signed(-days_back * DAY_MS.cast_signed())?))
 }
 
-/// Reads the end of a period. A bare clock time means its first occurrence after `start`.
+/// Parses the end of a period, like [`read`]. But a bare clock time means its first occurrence from
+/// `start` on, so that a period from `23:50` to `00:10` ends on the next day.
 #[must_use]
 pub fn read_end(text: &str, start: Option<Time>, now: Time, zone: &Zone) -> Option<Time> {
     let is_clock = text.chars().all(|c| c.is_ascii_digit() || ":.".contains(c));
@@ -50,22 +58,26 @@ pub fn read_end(text: &str, start: Option<Time>, now: Time, zone: &Zone) -> Opti
     read(text, start.map_or(now, |start| Time(start.0 + DAY_MS - 1)), zone)
 }
 
-/// Whether an end that [`read_end`] has put on the next day was rather typed just before the start.
+/// Whether the typed end of a period is probably a mistake, such as `13:50` for a period that
+/// starts at `14:00` today. [`read_end`] would put that end on the next day, in the future.
 #[must_use]
 pub fn is_slip(text: &str, start: Time, now: Time, zone: &Zone) -> bool {
-    /// A period of more than 18 hours that ends in the future is rarer than such a slip.
+    /// An end counts as a mistake if its clock time is less than this before the start. A period of
+    /// more than 18 hours that ends in the future is rarer than such a mistake.
     const BEFORE_START_MAX_MS: u64 = DAY_MS / 4;
     let end = read_end(text, Some(start), now, zone);
     let is_moved = end != read(text, now, zone);
     is_moved && end.is_some_and(|end| end > now && end.0 + BEFORE_START_MAX_MS > start.0 + DAY_MS)
 }
 
-/// Returns `HH:MM:SS`, for [`Time::read`] to check, and the zone.
+/// Parses a clock time such as `3:12 PM EUROPE/BERLIN`, in upper case. Returns it as `HH:MM:SS`,
+/// which [`Time::read`] must still validate, with its zone, or with `own` if it names none.
 fn read_clock(text: &str, own: &Zone) -> Option<(String, Zone)> {
     let (clock, rest) = split_while(text, |c| c.is_ascii_digit() || ":.,".contains(c));
     let (hour, minutes) = clock.split_once(':').unwrap_or((clock, "00"));
     let (hour, zone) = match (
         hour.parse::<u8>().ok()?,
+        // A zone such as `AMERICA/DENVER` begins with `AM`, but does not mean the morning.
         rest.split_at_checked(2).filter(|_| !rest.starts_with("AMERICA")),
     ) {
         (hour @ 1..=12, Some(("AM", zone))) => (hour % 12, zone),
@@ -76,6 +88,7 @@ fn read_clock(text: &str, own: &Zone) -> Option<(String, Zone)> {
     let zone = match zone.trim() {
         "" => own.clone(),
         offset if offset.starts_with(['+', '-']) => {
+            // Let `Time::read` parse the offset: compare the same midnight in UTC and in that zone.
             let midnight = |zone| Some(Time::read(&format!("2000-01-01 00:00:00{zone}"))?.0);
             Zone::fixed(midnight("Z")?.checked_signed_diff(midnight(offset)?)?)?
         }
@@ -85,7 +98,7 @@ fn read_clock(text: &str, own: &Zone) -> Option<(String, Zone)> {
     Some((format!("{hour:02}:{minutes}{seconds}"), zone))
 }
 
-/// `1 H 30 MIN` in milliseconds.
+/// Converts an age such as `1 H 30 MIN`, in upper case, to milliseconds.
 fn read_age(mut text: &str) -> Option<u64> {
     let mut total = 0_u64;
     loop {
@@ -106,6 +119,7 @@ fn read_age(mut text: &str) -> Option<u64> {
     }
 }
 
+/// Splits off the leading characters that satisfy `keep`, and skips the white space after them.
 fn split_while(text: &str, keep: fn(char) -> bool) -> (&str, &str) {
     let (head, rest) = text.split_at(text.find(|c| !keep(c)).unwrap_or(text.len()));
     (head, rest.trim_start())

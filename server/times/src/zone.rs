@@ -1,4 +1,7 @@
-//! The time zone in which somebody sees and types times.
+//! The time zone in which a user sees and types times.
+//!
+//! A `Time` normally counts milliseconds since 1970 in UTC. A *local* time here is a `Time` that is
+//! shifted by the zone's offset, so that formatting it as UTC gives the user's wall clock.
 
 use jiff::Timestamp;
 use jiff::tz::{Offset, TimeZone};
@@ -15,10 +18,11 @@ impl From<TimeZone> for Zone {
 }
 
 impl Zone {
-    /// The zone of those who have named none.
+    /// The default zone, for users who have chosen none.
     pub const UTC: Self = Self(TimeZone::UTC);
 
-    /// `UTC`, or a name like `Europe/Berlin`. `EST` is none: it would be wrong all summer.
+    /// Looks up `UTC` or an IANA name such as `Europe/Berlin`. An abbreviation such as `EST` is
+    /// refused, because its fixed offset would be wrong during daylight saving time.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         match name.to_ascii_uppercase().as_str() {
@@ -33,25 +37,26 @@ impl Zone {
         Some(Self(TimeZone::fixed(offset)))
     }
 
-    /// Its name in the IANA database.
+    /// The zone's name in the IANA database, or `UTC` if it has none.
     #[must_use]
     pub fn name(&self) -> &str {
         self.0.iana_name().unwrap_or("UTC")
     }
 
-    /// How far it is ahead of UTC at that instant, in seconds.
+    /// How far the zone is ahead of UTC at the instant `at`, in seconds.
     #[must_use]
     pub fn offset_s(&self, at: Time) -> i64 {
         stamp(at).map_or(0, |at| self.0.to_offset(at).seconds().into())
     }
 
-    /// What a clock on the wall shows at that instant.
+    /// Converts an instant to the local time in this zone.
     #[must_use]
     pub fn local(&self, at: Time) -> Time {
         Time(at.0.saturating_add_signed(self.offset_s(at) * 1_000))
     }
 
-    /// `None` if a change of the clocks skips that time, or repeats it.
+    /// Converts a local time to an instant. `None` if a change of the clocks skips or repeats that
+    /// local time.
     #[must_use]
     pub fn instant(&self, local: Time) -> Option<Time> {
         let local = TimeZone::UTC.to_datetime(stamp(local)?);

@@ -1,4 +1,8 @@
-//! Tries several addresses, each a little after the one before, as in Happy Eyeballs (RFC 8305).
+//! Opens a TCP connection to a host name that may have several addresses.
+//!
+//! It tries the addresses in order, but starts each attempt shortly after the one before, without
+//! waiting for that one to fail, as in Happy Eyeballs (RFC 8305). So an address that does not
+//! answer costs only `HEAD_START`, and not a whole connect timeout.
 
 use crate::dns::Resolver;
 use futures_util::FutureExt as _;
@@ -14,10 +18,11 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 use tower_service::Service;
 
-/// The next attempt begins after this, or when one fails.
+/// The next attempt begins after this long, or as soon as an attempt fails.
 const HEAD_START: Duration = Duration::from_millis(100);
 
-/// Splits an address that needs DNS.
+/// Splits `HOST:PORT` for a DNS lookup. Returns `None` if the host is an IP address, which needs no
+/// lookup, or if there is no valid port.
 #[must_use]
 pub fn host_and_port(address: &str) -> Option<(&str, u16)> {
     if address.parse::<SocketAddr>().is_ok() {
@@ -27,7 +32,8 @@ pub fn host_and_port(address: &str) -> Option<(&str, u16)> {
     Some((host, port.parse().ok()?))
 }
 
-/// Returns the first success, or all failures in the order of the attempts.
+/// Starts the attempts one after the other, 100 ms apart or sooner after a failure, and lets them
+/// run concurrently. Returns the first success, or all failures in the order of the attempts.
 pub async fn race<T, E>(attempts: Vec<BoxFuture<'_, Result<T, E>>>) -> Result<T, Vec<E>> {
     let mut waiting = attempts.into_iter().enumerate();
     let mut running = FuturesUnordered::new();
@@ -49,7 +55,8 @@ pub async fn race<T, E>(attempts: Vec<BoxFuture<'_, Result<T, E>>>) -> Result<T,
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
-/// Opens the TCP connection for a URL. hyper's own connector waits out each silent address.
+/// A connector for hyper that races the addresses of a URL's host. hyper's own connector waits for
+/// each silent address to time out before it tries the next.
 #[derive(Debug, Clone)]
 pub struct Dialer {
     sockets: HttpConnector,
@@ -57,7 +64,8 @@ pub struct Dialer {
 }
 
 impl Dialer {
-    /// A dialer that waits `timeout` for a socket. `tune` sets further options of it.
+    /// A dialer with this connect `timeout` for each address. `tune` can set further socket
+    /// options.
     pub fn new(
         resolver: Resolver,
         timeout: Duration,

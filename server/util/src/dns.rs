@@ -1,7 +1,10 @@
-//! Resolves names, and goes on with the last answer while DNS is slow or down (RFC 8767).
+//! Resolves host names, and falls back on the last answer while DNS is slow or down (RFC 8767). So
+//! a dead name server does not cut a process off from a host that has not moved.
 //!
-//! A lookup cannot be cancelled and may take half a minute. So each has a thread of its own, and a
-//! name has one at a time.
+//! Every call starts a lookup, or joins the one that is running. If the name has an earlier answer,
+//! the caller waits only briefly for the new one. The system's lookup cannot be cancelled and may
+//! take half a minute. So each lookup has a thread of its own, and each name has at most one lookup
+//! at a time.
 
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -12,38 +15,43 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
-/// A healthy resolver answers sooner, and the shortest TTL leaves time for this wait.
+/// How long a caller waits for a lookup before it uses the last answer. A healthy resolver answers
+/// sooner, and even a lock with the shortest TTL can afford this delay in a renewal.
 const TIMEOUT: Duration = Duration::from_millis(100);
-/// After a usual TTL, an address may well have changed hands, and is worth a longer wait.
+/// An answer is old after this time, a usual TTL of DNS records. Its addresses may then well belong
+/// to another host, so a caller waits longer for a new answer: `TIMEOUT_IF_OLD`.
 const OLD_AFTER: Duration = Duration::from_secs(300);
 const TIMEOUT_IF_OLD: Duration = Duration::from_secs(1);
-/// An answer is not used beyond this age, the least that RFC 8767 suggests.
+/// An answer is not used beyond this age. One day is the lowest limit that RFC 8767 suggests.
 const AGE_MAX: Duration = Duration::from_secs(86_400);
 /// A lookup that takes this long is reported: it has probably waited for a dead name server.
 const SLOW: Duration = Duration::from_millis(500);
-/// More than a cluster has members.
+/// The most names in the cache, which is more than a cluster has members.
 const NAMES_MAX: usize = 256;
-/// How glibc and musl word `EAI_AGAIN`. The standard library passes on only the text.
+/// The words with which glibc and musl report a temporary failure (`EAI_AGAIN`). The standard
+/// library passes on only that text, and not the code.
 const TEMPORARY: [&str; 2] = ["Temporary failure", "Try again"];
 
 type Lookup = dyn Fn(&str) -> io::Result<Vec<SocketAddr>> + Send + Sync;
 
-/// The system's resolver, with a memory. Clones share it.
+/// The system's resolver, with a cache of the last answer for each name. Clones share the cache.
 #[derive(Clone)]
 pub struct Resolver {
     lookup: Arc<Lookup>,
     names: Arc<Mutex<BTreeMap<String, watch::Sender<Record>>>>,
 }
 
+/// What is known about one host name.
 #[derive(Default)]
 struct Record {
     addresses: Vec<SocketAddr>,
+    /// When the last lookup succeeded.
     answered: Option<Instant>,
-    /// The start of the lookup that is running.
+    /// When the running lookup began. `None` if no lookup is running.
     asked: Option<Instant>,
     /// What was wrong with the last lookup.
     fault: Option<String>,
-    /// How often the addresses were given out.
+    /// How often the addresses were given out, which decides how far they are rotated.
     turns: AtomicUsize,
 }
 
@@ -65,12 +73,12 @@ impl Resolver {
     pub async fn resolve(&self, host: &str) -> io::Result<Vec<SocketAddr>> {
         let mut record = self.begin_lookup(host)?;
         let timeout = record.borrow().timeout();
-        // After a time-out, the last answer counts.
+        // If the lookup is not done in time, the record still has the last answer.
         drop(tokio::time::timeout(timeout, record.wait_for(|it| it.asked.is_none())).await);
         record.borrow().answer()
     }
 
-    /// Says so if lookups of this host fail or are slow.
+    /// A message for an operator if the lookups of this host fail or are slow.
     #[must_use]
     pub fn fault(&self, host: &str) -> Option<String> {
         let names = self.names.lock();
@@ -144,7 +152,8 @@ impl Record {
             }
             Err(error) => {
                 let fault = format!("the DNS lookup of {host} failed ({error})");
-                // The addresses of a deleted name may soon belong to somebody else.
+                // Keep the last answer only after a temporary failure. If the name was deleted, its
+                // addresses may soon belong to another host.
                 if !TEMPORARY.iter().any(|words| fault.contains(words)) {
                     self.addresses.clear();
                 }
@@ -153,8 +162,8 @@ impl Record {
         }
     }
 
-    /// The addresses of the preferred family take turns at the front, so that a caller that dials
-    /// again reaches another server.
+    /// The known addresses. Those of the preferred family (IPv4 or IPv6, whichever the system lists
+    /// first) are rotated at each call, so that a caller that dials again reaches another server.
     fn answer(&self) -> io::Result<Vec<SocketAddr>> {
         let mut addresses = self.addresses.clone();
         let Some(is_ipv4) = addresses.first().map(SocketAddr::is_ipv4) else {
@@ -164,7 +173,7 @@ impl Record {
         let preferred = addresses.iter().take_while(|it| it.is_ipv4() == is_ipv4).count();
         let turn = self.turns.fetch_add(1, Ordering::Relaxed);
         if turn > 0 {
-            // Otherwise the name server's own rotation could cancel ours.
+            // Sort first, or the name server's own rotation could cancel ours out.
             addresses[..preferred].sort_unstable();
             addresses[..preferred].rotate_left(turn % preferred);
         }

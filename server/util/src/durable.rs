@@ -1,4 +1,7 @@
-//! Files that are whole or absent after a crash.
+//! Writes files so that a crash leaves either the old content or the whole new content.
+//!
+//! The content goes to a temporary file, which is synced and then renamed. The directory is synced
+//! too, because a power failure could otherwise undo the rename.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -14,7 +17,7 @@ pub fn write_line(path: &Path, temporary: &Path, text: &str) -> io::Result<()> {
         .inspect_err(|_| drop(fs::remove_file(temporary)))
 }
 
-/// Gives a synced file its final name.
+/// Renames a file that has been synced, and makes the new name durable.
 pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
     fs::rename(from, to)?;
     sync_parent(to)

@@ -1,4 +1,5 @@
-//! Small files that people make by hand. Each error starts with the path.
+//! Reads and writes the small files that people provide by hand, such as credentials and
+//! certificates. An error from reading starts with the path, and says what is wrong with the file.
 
 use std::fmt::Display;
 use std::fs::File;
@@ -6,22 +7,24 @@ use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
-/// No credential, key or bundle of certificates is larger.
+/// The size limit of a file. No credential, key or bundle of certificates is larger, and a wrong
+/// path, such as `/dev/zero`, must not fill the memory.
 const BYTES_MAX: u64 = 4 << 20;
 
-/// Puts the path before what is wrong.
+/// Builds an error message of the form `PATH: WHAT`.
 pub fn wrong(path: &Path, what: impl Display) -> String {
     format!("{}: {what}", path.display())
 }
 
-/// Says how `command` converts a file that is `what`.
+/// Builds the error message for a file in the wrong format. `what` names that format, and the
+/// message shows how to convert the file with the shell command `command`.
 #[must_use]
 pub fn convert(path: &Path, what: &str, command: &str) -> String {
     let quoted = path.display().to_string().replace('\'', r"'\''");
     wrong(path, format!("the file is {what}; convert it: {command} '{quoted}' > converted.pem"))
 }
 
-/// Reads a file whole.
+/// Reads a whole file of up to 4 MiB.
 pub fn bytes(path: &Path) -> Result<Vec<u8>, String> {
     let mut bytes = Vec::new();
     let read = File::open(path).and_then(|file| file.take(BYTES_MAX + 1).read_to_end(&mut bytes));
@@ -51,8 +54,8 @@ pub fn credential(path: &Path) -> Result<String, String> {
     }
 }
 
-/// Reads a secret that its user has made. A short one is probably a password, which a fast hash does
-/// not protect.
+/// Reads a secret that the user has made, and refuses a weak one. A short secret is probably a
+/// password, which could be guessed from the fast hash that the service stores.
 pub fn secret(path: &Path) -> Result<String, String> {
     let why = match credential(path)? {
         text if text.starts_with("lhk_") => "the file contains a cluster key, not a credential",
@@ -64,7 +67,7 @@ pub fn secret(path: &Path) -> Result<String, String> {
     Err(wrong(path, format!("{why}: `leasehold generate credential` creates a valid credential")))
 }
 
-/// Writes a new file that only its owner can read. It never replaces one.
+/// Durably writes a new file that only its owner can read. Fails if the file exists.
 pub fn create_private(path: &Path, text: &str) -> io::Result<()> {
     let mut file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
     writeln!(file, "{}", text.trim_end())

@@ -1,20 +1,28 @@
-//! How a binding tells the node which locks count together.
+//! The interface through which the node counts grants and waiters in groups, for the quotas of
+//! policies.
+//!
+//! A *binding*, which applies a policy to a pattern of resources, can have locks counted by client,
+//! principal, domain or pattern. The policy host implements [`Grouping`] for each binding, and the
+//! node keeps the counts. The trait is here because neither of those two crates depends on the
+//! other.
 
-/// The names that a lock can be grouped by.
+/// The names by which a grant or a waiter can be grouped.
 #[derive(Debug, Clone, Copy)]
 pub struct Names<'a> {
-    /// The resource.
+    /// The name of the lock.
     pub resource: &'a str,
-    /// Its domain.
+    /// The lock's domain, which is the part of its name before the first slash.
     pub domain: &'a str,
-    /// The principal of the holder or waiter.
+    /// The authenticated identity of the holder or waiter.
     pub principal: &'a str,
-    /// Its client id.
+    /// The client id of the holder or waiter.
     pub client: &'a str,
 }
 
-/// Sorts locks into groups. The node counts them for as long as the grouping lives.
+/// Assigns grants and waiters to groups. The node keeps a count for each group for as long as the
+/// grouping exists.
 pub trait Grouping: std::fmt::Debug + Send + Sync {
-    /// The group of a lock, if it has one. Groups of different groupings have different numbers.
+    /// The number of the group that a grant or waiter belongs to, or `None` if it is not counted.
+    /// Groups of different groupings have different numbers.
     fn group(&self, lock: Names<'_>) -> Option<u64>;
 }

@@ -1,4 +1,5 @@
-//! What several crates need and none of them owns. Nothing here knows about locks.
+//! Small helpers that several crates need: files, secrets, DNS, TLS and metrics. None of them has
+//! any locking logic.
 
 #[cfg(feature = "tls")]
 pub mod dial;

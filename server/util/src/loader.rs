@@ -1,10 +1,16 @@
-//! Programs that were started as `ld.so OPTIONS PROGRAM`, whose `/proc/self/exe` is the loader.
+//! Helps a program to start a copy of itself, if it was started through the dynamic loader, as
+//! `ld.so OPTIONS PROGRAM`.
+//!
+//! After such a start, `/proc/self/exe` is the loader and not the program. So whoever runs
+//! `/proc/self/exe` must put [`words`] before the program's own arguments.
 
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt as _;
 
-/// The loader's options and then the program's path; empty after an ordinary start. The kernel
-/// still lists the words that the loader took from the arguments.
+/// The loader's options, followed by the program's path. Empty after an ordinary start.
+///
+/// The loader removes these words from the program's arguments, but `/proc/self/cmdline` still
+/// lists them.
 #[must_use]
 pub fn words() -> Vec<OsString> {
     let line = std::fs::read("/proc/self/cmdline").unwrap_or_default();

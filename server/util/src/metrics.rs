@@ -1,12 +1,13 @@
-//! The maker of metrics. Every function fails if the name is invalid or already registered.
+//! Creates Prometheus metrics and registers them in one step. Every function of [`Maker`] fails if
+//! the metric's name is invalid or already registered.
 
 use prometheus::core::{Atomic, Collector, GenericCounter, GenericGaugeVec};
 use prometheus::{
     Histogram, HistogramOpts, HistogramVec, IntCounterVec, IntGauge, Opts, Registry, Result,
 };
 
-/// Declares a struct of metrics. Each field names the function of [`Maker`] that makes it, and the
-/// struct's function `register` calls them all.
+/// Declares a struct of metrics, with a function `register` that creates them all. Each field is
+/// written as `name: Type = method(arguments)`, where `method` is a method of [`Maker`].
 #[macro_export]
 macro_rules! declare_metrics {
     ($(#[$about:meta])* $vis:vis struct $name:ident {
@@ -25,7 +26,8 @@ macro_rules! declare_metrics {
     };
 }
 
-/// Makes metrics and registers them. Callers write whole names, so that grep finds them.
+/// Creates metrics in a registry. It adds no prefix: callers write each name in full, so that a
+/// search for a metric's name finds its code.
 #[derive(Debug, Clone, Copy)]
 pub struct Maker<'a>(pub &'a Registry);
 
@@ -40,8 +42,9 @@ impl Maker<'_> {
         self.register(IntCounterVec::new(Opts::new(name, help), labels)?)
     }
 
-    /// One counter for each value of a label. All start at zero: `rate` misses the first event of
-    /// a series that starts at one.
+    /// One counter for each of the given values of a label. All are exported from the start, at
+    /// zero, because Prometheus's `rate` misses the first event of a series that first appears at
+    /// one.
     pub fn counters_by<'v>(
         self,
         name: &str,
@@ -88,7 +91,8 @@ impl Maker<'_> {
         self.register(HistogramVec::new(opts, labels)?)
     }
 
-    /// A field of [`declare_metrics`] that is not one metric.
+    /// Calls `make` with this maker. Use it in [`declare_metrics`] for a field that is not a single
+    /// metric, such as a nested struct of metrics.
     pub fn part<T>(self, make: impl FnOnce(Self) -> Result<T>) -> Result<T> {
         make(self)
     }

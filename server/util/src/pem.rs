@@ -1,4 +1,7 @@
-//! Reads certificates and keys from PEM files. An error names the file, and how to convert another format.
+//! Reads certificates and private keys from PEM files.
+//!
+//! People often supply a file in another format, or one that was damaged by copying. So most of
+//! this code diagnoses such files: each error names the file, and says how to repair or convert it.
 
 use crate::file::{self, convert, wrong};
 use rustls::RootCertStore;
@@ -14,7 +17,7 @@ pub fn ca_certificates(path: &Path) -> Result<RootCertStore, String> {
     Ok(roots)
 }
 
-/// The certificates of a file, at least one.
+/// Reads all certificates of a file. Fails if there is none, or if any is damaged.
 pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
     let (bytes, text) = read(path)?;
     let is_certificate = |der: &[u8]| RootCertStore::empty().add(der.into()).is_ok();
@@ -55,12 +58,13 @@ pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String>
     })
 }
 
-/// The text of a file, for a client that parses it itself.
+/// Validates a file of certificates and returns its text, for a library that parses PEM itself.
 pub fn text(path: &Path) -> Result<String, String> {
     certificates(path).and_then(|_| Ok(read(path)?.1))
 }
 
-/// A chain of certificates with the key of its first.
+/// Reads a certificate chain and a private key, and checks that the key belongs to the first
+/// certificate.
 pub fn certified_key(certificate: &Path, key: &Path) -> Result<CertifiedKey, String> {
     let chain = certificates(certificate)?;
     let signer = rustls::crypto::ring::sign::any_supported_type(&private_key(key)?);
@@ -112,19 +116,23 @@ fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, String> {
     })
 }
 
-/// A sequence that starts with the version 3.
+/// Whether the bytes begin like a PKCS #12 store: a DER sequence whose first item is the integer 3,
+/// the format's version.
 fn is_pkcs12(bytes: &[u8]) -> bool {
     matches!(bytes, [0x30, 0x82, _, _, 2, 1, 3, ..])
 }
 
+/// Returns a file's raw bytes, and its text prepared for the PEM parser.
 fn read(path: &Path) -> Result<(Vec<u8>, String), String> {
     let bytes = file::bytes(path)?;
     if matches!(*bytes, [0xff, 0xfe, ..] | [0xfe, 0xff, ..]) {
         return Err(convert(path, "text in UTF-16", "iconv -f UTF-16 -t UTF-8"));
     }
-    // A byte order mark hides the BEGIN line after it, and files that were joined have several.
+    // Remove all byte order marks. The parser does not recognise a BEGIN line after one, and a file
+    // that was concatenated from others can have several.
     let text = String::from_utf8_lossy(&bytes).replace('\u{feff}', "");
-    // The parser would drop the second block in silence.
+    // If an END line and the next BEGIN are on one line, the parser silently drops the second
+    // block.
     let joins_blocks = |line: &str| line.starts_with("-----END ") && line.contains("-----BEGIN ");
     if text.split(['\r', '\n']).any(joins_blocks) {
         let why = "two PEM blocks are joined on one line; put a line break before -----BEGIN";

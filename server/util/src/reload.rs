@@ -1,4 +1,9 @@
-//! A value that follows the files that it is made of.
+//! [`Reloaded`], a value that is loaded from files, and loaded again when they change. So a
+//! certificate or a key can be replaced without a restart.
+//!
+//! A thread for each value polls the files. It loads them only after two polls in a row have seen
+//! the same content, because a half-written file can be valid too. If loading fails, the previous
+//! value stays in use.
 
 use parking_lot::{Condvar, Mutex, RwLock};
 use std::fmt;
@@ -7,20 +12,23 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-/// The content is compared, because Kubernetes swaps links and other tools keep the time.
+/// How often the files are read. We compare their content and not their modification times, because
+/// Kubernetes replaces a file by swapping symbolic links, and other tools preserve the time.
 const EVERY: Duration = Duration::from_millis(500);
 
 /// How often [`reload_all`] has been called.
 static REQUESTS: Mutex<u64> = Mutex::new(0);
 static REQUESTED: Condvar = Condvar::new();
 
-/// Makes every value of this process read its files now, and log the result. It does not wait.
+/// Makes every [`Reloaded`] of this process read its files now, and log the result. It returns
+/// without waiting for them.
 pub fn reload_all() {
     *REQUESTS.lock() += 1;
     REQUESTED.notify_all();
 }
 
-/// Waits until the files are due to be read. Returns whether that was requested.
+/// Waits until the next poll is due. Returns whether [`reload_all`] has asked for it. `answered` is
+/// the value of `REQUESTS` that this thread has already acted on.
 fn wait_for_turn(answered: &mut u64) -> bool {
     let mut requests = REQUESTS.lock();
     REQUESTED.wait_while_for(&mut requests, |requests| *requests == *answered, EVERY);
@@ -29,7 +37,7 @@ fn wait_for_turn(answered: &mut u64) -> bool {
     is_requested
 }
 
-/// The last value that the files gave.
+/// The value from the last successful load of some files.
 pub struct Reloaded<T> {
     value: RwLock<Arc<T>>,
     version: AtomicU64,
@@ -54,6 +62,8 @@ impl<T: Send + Sync + 'static> Reloaded<T> {
             .map_err(|error| format!("cannot start the thread that reloads changed files: {error}"))
     }
 
+    /// The thread's loop, which ends when the value is dropped. `seen` is the content at the last
+    /// load, and `before` is the content at the previous poll.
     fn follow(
         this: &Weak<Self>,
         paths: &[PathBuf],
@@ -67,7 +77,8 @@ impl<T: Send + Sync + 'static> Reloaded<T> {
             let Some(this) = this.upgrade() else { return };
             let now = contents(paths);
             let is_at_rest = std::mem::replace(&mut before, now.clone()) == now;
-            // Half of a file may be valid too. Whoever asks for a reload has finished writing.
+            // Wait until the files stop changing. A requested reload need not wait, because whoever
+            // asks for it has finished writing.
             if !is_at_rest && !is_requested {
                 continue;
             }
@@ -103,17 +114,17 @@ fn contents(paths: &[PathBuf]) -> Contents {
 }
 
 impl<T> Reloaded<T> {
-    /// The value in force.
+    /// The current value. A later reload does not change the returned `Arc`.
     pub fn get(&self) -> Arc<T> {
         Arc::clone(&self.value.read())
     }
 
-    /// Rises after each change of the value.
+    /// A counter that rises with each successful reload.
     pub fn version(&self) -> u64 {
         self.version.load(Ordering::Acquire)
     }
 
-    /// Why the files, as they are now, are not in force.
+    /// Why the last reload has failed, or `None` if it has succeeded.
     pub fn failure(&self) -> Option<String> {
         self.failure.lock().clone()
     }

@@ -1,4 +1,4 @@
-//! Random secrets, their hashes, and both as text.
+//! Generates random secrets, hashes them, and converts bytes to and from hexadecimal text.
 
 use ring::rand::{SecureRandom as _, SystemRandom};
 
@@ -10,7 +10,8 @@ pub fn random<const N: usize>() -> [u8; N] {
     bytes
 }
 
-/// A new bearer secret. Its prefix lets scanners find one that has leaked.
+/// A new bearer secret of 256 random bits. The prefix `lhs_` lets secret scanners recognise one
+/// that has leaked.
 #[must_use]
 pub fn new_bearer() -> String {
     format!("lhs_{}", to_hex(&random::<32>()))
@@ -23,13 +24,13 @@ pub fn sha256(bytes: &[u8]) -> [u8; 32] {
     digest.as_ref().try_into().expect("SHA-256 has 32 bytes")
 }
 
-/// In lower case.
+/// Encodes bytes as hexadecimal digits, in lower case.
 #[must_use]
 pub fn to_hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Reads exactly `N` bytes, in either case.
+/// Decodes hexadecimal digits, in upper or lower case. `None` unless they make exactly `N` bytes.
 #[must_use]
 pub fn from_hex<const N: usize>(text: &str) -> Option<[u8; N]> {
     let digit = |byte: u8| char::from(byte).to_digit(16);

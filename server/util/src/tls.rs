@@ -1,4 +1,5 @@
-//! The TLS of every client and server.
+//! The TLS set-up that all of Leasehold's Rust clients and servers share: rustls configurations,
+//! connectors for hyper, explanations of certificate errors, and a stream with optional TLS.
 
 use crate::dial::Dialer;
 use crate::dns::Resolver;
@@ -20,10 +21,11 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsStream};
 
-/// The first byte of a client that speaks TLS.
+/// The first byte that a TLS client sends, by which a server tells TLS from plain text.
 pub const HANDSHAKE: u8 = 0x16;
 
-/// The one implementation of the algorithms.
+/// The cryptography for rustls. Every configuration uses this provider, so that the binary contains
+/// only one.
 #[must_use]
 #[expect(
     deprecated,
@@ -33,13 +35,15 @@ pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 
-/// Trusts `roots` alone, or else the authorities of the machine.
+/// A client configuration that trusts only `roots`, or the machine's authorities if `roots` is
+/// `None`.
 #[must_use]
 pub fn client(roots: Option<RootCertStore>) -> ClientConfig {
     client_with(roots, None)
 }
 
-/// As [`client`], and shows the newest certificate if the server asks for one.
+/// Like [`client`], but presents the current version of the certificate `own` if a server asks for
+/// a client certificate.
 #[must_use]
 pub fn client_with(
     roots: Option<RootCertStore>,
@@ -48,7 +52,7 @@ pub fn client_with(
     let builder = builder().with_root_certificates(roots.unwrap_or_else(of_the_machine));
     let Some(own) = own else { return builder.with_no_client_auth() };
     let mut config = builder.with_client_cert_resolver(own);
-    // A resumed session would keep the old certificate.
+    // A resumed session would go on using the old certificate after the files have changed.
     config.resumption = Resumption::disabled();
     config
 }
@@ -63,21 +67,22 @@ impl ResolvesClientCert for Reloaded<CertifiedKey> {
     }
 }
 
-/// For a client with its own verifier.
+/// Starts a client configuration, for a caller that verifies certificates in its own way.
 #[must_use]
 pub fn builder() -> ConfigBuilder<ClientConfig, WantsVerifier> {
     let builder = ClientConfig::builder_with_provider(provider());
     builder.with_safe_default_protocol_versions().expect("ring supports the default versions")
 }
 
-/// For a server.
+/// Starts a server configuration with the shared provider and the default protocol versions.
 #[must_use]
 pub fn server_builder() -> ConfigBuilder<ServerConfig, WantsVerifier> {
     let builder = ServerConfig::builder_with_provider(provider());
     builder.with_safe_default_protocol_versions().expect("ring supports the default versions")
 }
 
-/// Skips unreadable certificates. The handshake reports a missing one.
+/// The machine's trusted authorities. Unreadable certificates are skipped; if one of them was
+/// needed, the handshake fails and reports that.
 fn of_the_machine() -> RootCertStore {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
@@ -87,7 +92,7 @@ fn of_the_machine() -> RootCertStore {
 /// Connects to `http` and `https` URLs.
 pub type Connector<Sockets = Dialer> = HttpsConnector<Sockets>;
 
-/// A connector that waits `timeout` for a socket. `tune` sets further options of it.
+/// A connector with this connect `timeout`. `tune` can set further socket options.
 pub fn connector(
     tls: ClientConfig,
     timeout: Duration,
@@ -96,13 +101,14 @@ pub fn connector(
     connector_over(Dialer::new(Resolver::default(), timeout, tune), tls)
 }
 
-/// The same for a caller that opens the sockets in its own way.
+/// A connector that adds TLS, for `https` URLs, to the connections that `sockets` opens.
 pub fn connector_over<Sockets>(sockets: Sockets, tls: ClientConfig) -> Connector<Sockets> {
     let builder = HttpsConnectorBuilder::new().with_tls_config(tls);
     builder.https_or_http().enable_http1().wrap_connector(sockets)
 }
 
-/// The error of rustls inside another one. An I/O error does not list it among its sources.
+/// Finds a rustls error among an error and its sources. It also looks inside I/O errors, whose
+/// `source` skips the error that they wrap.
 #[must_use]
 pub fn error_in<'a>(error: &'a (dyn std::error::Error + 'static)) -> Option<&'a rustls::Error> {
     match error.downcast_ref::<io::Error>() {
@@ -148,14 +154,15 @@ pub fn explain(error: &CertificateError) -> String {
 /// A connection with or without TLS.
 #[derive(Debug)]
 pub enum Stream {
-    /// Anybody on the way can read and change it.
+    /// An unencrypted connection.
     Plain(TcpStream),
-    /// After the handshake.
+    /// A TLS connection whose handshake is complete.
     Tls(Box<TlsStream<TcpStream>>),
 }
 
 impl Stream {
-    /// Speaks TLS if the client begins with it. Waits for its first byte.
+    /// Waits for the client's first byte, and makes the TLS handshake if that byte begins one.
+    /// Otherwise the connection stays plain, and the caller decides whether to allow that.
     pub async fn accept(socket: TcpStream, config: Arc<ServerConfig>) -> io::Result<Self> {
         let mut first = [0];
         socket.peek(&mut first).await?;
@@ -165,7 +172,7 @@ impl Stream {
         Ok(Self::Tls(Box::new(Box::pin(TlsAcceptor::from(config).accept(socket)).await?.into())))
     }
 
-    /// The socket below.
+    /// The underlying TCP socket.
     #[must_use]
     pub fn socket(&self) -> &TcpStream {
         match self {
@@ -174,7 +181,8 @@ impl Stream {
         }
     }
 
-    /// What the handshake agreed on.
+    /// The state of the TLS session, such as the peer's certificates. `None` for a plain
+    /// connection.
     #[must_use]
     pub fn tls(&self) -> Option<&rustls::CommonState> {
         match self {
@@ -200,7 +208,8 @@ impl AsyncRead for Stream {
         match self.get_mut() {
             Self::Plain(socket) => Pin::new(socket).poll_read(cx, into),
             Self::Tls(stream) => Poll::Ready(match ready!(Pin::new(stream).poll_read(cx, into)) {
-                // Many clients close without an alert. Each message has its length, so a cut shows.
+                // Many clients close without TLS's `close_notify`, so treat that as a normal end.
+                // Each message states its length, so a truncated one is still noticed.
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(()),
                 read => read,
             }),

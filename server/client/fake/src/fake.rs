@@ -1,4 +1,8 @@
-//! A scripted HTTP server.
+//! A scripted HTTP server for the client's tests.
+//!
+//! A test starts a [`Fake`] with a closure that turns each [`Received`] request into a [`Reply`].
+//! The reply can be a proper response or a fault, such as silence or a response that is cut off.
+//! The server records all requests, so that the test can check what the client has sent.
 
 use leasehold_wire::{Code, Grant, HexId, Problem, Renewed, Time};
 use parking_lot::Mutex;
@@ -16,19 +20,19 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::timeout;
 
-/// Only a hung test reaches this.
+/// How long [`Fake::until`] waits before it fails the test.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// One request as it came.
+/// An HTTP request as the server received it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Received {
-    /// The method.
+    /// The HTTP method, such as `POST`.
     pub method: String,
-    /// Path and query, still encoded.
+    /// The path and the query, still percent-encoded.
     pub target: String,
-    /// Names in lower case.
+    /// The name and value of each header. The names are in lower case.
     pub headers: Vec<(String, String)>,
-    /// The body.
+    /// The body, which is empty if the request has no `Content-Length`.
     pub body: Vec<u8>,
 }
 
@@ -39,13 +43,13 @@ impl Received {
         self.target.split('?').next().unwrap_or_default()
     }
 
-    /// A header, if it is there.
+    /// The value of the first header with this name, which must be given in lower case.
     #[must_use]
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
     }
 
-    /// The body as JSON; null if it is none.
+    /// The body as JSON, or `null` if it is not valid JSON.
     #[must_use]
     pub fn json(&self) -> Value {
         serde_json::from_slice(&self.body).unwrap_or_default()
@@ -59,28 +63,29 @@ impl Received {
     }
 }
 
-/// What a request gets.
+/// How the server reacts to a request.
 pub enum Reply {
-    /// A whole answer.
+    /// Sends a complete response, and keeps the connection open.
     Answer {
-        /// The status.
+        /// The HTTP status code.
         status: u16,
         /// Headers other than `Content-Length`.
         headers: Vec<(&'static str, String)>,
-        /// The body.
+        /// The body, from which `Content-Length` is computed.
         body: Vec<u8>,
     },
-    /// These bytes and then the end of the connection.
+    /// Sends exactly these bytes, and then closes the connection.
     Bytes(Vec<u8>),
-    /// No response; the connection stays open.
+    /// Sends nothing, and keeps the connection open until the client closes it.
     Silence,
-    /// The reply that the future resolves to.
+    /// Waits for the future, and then acts on the reply that it returns.
     Later(Pin<Box<dyn Future<Output = Reply> + Send>>),
-    /// A stream of events: its head, and every piece as it comes, until the channel closes.
+    /// Sends the head of a `text/event-stream` response, and then each piece from the channel. It
+    /// closes the connection when the channel closes.
     Stream {
         /// Headers other than `Content-Type`.
         headers: Vec<(&'static str, String)>,
-        /// Sent as they come.
+        /// The bytes of the body, which are sent as soon as they arrive.
         pieces: mpsc::UnboundedReceiver<Vec<u8>>,
     },
 }
@@ -92,26 +97,26 @@ impl fmt::Debug for Reply {
 }
 
 impl Reply {
-    /// A JSON answer.
+    /// A response with this status and a JSON body.
     pub fn json(status: u16, body: &impl Serialize) -> Self {
         let body = serde_json::to_vec(body).unwrap_or_default();
         let headers = vec![("Content-Type", "application/json".to_owned())];
         Self::Answer { status, headers, body }
     }
 
-    /// A problem.
+    /// An error response in Leasehold's format, with the problem's status.
     #[must_use]
     pub fn problem(problem: &Problem<'_>) -> Self {
         Self::json(problem.status, problem)
     }
 
-    /// A problem with nothing but its code.
+    /// An error response with this status and error code, and a placeholder as its text.
     #[must_use]
     pub fn code(status: u16, code: Code) -> Self {
         Self::problem(&Problem::new(status, code, "as the test wants it"))
     }
 
-    /// The same answer with one more header.
+    /// Adds a header. It has no effect on a reply that is neither an answer nor a stream.
     #[must_use]
     pub fn with(mut self, name: &'static str, value: impl Into<String>) -> Self {
         if let Self::Answer { headers, .. } | Self::Stream { headers, .. } = &mut self {
@@ -120,13 +125,13 @@ impl Reply {
         self
     }
 
-    /// A stream of events.
+    /// A [`Reply::Stream`] without further headers.
     #[must_use]
     pub fn stream(pieces: mpsc::UnboundedReceiver<Vec<u8>>) -> Self {
         Self::Stream { headers: Vec::new(), pieces }
     }
 
-    /// A grant of what was asked for, valid for this long.
+    /// A response that grants the acquire in `received`, with this token and validity.
     #[must_use]
     pub fn grant(received: &Received, token: u64, valid_for_ms: u64) -> Self {
         let asked = received.json();
@@ -141,13 +146,13 @@ impl Reply {
         Self::json(200, &grant)
     }
 
-    /// A renewal, valid for this long.
+    /// A response that confirms a renewal, with this validity.
     #[must_use]
     pub fn renewed(valid_for_ms: u64) -> Self {
         Self::json(200, &Renewed::new(valid_for_ms, valid_for_ms))
     }
 
-    /// What [`Reply::Answer`] looks like on the wire, for cutting it.
+    /// The bytes that a [`Reply::Answer`] sends. Any other reply gives no bytes.
     #[must_use]
     pub fn wire(&self) -> Vec<u8> {
         let Self::Answer { status, headers, body } = self else { return Vec::new() };
@@ -159,7 +164,8 @@ impl Reply {
         [head.into_bytes(), body.clone()].concat()
     }
 
-    /// The answer cut off after this many bytes.
+    /// A reply that sends only the first `bytes` bytes of this answer, and then closes the
+    /// connection.
     #[must_use]
     pub fn cut(&self, bytes: usize) -> Self {
         let mut wire = self.wire();
@@ -175,7 +181,7 @@ struct Shared {
     received: watch::Sender<Vec<Received>>,
 }
 
-/// A server on a port of its own, until it is dropped.
+/// A scripted server on a free local port. It stops when it is dropped.
 pub struct Fake {
     addr: SocketAddr,
     shared: Arc<Shared>,
@@ -203,7 +209,7 @@ impl Fake {
         Ok(Self { addr, shared, task })
     }
 
-    /// Where it listens.
+    /// The server's base URL, to give to a client.
     #[must_use]
     pub fn url(&self) -> String {
         format!("http://{}", self.addr)
@@ -215,7 +221,8 @@ impl Fake {
         self.shared.received.borrow().clone()
     }
 
-    /// Waits until `enough` accepts the requests, and returns them. Panics after a minute.
+    /// Waits until `enough` returns true for the requests so far, and returns them. Panics after a
+    /// minute.
     pub async fn until(&self, enough: impl Fn(&[Received]) -> bool) -> Vec<Received> {
         let mut received = self.shared.received.subscribe();
         match timeout(TIMEOUT, received.wait_for(|received| enough(received))).await {
@@ -231,7 +238,8 @@ impl Drop for Fake {
     }
 }
 
-/// A reserved port that refuses connections.
+/// A port that refuses connections, like that of a server that is down. It is bound without
+/// listening, so that no other test can take it.
 #[derive(Debug)]
 pub struct Closed {
     socket: TcpSocket,
@@ -245,7 +253,7 @@ impl Closed {
         Ok(Self { socket })
     }
 
-    /// Its URL.
+    /// The port's URL, to give to a client.
     pub fn url(&self) -> io::Result<String> {
         Ok(format!("http://{}", self.socket.local_addr()?))
     }
@@ -254,7 +262,7 @@ impl Closed {
 async fn accept(listener: TcpListener, shared: Arc<Shared>) {
     let mut connections = JoinSet::new();
     while let Ok((stream, _)) = listener.accept().await {
-        // A client may disconnect at any time.
+        // A client may disconnect at any time, so the errors of a connection are ignored.
         let shared = Arc::clone(&shared);
         connections.spawn(async move { serve(stream, &shared).await.is_ok() });
     }
@@ -272,7 +280,7 @@ async fn serve(mut stream: TcpStream, shared: &Shared) -> io::Result<()> {
     Ok(())
 }
 
-/// Returns whether the connection stays open.
+/// Acts on a reply. Returns whether the connection stays open for another request.
 async fn send(stream: &mut TcpStream, mut reply: Reply) -> io::Result<bool> {
     loop {
         match reply {

@@ -1,10 +1,11 @@
-//! Servers for the tests and the examples of the client, which speak HTTP by hand so that they can
-//! do what a library forbids: cut answers anywhere, keep silent, answer late.
+//! Servers for the tests and the documentation examples of the Rust client.
 //!
-//! | file | holds |
-//! | --- | --- |
-//! | [`Fake`] (`fake`) | answers every request as a closure says, and remembers what came |
-//! | [`Service`] (`service`) | behaves like one small node: locks, leases, watch; no waits, no clock |
+//! They write HTTP by hand, so that they can misbehave in ways that an HTTP library would prevent:
+//! cut a response at any byte, stay silent, or answer late.
+//!
+//! - [`Fake`] answers each request as a test's closure says, and records all requests.
+//! - [`Service`] behaves like a small node, with locks, leases and watches, but without waits or
+//!   expiry.
 
 mod fake;
 mod service;

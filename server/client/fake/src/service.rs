@@ -1,4 +1,9 @@
-//! A minimal node for the documentation examples.
+//! A minimal imitation of a node, so that the examples in the client's documentation can run as
+//! tests.
+//!
+//! It serves acquires, renewals, releases, leases, reads of one lock and watches from a table in
+//! memory. It treats every lock as exclusive, refuses a held lock at once even if the request has a
+//! wait, and lets nothing expire.
 
 use crate::fake::{Fake, Received, Reply};
 use leasehold_wire::{
@@ -11,9 +16,10 @@ use std::io;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 
+/// The validity that every response states, which is longer than any example runs.
 const VALID_FOR_MS: u64 = 60_000;
 
-/// A server whose locks never expire, and in which nobody waits.
+/// The imitated node, on a free local port. It stops when it is dropped.
 #[derive(Debug)]
 pub struct Service {
     fake: Fake,
@@ -21,10 +27,15 @@ pub struct Service {
 
 #[derive(Default)]
 struct Table {
+    /// The live grant of each resource.
     held: BTreeMap<String, Grant<'static>>,
+    /// The tokens of released grants, so that a repeated release succeeds too.
     released: BTreeMap<u64, ()>,
+    /// The last token that was given out.
     tokens: u64,
+    /// The last lease id that was given out.
     leases: u128,
+    /// All events so far. An event's revision is its index plus one.
     events: Vec<Event<'static>>,
     watchers: Vec<mpsc::UnboundedSender<Vec<u8>>>,
 }
@@ -37,7 +48,7 @@ impl Service {
         Ok(Self { fake })
     }
 
-    /// Where it listens.
+    /// The server's base URL, to give to a client.
     #[must_use]
     pub fn url(&self) -> String {
         self.fake.url()
@@ -137,6 +148,7 @@ impl Table {
         Reply::json(200, &opened)
     }
 
+    /// Ends a lease for the method `DELETE`, and otherwise confirms a keep-alive.
     fn lease(&mut self, method: &str, path: &str) -> Reply {
         let id = path.trim_start_matches("/v1/leases/").split('/').next();
         let Some(lease_id) = id.and_then(HexId::parse) else {
@@ -167,17 +179,20 @@ impl Table {
         Reply::json(200, &lock)
     }
 
+    /// Opens a stream of all events after the revision `from`, or of the future events. It ignores
+    /// the watch's filter.
     fn watch(&mut self, from: Option<&str>) -> Reply {
         let from = from.and_then(|from| from.parse().ok()).unwrap_or(self.events.len());
         let (sender, pieces) = mpsc::unbounded_channel();
         for event in self.events.iter().skip(from) {
-            // The receiver is in this function.
+            // This cannot fail, because we still own the receiver.
             let _ = sender.send(block(event));
         }
         self.watchers.push(sender);
         Reply::stream(pieces)
     }
 
+    /// Records an event, and sends it to all watchers.
     fn happened(&mut self, event: EventKind, grant: &Grant<'static>) {
         let revision = self.events.len() as u64 + 1;
         let event = Event {
@@ -192,6 +207,7 @@ impl Table {
     }
 }
 
+/// Formats an event as a server-sent event.
 fn block(event: &Event<'_>) -> Vec<u8> {
     let data = serde_json::to_string(event).unwrap_or_default();
     format!("id: {}\nevent: {}\ndata: {data}\n\n", event.revision, event.event.as_str())

@@ -1,4 +1,14 @@
-//! Acquires a lock, with an optional wait of any length.
+//! [`Acquire`], the request for one lock, and the loop that sends it until it is granted or
+//! refused.
+//!
+//! An acquire that waits has a *ticket*, its place in the lock's queue. Proxies cut a request that
+//! is silent for long, so a long wait is sent as several requests, called *parts*. All parts and
+//! all retries carry the same request id. The service therefore continues the same ticket, or
+//! returns the same grant, provided that the next request arrives within its *claim window* (2 s by
+//! default).
+//!
+//! If the caller drops the future, or the outcome stays unknown, the service may still grant the
+//! lock, and nobody would use or release it. `withdrawal` prevents that.
 
 mod withdrawal;
 
@@ -29,18 +39,23 @@ use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep};
 use withdrawal::Cleanup;
 
+/// The TTL of a request that sets none.
 const TTL: Duration = Duration::from_secs(10);
-/// The longest wait of one request; longer ones are several requests. Proxies and load balancers
-/// commonly cut a silent request after 30 to 60 s.
+/// The longest wait of one part. Proxies and load balancers commonly cut a silent request after 30
+/// to 60 s.
 const PART_MAX: Duration = Duration::from_secs(25);
-/// How much of a wait is spent on servers that cannot serve. The client's budget comes on top.
+/// One part is retried for at most this long, plus the client's budget (its time limit for a call).
+/// Otherwise a caller with a wait of hours would not learn that the service is down.
 const OUTAGE_MAX: Duration = Duration::from_secs(60);
-/// The shortest wait of one request. With zero, the service would treat a queued request as one
-/// without a wait, and keep its ticket.
+/// The shortest wait of one part. The service would take a wait of zero for a request that does not
+/// wait: it would answer `held` instead of `wait_timeout`, and keep the ticket.
 const PART_MIN: Duration = Duration::from_millis(1);
-/// The highest backoff step between two parts: 400 ms, well within the claim window.
+/// The highest step of `backoff::pause` between two parts. It gives a pause of up to 400 ms, so the
+/// next part arrives well within the claim window.
 const BACKOFF_STEP_MAX: u32 = 3;
-/// The advice for a full queue rests on the last holds, and one long hold makes it far too long.
+/// Caps the `retry_after` of a request that was shed (refused because of load). For a full queue,
+/// the service estimates that time from the last hold times, so one long hold makes it far too
+/// long.
 pub(crate) const SHED_PAUSE_MAX: Duration = Duration::from_secs(5);
 
 /// A lock request; await it for a [`Guard`].
@@ -59,17 +74,23 @@ pub struct Acquire {
     holding: Vec<(String, u64)>,
     claim: Option<Duration>,
     max_hold: Option<Duration>,
+    /// Set by `run_if_free`: how long the lock stays taken even if the guard is dropped sooner.
     at_least: Option<Duration>,
     request_id: Option<String>,
     keep_place: bool,
     shed_early: bool,
+    /// Set for a candidate in a leader election; see `Call::is_standby`.
     is_standby: bool,
 }
 
+/// The lease that the grant will belong to.
 #[derive(Debug, Clone)]
 enum Basis {
+    /// A new lease for this grant alone, which the guard renews.
     Ttl(Duration),
+    /// A `Lease` of this client, which renews all its grants together.
     Lease(Arc<lease::Shared>),
+    /// A lease that the caller keeps alive.
     LeaseId(String),
 }
 
@@ -120,22 +141,23 @@ impl Acquire {
         self
     }
 
-    /// Requests a shared lock, for reading. Its token does not fence.
+    /// Requests a shared lock, for reading. Its token cannot be used for fencing.
     pub fn shared(self) -> Self {
         self.mode(Mode::Shared)
     }
 
-    /// Requests a permit of a semaphore: a shared lock that is granted while fewer than this many
-    /// hold it, from 1 to 1024. See [`Guard::slot`]. Its token does not fence.
+    /// Requests a permit of a semaphore: a shared lock that is granted only while it has fewer than
+    /// `permits` holders (1 to 1024). See [`Guard::slot`]. Its token cannot be used for fencing.
     pub fn permits(mut self, permits: u16) -> Self {
         self.permits = Some(permits);
         self
     }
 
-    /// How long to wait in the queue. Default zero.
+    /// How long to wait in the lock's queue. Default zero.
     ///
-    /// The client sends requests of at most 25 s that keep the ticket. If the queue is full, it
-    /// retries as the service advises until the wait ends. A policy may end the wait earlier.
+    /// The client splits the wait into requests of at most 25 s, which keep the place in the queue.
+    /// If the queue is full, the client retries as the service advises, until the wait ends. A
+    /// policy may end the wait earlier.
     pub fn wait(mut self, wait: Duration) -> Self {
         self.wait = wait.min(SPAN_MAX);
         self
@@ -167,16 +189,19 @@ impl Acquire {
         self
     }
 
-    /// The guard is lost after this time, and stops renewing. A second later the client releases
-    /// the lock, even if the guard still exists.
+    /// Limits how long the lock is held. After this time the guard is lost, and stops renewing. A
+    /// second later the client releases the lock, even if the guard still exists.
     pub fn max_hold(mut self, max_hold: Duration) -> Self {
         self.max_hold = Some(max_hold);
         self
     }
 
-    /// Sets the request id, so that the request can be repeated, also by another process. Default
-    /// random. With an explicit id, [`Error::OutcomeUnknown`] leaves the ticket for that repeat.
-    /// No failure and no drop ends its grant, which a repeat may have received: see [`Acquire::withdraw`].
+    /// Sets the request id, so that the request can be repeated, also by another process. The
+    /// default is a random id.
+    ///
+    /// With an explicit id, [`Error::OutcomeUnknown`] leaves the ticket in the queue for such a
+    /// repeat. The client also never ends the request's grant after a failure or a drop, because a
+    /// repeat may have received that grant. To give the request up, call [`Acquire::withdraw`].
     pub fn request_id(mut self, request_id: impl Into<String>) -> Self {
         self.request_id = Some(request_id.into());
         self
@@ -196,9 +221,9 @@ impl Acquire {
         self
     }
 
-    /// Fails at once with [`Error::Shed`] if the lock's queue is full, or if its recent holds say
-    /// that the wait is too short. The prediction applies to a wait of at most 25 s without
-    /// [`Acquire::keep_place`].
+    /// Fails at once with [`Error::Shed`] if the lock's queue is full, or if the service predicts
+    /// from recent hold times that the wait would time out. The prediction applies only to a wait
+    /// of at most 25 s without [`Acquire::keep_place`].
     pub fn shed_early(mut self) -> Self {
         self.shed_early = true;
         self
@@ -224,7 +249,8 @@ impl Acquire {
     /// [`Error::Unavailable`] and [`Error::OutcomeUnknown`] when the budget is over.
     pub async fn guard(mut self) -> Result<Guard, Error> {
         let client = self.client.clone();
-        // Bridges the moment between the end of the request and the start of the guard.
+        // Without this, `Client::close` could return between the end of the request and the
+        // creation of the guard, although the lock is still held.
         let _pending = client.inner.shutdown.pending();
         let claimed = self.claim.is_some();
         let Self { max_hold, at_least, .. } = self;
@@ -236,13 +262,19 @@ impl Acquire {
         Guard::new(&client, granted, lease, claimed, max_hold, at_least)
     }
 
-    /// Runs the task unless the lock is held. Nobody gets the lock until `at_least` after its start,
-    /// even if the task panics or this process ends: the TTL is raised to that. Returns the task's value, with the reason if the lock was lost
-    /// before its end.
+    /// Runs the task under the lock, unless the lock is held. This is meant for a scheduled job
+    /// that several machines start at about the same time.
+    ///
+    /// The lock stays taken until `at_least` after the task's start, so that a machine that starts
+    /// late does not run the job again. The TTL is raised to cover `at_least`, so this holds even
+    /// if the task panics or this process ends.
+    ///
+    /// Returns the task's value, together with the reason if the lock was lost before the task
+    /// ended. Returns `None` if the lock is held, or if an outage delayed the request and another
+    /// holder's `at_least` was still running when the request began.
     ///
     /// # Errors
-    /// Like [`Acquire::guard`], but a lock that is held gives `None`. So does one that was held for
-    /// `at_least` while an outage delayed this try.
+    /// Like [`Acquire::guard`], except that a held lock is no error.
     pub async fn run_if_free<T>(
         mut self,
         at_least: Duration,
@@ -275,8 +307,8 @@ impl Acquire {
         Ok(Some((value, guard.belief().lost_now())))
     }
 
-    /// Acquires the lock. The caller uses [`Client::renew`] and [`Client::release`]. Fails like
-    /// [`Acquire::guard`].
+    /// Acquires the lock without a guard. The caller must renew it with [`Client::renew`] and
+    /// release it with [`Client::release`]. Fails like [`Acquire::guard`].
     pub async fn grant(mut self) -> Result<Answer<Grant<'static>>, Error> {
         self.ask_unless_closed().await
     }
@@ -305,6 +337,8 @@ impl Acquire {
         outcome
     }
 
+    /// Sends the parts of the wait one after the other, until the lock is granted or the request
+    /// fails.
     async fn ask_until_granted(&self) -> Result<Granted, Error> {
         let request_id = match &self.request_id {
             Some(id) => id.clone(),
@@ -320,16 +354,19 @@ impl Acquire {
             request_id: &request_id,
             runtime: Handle::current(),
         };
+        // Whether a grant has arrived with too little validity left, so that we repeat the request.
         let mut late = false;
+        // The backoff step, which rises with each part that ends early.
         let mut early = 0;
-        // A given id may be that of a repeat, which has a place in the queue.
+        // An explicit id may belong to an earlier request that already has a ticket.
         cleanup.sent.is_waiter.store(self.request_id.is_some(), Ordering::Relaxed);
         let mut may_share = self.is_plain();
         loop {
             let asked = Instant::now();
             let left = wait_ends.saturating_duration_since(asked);
             let last = left <= PART_MAX;
-            // A repeat must find its place or its grant again, which it cannot in a batch.
+            // Only the first request may go in a batch. A later one must resume its ticket or fetch
+            // its grant, which it cannot do in a batch.
             let may_share = std::mem::take(&mut may_share);
             match self.ask(&request_id, &cleanup.sent, may_share, left, deadline).await {
                 Ok(granted) if self.needs_repeat(&granted) => {
@@ -340,11 +377,13 @@ impl Acquire {
                     cleanup.armed = false;
                     return Ok(granted);
                 }
-                // The validity ended in transit; a repeat confirms the grant.
+                // The validity ended while the response was on its way. A repeat renews the grant.
                 Ok(_) => late = true,
-                // If a policy has shortened the wait, it is over.
+                // This part is over, so send the next. If a policy has shortened the wait, the
+                // whole wait is over instead.
                 Err(Error::WaitTimeout(problem)) if !last && problem.policy.is_none() => {}
-                // A refusal without `retry_after_ms` is permanent.
+                // The request was shed, for example by a full queue. Retry it while the wait lasts,
+                // unless the refusal has no `retry_after_ms`, which means that it is permanent.
                 Err(full @ Error::Shed(_))
                     if !left.is_zero() && !self.shed_early && full.retry_after().is_some() =>
                 {
@@ -361,7 +400,8 @@ impl Acquire {
                 }
                 Err(Error::Unavailable { .. }) if late => break,
                 Err(error) => {
-                    // These refusals come before the service looks for an earlier attempt's grant.
+                    // The service makes these refusals before it looks up the request id. So they
+                    // do not prove that no earlier attempt has left a ticket or a grant.
                     let is_early = matches!(error.code(), Some(Code::Shed | Code::Unauthenticated));
                     cleanup.armed =
                         self.leaves_something(&error) || is_early && self.request_id.is_none();
@@ -383,7 +423,9 @@ impl Acquire {
         })
     }
 
-    /// A claim ends the validity before the TTL does. A repeat starts both anew.
+    /// Whether a long wait has left the grant too little validity to hand it to the caller. A
+    /// repeat of the request restarts both the TTL and the time of [`Acquire::claim`], and the
+    /// shorter of the two limits the validity.
     fn needs_repeat(&self, granted: &Granted) -> bool {
         let ttl = Duration::from_millis(granted.ttl_ms);
         let term = self.claim.map_or(ttl, |claim| claim.min(ttl));
@@ -391,7 +433,9 @@ impl Acquire {
         is_short_after_wait(term, took, granted.remaining())
     }
 
-    /// Only the plain case may share a request. A given id may be that of a repeat.
+    /// Whether the first attempt may go in a batch with other calls. A batch would probably send an
+    /// acquire with any of these options back. An explicit request id may belong to a repeat, which
+    /// must find its ticket or grant again.
     fn is_plain(&self) -> bool {
         self.request_id.is_none()
             && self.permits.is_none()
@@ -417,6 +461,8 @@ impl Acquire {
         self.client.run_until(&call, deadline, &|done| self.read_grant(done)).await
     }
 
+    /// Parses the grant, and checks that it answers this request. A faulty proxy or cache could
+    /// otherwise hand this caller the grant of another.
     fn read_grant(&self, done: Done) -> Result<Granted, Failure> {
         let grant = match self.permits {
             Some(permits) => semaphore::read(done, permits)?,

@@ -1,4 +1,9 @@
 //! Cleans up after an acquire that was dropped, or whose outcome is unknown.
+//!
+//! Such an acquire may have left a ticket (a place in the lock's queue) or a grant in the service.
+//! Nobody would use or release that grant, so the lock would be blocked until its lease ends. The
+//! client therefore *withdraws* the request id in the background, which ends both, and makes the
+//! service refuse a copy of the acquire that arrives later.
 
 use super::Acquire;
 use crate::call::{Call, Done};
@@ -14,13 +19,16 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
-/// The budget for cleaning up after an abandoned acquire.
+/// The time limit of one withdrawal, retries included.
 const CLEANUP_BUDGET: Duration = Duration::from_secs(10);
 
-/// Starts the clean-up when it is dropped.
+/// Lives as long as an acquire's future, and starts the clean-up when it is dropped.
 pub(super) struct Cleanup<'a> {
+    /// Cleared once the acquire has an outcome that leaves nothing to clean up.
     pub(super) armed: bool,
+    /// Tells whether any attempt may have reached the service.
     pub(super) sent: Arc<Sent>,
+    /// Makes `Client::close` wait for the clean-up.
     pub(super) pending: Pending,
     pub(super) acquire: &'a Acquire,
     pub(super) request_id: &'a str,
@@ -35,7 +43,9 @@ impl Drop for Cleanup<'_> {
         let (acquire, request_id) = (self.acquire.clone(), self.request_id.to_owned());
         let (pending, end_of_batch) = (self.pending.clone(), self.sent.end_of_batch());
         drop(self.runtime.spawn(async move {
-            // This withdrawal may overtake the batch, and the service may forget it before that arrives.
+            // If the acquire is in a batch that is still in flight, this withdrawal may overtake
+            // the batch, and the service may forget the withdrawal before the batch arrives. So we
+            // withdraw again when the batch has ended.
             clean_up(acquire.clone(), request_id.clone()).await;
             if let Some(end_of_batch) = end_of_batch {
                 end_of_batch.await;
@@ -50,7 +60,8 @@ async fn clean_up(acquire: Acquire, request_id: String) {
     let client = acquire.client.with_budget(CLEANUP_BUDGET);
     let resource = acquire.resource.clone();
     if acquire.request_id.is_some() {
-        // The caller knows the id, so another of its attempts may have the grant.
+        // The caller chose the id, and may have received the grant through another request with
+        // that id. So we cancel only the ticket, and never end a grant.
         if let Err(error) = client.cancel_wait(&request_id).await {
             client.inner.shutdown.release_failed(&resource, &error);
         }
@@ -60,18 +71,22 @@ async fn clean_up(acquire: Acquire, request_id: String) {
         move |client: Client| Acquire { client, ..acquire.clone() }.withdraw(request_id.clone());
     match attempt(client.clone()).await {
         Ok(()) => {}
-        // Leasehold has never been at this address, and a shutdown would wait in vain.
+        // Every attempt so far has shown a wrong address or certificate, so there is nothing to
+        // withdraw. Retries would only make `Client::close` wait in vain.
         Err(_) if !client.inner.servers.is_address_plausible() => {}
         Err(error) => client.free_later(&resource, &error, attempt),
     }
 }
 
 impl Acquire {
-    /// Gives up this request, which was sent with [`Acquire::request_id`]: its ticket or grant ends,
-    /// and so does the use of the id. Never call it once an attempt has returned the grant.
+    /// Gives up a request that was sent with [`Acquire::request_id`]. The service ends its ticket
+    /// or its grant, and refuses later requests with that id.
+    ///
+    /// Never call this after an attempt has returned the grant: the lock would pass to the next
+    /// waiter while the application still uses it.
     ///
     /// # Errors
-    /// It fails if a ticket or a grant may still be there.
+    /// After any error, the ticket or the grant may still exist.
     pub async fn withdraw(self, request_id: impl Into<String>) -> Result<(), Error> {
         let request_id = request_id.into();
         let client = &self.client;
@@ -91,10 +106,10 @@ impl Acquire {
         }
     }
 
-    /// Withdraws the request without `/v1/withdraw`, for a gateway that does not let that route pass.
+    /// Withdraws the request without `/v1/withdraw`, for a gateway that blocks that route.
     ///
-    /// If there is no ticket to cancel, it repeats the request to learn the token, and releases the
-    /// grant. That repeat can itself make a grant.
+    /// If there is no ticket to cancel, it repeats the acquire to learn the token, and releases the
+    /// grant. That repeat can itself create a grant, which is then released too.
     async fn cancel_or_release(&self, request_id: &str) -> Result<(), Error> {
         let client = &self.client;
         if client.cancel_wait(request_id).await? {

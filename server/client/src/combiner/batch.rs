@@ -1,4 +1,13 @@
-//! Sends queued calls as one batch, and tells each caller its result.
+//! Sends queued calls as one request to `/v1/batch`, and gives each caller its own result.
+//!
+//! Each call is represented by a `Seat`, which has the call's JSON body and a channel to its
+//! caller. A caller gets either the outcome that a request of its own would have had, or the
+//! message to *go alone*, which means to send such a request. Dropping a seat also makes its call
+//! go alone.
+//!
+//! Before the batch is sent, `queue` has added one to each call's `sent` count, which tells a
+//! cancelled acquire that it may have left a grant behind. This file subtracts that one again
+//! wherever the call certainly had no effect.
 
 use super::Told;
 use super::queue::{BatchEnd, OpenBatch, Seat};
@@ -21,12 +30,13 @@ struct Results<'a> {
     results: Vec<Outcome<'a>>,
 }
 
-/// The result of one operation. Its caller reads the body.
+/// The result of one call in a batch. The body stays unparsed, because the caller parses it.
 #[derive(Deserialize)]
 struct Outcome<'a> {
     status: u16,
     #[serde(borrow, alias = "grant", alias = "renewed", alias = "released", alias = "problem")]
     body: Option<&'a RawValue>,
+    /// Set if the call must go alone because it would have to wait for a held lock.
     #[serde(default)]
     held: bool,
     revision: Option<String>,
@@ -35,7 +45,8 @@ struct Outcome<'a> {
 }
 
 impl OpenBatch {
-    /// Dropping `_open` tells the clean-ups of cancelled calls that the batch has ended.
+    /// Sends the batch and delivers its results. `_open` is dropped at the end, which tells
+    /// cancelled acquires to repeat their withdrawal.
     pub(super) async fn send_batch(self, seats: Vec<Seat>, _open: watch::Sender<()>) {
         let client = self.client.clone();
         let Some(combiner) = client.combiner_for(self.verb) else { return };
@@ -44,7 +55,8 @@ impl OpenBatch {
         let status = Arc::clone(batch.last_status.insert(Arc::default()));
         let choice = client.inner.servers.choice();
         let limit = match self.verb {
-            // A late answer still renews the locks.
+            // Keep a batch of renewals open for long, because a late response still renews the
+            // locks.
             Verb::Renew => seats.iter().map(|seat| seat.timeout).max().unwrap_or_default(),
             _ => client.repeatable_limit(0),
         };
@@ -62,9 +74,11 @@ impl OpenBatch {
             None => BatchEnd::Failed,
         };
         combiner.pause(&end);
+        // The batch counts as open no longer, so the next one may be sent.
         drop(self);
         if end == BatchEnd::Refused {
-            // Dropping the seats sends each call alone. They stay in doubt, in case a gateway has lied.
+            // Dropping the seats makes each call go alone. The calls still count as sent, in case a
+            // gateway has refused the batch after passing it on.
             return;
         }
         let Some((done, results)) = results else {
@@ -86,7 +100,7 @@ impl OpenBatch {
 }
 
 impl Client {
-    /// Makes of a result the answer that the call would have got alone.
+    /// Converts one result into the outcome that the call would have had as a request of its own.
     fn deliver(&self, seat: &Seat, result: Outcome<'_>, answer: &Done) -> Told {
         result.warnings.iter().for_each(|warning| self.inner.transport.warn_once(warning));
         if result.status == BatchResult::CONTINUE_ALONE {
@@ -110,7 +124,8 @@ impl Client {
     }
 }
 
-/// Puts the verb and the time-out into each call's own body.
+/// Builds the batch's JSON without parsing the calls' bodies: it replaces the opening brace of each
+/// body with a brace and the fields `op` and `timeout_ms`.
 fn body_of(seats: &[Seat]) -> Vec<u8> {
     let mut body = br#"{"independent":true,"operations":["#.to_vec();
     for seat in seats {
@@ -129,8 +144,10 @@ fn body_of(seats: &[Seat]) -> Vec<u8> {
     body
 }
 
-/// Whether an answer without results would not have met a single call, as with a gateway that does not
-/// know the route, or a firewall with a body limit.
+/// Whether a response without results rejects the batch as such, so that the same calls could
+/// succeed alone. A gateway that does not know the route answers so, and so does a firewall with a
+/// body limit. A single call would also have got a 407, 408, 429 or Leasehold's own 401. `status`
+/// is 0 if there was no response.
 fn is_refused(answered: &Result<Done, Failure>, status: u16) -> bool {
     let is_foreign = matches!(answered, Err(Failure::Malformed(_)));
     match status {
@@ -140,12 +157,13 @@ fn is_refused(answered: &Result<Done, Failure>, status: u16) -> bool {
     }
 }
 
-/// The whole batch has failed.
+/// Tells one call that its whole batch has failed.
 fn fail(seat: Seat, failure: &Failure) {
     if failure.leaves_nothing() || failure.was_not_sent() {
         seat.sent.add(-1);
     }
-    // A node that is full or stopping turns a batch away, and still serves a release.
+    // A release goes alone instead, because a node that is full or stopping rejects batches but
+    // still serves releases.
     if !seat.is_release() {
         drop(seat.tell.send(Told::Shared(Err(failure.clone()))));
     }

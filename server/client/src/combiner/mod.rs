@@ -1,14 +1,22 @@
-//! Sends the first attempts of concurrent acquires and releases as one independent batch.
+//! Lets concurrent acquires and releases share one HTTP request, because a request costs the client
+//! and the node more than the lock operation in it does.
 //!
-//! A call that has company takes a `Seat` in the queue. The queue is flushed while fewer than two
-//! requests are young, so the node works on one request while the client prepares the other. `queue`
-//! decides which calls share a request, and `batch` sends them and delivers the results.
+//! A *call* is one acquire or release. A *batch* is one request to `/v1/batch` that carries the
+//! first attempts of several calls, each of which succeeds or fails independently. A call *goes
+//! alone* if it is sent as a request of its own.
 //!
-//! A caller fares as it would alone, because combining changes only how a first attempt travels. Its
-//! result is read like the answer to a request of its own, and whatever follows goes alone: retries,
-//! the wait, and the withdrawal. `docs/client-design.md` has the rules, which all clients share.
+//! A call goes alone at once if no other lock has a call under way, so a single caller gets no
+//! added latency. Otherwise it takes a `Seat`, an entry in the combiner's queue, and waits to be
+//! told its result. The queue is flushed while fewer than two requests are *young*: in flight, and
+//! sent less than `LINGER` ago. So the node works on one request while the client gathers the next.
+//! `queue` decides which calls share a request, and `batch` sends them and delivers the results.
 //!
-//! A second combiner does the same for renewals, because this client has no common keeper.
+//! Combining changes only how a first attempt travels. Its result is read like the response to a
+//! request of its own, and everything after it goes alone: retries, a wait for the lock, and the
+//! withdrawal of a cancelled acquire. `docs/client-design.md` has the rules, which all clients
+//! share.
+//!
+//! A second combiner does the same for renewals, because each lock is renewed by its own task.
 
 mod batch;
 mod queue;
@@ -24,21 +32,25 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::{timeout, timeout_at};
 
-/// A larger call goes alone. That keeps a full batch below the 256 KiB that a node takes by default.
+/// A call with a larger body goes alone. That keeps a full batch below the 256 KiB that a node
+/// accepts by default.
 const OPERATION_BYTES_MAX: usize = 1_536;
 
-/// How a first attempt travels.
+/// Whether a call's first attempt went in a batch, or is still to be sent alone.
 pub(crate) enum Travel<'a> {
-    /// A batch has made the attempt.
+    /// The attempt went in a batch, with this outcome.
     Shared(Result<Done, Failure>),
-    /// The caller makes the attempt, and keeps this value until the answer.
+    /// The caller must send the attempt itself. It keeps the `UnderWay` until the response, so that
+    /// the combiner counts the call as in flight.
     Alone(Option<UnderWay<'a>>),
 }
 
-/// What a call with a seat is told.
+/// The message that ends a queued call's wait.
 enum Told {
+    /// The call went in a batch, with this outcome.
     Shared(Result<Done, Failure>),
-    /// The call is to go alone. With a number, its request counts as young.
+    /// The call must go alone. It gets a request number if it was the only call of a flush. That
+    /// request then counts as young, as a batch would.
     GoAlone(Option<u64>),
 }
 
@@ -50,17 +62,20 @@ impl Client {
         }
     }
 
-    /// Makes the first attempt of a call within `left`, unless it is to go alone.
+    /// Sends the first attempt of a call in a batch, or decides that it must go alone. `left` is
+    /// the time until the call's deadline.
     pub(crate) async fn combine(&self, call: &Call, left: Duration) -> Travel<'_> {
         let Some(lock_call) = call.lock_call else { return Travel::Alone(None) };
         let Some(combiner) = self.combiner_for(lock_call.verb) else { return Travel::Alone(None) };
-        // A batch belongs to no caller's trace.
+        // A traced call goes alone, because a batch cannot carry each caller's trace context. So
+        // does a call for a lock that was recently found held: a batch never waits for a lock, and
+        // must not delay a hand-over to the next waiter.
         let may_share = lock_call.may_share
             && !left.is_zero()
             && call.body.len() <= OPERATION_BYTES_MAX
             && self.inner.transport.traceparent().is_none()
             && !self.inner.turns.was_found_held(lock_call.lock);
-        // A late answer still renews a lock.
+        // A renewal stays open for all of its time, because a late response still renews the lock.
         let attempt_limit =
             if lock_call.verb == Verb::Renew { left } else { self.repeatable_limit(0) };
         let (_, announced) = call.times(attempt_limit, left);
@@ -69,15 +84,17 @@ impl Client {
             Entered::Seated(told) => told,
             Entered::Alone => return Travel::Alone(Some(under_way)),
             Entered::Following(released) => {
+                // Let the earlier call for this lock go first.
                 match released {
-                    // A try that overtook the release would find the lock still held.
+                    // If this acquire overtook the release, it would find the lock still held.
                     Some(released) => drop(timeout(LINGER, released).await),
                     None => tokio::task::yield_now().await,
                 }
                 return Travel::Alone(Some(under_way));
             }
         };
-        // The batch has a time-out of its own, so no call is sent again while its batch is open.
+        // This timeout is twice that of the batch, so that the batch normally ends first. Otherwise
+        // a call could be retried while its batch is still in flight.
         let within = left.min(2 * attempt_limit);
         let told = timeout(within, self.flush_until_told(combiner, told)).await;
         under_way.was_told = told.is_ok();
@@ -91,14 +108,16 @@ impl Client {
         }
     }
 
-    /// Flushes the queue whenever there is room. A call whose seat was dropped goes alone.
+    /// Waits for the call's message, and meanwhile flushes the queue whenever another request may
+    /// be sent. If the call's seat is dropped without a message, the call goes alone.
     async fn flush_until_told(
         &self,
         combiner: &Combiner,
         mut told: oneshot::Receiver<Told>,
     ) -> Told {
         let outcome = loop {
-            // The callers that were woken together take their seats first.
+            // One response wakes many callers. Yield, so that their next calls join the queue
+            // before it is flushed.
             tokio::task::yield_now().await;
             let Some(room_at) = combiner.flush(self) else { break told.await };
             tokio::select! {

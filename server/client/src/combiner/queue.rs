@@ -1,7 +1,21 @@
-//! Decides which calls share a request, and when that request leaves.
+//! The combiner's queue: decides which concurrent calls share a request, and when it is sent.
 //!
-//! Every caller with a seat flushes the queue when there is room. So no caller depends on a task of
-//! another runtime, which may have stopped.
+//! A *call* is one acquire, release or renewal. It either *goes alone*, as a request of its own, or
+//! takes a `Seat` in the queue. A *flush* takes calls from the queue and sends them as one request,
+//! a *batch*, which is *open* (in flight) until it is answered.
+//!
+//! A request from the queue is *young* until it is answered or `LINGER` old. The queue is flushed
+//! only while fewer than `YOUNG_MAX` requests are young. So calls gather while the node is busy,
+//! and batches grow with the load, but a stuck request delays later calls by `LINGER` at most.
+//!
+//! Only the first of several concurrent calls for the same lock can have a seat. A later call takes
+//! that first call out of the queue and follows it, so that the queue does not reorder them.
+//!
+//! A gateway may not let batches pass. The combiner then *pauses*: for a while, all calls go alone.
+//!
+//! No background task flushes the queue; every queued caller does so itself. Several runtimes can
+//! share a client, and a caller must not depend on a task of another runtime, which may have
+//! stopped.
 
 use super::Told;
 use crate::call::{Call, LockCall};
@@ -16,59 +30,73 @@ use std::time::Duration;
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::Instant;
 
-/// A call goes alone unless so many locks have calls under way, counting its own.
+/// A call goes alone unless at least this many locks, counting its own, have calls under way. With
+/// nothing to share a request with, the queue would only add latency.
 const COMPANY_MIN: usize = 2;
-/// Calls gather in the queue while so many requests are young.
+/// Calls gather in the queue while this many requests are young. With two, the node works on one
+/// request while the client prepares the other.
 const YOUNG_MAX: usize = 2;
-/// A request is young until it is answered or this old. So a stuck batch, a wait or a distant node
-/// holds back later calls for this long at most.
+/// A request is young until it is answered or this old. So a stuck batch, a wait for a lock or a
+/// distant node delays later calls by this long at most.
 pub(super) const LINGER: Duration = Duration::from_millis(3);
-/// The same for renewals, for each open batch. Their batches stay open for a late answer, so a frozen
-/// node must get fewer and fewer of them.
+/// In the combiner for renewals, a request is young for this long times the number of open batches.
+/// Those batches stay open for a late response, so they would pile up at a frozen node. The growing
+/// delay makes them rarer and larger instead.
 const RENEWAL_LINGER: Duration = Duration::from_millis(20);
+/// A request may always take this many calls, even if that is more than half of all calls.
 const OPERATIONS_MIN: usize = 4;
+/// The most calls in one batch.
 const OPERATIONS_MAX: usize = 128;
-/// While so many batches are open, no acquire leaves the queue.
+/// While this many batches are open, no acquire leaves the queue. Each batch has a connection, so a
+/// burst of acquires could otherwise use up the application's file descriptors.
 const CONNECTIONS_MAX: usize = 64;
-/// The end of a batch wakes a caller then. The others look this often, in case that caller leaves.
+/// How often queued callers try to flush while `CONNECTIONS_MAX` batches are open. The end of a
+/// batch wakes only one caller, and if that caller is cancelled, the others would wait in vain.
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(100);
-/// A gateway may fail every batch in a way that looks like an outage. So until a batch has succeeded,
-/// a failure makes all calls go alone for this long, and then for twice as long each time.
+/// A gateway may fail every batch in a way that looks like an outage. So until a batch has
+/// succeeded, any failed batch pauses the combiner: first for this long, and then for twice as long
+/// each time.
 const PAUSE_FIRST: Duration = Duration::from_secs(5);
-/// How long all calls go alone after a batch was refused.
+/// The longest pause, and the pause after a batch was refused outright.
 const PAUSE_MAX: Duration = Duration::from_secs(600);
 
+/// The queue of calls, and the count of the requests that were sent from it.
 #[derive(Default)]
 pub(crate) struct Combiner {
     is_for_renewals: bool,
     state: Mutex<State>,
-    /// Wakes a caller, which flushes the queue.
+    /// Wakes one queued caller when a request has ended, so that this caller flushes the queue.
     pub(super) request_ended: Notify,
 }
 
 #[derive(Default)]
 struct State {
-    /// The releases are first, because others may be waiting for their locks.
+    /// The queued calls. Releases come first, because other clients may be waiting for their locks.
     queue: Vec<Seat>,
-    /// The young requests by their numbers, and when each left.
+    /// The number of each young request and when it was sent, oldest first.
     young: Vec<(u64, Instant)>,
-    /// The open batches by their numbers, and how many calls each carries.
+    /// The number of each open batch, and how many calls it carries.
     open_batches: Vec<(u64, usize)>,
+    /// The number of the last request that was sent from the queue.
     last_number: u64,
-    /// The locks that have first attempts under way.
+    /// The locks that have first attempts under way, queued or in flight, by the hash of their
+    /// names.
     busy: HashMap<u64, Busy>,
     paused_until: Option<Instant>,
     /// The length of the last pause.
     pause: Duration,
+    /// Whether a batch has succeeded since the last pause began. If so, batches can pass, and a
+    /// failed batch means an outage and starts no pause.
     has_batch_succeeded: bool,
 }
 
+/// The first attempts that are under way for one lock.
 #[derive(Default)]
 struct Busy {
     calls: usize,
-    /// Whether the first of these calls is a release that has had a seat.
+    /// Whether the first of these calls is a release that went through the queue.
     has_seated_release: bool,
-    /// Dropping these tells the acquires behind that release that it has ended.
+    /// One sender for each acquire that waits for that release. Dropping the senders wakes them.
     followers: Vec<oneshot::Sender<()>>,
 }
 
@@ -76,34 +104,42 @@ struct Busy {
 pub(super) struct Seat {
     pub(super) lock_call: LockCall,
     pub(super) body: Bytes,
+    /// The timeout that the service is given for this call.
     pub(super) timeout: Duration,
+    /// Records for the caller whether its call may have reached the service.
     pub(super) sent: Arc<Sent>,
     pub(super) tell: oneshot::Sender<Told>,
 }
 
+/// What the combiner has decided for a new call.
 pub(super) enum Entered {
+    /// The call is queued, and its caller waits for a message on this receiver.
     Seated(oneshot::Receiver<Told>),
+    /// The call goes alone at once.
     Alone,
-    /// The call goes alone, after an earlier call for its lock that the queue has delayed.
-    /// There is a receiver if that call is a release.
+    /// The call goes alone, but only after an earlier call for the same lock, which the queue has
+    /// delayed. If that call is a release, the receiver resolves when the release has ended.
     Following(Option<oneshot::Receiver<()>>),
 }
 
-/// A first attempt that is under way. Dropping it takes the call out of the queue.
+/// Registers a call's first attempt with the combiner, whether the call is queued or goes alone.
+/// Dropping it ends the registration, and takes the call out of the queue if it is still there.
 pub(crate) struct UnderWay<'a> {
     combiner: &'a Combiner,
     lock: u64,
     has_had_seat: bool,
-    /// Its seat has left the queue, so the drop need not search a queue that may be long.
+    /// Set once the caller has its message. Its seat has then left the queue, so `drop` need not
+    /// search a queue that may be long.
     pub(super) was_told: bool,
-    /// The number of its request, if the call has left the queue alone.
+    /// The number of its young request, if the call was the only one of a flush and so goes alone.
     pub(super) request: Option<u64>,
 }
 
-/// Counts a batch as open, until its answer or until its runtime stops.
+/// Counts a batch as open until this value is dropped: when the batch has ended, or when the
+/// runtime that sends it stops.
 pub(super) struct OpenBatch {
     pub(super) client: Client,
-    /// The verb of one of its calls, which tells its combiner.
+    /// The verb of one of its calls, which tells whether it belongs to the combiner for renewals.
     pub(super) verb: Verb,
     number: u64,
 }
@@ -111,8 +147,11 @@ pub(super) struct OpenBatch {
 /// How a batch has ended, as a whole.
 #[derive(PartialEq)]
 pub(super) enum BatchEnd {
+    /// The response has a result for each call.
     Results,
+    /// The batch was turned away for being a batch, for example by a gateway that lacks the route.
     Refused,
+    /// Any other failure, such as a timeout or a 503.
     Failed,
 }
 
@@ -123,7 +162,8 @@ impl Seat {
 }
 
 impl State {
-    /// Lets the queued call for this lock go alone. Returns whether there was such a call.
+    /// Drops the seat of the queued call for this lock, so that the call goes alone. Returns
+    /// whether there was such a call.
     fn go_alone(&mut self, lock: u64) -> bool {
         let at = self.queue.iter().position(|seat| seat.lock_call.lock == lock);
         at.map(|at| self.queue.remove(at)).is_some()
@@ -136,7 +176,8 @@ impl State {
     /// Takes the calls of the next request out of the queue.
     fn next_request(&mut self) -> Vec<Seat> {
         let in_batches: usize = self.open_batches.iter().map(|(_, calls)| calls).sum();
-        // With unequal halves, the client and the node would wait for each other.
+        // Take at most half of all calls, so that the two requests in flight are equally large.
+        // Otherwise the client and the node would take turns waiting for each other.
         let half = (self.queue.len() + in_batches).div_ceil(2);
         let may_leave = if self.open_batches.len() < CONNECTIONS_MAX {
             self.queue.len()
@@ -152,7 +193,7 @@ impl Combiner {
         Self { is_for_renewals: true, ..Self::default() }
     }
 
-    /// Gives a call a seat, unless it is to go alone.
+    /// Registers a call, and gives it a seat unless it must go alone.
     pub(super) fn enter(
         &self,
         call: &Call,
@@ -194,10 +235,11 @@ impl Combiner {
         (under_way, Entered::Seated(told))
     }
 
-    /// Sends the queue as far as there is room. Returns when there may be room for the rest.
+    /// Sends requests from the queue for as long as the limits allow. Returns when to flush again,
+    /// or `None` if the queue is empty.
     pub(super) fn flush(&self, client: &Client) -> Option<Instant> {
         let mut state = self.state.lock();
-        // Most callers find that the first one has sent their call.
+        // The queue is usually empty, because an earlier caller's flush has sent this call too.
         state.queue.first()?;
         let now = Instant::now();
         let mut batches = Vec::new();
@@ -220,12 +262,15 @@ impl Combiner {
             let number = state.last_number;
             state.young.push((number, now));
             if seats.len() == 1 {
-                // If its caller has just given up, the request counts as young until `LINGER` is over.
+                // A batch of one would gain nothing, so the call goes alone. If its caller has just
+                // been cancelled, nobody ends this request, and it stays young until `linger` has
+                // passed.
                 drop(seats.remove(0).tell.send(Told::GoAlone(Some(number))));
                 continue;
             }
             state.open_batches.push((number, seats.len()));
-            // The state is locked, so a caller that is dropped knows whether its call has left.
+            // Mark the calls as sent while the state is locked. A caller that is cancelled then
+            // either finds its call in the queue, or sees that the call needs a withdrawal.
             let (open, end) = watch::channel(());
             for seat in &seats {
                 seat.sent.add(1);
@@ -234,7 +279,8 @@ impl Combiner {
             let verb = seats[0].lock_call.verb;
             batches.push((OpenBatch { client: client.clone(), verb, number }, seats, open));
         };
-        // A runtime that has stopped drops a new task at once, and that locks the state.
+        // Unlock before spawning. A runtime that has stopped drops a new task at once, and dropping
+        // an `OpenBatch` locks the state, which would deadlock.
         drop(state);
         for (batch, seats, open) in batches {
             drop(tokio::spawn(batch.send_batch(seats, open)));
@@ -242,7 +288,7 @@ impl Combiner {
         room_at
     }
 
-    /// Makes room for the next request.
+    /// Stops counting a request as young or open, and wakes a caller to send the next request.
     fn end_request(&self, number: u64) {
         let mut state = self.state.lock();
         state.young.retain(|(other, _)| *other != number);
@@ -251,7 +297,8 @@ impl Combiner {
         self.request_ended.notify_one();
     }
 
-    /// Lets all calls go alone for a while, if the end of a batch suggests that batches do not pass.
+    /// Pauses the combiner if the way in which a batch ended suggests that batches cannot pass. The
+    /// queued calls then go alone too.
     pub(super) fn pause(&self, end: &BatchEnd) {
         let mut state = self.state.lock();
         state.pause = match end {

@@ -1,4 +1,5 @@
-//! Linux has both the clock and timers on it.
+//! Timers on `CLOCK_BOOTTIME`, the clock that keeps running while the machine is suspended. Linux
+//! provides them as `timerfd` descriptors.
 
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::time::{
@@ -11,7 +12,8 @@ use std::time::Duration;
 
 pub(crate) const CLOCK: ClockId = ClockId::Boottime;
 
-/// A non-blocking descriptor that can be read once after it is due.
+/// A non-blocking descriptor that becomes readable when the timer is due, until it is read or set
+/// again.
 #[derive(Debug)]
 pub(crate) struct Timer(OwnedFd);
 
@@ -21,7 +23,7 @@ impl Timer {
         Ok(Self(timerfd_create(TimerfdClockId::Boottime, flags)?))
     }
 
-    /// Replaces the setting with `due`, which counts from the start of the machine.
+    /// Sets the timer to `due`, which counts from the start of the machine. `None` disarms it.
     pub(crate) fn set(&self, due: Option<Duration>) -> io::Result<()> {
         let never = Timespec { tv_sec: 0, tv_nsec: 0 };
         let setting = Itimerspec { it_interval: never, it_value: due.map_or(never, timespec) };
@@ -36,7 +38,8 @@ impl AsFd for Timer {
     }
 }
 
-/// Zero would disarm the timer instead of firing at once.
+/// Converts a time for `timerfd_settime`. Zero becomes 1 ns, because zero would disarm the timer
+/// instead of firing it at once.
 fn timespec(due: Duration) -> Timespec {
     let due = due.max(Duration::from_nanos(1));
     Timespec {
@@ -45,7 +48,8 @@ fn timespec(due: Duration) -> Timespec {
     }
 }
 
-/// Blocks until the wall clock is set, but no longer than `limit`.
+/// Blocks until the wall clock is stepped, or for `limit` at most. With `CANCEL_ON_SET`, the kernel
+/// makes the timer readable at such a step.
 pub(crate) fn wait_for_clock_step(limit: Duration) {
     let wait = || {
         let timer = timerfd_create(TimerfdClockId::Realtime, TimerfdFlags::CLOEXEC)?;

@@ -1,4 +1,6 @@
-//! What differs between systems: the clock that runs through a suspend, and timers on it.
+//! The code that differs between operating systems: a clock that keeps running while the machine is
+//! suspended, and timers on that clock. `--cfg leasehold_portable` makes Linux use the code for
+//! other systems, so that it can be tested there.
 
 #[cfg(all(target_os = "linux", not(leasehold_portable)))]
 mod linux;

@@ -1,4 +1,9 @@
-//! A sleep may stand still during a suspend, so these timers sleep in steps and read the clock.
+//! A timer that notices a suspend of the machine, for systems without Linux's `timerfd`, such as
+//! macOS.
+//!
+//! An ordinary sleep may stand still during a suspend, and would then end far too late. So each
+//! timer has a thread that sleeps in short steps and reads the clock after each step. When the
+//! timer is due, the thread writes a byte to a socket pair, whose other end the caller polls.
 
 use super::read_clock;
 use parking_lot::{Condvar, Mutex};
@@ -14,11 +19,11 @@ use std::time::Duration;
 /// [`std::time::Instant`]. Where it does not, a suspend counts as a jump of the wall clock.
 pub(crate) const CLOCK: ClockId = ClockId::Monotonic;
 
-/// How late a timer may be after a suspend. A jump of the wall clock is noticed as quickly.
+/// The longest step of sleep, and so the longest time by which a timer is late after a suspend.
 const STEP_MAX: Duration = Duration::from_millis(50);
 
-/// A non-blocking descriptor that can be read once after it is due. It is one end of a socket
-/// pair, and a thread writes to the other.
+/// A non-blocking descriptor that becomes readable when the timer is due, until it is read or set
+/// again.
 #[derive(Debug)]
 pub(crate) struct Timer(Arc<Shared>);
 
@@ -27,7 +32,8 @@ struct Shared {
     now: fn() -> Duration,
     reader: UnixStream,
     writer: UnixStream,
-    /// Held during a write, so that a setting never fires after it was replaced.
+    /// Locked while the byte is written, so that an old setting cannot fire after `set` has
+    /// replaced it.
     state: Mutex<State>,
     changed: Condvar,
 }
@@ -53,7 +59,7 @@ impl Timer {
         Ok(Self(shared))
     }
 
-    /// Replaces the setting with `due`, which counts from the start of the machine.
+    /// Sets the timer to `due`, which counts from the start of the machine. `None` disarms it.
     pub(crate) fn set(&self, due: Option<Duration>) -> io::Result<()> {
         let mut state = self.0.state.lock();
         self.0.take_expiry()?;
