@@ -1,12 +1,16 @@
-//! Tells an optimised program from which commit it is built, where that is known.
+//! Passes the git commit to the compiler as `BUILD_COMMIT`, for `leasehold --version`, the metrics
+//! and the cluster status.
 //!
-//! It watches the sources and not git, so a commit rebuilds nothing.
+//! The commit comes from the environment variable of that name, or else, in an optimised build,
+//! from `git describe`. Cargo is told to watch the sources and not the `.git` directory, so making
+//! a commit does not trigger a rebuild.
 
 use std::env;
 use std::process::Command;
 
-/// All that goes into the program. The clients and examples in `plugins` do not, and their builds
-/// write there, which would have the program linked again.
+/// The paths whose changes make this script run again: everything that goes into the binary. The
+/// clients and examples in `plugins` are left out. They are not part of the binary, and their
+/// builds write into their own directories, which would make Cargo link the binary again.
 const SOURCES: &[&str] = &[
     "Cargo.toml",
     "Cargo.lock",
@@ -20,7 +24,8 @@ const SOURCES: &[&str] = &[
 
 fn main() {
     println!("cargo::rerun-if-env-changed=BUILD_COMMIT");
-    // These folders hold tests too, whose edits must not rebuild the program that tests run.
+    // A debug build does not ask git, and so does not watch `SOURCES`. Those directories also
+    // contain tests, and editing a test must not rebuild the binary that the tests run.
     let is_for_tests = env::var("PROFILE").is_ok_and(|profile| profile == "debug");
     let commit = match env::var("BUILD_COMMIT") {
         Ok(given) => Some(given),
@@ -32,8 +37,8 @@ fn main() {
     }
 }
 
-/// Ends in `-dirty` if the sources differ from the commit. Nothing outside of a working copy, as
-/// in a package of the sources.
+/// The short hash of the current commit, followed by `-dirty` if there are uncommitted changes.
+/// Returns `None` outside a git working copy, as in a source archive.
 fn from_git() -> Option<String> {
     for source in SOURCES {
         println!("cargo::rerun-if-changed={source}");

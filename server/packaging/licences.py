@@ -1,5 +1,9 @@
 #!/usr/bin/env python3
-"""Prints the licences of others' code in the binary. Crates with the same text share an entry."""
+"""Prints the licences of the third-party crates and dashboard files that are in the binary.
+
+The packages ship the output as LICENSES-OF-OTHERS. Crates with the same licence text share one
+entry. Run this in the root of the repository.
+"""
 
 import json
 import subprocess
@@ -21,7 +25,7 @@ def main() -> None:
     for crate in metadata["packages"]:
         name = f"{crate['name']} v{crate['version']}"
         if crate["source"] and name in linked:
-            # Bundled C code has its licence in a folder below.
+            # Search subdirectories too, because bundled C code has its licence in one.
             found = sorted(Path(crate["manifest_path"]).parent.rglob("*"))
             files = [it for it in found if it.is_file() and it.name.upper().startswith(NAMES)]
             texts = {it.read_text(errors="replace").strip() for it in files}

@@ -1,4 +1,5 @@
-//! The command line.
+//! Assembles the command line of `leasehold` from the subcommands that the other modules and crates
+//! define.
 
 use crate::{overview, settings};
 use clap::Command;
@@ -21,7 +22,8 @@ fn version() -> String {
     }
 }
 
-/// Adds the supported formats, which operators compare before an upgrade or a rollback.
+/// The text of `--version`. It adds the supported data format and command version (the format of
+/// Raft log entries), which operators compare before an upgrade or a rollback.
 fn long_version() -> String {
     let (format, commands) = (leasehold_node::DATA_FORMAT, leasehold_core::Command::NEWEST);
     format!(
@@ -30,7 +32,7 @@ fn long_version() -> String {
     )
 }
 
-/// The whole command line.
+/// The definition of the whole command line, with all subcommands.
 #[must_use]
 pub fn command() -> Command {
     let data = [

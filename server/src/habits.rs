@@ -1,18 +1,21 @@
-//! Reads a command line that is written as another of our commands, or another program, would take it.
+//! Parses the command line, and accepts some forms that people type out of habit, because another
+//! of our commands or another program takes them.
 //!
-//! Only a line that the parser has refused is read again, so no valid line changes its meaning.
+//! For example, `acquire --resource a` is read as `acquire a`, `--json` as `--output=json`, and
+//! `status` as `cluster status`. A line is rewritten only after the parser has refused it, so no
+//! valid line changes its meaning.
 
 use clap::ArgMatches;
 use clap::error::{Error, ErrorKind};
 use std::ffi::OsString;
 
-/// The commands whose first argument is a lock.
+/// The commands whose first positional argument is the name of a lock.
 const LOCK_FIRST: [&str; 6] = ["acquire", "renew", "release", "lock", "why", "force-release"];
-/// Those whose last argument is a token.
+/// The commands whose last positional argument is a fencing token.
 const TOKEN_LAST: [&str; 3] = ["renew", "release", "force-release"];
 const RESOURCE: &[&str] = &["--resource", "-r"];
 
-/// Parses the command line.
+/// Parses the command line as it was typed, and if that fails, in its rewritten form.
 pub fn parse(typed: impl Iterator<Item = OsString>) -> Result<ArgMatches, Error> {
     let typed: Vec<_> = typed.collect();
     let parse = |line: &[OsString]| crate::args::command().try_get_matches_from(line);
@@ -23,14 +26,18 @@ pub fn parse(typed: impl Iterator<Item = OsString>) -> Result<ArgMatches, Error>
     let is_unknown =
         matches!(error.kind(), ErrorKind::UnknownArgument | ErrorKind::InvalidSubcommand);
     let meant = rewrite(typed.clone());
+    // If both forms fail, report the error for the line as typed. But if that error is only an
+    // unknown word and the line was rewritten, the second error is more likely to name the real
+    // mistake.
     match parse(&meant) {
         Err(other) if other.use_stderr() && (!is_unknown || meant == typed) => Err(error),
         read => read,
     }
 }
 
+/// Rewrites the habitual forms in `line`, whose first two words are the program and the subcommand.
 fn rewrite(mut line: Vec<OsString>) -> Vec<OsString> {
-    // What follows `--` belongs to the job of `exec`.
+    // Everything from `--` on is the command that `exec` runs, and must stay as it is.
     let job = line.split_off(line.iter().position(|word| word == "--").unwrap_or(line.len()));
     for word in line.iter_mut().skip(2).filter(|word| *word == "--json") {
         *word = "--output=json".into();
@@ -47,9 +54,10 @@ fn rewrite(mut line: Vec<OsString>) -> Vec<OsString> {
                 line.extend(["--".into(), token]);
             }
         }
-        // Not `exec`, where the word may be a job whose `--` is misplaced.
+        // `grants NAME` becomes `grants --resource NAME`. `exec` gets no such rule, because its
+        // first word might be the command to run, with a missing or misplaced `--`.
         Some("grants") => {
-            // A number may be meant as a token.
+            // A number is not taken for a lock's name, because it may be meant as a token.
             let is_lock = |word: &str| !word.starts_with('-') && word.parse::<u64>().is_err();
             let has_flag = take_flag(&mut line.clone(), RESOURCE).is_some();
             if !has_flag && line.get(2).and_then(|word| word.to_str()).is_some_and(is_lock) {
@@ -61,7 +69,8 @@ fn rewrite(mut line: Vec<OsString>) -> Vec<OsString> {
     [line, job].concat()
 }
 
-/// Removes a flag that has one of these names, and returns its value.
+/// Removes a flag that has one of these names, written as `NAME VALUE` or `NAME=VALUE`, and returns
+/// its value.
 fn take_flag(line: &mut Vec<OsString>, names: &[&str]) -> Option<OsString> {
     let joined = |word: &OsString| {
         let (name, value) = word.to_str()?.split_once('=')?;

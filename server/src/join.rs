@@ -1,9 +1,12 @@
-//! `--join`: an empty node calls `POST /v1/cluster/add` until a running cluster adds it. With a cluster
-//! key it does so through a member's peer port, where that key is its credential.
+//! Implements `--join`, which lists the addresses of a running cluster.
 //!
-//! A lost response does not matter. The node has joined once the leader has sent it the log.
+//! An *empty* node, which has no data yet, calls `POST /v1/cluster/add` at those addresses until
+//! the cluster adds it. An address is the URL of a member's API, or a member's peer address, where
+//! the cluster key serves as the credential. A lost response does not matter, because the node has
+//! joined as soon as the leader sends it the Raft log.
 //!
-//! A node that has data only asks which cluster is there.
+//! A node that has data does not ask to be added. It only asks which cluster answers at those URLs
+//! (`ask_for_cluster`), so that it notices a second cluster that serves the same clients.
 
 use crate::settings::Settings;
 use leasehold_client::Client;
@@ -18,17 +21,21 @@ use tracing::Dispatch;
 use tracing::instrument::WithSubscriber as _;
 use tracing::subscriber::NoSubscriber;
 
-/// The first and the longest pause between attempts. Each pause doubles.
+/// The first and the longest pause between attempts. The pause doubles after each attempt.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(15));
-/// Covers the leader's handshake with this node and a commit.
+/// The timeout of a request to a member's API. It covers the leader's handshake with this node, and
+/// a commit.
 const REQUEST_BUDGET: Duration = Duration::from_secs(10);
 
+/// A log subscriber that discards everything. It silences the client library's own messages.
 static SILENT: LazyLock<Dispatch> = LazyLock::new(|| Dispatch::new(NoSubscriber::new()));
 
+/// The reasons of refusals that no retry can overcome: this node's id belongs to another member, or
+/// to a removed one.
 const PERMANENT: [&str; 2] = ["id_taken", "id_retired"];
 
-/// Retries while the node is empty, and returns only on a permanent refusal. The caller drops the
-/// future once the node is a member.
+/// Asks to be added to the cluster, and retries for as long as the node is empty. It returns only
+/// after a permanent refusal. The caller drops the future once the node is a member.
 pub(crate) async fn ask(settings: &Settings, node: &Node) -> Error {
     let Some(peers) = settings.node.peers.as_ref().filter(|_| !settings.node.join.is_empty())
     else {
@@ -59,7 +66,8 @@ pub(crate) async fn ask(settings: &Settings, node: &Node) -> Error {
     std::future::pending().await
 }
 
-/// The client's own advice names flags that `serve` does not have.
+/// Describes a failed attempt for the log. Where the client library's message would recommend flags
+/// that `serve` does not have, this gives advice for a node instead.
 fn explain(cause: &Error, reason: Option<&str>) -> String {
     let text = cause.to_string();
     let obstacle = match reason {
@@ -73,11 +81,14 @@ fn explain(cause: &Error, reason: Option<&str>) -> String {
     )
 }
 
+/// Tries the peer addresses in turn, and then the URLs. It stops at the first success, and at a
+/// peer's refusal other than a 503.
 async fn ask_once(settings: &Settings, add: &AddNode<'_>) -> Result<(), Error> {
     let (urls, peers): (Vec<_>, Vec<_>) =
         settings.node.join.iter().partition(|item| item.contains("://"));
     let mut asked = Ok(());
-    // Its own refusal would hide that of the others.
+    // The list may include this node's own address. Skip it, or this node's refusal could replace
+    // the more useful error from another address.
     for address in peers.into_iter().filter(|address| **address != add.peer_addr) {
         let body = serde_json::to_vec(add).unwrap_or_default().into();
         asked = match leasehold_node::ask_to_join(address, &settings.node.keys, body).await {
@@ -96,20 +107,22 @@ async fn ask_once(settings: &Settings, add: &AddNode<'_>) -> Result<(), Error> {
         return asked;
     }
     let client = Client::builder().servers(urls).budget(REQUEST_BUDGET).build()?;
-    // The caller logs the failure, with advice that fits a node.
+    // The client's log is silenced, because `ask` logs the failure with advice that fits a node.
     client.add_node(add).with_subscriber(SILENT.clone()).await?;
     Ok(())
 }
 
-/// The node at a URL, if it belongs to another cluster than `own`.
+/// Describes the node at `url` if it belongs to another cluster than `own`. Returns `None` if it
+/// belongs to the same cluster, or if that cannot be found out.
 pub(crate) fn ask_for_cluster(
     url: String,
     own: ClusterId,
 ) -> Pin<Box<dyn Future<Output = Option<NodeAtUrl>> + Send>> {
     let asking = async move {
-        // The node asks again and again, and limits the time itself.
+        // The client need not retry, because the caller repeats this check and has its own timeout.
         let client = Client::builder().servers([url]).build().ok()?.failing_fast(Duration::ZERO);
-        // A probe comes first, because a member would log a call without credentials.
+        // Ask `/livez` first, which needs no credential. A member of our own cluster would log a
+        // denial for each unauthenticated call of `/v1/cluster`.
         let health = client.get::<Health>("/livez", &[]).await.ok()?;
         let cluster = health.value.cluster_id.as_deref().and_then(parse_id);
         if cluster == Some(own) {
@@ -118,6 +131,8 @@ pub(crate) fn ask_for_cluster(
         let node = match client.get::<Cluster<'static>>("/v1/cluster", &[]).await {
             Ok(status) => node_in(&status.value)?,
             Err(_) => {
+                // The status may need a credential. Then a node that is ready is assumed to have a
+                // quorum.
                 client.get::<Health>("/readyz", &[]).await.ok()?;
                 let cluster = cluster?;
                 NodeAtUrl {
@@ -131,10 +146,12 @@ pub(crate) fn ask_for_cluster(
         };
         (node.cluster != own).then_some(node)
     };
-    // The URL of a former member fails at each look, which is no news.
+    // The client's log is silenced, because the URL of a former member would cause a message at
+    // every check.
     Box::pin(asking.with_subscriber(SILENT.clone()))
 }
 
+/// Describes the node that has sent this cluster status.
 fn node_in(status: &Cluster<'_>) -> Option<NodeAtUrl> {
     let node = status.nodes.iter().find(|node| node.id == status.this_node)?;
     let is_sole_voter = status.nodes.iter().all(|other| other.voter == (other.id == node.id));

@@ -1,4 +1,8 @@
-//! Log lines on standard error. Nothing waits for their reader.
+//! Sets up the log on standard error.
+//!
+//! Log lines and panic messages go through a bounded queue (`leasehold_process::log`), which drops
+//! lines when it is full. So a reader of standard error that stalls, such as a full pipe, never
+//! blocks the node.
 
 use leasehold_process::{log, systemd};
 use std::backtrace::{Backtrace, BacktraceStatus};
@@ -10,6 +14,7 @@ use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::fmt::writer::MakeWriterExt as _;
 
+/// The default filter. The `refused` targets would log every refused request, so they are off.
 const DEFAULT: &str = "warn,leasehold=info,leasehold_http::refused=off,leasehold_fence_proxy::refused=off,openraft=off";
 
 static IS_STOPPING: AtomicBool = AtomicBool::new(false);
@@ -26,7 +31,7 @@ pub fn start(json: bool) {
     let lines = tracing_subscriber::fmt()
         .with_ansi(colours)
         .with_env_filter(filter)
-        // These would bypass the queue.
+        // The subscriber would write its own errors directly to standard error, which can block.
         .log_internal_errors(false)
         .with_writer(Stderr(Level::INFO).with_filter(is_wanted));
     std::panic::set_hook(Box::new(|panic| {
@@ -37,6 +42,7 @@ pub fn start(json: bool) {
         if backtrace.status() == BacktraceStatus::Captured {
             log::STDERR.line(systemd::with_priority(Level::ERROR, &backtrace.to_string()));
         }
+        // A panic of the main thread ends the process, which would lose the queued lines.
         if name == "main" {
             log::flush();
         }
@@ -53,8 +59,8 @@ pub fn start(json: bool) {
     }
 }
 
-/// Silences the HTTP server's acceptor. Its workers stop before it does, so it reports a connection that
-/// arrives in between as an error.
+/// Silences the log of the HTTP library for the rest of the shutdown. Its workers stop before its
+/// accept loop does, so it would report a connection that arrives in between as an error.
 pub(crate) fn begin_stop() {
     IS_STOPPING.store(true, Ordering::Relaxed);
 }
@@ -63,7 +69,8 @@ fn is_wanted(event: &Metadata<'_>) -> bool {
     !(IS_STOPPING.load(Ordering::Relaxed) && event.target().starts_with("actix_server"))
 }
 
-/// The queue of standard error, for events of one level. Each write is one whole event.
+/// A writer into the queue for standard error. It knows the level of its event, so that the line
+/// can get a priority for systemd's journal. Each call of `write` is one whole event.
 struct Stderr(Level);
 
 impl MakeWriter<'_> for Stderr {
@@ -90,12 +97,15 @@ impl Write for Stderr {
     }
 }
 
-/// Directives without a global level extend the default, so a misspelt target silences nothing.
+/// Builds the filter from the value of `LEASEHOLD_LOG`. Directives without a global level are added
+/// to the default filter instead of replacing it, so that a misspelt target does not silence the
+/// whole log.
 fn filter(typed: &str) -> Result<EnvFilter, String> {
     let mut directives: Vec<&str> =
         typed.split(',').map(str::trim).filter(|one| !one.is_empty()).collect();
     let is_level = |word: &&str| word.parse::<LevelFilter>().is_ok();
-    // The parser takes any other word for a target.
+    // The parser would take a misspelt level, such as `inof`, for the name of a target. So a bare
+    // word must look like a target to be accepted.
     let is_target =
         |word: &str| word.contains(['=', ':', '_']) || ["leasehold", "openraft"].contains(&word);
     if let Some(word) = directives.iter().find(|word| !is_level(word) && !is_target(word)) {
@@ -104,7 +114,8 @@ fn filter(typed: &str) -> Result<EnvFilter, String> {
     if !directives.iter().any(is_level) {
         directives.insert(0, DEFAULT);
     }
-    // Only `log_requests` writes to this target, and it should work at any level.
+    // Only `--log-requests` writes to this target, and that flag should work whatever the global
+    // level is.
     directives.insert(0, "leasehold_http::requests=info");
     EnvFilter::try_new(directives.join(",")).map_err(|error| error.to_string())
 }

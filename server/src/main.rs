@@ -1,4 +1,5 @@
-//! `leasehold`: a distributed lock service with fencing tokens.
+//! The entry point of `leasehold`, a distributed lock service with fencing tokens. It parses the
+//! command line, and runs the subcommand.
 
 use leasehold_cli::{call, execute, fence_proxy};
 use leasehold_local::{backup, demo, generate, policy, restore};
@@ -10,6 +11,7 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
+    // The policy sandbox starts this same binary as a child process to compile a policy.
     if let Some(code) = policy::compile_if_asked() {
         return code;
     }

@@ -1,7 +1,8 @@
-//! The top-level help, which lists the commands in groups.
+//! Lays out the help: lists the subcommands in groups, and makes help texts fit the terminal.
 //!
-//! Clap has one heading for all subcommands, so the groups are text in a help template. No command
-//! is hidden for this, and so completions and man pages have them all.
+//! Clap has only one heading for all subcommands, so the groups are written as text into a help
+//! template. No subcommand has to be hidden for that, so shell completions and man pages still have
+//! them all.
 
 use clap::Command;
 
@@ -40,12 +41,14 @@ fn grouped_names() -> impl Iterator<Item = &'static str> {
     GROUPS.iter().flat_map(|(_, names)| names.iter().copied())
 }
 
-/// Joins the lines of each paragraph, so that the parser can wrap them to the terminal.
+/// Joins the lines of each paragraph in the text after the options, in `command` and all its
+/// subcommands, so that clap can wrap them to the width of the terminal.
 pub(crate) fn reflow(command: Command) -> Command {
     let command = command.mut_subcommands(reflow);
     let Some(text) = command.get_after_help().map(ToString::to_string) else { return command };
-    // Indented lines are examples, tables and lists. A deeper indent continues the item, except
-    // after a backslash.
+    // Indented lines are examples, tables or lists, and keep their line breaks. A line that is
+    // indented by four spaces or more continues the item above it, unless that ends in a shell's
+    // backslash.
     let is_prose = |line: &str| !line.is_empty() && !line.starts_with(' ');
     let goes_on = |one: &str, next: &str| {
         one.starts_with(' ') && !one.ends_with('\\') && next.starts_with("    ")

@@ -1,7 +1,7 @@
-//! What differs between systems and builds: what `serve` can promise.
+//! Warns at the start of a node if its build or its operating system is not fit for production.
 
-/// Says if this binary is unoptimised, so that nobody measures or deploys it by mistake, and what a
-/// node lacks on other systems than Linux.
+/// Warns if this binary is unoptimised, so that nobody measures or deploys it by mistake. On other
+/// systems than Linux, it also warns that the policy compiler has no memory limit.
 pub(crate) fn warn_of_limits() {
     if cfg!(debug_assertions) {
         tracing::warn!(

@@ -1,6 +1,8 @@
-//! `leasehold_build_info` and the standard `process_*` metrics.
+//! Exports `leasehold_build_info` and Prometheus's standard `process_*` metrics.
 //!
-//! A scrape never lists the descriptors: there is one for each connection.
+//! A scrape never counts the open file descriptors by listing them. There is one for each
+//! connection, so that would be slow on a busy node. The count comes from the kernel, or on older
+//! kernels from a background thread.
 
 use leasehold_util::metrics::Maker;
 use prometheus::core::{Collector, Desc};
@@ -16,7 +18,8 @@ const STATUS: &str = "/proc/self/status";
 /// How often a thread lists the descriptors, where the kernel does not report their number.
 const LIST_EVERY: Duration = Duration::from_secs(10);
 
-/// Registers all. Those that need `/proc` are absent without it.
+/// Registers the metrics. On a system without `/proc`, only the build and the start time are
+/// exported.
 pub(crate) fn register(registry: &Registry) -> Result<()> {
     let make = Maker(registry);
     let help = "Always 1; the labels name the release";
@@ -47,7 +50,8 @@ pub(crate) fn register(registry: &Registry) -> Result<()> {
     registry.register(Box::new(process))
 }
 
-/// Since Linux 6.2, the size of the directory is the number of its entries.
+/// The number of open descriptors, which Linux 6.2 and later report as the size of `/proc/self/fd`.
+/// Returns `None` on older kernels.
 fn reported_descriptors() -> Option<u64> {
     std::fs::metadata(DESCRIPTORS).ok().map(|dir| dir.len()).filter(|count| *count > 0)
 }
@@ -68,7 +72,7 @@ struct Process {
     threads: IntGauge,
     open: IntGauge,
     limit: IntGauge,
-    /// Two scrapes at once would add the same CPU time twice.
+    /// Held during a refresh, because two concurrent scrapes would add the same CPU time twice.
     scraping: Mutex<()>,
 }
 
@@ -77,7 +81,8 @@ impl Process {
         [&self.cpu, &self.resident, &self.mapped, &self.threads, &self.open, &self.limit]
     }
 
-    /// A value that cannot be read, as when no descriptor is free, stays as it was.
+    /// Reads the current values. A gauge keeps its previous value if the new one cannot be read,
+    /// for example because no file descriptor is free.
     fn refresh(&self) {
         let _scraping = self.scraping.lock();
         let cpu = Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).unwrap_or_default();

@@ -1,4 +1,8 @@
-//! Keeps systemd informed: the status follows `/readyz`, and the watchdog follows `/livez`.
+//! Reports the node's state to systemd.
+//!
+//! The line in `systemctl status` says whether the node is ready, as `/readyz` does. systemd's
+//! watchdog is pinged for as long as the node is live, as `/livez` defines it, so systemd restarts
+//! a node that is stuck.
 
 use leasehold_http::Server;
 use leasehold_node::Node;
@@ -6,22 +10,24 @@ use leasehold_process::systemd;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// A person who reads `systemctl status` does not notice this delay.
+/// How often the status is updated. A person who reads `systemctl status` does not notice this
+/// delay.
 const STATUS_EVERY: Duration = Duration::from_millis(250);
-/// systemd advises two. With four, a ping can be lost and the next one late.
+/// How many pings are sent within the watchdog's timeout. systemd recommends two. With four, one
+/// ping can be lost and the next one late without a restart.
 const PINGS_PER_TIMEOUT: u32 = 4;
 
 /// Reports what a starting node waits for, until it is ready.
 pub(crate) async fn until_ready(node: &Node) {
     while let Some(what) = node.unready() {
-        // The next status follows soon.
+        // A failure is ignored, because the status is sent again in the next round.
         let _ = systemd::set_status(&format!("waiting for {what}"));
         sleep(STATUS_EVERY).await;
     }
 }
 
-/// Reports the end of the start, which arms the watchdog, and then keeps reporting. It returns
-/// only if no service manager listens.
+/// Tells systemd that the node has started, which arms the watchdog, and then keeps updating the
+/// status and pinging the watchdog. It returns only if the node does not run under systemd.
 pub(crate) async fn report(node: &Node, server: &Server) {
     if !systemd::is_listening() {
         return;
@@ -44,18 +50,20 @@ async fn follow_readiness(node: &Node, server: &Server) {
 fn status(node: &Node, server: &Server) -> String {
     match server.why_unready() {
         Some(why) => why,
-        // `/readyz` sits out an election for the sake of load balancers. A person wants to know.
+        // `/readyz` keeps succeeding during a short election, so that load balancers do not drop
+        // every node. But a person who reads the status wants to know that there is no leader.
         None if node.leader().is_none() => format!("node {} has no leader", node.id()),
         None => format!("node {} is ready", node.id()),
     }
 }
 
-/// Readiness plays no part here, because a restart brings no quorum back.
+/// Pings the watchdog while the server is live. Readiness is ignored, because a node that has lost
+/// its quorum is not ready, and restarting it would not bring the quorum back.
 async fn ping_watchdog(server: &Server) {
     let Some(timeout) = systemd::watchdog_timeout() else { return };
     loop {
         if server.is_live() {
-            // The next ping makes up for a lost one.
+            // A failure is ignored, because the next ping comes well before the timeout.
             let _ = systemd::try_notify("WATCHDOG=1");
         }
         sleep(timeout / PINGS_PER_TIMEOUT).await;

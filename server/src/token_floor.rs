@@ -1,4 +1,10 @@
-//! `--token-floor` and `--fence-url`: asks storage for the highest token that it has seen.
+//! Finds the *token floor* at the start of a node: a number that all new fencing tokens must
+//! exceed.
+//!
+//! Storage that is protected by a fence refuses tokens below the highest one that it has seen. So a
+//! new cluster in front of used storage must start above that token. `--token-floor N` gives the
+//! floor directly, and `--token-floor auto` derives it from the highest token in the storage at
+//! each `--fence-url`.
 
 use crate::settings::{Floor, Settings};
 use leasehold_cli::highest_token;
@@ -6,13 +12,15 @@ use leasehold_node::TokenFloor;
 use leasehold_process::exit;
 use std::time::Duration;
 
-/// Why the floor may be too low.
+/// Why the floor may be too low: the storage could not be read, or it has seen a higher token.
 pub(crate) struct UnknownFloor {
     pub(crate) why: String,
+    /// The exit code, in case the node refuses to start for this reason.
     pub(crate) exit_code: u8,
 }
 
-/// Returns the floor, and any reason why it may be too low. An explicit floor always applies.
+/// Returns the floor, and the reason if it may be too low. A number given with `--token-floor` is
+/// used even then. The caller decides whether the node may start.
 pub(crate) async fn find(settings: &Settings) -> (TokenFloor, Option<UnknownFloor>) {
     let ca_file = settings.fence_ca_file.as_deref();
     let seen = highest_token::read(&settings.fence_urls, ca_file, Duration::from_secs(10)).await;

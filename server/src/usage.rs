@@ -1,9 +1,9 @@
-//! Help that fits the terminal, and advice on a mistyped command line.
+//! Improves the parser's error for a mistyped command line, by suggesting what was probably meant.
 
 use clap::error::{ContextKind, ContextValue, Error, ErrorKind};
 use std::ffi::OsString;
 
-/// What other programs call our commands.
+/// Names that other programs use for a command, each with the name of ours.
 const SYNONYMS: [(&str, &str); 7] = [
     ("start", "serve"),
     ("server", "serve"),
@@ -14,7 +14,8 @@ const SYNONYMS: [(&str, &str); 7] = [
     ("ls", "locks"),
 ];
 
-/// Suggests what was probably meant, and never an internal command.
+/// Adds a suggestion to a parser's error where there is a good one. It also removes the parser's
+/// own suggestions of hidden, internal commands.
 #[must_use]
 pub fn with_advice(mut error: Error, typed: impl Iterator<Item = OsString>) -> Error {
     let typed: Vec<String> = typed.map(|word| word.to_string_lossy().into_owned()).collect();
@@ -55,6 +56,7 @@ fn on_argument(error: &Error, typed: &[String]) -> Option<String> {
             let flag = if is_server { "--listen " } else { "--server http://" };
             Some(format!("did you mean `{flag}127.0.0.1:{port}`?"))
         }
+        // People who come from `flock(1)` try its options, in this and the next three cases.
         ("exec", "-n" | "--nb" | "--nonblock") => Some("to try once, use `--wait 0s`".to_owned()),
         ("exec", "-w" | "--timeout") => Some("to limit the wait, use `--wait TIME`".to_owned()),
         ("exec", "-s" | "-x") => Some("use `--mode shared` or `--mode exclusive`".to_owned()),

@@ -1,4 +1,9 @@
-//! The caller's identity, and what its role and scope permit.
+//! The identity of a request's sender, and the checks of what it may do.
+//!
+//! An [`Identity`] is what a credential stands for: a *principal* (the authenticated name), a
+//! *role* that says which operations are allowed, and a *scope* that says on which resources. A
+//! [`Caller`] adds what belongs to one request, such as its source address and the expiry of its
+//! JWT. Each check returns the 401 or 403 that is to be sent if it fails.
 
 use leasehold_convert::from_wire::Sender;
 use leasehold_core::command;
@@ -26,7 +31,7 @@ pub enum Permission {
 }
 
 impl Permission {
-    /// The least role that has it.
+    /// The lowest role that has this permission, or `None` if no role is needed.
     pub fn role(self) -> Option<Role> {
         match self {
             Self::None => None,
@@ -38,7 +43,8 @@ impl Permission {
     }
 }
 
-/// A 401 or a 403, or the 503 of a node that cannot tell.
+/// The response to a request that is denied: a 401 or a 403, or a 503 if this node cannot check the
+/// credential at present.
 pub type Denied = Box<Problem<'static>>;
 
 pub(crate) fn unauthenticated(reason: &'static str, detail: impl Into<String>) -> Denied {
@@ -50,7 +56,8 @@ fn forbidden(reason: &'static str, detail: String) -> Denied {
     Box::new(Problem::new(403, Code::Forbidden, detail).with_reason(reason))
 }
 
-/// A stranger's text in a message.
+/// Escapes, shortens and quotes untrusted text, so that it is safe in an error message or a log
+/// line.
 pub fn quoted(text: &str) -> String {
     /// Enough to recognise a value, and too little to flood a log.
     const SHOWN_CHARS: usize = 200;
@@ -69,26 +76,28 @@ pub struct Identity {
     pub role: Role,
     /// The resources that it may change.
     pub scope: Scope,
-    /// The resources that it may read. They include `scope`.
+    /// The resources that it may read, which include all of `scope`.
     pub read_scope: Scope,
     pub(crate) basis: Basis,
 }
 
-/// Why a caller has its identity.
+/// What an identity is based on.
 #[derive(Debug, Clone)]
 pub(crate) enum Basis {
-    /// The node asks for no credential, or another node vouches for the caller.
+    /// No credential was checked here: the node requires none, another node vouches for the caller,
+    /// or the caller is the service itself.
     Trust,
-    /// The node's admin credential, by its id.
+    /// The admin's secret in a node's `--admin-credential-file`. The string is the credential's id.
     File(String),
-    /// A replicated credential, by its id.
+    /// A credential in the replicated catalog. The string is the credential's id.
     Stored(String),
-    /// It was refused, and may use only the routes that need no permission.
+    /// Authentication failed with this error. The caller may still use routes that need no
+    /// permission, and gets the error on all others.
     Stranger(Denied),
 }
 
 impl Identity {
-    /// An admin.
+    /// An identity with the role admin and access to all resources.
     pub(crate) fn new(principal: Principal, basis: Basis) -> Self {
         let (scope, read_scope) = Default::default();
         Self { principal, role: Role::Admin, scope, read_scope, basis }
@@ -107,7 +116,8 @@ impl Identity {
         matches!(self.basis, Basis::Stored(_))
     }
 
-    /// Whether its role has the permission.
+    /// Checks that the role has `permission`. If authentication has failed, this returns that
+    /// failure, unless no permission is needed.
     pub fn may(&self, permission: Permission) -> Result<(), Denied> {
         let Some(needed) = permission.role() else { return Ok(()) };
         match &self.basis {
@@ -124,7 +134,11 @@ impl Identity {
         }
     }
 
-    /// A stream keeps the rights that it was opened with, so its client has to open it again.
+    /// Fails if the role or a scope differs from that of `before`, the identity with which a
+    /// request began.
+    ///
+    /// A request that is still open, such as a watch stream, was checked and filtered with the old
+    /// rights. So after its credential is replaced, the client has to send the request again.
     pub fn has_rights_of(&self, before: &Self) -> Result<(), Denied> {
         if (self.role, &self.scope, &self.read_scope)
             == (before.role, &before.scope, &before.read_scope)
@@ -139,17 +153,19 @@ impl Identity {
         ))
     }
 
-    /// Whether it may take or end the lock of a resource, as far as its role allows that.
+    /// Checks that the scope covers `resource`, so that its lock may be acquired or ended. The role
+    /// is checked separately, by [`Identity::may`].
     pub fn may_change(&self, resource: &str) -> Result<(), Denied> {
         self.within(&self.scope, self.scope.covers(resource), || quoted(resource))
     }
 
-    /// Whether it may see the lock of a resource.
+    /// Checks that the read scope covers `resource`.
     pub fn may_read(&self, resource: &str) -> Result<(), Denied> {
         self.within(&self.read_scope, self.read_scope.covers(resource), || quoted(resource))
     }
 
-    /// Refuses a filter that can match nothing in its scope: an empty answer would mislead.
+    /// Checks that a filter by prefix or domain can match something in the read scope. Otherwise
+    /// the caller would get an empty list, and might conclude that there are no such locks.
     pub fn may_search(&self, prefix: Option<&str>, domain: Option<&str>) -> Result<(), Denied> {
         let below = domain
             .filter(|it| *it != leasehold_core::name::DEFAULT_DOMAIN)
@@ -159,13 +175,14 @@ impl Identity {
         })
     }
 
-    /// Whether it may see all of a domain.
+    /// Checks that the read scope covers every resource in `domain`.
     pub fn may_read_domain(&self, domain: &str) -> Result<(), Denied> {
         let what = || format!("the whole domain {}", quoted(domain));
         self.within(&self.read_scope, self.read_scope.covers_domain(domain), what)
     }
 
-    /// Refuses, unless `is_within`, with the name of what `scope` lacks.
+    /// Returns a 403 unless `is_within` is true. The message shows `scope`, and says that the
+    /// request needs a scope with `what`.
     pub fn within(
         &self,
         scope: &Scope,
@@ -185,7 +202,8 @@ impl Identity {
         ))
     }
 
-    /// A cycle of waits may lead through the locks of others.
+    /// Hides the steps of a deadlock cycle whose resources are outside the read scope. A cycle can
+    /// lead through the locks of other teams, whose names this caller must not learn.
     pub fn hide_foreign(&self, cycle: Option<&mut Vec<CycleStep<'_>>>) {
         for step in cycle.into_iter().flatten().filter(|it| !self.read_scope.covers(&it.resource)) {
             *step = CycleStep::new("(hidden)", "(hidden)");
@@ -200,18 +218,21 @@ pub struct Caller {
     pub identity: Arc<Identity>,
     /// Where the request came from.
     pub source: Option<SocketAddr>,
-    /// When its credential ends, or the JWT, certificate or session that proved it.
+    /// When the caller stops being valid, in Unix milliseconds. This is the earliest expiry of its
+    /// credential and of the JWT, certificate or session that it has shown.
     pub(crate) until_ms: Option<u64>,
-    /// Only the node that has checked the certificate or the JWT knows it.
+    /// What vouched for the caller's certificate or JWT. It is not passed on to other nodes, so it
+    /// is `None` for a forwarded request.
     pub(crate) anchor: Option<Anchor>,
 }
 
-/// The trust anchor of a proof, by its fingerprint. All that rests on it ends when it is taken away.
+/// The fingerprint of a trust anchor: the CA or the signing key that vouched for a caller. When the
+/// anchor is withdrawn, the caller's waiting requests, watches and sessions end.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Anchor {
     /// A CA of `--tls-client-ca`.
     Ca([u8; 32]),
-    /// A key of an issuer.
+    /// A signing key of a JWT issuer.
     Key([u8; 32]),
 }
 
@@ -240,54 +261,58 @@ impl Caller {
         Identity::new(Principal::service(), Basis::Trust).into()
     }
 
-    /// The same caller at this address.
+    /// Sets the address from which the request came.
     #[must_use]
     pub fn at(self, source: Option<SocketAddr>) -> Self {
         Self { source, ..self }
     }
 
-    /// The same caller, without the end of its JWT, certificate or session.
+    /// Removes the expiry, so that a waiting acquire does not end when the JWT, certificate or
+    /// session with which it was sent expires.
     #[must_use]
     pub fn without_expiry(self) -> Self {
         Self { until_ms: None, ..self }
     }
 
-    /// Whether it has shown a certificate or a JWT to this node.
+    /// Whether this node has authenticated the caller through a CA or a JWT signing key, either of
+    /// which can be withdrawn.
     pub fn has_anchor(&self) -> bool {
         self.anchor.is_some()
     }
 
-    /// A caller that was refused. It may use only the routes that need no permission.
+    /// A caller whose authentication has failed with `why`. It may use only the routes that need no
+    /// permission.
     pub fn stranger(why: Denied) -> Self {
         let (scope, read_scope, basis) = (Scope::of([]), Scope::of([]), Basis::Stranger(why));
         Identity { principal: Principal::anonymous(), role: Role::Viewer, scope, read_scope, basis }
             .into()
     }
 
-    /// One of the callers that a rule stands for.
+    /// A copy with another principal. A claim rule is one credential for many callers, each of
+    /// which gets the principal that its JWT names.
     pub(crate) fn named(&self, principal: Principal) -> Self {
         Self { identity: Arc::new(Identity { principal, ..Identity::clone(self) }), ..self.clone() }
     }
 
-    /// Ends at `until_ms` at the latest.
+    /// Brings the caller's expiry forward to `until_ms`, unless it is earlier already.
     pub(crate) fn until(self, until_ms: u64) -> Self {
         Self { until_ms: Some(self.until_ms.map_or(until_ms, |own| own.min(until_ms))), ..self }
     }
 
-    /// The caller for the validation of its request.
+    /// The principal and the address, in the form that the validation of a request takes.
     pub fn sender(&self) -> Sender<'_> {
         Sender::new(&self.principal, self.address())
     }
 
-    /// Its IP address, with IPv4 in its own form.
+    /// The caller's IP address. An IPv4-mapped IPv6 address is returned as plain IPv4.
     pub fn address(&self) -> Option<IpAddr> {
         self.source.map(|source| source.ip().to_canonical())
     }
 
-    /// The caller for an audit record.
+    /// The principal, the source address and `reason`, for an audit record.
     pub fn operator(&self, reason: Arc<str>) -> Operator {
         let source = match self.source {
-            // A proxy names no port.
+            // An address that a trusted proxy has reported has no port.
             Some(from) if from.port() == 0 => from.ip().to_string(),
             Some(from) => from.to_string(),
             None => "unknown".to_owned(),
@@ -295,7 +320,7 @@ impl Caller {
         Operator { by: self.principal.clone(), source: Arc::from(source), reason }
     }
 
-    /// The caller for the core's ownership checks.
+    /// The principal and the client id, with which the lock table checks who owns a grant or lease.
     pub fn acting_for(&self, client: Option<ClientId>) -> command::Caller {
         command::Caller { principal: self.principal.clone(), client }
     }

@@ -1,4 +1,6 @@
-//! What `attention` says about access.
+//! Finds the *concerns* about access: the problems that `leasehold attention` and the dashboard
+//! show to an operator, such as a file that could not be reloaded, or a credential or certificate
+//! that is about to expire.
 
 use crate::jwt::key_set::KeySet;
 use crate::tls::now_ms;
@@ -6,11 +8,13 @@ use crate::{Access, AccessSettings};
 use leasehold_wire::api::{AuthMode, Concern, Severity, Time};
 use std::collections::BTreeMap;
 
-/// A credential needs attention in the last fifth of its life, and at most for a long weekend.
+/// A credential's expiry is reported in the last fifth of its lifetime, but at most this long in
+/// advance. Four days cover a long weekend.
 const EXPIRY_WARNING_MS: u64 = 4 * 86_400_000;
 
 impl Access {
-    /// What needs an operator. It also updates the gauge of the certificate.
+    /// Lists this node's current problems with access. It also updates the metric for the expiry of
+    /// the node's certificate.
     pub fn concerns(&self) -> Vec<Concern<'static>> {
         let AccessSettings { tls, admin, cluster_keys, .. } = &self.settings;
         let failures = [
@@ -46,7 +50,11 @@ impl Access {
         all
     }
 
-    /// Only the last credential of a principal counts. Every team reads this, so it names an id alone.
+    /// Reports the credential that expires next, if its expiry is near.
+    ///
+    /// Of the credentials with the same principal and claims, only the one that expires last
+    /// counts, because the others have a successor. The message names only the credential's id,
+    /// because callers of every scope can read it.
     fn next_expiry(&self) -> Option<Concern<'static>> {
         let all = self.credentials();
         let mut last = BTreeMap::new();

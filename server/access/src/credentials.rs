@@ -1,13 +1,23 @@
-//! The credentials that a node knows: the replicated ones, and the admin's in its file.
+//! The credentials that a node knows, and the format in which they are stored.
+//!
+//! Credentials are stored in the *catalog*, the cluster's replicated map from keys to bytes. After
+//! each change of the catalog, a node parses all of them into a new [`Credentials`], which indexes
+//! them for lookups. Only the [`AdminCredential`] comes from a local file instead.
+//!
+//! A *claim rule*, or *rule*, is a credential for all JWTs of an issuer that meet its conditions,
+//! such as `groups=payments`. Many people can use one rule. So a sign-out from the dashboard is
+//! recorded per person under a rule, and per credential otherwise.
 //!
 //! | key in the catalog | value |
 //! | --- | --- |
 //! | `credential/ID` | [`Stored`] as JSON |
-//! | `sign-outs/ID` | how often its sessions were ended, as a decimal number |
-//! | `sign-outs/people-X` | [`SignOuts`] as JSON, in 16 lists |
-//! | `access/closed` | nothing: every member requires credentials while the key is there |
-//! | `access/reopened` | when an admin reopened the cluster, in milliseconds |
-//! | `access/first-issuer` | the `iss` of the credentials that name no issuer, as those of release 0.3.0 |
+//! | `sign-outs/ID` | the number of sign-outs of that credential, in decimal |
+//! | `sign-outs/people-X` | [`SignOuts`] as JSON; `X` is one hexadecimal digit |
+//! | `access/closed` | empty; while the key exists, every member requires authentication |
+//! | `access/reopened` | when an admin ran `cluster reopen`, in Unix milliseconds |
+//! | `access/first-issuer` | the issuer's URL for JWT credentials that name no issuer |
+//!
+//! Release 0.3.0 stored JWT credentials without an issuer, which is why the last key exists.
 
 use crate::caller::{Basis, Caller, Identity};
 use crate::jwt::issuer::Issuer;
@@ -28,40 +38,52 @@ pub(crate) const SIGN_OUT_KEYS: &str = "sign-outs/";
 pub(crate) const REOPENED_KEY: &str = "access/reopened";
 pub(crate) const FIRST_ISSUER_KEY: &str = "access/first-issuer";
 
-/// When each person under a rule last signed out, by [`person_keys`].
+/// For each person who uses a rule, the time of the last sign-out in Unix milliseconds. The keys
+/// come from [`person_keys`].
 pub(crate) type SignOuts = BTreeMap<String, u64>;
 
-/// A person's list, and the key in it. That is short, so that thousands fit into one value of the catalog.
+/// Returns the name of the list that records a person's sign-outs, and the person's key in that
+/// list.
+///
+/// The key is a short hash of the principal, so that thousands of people fit into one value of the
+/// catalog. Its first digit selects one of 16 lists.
 pub(crate) fn person_keys(principal: &Principal) -> (String, String) {
-    // An admin may type an address in another case.
+    // The case is ignored, because an admin who ends a person's sessions may type the e-mail
+    // address in another case than the provider sends it.
     let hash = secret::to_hex(&secret::sha256(principal.as_str().to_lowercase().as_bytes())[..8]);
     (format!("people-{hash:.1}"), hash)
 }
 
-/// A stored format: a golden test pins it.
+/// A credential as it is stored in the catalog. Existing data must stay readable, so a test below
+/// pins the JSON.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Stored {
     #[serde(flatten)]
     pub(crate) credential: Credential,
-    /// Of the secret, in hexadecimal.
+    /// The SHA-256 of the secret, in hexadecimal. Credentials for JWTs and certificates have none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) sha256: Option<String>,
     /// The hash of the idempotency key of the request that created it, in hexadecimal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) request: Option<String>,
-    /// Where releases up to 0.7.0 have stored `subject`, unless the issuer was the first.
+    /// Releases up to 0.7.0 stored a JWT's subject here, unless the credential was for the issuer
+    /// in `access/first-issuer`. [`Stored::read`] moves it to `credential.subject`.
     #[serde(default, skip_serializing)]
     subject_of_issuer: Option<String>,
 }
 
-/// What a caller shows.
+/// What a caller must show to use a credential. It is the key by which credentials are looked up,
+/// so no two credentials may have the same proof.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) enum Proof {
+    /// A secret with this SHA-256.
     Secret([u8; 32]),
+    /// A client certificate that has this name.
     Certificate(String),
-    /// A JWT of this issuer.
+    /// A JWT from the issuer with this URL, and with this `sub` claim.
     Subject(Option<String>, String),
-    /// The issuer's URL, the rule's principal with the issuer's name, and the conditions.
+    /// A JWT that meets a rule. The fields are the issuer's URL, the rule's principal
+    /// (`ISSUER_NAME:*`), and the rule's conditions.
     Claims(Option<String>, String, Vec<String>),
 }
 
@@ -82,7 +104,8 @@ impl Stored {
         serde_json::to_vec(self).expect("all keys are text")
     }
 
-    /// Returns whether it is for JWTs and had no issuer.
+    /// Sets the issuer to `url` if this is a JWT credential that names none. Returns whether it was
+    /// such a credential.
     pub(crate) fn default_issuer(&mut self, url: Option<&str>) -> bool {
         let had_none =
             self.credential.kind == CredentialKind::Jwt && self.credential.issuer.is_none();
@@ -92,6 +115,7 @@ impl Stored {
         had_none
     }
 
+    /// Returns `None` if the stored credential lacks the hash or subject that its kind needs.
     pub(crate) fn proof(&self) -> Option<Proof> {
         let Credential { kind, subject, principal, issuer, claims, .. } = self.credential.clone();
         match kind {
@@ -102,9 +126,11 @@ impl Stored {
         }
     }
 
+    /// The caller that this credential stands for, or `None` if its principal is invalid.
     fn caller(&self) -> Option<Caller> {
         let Credential { id, principal, role, scopes, read_scopes, expires_at, .. } =
             &self.credential;
+        // A credential without scopes covers all resources, which is the default `Scope`.
         let scope = |more: &[String]| match scopes.is_empty() {
             true => Scope::default(),
             false => Scope::of(scopes.iter().chain(more).cloned()),
@@ -120,7 +146,7 @@ impl Stored {
     }
 }
 
-/// The credentials in one version of the catalog.
+/// The credentials and sign-outs in one version of the catalog, indexed for lookups.
 #[derive(Debug, Default)]
 pub(crate) struct Credentials {
     pub(crate) version: u64,
@@ -128,25 +154,35 @@ pub(crate) struct Credentials {
     pub(crate) by_proof: HashMap<Proof, Caller>,
     /// The ids of the credentials, by [`Stored::request`].
     pub(crate) by_request: HashMap<String, String>,
-    /// The certificates' names, in lower case.
+    /// The credentials for client certificates, by their name in lower case.
     by_dns_name: HashMap<String, Caller>,
-    /// The JWTs that were verified, by their hash.
+    /// A cache of verified JWTs, by their SHA-256. Every change of the catalog starts with an empty
+    /// cache, so no entry outlives the credential that it matched.
     pub(crate) by_jwt: RwLock<HashMap<[u8; 32], Caller>>,
-    /// The ids of the rules, in the order in which they are tried.
+    /// The ids of the rules, in the order in which they are tried: the highest role first, then
+    /// rules without a scope, then those with more conditions, then the older ones.
     rules: Vec<String>,
+    /// The number of sign-outs of each credential that is not a rule, by its id.
     sign_outs: BTreeMap<String, u64>,
+    /// The sign-outs of people who use a rule, by the name of their list.
     pub(crate) sign_outs_of_people: BTreeMap<String, SignOuts>,
+    /// Whether the key `access/closed` exists.
     pub(crate) requires_auth: bool,
+    /// The value of the key `access/reopened`.
     pub(crate) reopened_ms: Option<u64>,
-    /// The issuer of a credential that names none.
+    /// The issuer's URL for JWT credentials that name no issuer. It comes from the key
+    /// `access/first-issuer`, or from `--jwt-issuer` until that key is written.
     pub(crate) first_issuer: Option<String>,
-    /// Such a credential exists, and its issuer is not on record yet.
+    /// Whether a JWT credential without an issuer exists, and the leader has yet to write the key
+    /// `access/first-issuer`.
     pub(crate) needs_first_issuer: bool,
+    /// Set once an ambiguous client certificate has been logged, so that not every request logs it.
     has_warned: OnceLock<()>,
 }
 
 impl Credentials {
-    /// A value that this release cannot read lets nobody in. `jwt_issuer` is the URL of `--jwt-issuer`.
+    /// Parses the catalog. A credential that this release cannot parse is skipped, so it admits
+    /// nobody. `jwt_issuer` is the URL of `--jwt-issuer`.
     pub(crate) fn read(catalog: &Catalog, jwt_issuer: Option<&str>) -> Self {
         let text = |key| catalog.get(key).and_then(|bytes| str::from_utf8(bytes).ok());
         let mut all = Self {
@@ -190,6 +226,8 @@ impl Credentials {
         self.by_id.insert(id, (stored.credential, caller));
     }
 
+    /// Parses a value under `sign-outs/`, which is a list of people or one credential's count. An
+    /// unreadable value counts as the highest number, which ends all earlier sessions.
     fn add_sign_outs(&mut self, id: String, bytes: &[u8]) {
         if let Ok(people) = serde_json::from_slice(bytes) {
             self.sign_outs_of_people.insert(id, people);
@@ -198,8 +236,11 @@ impl Credentials {
         }
     }
 
-    /// The conditions of each rule, and whom it makes of a caller. The name counts too, because one
-    /// provider may be configured for people and for services.
+    /// The conditions and the caller of each rule of `issuer`, in the order in which they are
+    /// tried.
+    ///
+    /// The issuer's name must match as well as its URL, because one provider may be configured
+    /// twice, once for people and once for services.
     pub(crate) fn rules_of(&self, issuer: &Issuer) -> impl Iterator<Item = (&[String], &Caller)> {
         let rules = self.rules.iter().map(|id| &self.by_id[id]);
         let own = rules.filter(move |(rule, _)| {
@@ -209,7 +250,8 @@ impl Credentials {
         own.map(|(rule, caller)| (rule.claims.as_slice(), caller))
     }
 
-    /// The credential of the first name that has one. An exact match comes before a DNS name in another case.
+    /// Finds the credential for the first of the certificate's names that has one. If no name
+    /// matches exactly, the DNS names are tried again without regard to case.
     pub(crate) fn of_certificate(&self, certificate: &ClientCertificate) -> Option<&Caller> {
         let ClientCertificate { names, dns_names, .. } = certificate;
         let exact =
@@ -232,7 +274,8 @@ impl Credentials {
         Some(first)
     }
 
-    /// A number that rises whenever the caller signs out.
+    /// A number that rises whenever the caller signs out: a count, or a time under a rule. A
+    /// session stores the number with which it began, and ends when the number has risen.
     pub(crate) fn sign_outs(&self, caller: &Caller) -> u64 {
         let id = caller.credential().unwrap_or_default();
         if !self.is_rule(id) {
@@ -247,7 +290,8 @@ impl Credentials {
     }
 }
 
-/// The secret of `--admin-credential-file`. It needs no leader, and only a change of the file revokes it.
+/// The admin's secret in `--admin-credential-file`. It is not replicated, so it works without a
+/// leader, and only a change of the file revokes it.
 #[derive(Debug)]
 pub struct AdminCredential {
     pub(crate) sha256: [u8; 32],
@@ -255,11 +299,12 @@ pub struct AdminCredential {
 }
 
 impl AdminCredential {
-    /// Reads the file, and follows its changes.
+    /// Reads the secret from `path`, and reloads it whenever the file changes.
     pub fn follow(path: PathBuf) -> Result<Arc<Reloaded<Self>>, String> {
         Reloaded::start(vec![path.clone()], move || {
             let sha256 = secret::sha256(file::secret(&path)?.as_bytes());
-            // Nodes with the same secret give it the same id, and another secret ends its sessions.
+            // The id is derived from the secret. So nodes with the same secret accept each other's
+            // session cookies, which name the id, and a new secret ends the old secret's sessions.
             let id = format!("file-{}", secret::to_hex(&secret::sha256(&sha256)[..6]));
             let principal = Principal::parse("admin").expect("the word is a legal name");
             Ok(Self { sha256, caller: Identity::new(principal, Basis::File(id)).into() })

@@ -1,5 +1,12 @@
-//! Finds the caller by what it shows: a bearer credential, a cookie, a certificate, or the word of
-//! another node.
+//! Finds the caller of a request from what the request carries.
+//!
+//! A client's request is identified by its bearer token (a secret or a JWT), or else by its
+//! dashboard session, or else by its client certificate. A request with none of these is anonymous,
+//! which only `--auth required` refuses. A request that another node has forwarded carries a
+//! principal and a role instead, which that node has written with [`Access::role_for_peer`].
+//!
+//! Whether the credential that is found has expired is checked separately, by
+//! [`Access::check_valid`].
 
 use crate::Access;
 use crate::browser::Browser;
@@ -12,14 +19,18 @@ use leasehold_util::secret;
 use leasehold_wire::api::AuthMode;
 use std::time::Duration;
 
-/// A node that is further behind may lack a new credential, so it calls none unknown.
+/// A node whose state may be older than this answers an unknown credential with 503 instead of 401.
+/// The credential may have been created meanwhile, and clients retry a 503.
 const CURRENT_WITHIN: Duration = Duration::from_secs(5);
-/// What stands before the id of a credential where another node expects a role.
+/// In the role of a forwarded request, this prefix marks the id of a replicated credential.
 const BY_ID: &str = "credential:";
+/// In the role of a forwarded request, this prefix marks the id of the admin's secret in the
+/// forwarding node's `--admin-credential-file`.
 const BY_FILE: &str = "admin:";
 
 impl Access {
-    /// The caller on a client's connection. Only a page takes a cookie, so only it has a `browser`.
+    /// Finds the caller of a request on a client's connection. `browser` is given only for the
+    /// pages of the dashboard, because the API accepts no cookies.
     pub fn identify(
         &self,
         bearer: Option<&str>,
@@ -31,7 +42,10 @@ impl Access {
             return Ok(self.anonymous.clone());
         }
         if let Some(bearer) = bearer {
-            // A client or a proxy may always have sent something, which the node has ignored.
+            // A client or a proxy may have been sending an unrelated token all along, which the
+            // node ignored while authentication was off. The transitional mode must not break such
+            // clients, so it ignores an invalid token unless that looks like one of our secrets
+            // (`lhs_`), or like a JWT (`ey`) on a node that has JWT issuers.
             let is_ours =
                 bearer.starts_with("lhs_") || bearer.starts_with("ey") && !self.key_sets.is_empty();
             let is_ignored = mode == AuthMode::Transitional && !is_ours;
@@ -63,9 +77,9 @@ impl Access {
         ))
     }
 
-    /// The caller that has this secret or JWT.
+    /// Finds the caller for a bearer token, which is a secret or a JWT.
     pub fn by_bearer(&self, bearer: &str) -> Result<Caller, Denied> {
-        // Hashes are compared, so the time that it takes says nothing of a secret.
+        // Only hashes are compared, so the timing of a comparison reveals nothing about a secret.
         let hash = secret::sha256(bearer.as_bytes());
         if let Some(caller) = self.credentials().by_proof.get(&Proof::Secret(hash)) {
             return Ok(caller.clone());
@@ -103,7 +117,9 @@ impl Access {
         })
     }
 
-    /// A rule stands for many, so it needs the principal that the JWT gave.
+    /// Finds the caller for a credential's id, as a session cookie or a forwarded request names it.
+    /// `principal` is used only for a claim rule, which is one credential for many JWTs and so does
+    /// not determine the principal.
     pub(crate) fn by_id(&self, id: &str, principal: &Principal) -> Result<Caller, Denied> {
         let found = match self.credentials().by_id.get(id) {
             Some((credential, caller)) if credential.claims.is_empty() => Some(caller.clone()),
@@ -116,12 +132,17 @@ impl Access {
         found.ok_or_else(|| self.unknown(format!("the credential {id} is revoked")))
     }
 
+    /// The error for a credential that this node does not know: a 401, or a 503 if the node's state
+    /// may be too old to have the credential.
     pub(crate) fn unknown(&self, detail: impl Into<String>) -> Denied {
         if self.is_current(CURRENT_WITHIN) { unauthenticated("unknown", detail) } else { cut_off() }
     }
 
-    /// The caller of a forwarded request. A node that checks no credentials calls every caller an
-    /// anonymous admin, so this node's own mode decides on those.
+    /// Finds the caller of a request that another node has forwarded. Returns `None` if the
+    /// principal or the role cannot be parsed.
+    ///
+    /// A node with `--auth off` forwards every request as that of an anonymous admin. So an
+    /// anonymous caller is accepted only if this node's own mode allows that.
     pub fn of_peer(&self, principal: &str, role: &str) -> Option<Result<Caller, Denied>> {
         let principal = Principal::parse(principal).ok()?;
         if let Some(id) = role.strip_prefix(BY_ID) {
@@ -136,11 +157,13 @@ impl Access {
         Some(allowed.map(|()| Identity { role, ..Identity::new(principal, Basis::Trust) }.into()))
     }
 
-    /// What [`Access::of_peer`] takes as the role.
+    /// The role to send with a forwarded request, which [`Access::of_peer`] reads. For a replicated
+    /// credential it is the id, so that the leader notices a revocation that this node has not
+    /// applied yet.
     pub fn role_for_peer(caller: &Caller) -> String {
         match &caller.basis {
             Basis::Stored(id) => format!("{BY_ID}{id}"),
-            // The leader may have another file.
+            // The leader's file may have another secret, so the leader does not look this id up.
             Basis::File(id) => format!("{BY_FILE}{id}"),
             _ => caller.role.to_string(),
         }

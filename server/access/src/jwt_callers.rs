@@ -1,4 +1,9 @@
-//! Finds the credential of a JWT: that of its subject, or else a rule that it meets.
+//! Finds the credential of a JWT, and explains the refusal if there is none.
+//!
+//! A credential for the JWT's subject (its `sub` claim) takes precedence. Otherwise the JWT gets
+//! the first *claim rule* that it meets. Such a rule is a credential for all JWTs of an issuer that
+//! meet its conditions, such as `groups=payments`. The caller's principal then consists of the
+//! issuer's name and a claim of the JWT.
 
 use crate::Access;
 use crate::caller::{Anchor, Caller, Denied, unauthenticated};
@@ -12,7 +17,8 @@ use leasehold_core::Principal;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// Enough for the workers of a large cluster, in about 5 MB.
+/// The size of the cache of verified JWTs, which is emptied when it is full. It is enough for the
+/// workers of a large cluster, and takes about 5 MB.
 const CACHED_JWTS_MAX: usize = 16_384;
 /// How many claims the message for a JWT without a credential lists.
 const CLAIMS_SHOWN_MAX: usize = 4;
@@ -22,16 +28,23 @@ const UNVERIFIED: &str = "the JWT matches a rule on `email`, but lacks `email_ve
 /// How a JWT has reached the node.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Via {
+    /// A client has sent it as a bearer token. It meets a rule on `email` only if it has the claim
+    /// `email_verified: true`.
     Api,
-    /// The node has asked the provider about the address. Entra ID never sends `email_verified`.
+    /// It is the ID token of a single sign-on, for which the node has also asked the provider's
+    /// UserInfo endpoint. An e-mail address counts unless the provider calls it unverified, because
+    /// Entra ID never sends `email_verified`.
     SignIn,
 }
 
 impl Access {
+    /// Verifies a JWT that was sent as a bearer token, and finds its caller. `hash` is the SHA-256
+    /// of the JWT, under which the result is cached, so that not every request costs a signature
+    /// check.
     pub(crate) fn by_jwt(&self, jwt: &str, hash: [u8; 32]) -> Result<Caller, Denied> {
         if self.settings.auth == leasehold_wire::api::AuthMode::Off {
-            // The cluster requires authentication, and the client should ask a member that knows
-            // the issuers.
+            // With `--auth off` a node has no issuers, but it still checks credentials if its
+            // cluster requires authentication. A 503 makes the client try another member.
             return Err(ApiError::not_ready(
                 "a restart with --auth required and JWT issuers, without which it cannot verify a \
                  JWT; use another node",
@@ -53,6 +66,7 @@ impl Access {
         Ok(caller)
     }
 
+    /// Finds the caller for a JWT that has been verified.
     pub(crate) fn by_claims(
         &self,
         all: &Credentials,
@@ -62,7 +76,8 @@ impl Access {
         let subject = jwt.claims["sub"].as_str().unwrap_or_default().to_owned();
         let own = all.by_proof.get(&Proof::Subject(Some(jwt.issuer.url.clone()), subject));
         let caller = match own {
-            // Also after its end: a rule must not give more than the subject's own credential did.
+            // The subject's credential applies even after it has expired. Falling back to a rule
+            // could give the subject more rights than its own credential did.
             Some(caller) => caller.clone(),
             None => {
                 rule_for(all, jwt, via).map_err(|why| self.unknown(why))?.named(principal(jwt)?)
@@ -82,7 +97,8 @@ fn rule_for<'a>(all: &'a Credentials, jwt: &Verified<'_>, via: Via) -> Result<&'
         }
         let needs_verified =
             via == Via::Api && conditions.iter().any(|it| claims::name_in(it) == "email");
-        // Releases up to 0.7.0 have stored rules that name no owner.
+        // Anybody can get a JWT from GitHub Actions or gitlab.com, so a rule for them must name an
+        // owner or a repository. Releases up to 0.7.0 stored rules without that check.
         if let Some(needed) = owners::missing(jwt.issuer, conditions) {
             refusal = Some(format!(
                 "the JWT matches a rule that admits nobody, because it names no owner or \
@@ -97,7 +113,8 @@ fn rule_for<'a>(all: &'a Credentials, jwt: &Verified<'_>, via: Via) -> Result<&'
     Err(refusal.unwrap_or_else(|| no_credential(all, jwt)))
 }
 
-/// The issuer's name comes first, so that equal subjects of two issuers are two principals.
+/// The principal of a caller under a rule: `ISSUER_NAME:VALUE`, with the value of the issuer's
+/// principal claim. The prefix keeps equal names from two issuers apart.
 fn principal(Verified { issuer, claims, .. }: &Verified<'_>) -> Result<Principal, Denied> {
     let claim = &issuer.principal_claim;
     let name = claims::find(claims, claim).and_then(Value::as_str).filter(|name| !name.is_empty());
@@ -114,12 +131,14 @@ fn principal(Verified { issuer, claims, .. }: &Verified<'_>) -> Result<Principal
     ))
 }
 
+/// The names of all claims that the issuer's rules read.
 fn names_in_rules<'a>(all: &'a Credentials, issuer: &'a Issuer) -> BTreeSet<&'a str> {
     let conditions = all.rules_of(issuer).flat_map(|(conditions, _)| conditions);
     conditions.map(|it| claims::name_in(it)).collect()
 }
 
-/// Says so if the issuer has left out a claim that a rule reads.
+/// Returns a message if the issuer has left out a claim that a rule reads, because the claim has
+/// too many values. Entra ID calls that a group overage.
 pub(crate) fn overage(
     all: &Credentials,
     Verified { issuer, claims, .. }: &Verified<'_>,
@@ -132,7 +151,8 @@ pub(crate) fn overage(
     ))
 }
 
-/// Shows the JWT's own values, and never those that the rules ask for.
+/// The message for a valid JWT that matches no credential. It shows the JWT's own values of the
+/// claims that the rules read, and never reveals the values that the rules require.
 fn no_credential(
     all: &Credentials,
     jwt @ Verified { issuer, claims, .. }: &Verified<'_>,

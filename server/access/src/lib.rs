@@ -1,26 +1,35 @@
-//! Authentication and authorisation: who calls, and what that caller may do.
+//! Authentication and authorisation: who sends a request, and what that caller may do.
 //!
 //! [`Access`] takes plain values, such as a secret or a cookie, and returns a [`Caller`]. It knows
 //! nothing of routes or requests.
 //!
-//! | module | holds |
+//! A *credential* gives a role and a scope to whoever shows a certain secret, JWT or client
+//! certificate. The caller's authenticated name is its *principal*. A *claim rule* is a credential
+//! for all JWTs that have certain claims, so each of its callers has a principal of its own.
+//! Credentials are stored in the *catalog*, the cluster's replicated map from keys to bytes.
+//!
+//! | module | contents |
 //! | --- | --- |
 //! | `caller`, `principals` | roles and scopes, and what they permit |
-//! | `identify`, `validity` | who shows a credential, and whether it still holds |
-//! | `credentials` | the replicated credentials, and the admin's file |
+//! | `identify`, `jwt_callers` | finding the credential of a request |
+//! | `validity` | checking that a credential is still valid |
+//! | `credentials` | the replicated credentials, and the admin's secret in a local file |
 //! | `manage` | creating and revoking credentials, sign-outs, and requiring authentication |
 //! | `jwt`, `tls`, `x509`, `browser` | JWTs, certificates, and the dashboard's sessions |
-//! | `denials`, `concerns` | what operators are told |
+//! | `denials`, `concerns` | reports for operators on denied requests and on problems |
 //!
-//! These rules hold across nodes:
+//! A request may arrive at a follower and be forwarded to the leader. These rules hold across
+//! nodes:
 //!
-//! - The client's own node finds the credential, and forwards its id in the place of the role. The
-//!   leader looks that id up again, so that a revocation holds at once for every change and every
-//!   consistent read. For a claim rule, the leader takes the follower's word for the principal.
-//! - Only the client's own node has seen its certificate or JWT. So that node ends a wait or a
-//!   session when the CA or the signing key is withdrawn.
-//! - That the cluster requires authentication is a key of the catalog, so snapshots and backups
-//!   carry it. It outranks `--auth`.
+//! - The node that the client is connected to finds the credential, and forwards the credential's
+//!   id instead of its role. The leader looks that id up again, so a revocation takes effect at
+//!   once for every write and every consistent read, even if the follower lags. For a claim rule,
+//!   the leader trusts the principal that the follower names.
+//! - Only the node that the client is connected to has seen its certificate or JWT. So it is that
+//!   node which ends a waiting request or a session when the CA or the signing key is withdrawn.
+//! - A key in the catalog records that the cluster requires authentication, so snapshots and
+//!   backups carry that fact. It overrides `--auth`, so that one member that is started without the
+//!   flag does not open the whole cluster.
 
 mod browser;
 mod caller;
@@ -63,31 +72,43 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
 use std::time::Instant;
 
-/// The credentials and the settings of one node.
+/// Authenticates the callers of one node. It holds the node's settings for access, and a parsed
+/// copy of the credentials in the catalog.
 #[expect(missing_debug_implementations, reason = "it holds secrets")]
 pub struct Access {
     settings: AccessSettings,
     node: Node,
+    /// The credentials as parsed from the catalog. `read_credentials` keeps this cache current.
     credentials: RwLock<Arc<Credentials>>,
+    /// Recently revoked credentials, which are kept only to name the senders of denied requests.
     revoked: RwLock<Revoked>,
-    /// When the node's state was last known to be current, in milliseconds after `started`.
+    /// When this node's state was last known to be up to date with the cluster, in milliseconds
+    /// after `started`. It begins far in the past, which stands for "never".
     current_at: AtomicI64,
     started: Instant,
-    /// The caller without a credential, where none is required.
+    /// The caller of a request that has no credential and needs none.
     pub anonymous: Caller,
+    /// The signing keys of each JWT issuer.
     key_sets: Vec<KeySet>,
     sso: Option<Sso>,
+    /// A random key that signs the dashboard's cookies if the node has no cluster key.
     own_cookie_key: hmac::Key,
+    /// The addresses of recent requests that were denied, or that only `--auth transitional`
+    /// allowed.
     visitors: visitors::Visitors,
     openers: parking_lot::Mutex<principals::Openers>,
+    /// The earliest time for the next sign-out. Sign-outs are rate-limited, because each one writes
+    /// to the catalog.
     next_sign_out: tokio::sync::Mutex<tokio::time::Instant>,
     denied: IntCounterVec,
+    /// Counts the requests that `--auth transitional` allowed without a credential or without TLS.
     straggled: IntCounterVec,
     certificate_end: IntGaugeVec,
 }
 
 impl Access {
-    /// Registers its metrics. Call [`Access::run`] to keep it up to date.
+    /// Creates the node's `Access`, and registers its metrics. The caller must also poll
+    /// [`Access::run`], or the keys of JWT issuers are never fetched.
     pub fn new(
         node: Node,
         settings: &AccessSettings,
@@ -134,7 +155,8 @@ impl Access {
         })
     }
 
-    /// Lets the other members read this node's denials and mode, and see how far its catalog is.
+    /// Lets the other members ask this node for its `--auth` mode, its recent denials, and the
+    /// version of the catalog that it has applied.
     pub fn report_to_members(self: &Arc<Self>) {
         let report = |topic, make: fn(&Self) -> serde_json::Result<Vec<u8>>| {
             let access = Arc::downgrade(self);
@@ -145,14 +167,16 @@ impl Access {
         report(Topic::Catalog, |access| serde_json::to_vec(&access.credentials().version));
     }
 
-    /// Follows the keys of the issuers, and records that the cluster requires authentication. It
-    /// never returns.
+    /// Runs the background work, and never returns. It refreshes the keys of the JWT issuers. While
+    /// this node leads, it also records in the catalog when the cluster comes to require
+    /// authentication.
     pub async fn run(&self) {
         let following = futures_util::future::join_all(self.key_sets.iter().map(KeySet::follow));
         tokio::join!(following, self.keep_on_record());
     }
 
-    /// The mode in force. A cluster that requires authentication outranks the node's flag.
+    /// The authentication mode in force: `Required` if the cluster has recorded that it requires
+    /// authentication, and otherwise this node's `--auth`.
     pub fn mode(&self) -> AuthMode {
         let own = self.settings.auth;
         if own != AuthMode::Required && self.read_credentials().requires_auth {
@@ -162,16 +186,18 @@ impl Access {
         }
     }
 
-    /// Whether strangers get in from other machines.
+    /// Whether other machines can use this node without authentication.
     pub(crate) fn allows_anonymous(&self) -> bool {
         self.settings.allows_anonymous && self.mode() != AuthMode::Required
     }
 
-    /// The credentials that this node has applied.
+    /// The credentials in the version of the catalog that this node has applied.
     pub(crate) fn credentials(&self) -> Arc<Credentials> {
         Arc::clone(&self.read_credentials())
     }
 
+    /// Locks the cached credentials for reading. If the catalog has changed since they were parsed,
+    /// this parses them again first.
     fn read_credentials(&self) -> RwLockReadGuard<'_, Arc<Credentials>> {
         let version = self.node.catalog_version();
         let known = self.credentials.read();
@@ -188,7 +214,7 @@ impl Access {
         RwLockWriteGuard::downgrade(known)
     }
 
-    /// What a caller is told about itself.
+    /// Describes a caller to itself, as `leasehold whoami` shows it.
     pub fn describe(&self, caller: &Caller) -> api::Caller {
         let scopes: Vec<_> = caller.scope.parts().map(str::to_owned).collect();
         let more = caller.read_scope.parts().map(str::to_owned).filter(|it| !scopes.contains(it));
@@ -208,6 +234,7 @@ impl Access {
         shape
     }
 
+    /// This node's `--auth` mode and the fingerprints of its cluster keys, for the cluster status.
     fn as_member(&self) -> api::MemberAccess {
         let keys =
             self.settings.cluster_keys.as_ref().map(|keys| keys.get().fingerprints().to_vec());

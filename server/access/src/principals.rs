@@ -1,21 +1,28 @@
-//! Which principals belong to a scope. A lease without a grant has no resource, so only its principal
-//! tells who may see it.
+//! Decides which principals (authenticated names) belong to a scope (a set of resources).
+//!
+//! An operator with a scope may see a lease only if the lease's locks are in that scope. But a
+//! lease without locks has no resource to check, so its principal decides instead. A principal's
+//! scopes are known from the stored credentials, and from the callers that have opened leases at
+//! this node.
 
 use crate::Access;
 use crate::caller::Identity;
 use leasehold_core::{Principal, Scope};
 use std::collections::{BTreeSet, HashSet};
 
-/// Who has opened leases at this node, and with which scope. No credential may name them.
+/// The principals that have opened leases at this node, each with its scope at the time. They are
+/// needed because not every principal is named by a stored credential: a caller who matches a claim
+/// rule gets its principal from its JWT.
 #[derive(Default)]
 pub(crate) struct Openers {
     all: HashSet<(Principal, Scope)>,
-    /// How many were left when those without a lease were last dropped.
+    /// The size of `all` after the last removal of principals without a lease. The next removal
+    /// comes when the size has doubled, which keeps the cost per lease constant on average.
     kept: usize,
 }
 
 impl Access {
-    /// Remembers the scope of a caller that has opened a lease: an empty lease does not show it.
+    /// Records the scope of a caller that has opened a lease, for [`Access::principals_within`].
     pub fn note_lease(&self, caller: &Identity) {
         if caller.principal.is_anonymous() {
             return;
@@ -28,7 +35,8 @@ impl Access {
         }
     }
 
-    /// The principals that are known with a scope within `scope`, and with no other.
+    /// The principals whose known scopes all lie within `scope`. A principal that also has a scope
+    /// beyond it is left out, because its leases may belong to another team.
     pub fn principals_within(&self, scope: &Scope) -> BTreeSet<Principal> {
         let credentials = self.credentials();
         let openers = self.openers.lock();
@@ -44,7 +52,10 @@ impl Access {
         &within - &beyond
     }
 
-    /// Whether all who are known by the caller's principal keep to what the caller may read.
+    /// Whether the caller may read everything that its principal can have done. That is false if
+    /// the principal is reserved, or if another credential has the same principal and a scope
+    /// beyond the caller's read scope. The caller is then not shown audit records merely because
+    /// they bear its name.
     pub fn has_own_name(&self, caller: &Identity) -> bool {
         let credentials = self.credentials();
         let is_shared = credentials.by_id.values().any(|(_, other)| {
@@ -54,7 +65,9 @@ impl Access {
     }
 }
 
-/// These act on all resources without a stored credential. An older credential may have their name.
+/// Whether the principal is that of the first admin, of anonymous callers or of the service itself.
+/// These act on all resources without a stored credential, so they belong to no scope, even if an
+/// older stored credential has the same name.
 fn is_reserved(principal: &Principal) -> bool {
     principal.as_str() == "admin" || principal.is_anonymous() || *principal == Principal::service()
 }

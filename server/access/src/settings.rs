@@ -1,4 +1,4 @@
-//! The settings of access.
+//! The settings for authentication, TLS and dashboard sessions, and two warnings about them.
 
 use crate::browser::provider::Oidc;
 use crate::credentials::AdminCredential;
@@ -11,30 +11,34 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Who gets in, and how. By default everybody does.
+/// How a node authenticates its callers. By default it requires no authentication.
 #[derive(Debug, Clone)]
 pub struct AccessSettings {
-    /// Whether credentials count, unless the cluster requires authentication.
+    /// The value of `--auth`. It is overridden if the cluster has recorded that it requires
+    /// authentication.
     pub auth: AuthMode,
-    /// Whether strangers get in from other machines.
+    /// Whether these settings let other machines use the API or the peer port without
+    /// authentication. It only causes warnings.
     pub allows_anonymous: bool,
-    /// The certificate of the listeners.
+    /// The certificate of the API, and the CAs for client certificates.
     pub tls: Option<Arc<Reloaded<Tls>>>,
     /// The secret that makes its holder an admin at this node.
     pub admin: Option<Arc<Reloaded<AdminCredential>>>,
-    /// They sign the dashboard's cookies. Without them a cookie is valid in one process.
+    /// The keys that all nodes share. They sign the dashboard's cookies, so that every node accepts
+    /// a cookie. Without them, a cookie is valid only in the process that has issued it.
     pub cluster_keys: Option<Arc<Reloaded<ClusterKeys>>>,
-    /// Whose JWTs are accepted.
+    /// The issuers whose JWTs are accepted.
     pub issuers: Vec<Issuer>,
-    /// Single sign-on. Its provider is among `issuers` too.
+    /// The settings of single sign-on. Its provider must also be listed in `issuers`.
     pub oidc: Option<Oidc>,
-    /// Where the issuers' keys are kept over a restart.
+    /// The directory in which copies of the issuers' keys are kept, so that they survive a restart.
     pub data_dir: Option<PathBuf>,
-    /// How long a node that is cut off from the leader honours its copy of the credentials.
+    /// How long a node that is cut off from the leader still accepts the replicated credentials.
+    /// Such a node does not learn of revocations.
     pub staleness_max: Duration,
     /// How long a session of the dashboard lasts without a click.
     pub session_idle: Duration,
-    /// How long it lasts at most.
+    /// The longest lifetime of a session of the dashboard, however much it is used.
     pub session_max: Duration,
     /// What the dashboard calls the cluster.
     pub cluster_name: Option<String>,
@@ -60,11 +64,12 @@ impl Default for AccessSettings {
 }
 
 impl AccessSettings {
-    /// What a node with anonymous access says of itself.
+    /// The warning of a node that allows anonymous access from other machines.
     pub const ANONYMOUS: &str = "This node allows anonymous access: anyone who reaches it can acquire \
         or force-release any lock and change any policy. docs/security.md explains how to switch \
         to `--auth required`";
-    /// What a member of a cluster that requires authentication says if it was started without the flag.
+    /// The warning of a node that was started without `--auth required`, although its cluster
+    /// requires authentication.
     pub const OVERRIDDEN: &str = "The cluster requires authentication, so this node does too, \
         although it was started without `--auth required`. Add that flag, or have an admin run \
         `leasehold cluster reopen`";

@@ -1,4 +1,12 @@
-//! The certificate of the listeners, and those of clients.
+//! TLS for the API: the node's own certificate, and the certificates of its clients (mTLS).
+//!
+//! [`Tls`] holds the contents of the certificate, key and client CA files, and is reloaded when
+//! they change. If a reload is rejected, for example because the certificate has expired, the
+//! previous contents stay in use.
+//!
+//! [`Channel`] describes one accepted connection. A connection can outlive the CA that signed its
+//! client's certificate. So the connection remembers that CA, called its *anchor*, and the
+//! certificate is verified again after each reload.
 
 mod names;
 
@@ -23,35 +31,40 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, SystemTime};
 use tokio::net::TcpStream;
 
-/// A certificate needs attention in the last fifth of its life, and for this long at most.
+/// A certificate's expiry is reported in the last fifth of its lifetime, but at most this long in
+/// advance.
 const WARNING_MS: u64 = 14 * 86_400_000;
 const OTHER_CA: &str =
     "the new certificate is from another CA: clients that do not trust that CA cannot connect";
 
-/// The system's time. Certificates and JWTs are dated by their issuers, so no other clock will do.
+/// The system's wall clock, in Unix milliseconds. Issuers date certificates and JWTs by the wall
+/// clock, so no other clock can be compared with their times.
 pub(crate) fn now_ms() -> u64 {
     SystemTime::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_millis() as u64)
 }
 
-/// What the TLS files of a node say.
+/// The loaded contents of a node's TLS files.
 #[derive(Debug, Clone)]
 pub struct Tls {
     config: Arc<ServerConfig>,
     client_cas: Vec<ClientCa>,
     certificate: PathBuf,
-    /// The one that expires first comes first.
+    /// The certificates of the node's chain that clients use, ordered by expiry, earliest first.
     links: Vec<Link>,
     chain: Vec<CertificateDer<'static>>,
+    /// The name and key id of the CA that signed the node's certificate.
     issuer: String,
     names: Names,
-    /// Why some clients refuse the chain, though not all.
+    /// A defect for which some clients reject the chain, but not all, such as a certificate without
+    /// a DNS name or IP address.
     flaw: Option<String>,
-    /// When the whole chain is valid, in milliseconds.
+    /// The period in which the whole chain is valid, in Unix milliseconds.
     pub(crate) validity: Range<u64>,
 }
 
 impl Tls {
-    /// Reads the files, and follows their changes.
+    /// Loads the files, and reloads them whenever they change. A reload is rejected if the new
+    /// certificate has none of the old names, or has a defect that the old one did not have.
     pub fn follow(
         certificate: PathBuf,
         key: PathBuf,
@@ -66,8 +79,8 @@ impl Tls {
                 tls.names
                     .take_over_from(&old.names)
                     .map_err(|why| file::wrong(&certificate, why))?;
-                // This is no concern, because a node cannot know which CAs its clients trust, and
-                // some systems change their CA every day.
+                // A new CA is only logged, and not listed by `leasehold attention`. A node cannot
+                // know which CAs its clients trust, and some systems change their CA every day.
                 if tls.issuer != old.issuer {
                     tracing::warn!(old = old.issuer, new = tls.issuer, "{OTHER_CA}");
                 }
@@ -110,7 +123,9 @@ impl Tls {
         Ok(Self { config, client_cas, certificate, links, chain, issuer, names, flaw, validity })
     }
 
-    /// A node starts with a flaw, since its clients may not mind. But a new chain must bring no new one.
+    /// Fails if a reload would replace a chain without a flaw by one with a flaw, because clients
+    /// that work now might be locked out. In all other cases, such as at the start, a flaw is only
+    /// logged, since the clients may accept it.
     fn check_flaw(&self, in_force: Option<&Self>) -> Result<(), String> {
         let Some(why) = self.flaw.as_ref().map(|why| file::wrong(&self.certificate, why)) else {
             return Ok(());
@@ -131,10 +146,14 @@ impl Tls {
         self.client_cas.iter().any(|ca| ca.anchor == *anchor)
     }
 
+    /// Reports the first certificate of the chain that has expired or expires soon, if there is
+    /// one.
     pub(crate) fn concern(&self) -> Option<Concern<'static>> {
         self.links.iter().find_map(|link| self.concern_for(link))
     }
 
+    /// Reports the names that an earlier certificate covered and this one does not, if there are
+    /// any.
     pub(crate) fn lost_names(&self) -> Option<Concern<'static>> {
         let count = self.names.lost.len() as u64;
         (count > 0).then(|| {
@@ -165,10 +184,11 @@ impl Tls {
     }
 }
 
-/// One CA of `--tls-client-ca`. It has its own verifier, because a handshake does not tell which
-/// CA accepted the chain.
+/// One CA of `--tls-client-ca`, with a verifier that trusts only this CA. The handshake does not
+/// tell which CA accepted a client's chain, so these verifiers are tried one by one to find out.
 #[derive(Debug, Clone)]
 struct ClientCa {
+    /// A hash of the CA's subject and public key.
     anchor: [u8; 32],
     verifier: Arc<dyn ClientCertVerifier>,
 }
@@ -188,6 +208,8 @@ impl ClientCa {
     }
 }
 
+/// Builds a verifier of client certificates. It also admits clients without a certificate, because
+/// they may authenticate with a secret or a JWT.
 fn verifier(roots: RootCertStore, path: &Path) -> Result<Arc<dyn ClientCertVerifier>, String> {
     WebPkiClientVerifier::builder_with_provider(roots.into(), tls::provider())
         .allow_unauthenticated()
@@ -195,7 +217,7 @@ fn verifier(roots: RootCertStore, path: &Path) -> Result<Arc<dyn ClientCertVerif
         .map_err(|error| file::wrong(path, error))
 }
 
-/// How a connection is protected.
+/// Whether a connection uses TLS, and the certificate that its client has shown.
 #[derive(Debug, Default)]
 pub struct Channel {
     pub(crate) is_tls: bool,
@@ -203,7 +225,9 @@ pub struct Channel {
 }
 
 impl Channel {
-    /// Takes plain connections too, so that their clients can be told what is wrong.
+    /// Performs the TLS handshake, if the node has a certificate and the client begins one. A
+    /// plaintext connection is accepted too, so that its client can get an HTTP error that tells it
+    /// to use HTTPS.
     pub async fn accept(
         socket: TcpStream,
         tls: Option<&Reloaded<Tls>>,
@@ -229,17 +253,21 @@ impl Channel {
     }
 }
 
+/// The certificate that the client of a connection has shown in the handshake.
 #[derive(Debug)]
 pub(crate) struct ClientCertificate {
+    /// The names by which its credential is looked up, in that order.
     pub(crate) names: Vec<String>,
-    /// Those of `names` in which the case means nothing.
+    /// The DNS names among `names`. They also match a credential's name in another case.
     pub(crate) dns_names: Vec<String>,
-    /// The earliest expiry in its chain.
+    /// The earliest expiry in its chain, in Unix milliseconds.
     pub(crate) until_ms: u64,
-    /// The SHA-256 that identifies its CA by subject and key, so a renewal of the CA keeps it.
+    /// Identifies the CA that signed it, by a hash of the CA's subject and public key. So it stays
+    /// the same when the CA's own certificate is renewed.
     pub(crate) anchor: [u8; 32],
     chain: Vec<CertificateDer<'static>>,
-    /// The version of the files that have accepted it.
+    /// The version of the TLS files under which the chain was last verified. Each reload raises
+    /// that version.
     accepted_by: AtomicU64,
 }
 
@@ -253,16 +281,20 @@ impl ClientCertificate {
         let issuers = chain[1..].iter().filter_map(|der| x509::parse(der).ok());
         let ends: Vec<u64> = issuers.chain([leaf]).map(|one| x509::validity(&one).end).collect();
         let earliest = ends.iter().copied().min()?;
-        // A verifier counts in whole seconds.
+        // Round down, because the verifier compares whole seconds.
         let now = now_ms() / 1_000 * 1_000;
+        // Find the CA that accepts the chain. With only one CA and no expired certificate, the
+        // handshake has already shown that, which saves a second verification.
         let ca = match tls.client_cas.as_slice() {
             [only] if earliest >= now => Some(only),
             all => all.iter().find(|ca| ca.accepts(chain, now)),
         };
         let (anchor, until_ms) = match ca {
-            // The chain is valid without the certificates that have expired already.
+            // A client may send spare certificates that have expired. The chain was accepted
+            // without them, so they do not count.
             Some(ca) => (ca.anchor, ends.into_iter().filter(|end| *end >= now).min()?),
-            // A resumed TLS session is not verified again, so its chain may have expired.
+            // No CA accepts the chain now. That can happen because a resumed TLS session is not
+            // verified again, so its chain may have expired. Treat the certificate as expired.
             None => ([0; 32], earliest.min(now)),
         };
         Some(Self {
@@ -275,14 +307,16 @@ impl ClientCertificate {
         })
     }
 
-    /// A connection may outlive the CA that signed its certificate.
+    /// Verifies the chain again if the TLS files were reloaded since the last check, because its CA
+    /// may have been removed while the connection was open.
     pub(crate) fn check(&self, tls: &Reloaded<Tls>) -> Result<(), Denied> {
         let version = tls.version();
         if self.accepted_by.load(Relaxed) == version {
             return Ok(());
         }
         let files = tls.get();
-        // The same CA may now have name constraints.
+        // Finding the CA is not enough, because its new certificate may have name constraints that
+        // exclude this client.
         let mut same = files.client_cas.iter().filter(|ca| ca.anchor == self.anchor);
         if !same.any(|ca| ca.accepts(&self.chain, now_ms())) {
             let why = "--tls-client-ca no longer accepts the client certificate: its CA was \

@@ -1,4 +1,10 @@
-//! Whether a caller that was identified is still valid: at once, and while its request waits.
+//! Checks that an identified caller is still valid, both when its request arrives and while that
+//! request waits for a lock or streams events.
+//!
+//! A caller stops being valid when its credential expires or is revoked, or when its *anchor* is
+//! withdrawn. The anchor is the CA that signed its certificate, or the key that signed its JWT. A
+//! node that is cut off from the leader does not learn of revocations, so after a while it stops
+//! accepting the replicated credentials.
 
 use crate::Access;
 use crate::caller::{Anchor, Basis, Caller, Denied, unauthenticated};
@@ -8,18 +14,23 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-/// How soon a wait or a watch notices that a CA or a key is gone, or that its time is over.
+/// How often an open request checks for what causes no notification: an expiry, a withdrawn anchor,
+/// or the loss of contact with the leader.
 const RECHECK_EVERY: Duration = Duration::from_secs(1);
 
 impl Access {
-    /// Whether a caller that was identified may be believed now. With `may_be_stale`, the last known
-    /// credentials count however long the node has been cut off.
+    /// Checks that the caller has not expired, that its CA or signing key is still trusted, and
+    /// that this node's copy of the credentials is recent enough.
+    ///
+    /// `may_be_stale` skips the last check. It is for the routes that operators need to diagnose a
+    /// node that is cut off.
     pub fn check_valid(&self, caller: &Caller, may_be_stale: bool) -> Result<(), Denied> {
         self.check_proof(caller)?;
         let is_stale = || !may_be_stale && !self.is_current(self.settings.staleness_max);
         if matches!(caller.basis, Basis::Stored(_)) && is_stale() { Err(cut_off()) } else { Ok(()) }
     }
 
+    /// Checks the caller's expiry and its anchor.
     pub(crate) fn check_proof(&self, caller: &Caller) -> Result<(), Denied> {
         if let Some(end) = caller.until_ms.filter(|end| *end <= now_ms()) {
             let detail =
@@ -49,7 +60,10 @@ impl Access {
         }
     }
 
-    /// Asks the node only when the last answer is too old.
+    /// Whether this node's state was up to date with the cluster at most `within` ago.
+    ///
+    /// This runs for every request with a stored credential. So it caches the time at which the
+    /// state was current, and asks the node again only when that time is too old.
     pub(crate) fn is_current(&self, within: Duration) -> bool {
         let now = self.started.elapsed().as_millis() as i64;
         let is_current =
@@ -62,7 +76,9 @@ impl Access {
         is_current()
     }
 
-    /// Ends when the caller's credential no longer holds, or is replaced by one that does not `permit`.
+    /// Waits until the caller's credential stops being valid, and returns the reason. That includes
+    /// a replacement of the credential after which `permit` fails. For a caller without a
+    /// credential, it waits for ever.
     pub async fn ended(
         self: Arc<Self>,
         caller: Caller,
@@ -96,7 +112,8 @@ impl Access {
         }
     }
 
-    /// Ends when this node no longer trusts the CA or the key that has proved the caller.
+    /// Waits until this node no longer trusts the CA or the signing key that vouched for the
+    /// caller, and returns the reason. For a caller that has neither, it waits for ever.
     pub async fn anchor_withdrawn(&self, caller: &Caller) -> Denied {
         let Some(anchor) = caller.anchor else { return std::future::pending().await };
         loop {
@@ -108,6 +125,7 @@ impl Access {
     }
 }
 
+/// The 503 of a node whose copy of the credentials may be out of date.
 pub(crate) fn cut_off() -> Denied {
     let detail = "this node has no contact with a leader, so it cannot tell whether the \
         credential is still valid; the credential in --admin-credential-file works without a \

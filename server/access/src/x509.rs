@@ -1,4 +1,5 @@
-//! What certificates say, and whether clients can use a node's chain.
+//! Reads names and dates from X.509 certificates, and checks whether clients will accept a node's
+//! own certificate chain.
 
 use leasehold_util::secret::to_hex;
 use leasehold_wire::api::Time;
@@ -15,9 +16,9 @@ use x509_cert::{Certificate, TbsCertificate};
 /// One certificate of a node's chain.
 #[derive(Debug, Clone)]
 pub(crate) struct Link {
-    /// What a message calls it, after "the".
+    /// How an error message refers to the certificate after "the", such as "certificate".
     pub(crate) label: String,
-    /// In milliseconds.
+    /// The period in which the certificate is valid, in Unix milliseconds.
     pub(crate) validity: Range<u64>,
 }
 
@@ -26,7 +27,7 @@ pub(crate) fn parse(der: &CertificateDer<'_>) -> Result<TbsCertificate, String> 
     Ok(certificate.tbs_certificate)
 }
 
-/// In milliseconds.
+/// The period in which a certificate is valid, in Unix milliseconds.
 pub(crate) fn validity(certificate: &TbsCertificate) -> Range<u64> {
     let ms = |time: x509_cert::time::Time| time.to_unix_duration().as_millis() as u64;
     ms(certificate.validity.not_before)..ms(certificate.validity.not_after)
@@ -41,8 +42,13 @@ pub(crate) fn issuer(certificate: &TbsCertificate) -> String {
     }
 }
 
-/// The links of a chain that clients can use, with the earliest expiry first, and a flaw that only
-/// some mind: they take a common name, or they trust a CA below the one that has expired.
+/// Follows a node's chain from its own certificate towards the root, and checks each certificate.
+/// Returns these certificates, the earliest expiry first, and the first *flaw* if there is one.
+///
+/// A flaw is a defect that only some clients reject. One is a certificate without a DNS name or IP
+/// address, since some clients accept its common name instead. The other is an invalid certificate
+/// above the direct issuer, since a client may trust a CA below it. If the node's own certificate
+/// or its direct issuer is invalid, the result is an error.
 pub(crate) fn check_server_chain(
     chain: &[CertificateDer<'_>],
     now_ms: u64,
@@ -69,8 +75,11 @@ pub(crate) fn check_server_chain(
     Ok((links, flaw))
 }
 
-/// A bundle may hold unrelated certificates, or a CA's old one beside its new one. Clients pass
-/// over those, so they do not count.
+/// Removes the candidates for the issuer of `of` from `others`, and returns the best: one that is
+/// valid now, and among those the one that expires last.
+///
+/// A bundle may hold unrelated certificates, or a CA's old certificate beside its new one. Clients
+/// skip those, so they must not cause an error here.
 fn take_issuer(
     of: &TbsCertificate,
     others: &mut Vec<TbsCertificate>,
@@ -83,6 +92,7 @@ fn take_issuer(
     })
 }
 
+/// Checks that a certificate is valid now, and is not restricted to other uses than TLS servers.
 fn check_link(certificate: &TbsCertificate, label: String, now_ms: u64) -> Result<Link, String> {
     let validity = validity(certificate);
     if !validity.contains(&now_ms) {
@@ -102,7 +112,7 @@ fn check_link(certificate: &TbsCertificate, label: String, now_ms: u64) -> Resul
     Ok(Link { label, validity })
 }
 
-/// Returns `None` if the extension is damaged.
+/// The certificate's subject alternative names, or `None` if that extension cannot be parsed.
 fn alternative_names(certificate: &TbsCertificate) -> Option<Vec<GeneralName>> {
     let extension = certificate.get::<SubjectAltName>().ok()?;
     Some(extension.map(|(_, SubjectAltName(names))| names).unwrap_or_default())
@@ -132,7 +142,8 @@ fn address(octets: &[u8]) -> Option<IpAddr> {
     v4.or_else(|_| <[u8; 16]>::try_from(octets).map(IpAddr::from)).ok()
 }
 
-/// The DNS and URI names of a client, or else its common names, and then its e-mail addresses.
+/// The names by which a client certificate's credential is looked up, in that order. They are its
+/// DNS and URI names, or its common names if it has neither, followed by its e-mail addresses.
 pub(crate) fn client_names(certificate: &TbsCertificate) -> Option<Vec<String>> {
     let mut names = Vec::new();
     let mut addresses = Vec::new();
@@ -148,7 +159,7 @@ pub(crate) fn client_names(certificate: &TbsCertificate) -> Option<Vec<String>> 
     if names.is_empty() {
         names = common_names(certificate);
     }
-    // A person's common name is often that address too.
+    // Avoid a duplicate, since a person's common name is often the e-mail address too.
     addresses.retain(|address| !names.contains(address));
     names.extend(addresses);
     Some(names)

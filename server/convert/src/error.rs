@@ -1,22 +1,25 @@
-//! The error of a call of the API.
+//! The error type of the API's handlers, and constructors for the errors that do not come from the
+//! lock rules.
 
 use crate::problem::SOON_MS;
 use leasehold_wire::api::{BatchResult, Code, Invalid, Problem};
 use std::any::Any;
 
-/// A problem with its headers and its cause for the log.
+/// A failed request: the `Problem` that is sent as the JSON body, and what the HTTP layer needs
+/// besides for headers, the log and metrics.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct ApiError {
-    /// The body of the answer.
+    /// The body of the response, which includes the HTTP status.
     pub problem: Box<Problem<'static>>,
-    /// The methods that the route takes.
+    /// For a 405, the value of the `Allow` header.
     pub allow: Option<String>,
-    /// For the log only: what must not be shown to clients.
+    /// The cause of an internal error. It is logged, and must not be shown to clients.
     pub internal: Option<String>,
-    /// Sent as `Leasehold-Warning`.
+    /// Warnings for the client, which are sent in `Leasehold-Warning` headers.
     pub warnings: Vec<String>,
-    /// The request had waited for the log before it was refused.
+    /// Whether the request had waited for the Raft log before it was refused. Such a request is
+    /// left out of the metric for how quickly an overloaded node refuses.
     pub was_queued: bool,
 }
 
@@ -42,24 +45,25 @@ impl From<Invalid> for ApiError {
 }
 
 impl ApiError {
-    /// Whether it is no refusal, but sends an operation of a batch on to a request of its own.
+    /// Whether this is not a refusal, but tells the client to send one operation of a batch again
+    /// as a request of its own, for example because the operation has to wait for its lock.
     #[must_use]
     pub fn continues_alone(&self) -> bool {
         self.problem.status == BatchResult::CONTINUE_ALONE
     }
 
-    /// Makes the problem ready to be sent: spreads its retry delay, and names its trace.
+    /// Prepares the problem for sending: adds jitter to its retry delay, and sets its trace id.
     pub fn finish(&mut self, trace_id: String) {
         crate::problem::spread(&mut self.problem);
         self.problem.trace_id = Some(trace_id.into());
     }
 
-    /// No route has this path.
+    /// The 404 for a path that no route has.
     pub fn not_found() -> Self {
         Problem::new(404, Code::NotFound, "there is nothing at this address").into()
     }
 
-    /// The route takes only the methods in `allow`.
+    /// The 405 for a route that takes only the methods in `allow`.
     pub fn method_not_allowed(allow: String) -> Self {
         let problem = Problem::new(
             405,
@@ -69,33 +73,33 @@ impl ApiError {
         Self { allow: Some(allow), ..problem.into() }
     }
 
-    /// The head has more than `max` bytes.
+    /// The 431 for a request whose request line and headers have more than `max` bytes.
     pub fn headers_too_large(max: usize) -> Self {
         let detail = format!("the request line and headers have more than {max} bytes");
         let problem = Problem::new(431, Code::HeadersTooLarge, detail);
         problem.with_max(max as u64).into()
     }
 
-    /// The named thread makes no progress.
+    /// The 503 of a node in which the named thread makes no progress.
     pub fn stuck(thread: &str) -> Self {
         let detail = format!("{thread} is stuck: restart the process");
         Problem::new(503, Code::NotReady, detail).with_reason("stuck").into()
     }
 
-    /// The node cannot serve until it has what it waits for.
+    /// The 503 of a node that cannot serve yet. `waits_for` completes the sentence "it waits for".
     pub fn not_ready(waits_for: &str) -> Self {
         let detail = format!("the node is not ready to serve: it waits for {waits_for}");
         Problem::new(503, Code::NotReady, detail).with_retry_after_ms(SOON_MS).into()
     }
 
-    /// A handler has panicked with this payload.
+    /// The 500 for a handler that has panicked with this payload.
     pub fn panicked(panic: &(dyn Any + Send)) -> Self {
         let text = panic.downcast_ref::<&str>().copied();
         let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
         Self::internal(format!("the handler panicked: {}", text.unwrap_or("no message")))
     }
 
-    /// A fault of the service; `cause` goes to the log and not to the client.
+    /// The 500 for a fault of the service. `cause` goes to the log, and not to the client.
     pub fn internal(cause: String) -> Self {
         let detail = "an internal error occurred; search the node's log for the trace id";
         Self { internal: Some(cause), ..Problem::new(500, Code::Internal, detail).into() }

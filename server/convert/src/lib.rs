@@ -1,12 +1,14 @@
-//! Converts between the JSON shapes of the API and the types of the core and the node.
+//! Converts between the JSON types of the HTTP API and the internal types of the server.
 //!
-//! The core and the wire types do not know each other, so the JSON stays stable when the rules change.
+//! The JSON types, called *wire types* or *shapes*, are in `leasehold_wire`. The internal types are
+//! in `leasehold_core`, which has the lock rules, and in `leasehold_node`. Neither side depends on
+//! the other, so the API stays stable when the internals change.
 //!
-//! | module | turns |
+//! | module | converts |
 //! | --- | --- |
-//! | [`from_wire`] | a request's shape into a command, and validates it |
-//! | [`to_wire`] | a result of the node into its shape |
-//! | [`problem`] | a failure of the node into its status, code and words |
+//! | [`from_wire`] | a request into a command, which includes validating it |
+//! | [`to_wire`] | a result of the node into the body of a response |
+//! | [`problem`] | a failure of the node into an HTTP status, an error code and a message |
 
 mod error;
 pub mod from_wire;

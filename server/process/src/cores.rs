@@ -1,4 +1,5 @@
-//! The processor cores that the process may use.
+//! Finds out whether the process may use all of the machine's processor cores. A node busy-polls
+//! between commits only if it may, because polling would use up a CPU quota.
 
 use nix::unistd::{SysconfVar, sysconf};
 use std::thread::available_parallelism;

@@ -1,8 +1,11 @@
-//! Catches unexpanded or badly quoted paths, which would create a new, empty data directory.
+//! Checks the path of the data directory for signs of a quoting mistake, such as an unexpanded `~`
+//! or `$VAR`. With such a path, a process would silently create a new, empty directory instead of
+//! using its data.
 
 use std::path::Path;
 
-/// Refuses such a path, with advice. An existing directory passes, because it may hold data.
+/// Returns an error with advice if the path looks like a mistake. An existing directory always
+/// passes, because it may already hold data.
 pub fn check(dir: &Path) -> Result<(), String> {
     let text = dir.to_string_lossy();
     let is_quote = |c| matches!(c, '"' | '\'' | '“' | '”');

@@ -1,4 +1,4 @@
-//! How many files and connections the process may have open.
+//! Raises the limit on open file descriptors, of which a server needs one for each connection.
 
 use crate::platform;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};

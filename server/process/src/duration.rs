@@ -1,14 +1,16 @@
-//! Durations and shares as people write them: `500ms`, `10s`, `1.5s`, `1m30s`, `20%`.
+//! Parses and formats durations (`500ms`, `1.5s`, `1m30s`) and percentages (`20%`) as people write
+//! them.
 
 pub use leasehold_times::duration;
 use std::time::Duration;
 
-/// Whole milliseconds.
+/// A duration in whole milliseconds, saturating at `u64::MAX`.
 pub fn ms(span: Duration) -> u64 {
     u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// A share of something, in whole percent.
+/// A whole percentage of a duration, such as the part of the TTL that `exec --lease-margin`
+/// reserves for stopping its command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Share(u32);
 
@@ -29,7 +31,7 @@ pub fn share(text: &str) -> Result<Share, String> {
     }
 }
 
-/// A duration for people: two units at most, so that it stays short.
+/// Formats milliseconds for people, like `1m30s`. It uses at most two units, and rounds down.
 #[must_use]
 pub fn human(ms: u64) -> String {
     let (s, m, h, d) = (ms / 1_000, ms / 60_000, ms / 3_600_000, ms / 86_400_000);

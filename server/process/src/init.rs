@@ -1,4 +1,7 @@
-//! Signals, and the duties of process 1 in a container without an init.
+//! Handles the signals that stop or reload a process, and does the duties of process 1.
+//!
+//! In a container without an init program, `leasehold` is process 1. It then inherits all orphaned
+//! processes and must reap them, and the kernel drops any signal for which it has no handler.
 
 use nix::sys::signal::{SigSet, Signal};
 use rustix::io::Errno;
@@ -10,16 +13,19 @@ use std::thread;
 use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// As process 1, reaps the orphans that health checks and shells leave in the container. Only for
-/// commands that start no children of their own.
+/// If this is process 1, starts a thread that reaps the orphans that health checks and shells leave
+/// in the container.
+///
+/// The thread reaps any child. So other code that waits for a child of its own may not get that
+/// child's exit status.
 pub fn reap_orphans() {
     if !getpid().is_init() {
         return;
     }
-    // Zombies are no reason to refuse the start.
+    // If the thread cannot start, zombies pile up, which is no reason to refuse to run.
     let _ = thread::Builder::new().name("reaper".to_owned()).spawn(|| {
         loop {
-            // Without children `wait` fails at once.
+            // `wait` fails at once while there are no children, so sleep instead of spinning.
             if wait(WaitOptions::empty()).is_err() {
                 thread::sleep(Duration::from_secs(1));
             }
@@ -27,7 +33,8 @@ pub fn reap_orphans() {
     });
 }
 
-/// As process 1, exits on SIGTERM and SIGINT: the kernel drops them if there is no handler.
+/// If this is process 1, exits at SIGTERM or SIGINT, which the kernel would otherwise drop. In any
+/// other process it waits for ever, and leaves those signals their default effect.
 pub async fn exit_on_signal<T>() -> T {
     if getpid().is_init() {
         std::process::exit(128 + stop_signal().await.as_raw_value());
@@ -35,8 +42,8 @@ pub async fn exit_on_signal<T>() -> T {
     pending().await
 }
 
-/// Returns a future that ends at SIGTERM or SIGINT. The handlers are installed by this call, and not
-/// by the first poll, so a program can have them before it says that it listens.
+/// Returns a future that completes at SIGTERM or SIGINT. This call installs the handlers, without
+/// waiting for the first poll, so that a server can have them before it announces that it listens.
 pub fn stop_signal() -> impl Future<Output = SignalKind> {
     let term = signal(SignalKind::terminate());
     let int = signal(SignalKind::interrupt());
@@ -52,17 +59,20 @@ pub fn stop_signal() -> impl Future<Output = SignalKind> {
     }
 }
 
-/// Calls `reload` at each SIGHUP. Call this before the process has a second thread.
+/// Calls `reload` at each SIGHUP. Call this before the process has a second thread, so that all
+/// threads inherit the signal mask.
 ///
-/// The signal is blocked instead of handled, because children inherit that: `systemctl kill` also
-/// signals the compiler of a policy.
+/// The signal is blocked and read by a dedicated thread, instead of being caught by a handler,
+/// because child processes inherit a blocked signal. `systemctl kill` signals every process of the
+/// unit, and a SIGHUP would otherwise kill a child that is compiling a policy.
 pub fn reload_on_hangup(reload: fn()) {
     let mut hangup = SigSet::empty();
     hangup.add(Signal::SIGHUP);
     if hangup.thread_block().is_err() {
         return;
     }
-    // Without the thread the signal stays blocked, and changed files are still noticed.
+    // If the thread cannot start, SIGHUP is ignored. Changed files are still reloaded, because they
+    // are also polled.
     let _ = thread::Builder::new().name("hangup".to_owned()).spawn(move || {
         while hangup.wait().is_ok() {
             tracing::info!("SIGHUP: reloading certificates and keys; settings need a restart");
@@ -71,16 +81,19 @@ pub fn reload_on_hangup(reload: fn()) {
     });
 }
 
-/// Sends this process SIGTERM when the terminal closes in whose foreground it runs. SIGHUP cannot
-/// tell that, because it also asks for a reload. Call this before any signal gets a handler.
+/// Sends this process SIGTERM when its terminal closes while it runs in the foreground. Normally
+/// SIGHUP would end it then, but here SIGHUP means a reload, so the terminal is polled instead.
+///
+/// Call this before any signal handler is installed, because it checks which signals the process
+/// was started to ignore.
 pub fn stop_with_terminal() {
-    /// No event says that a process has left the foreground.
+    /// The terminal is polled, because no event tells a process that it has left the foreground.
     const LOOK_EVERY: Duration = Duration::from_millis(250);
     let Ok(terminal) = File::open("/dev/tty") else { return };
     if may_be_detached() {
         return;
     }
-    // Without the thread, the process outlives its terminal.
+    // If the thread cannot start, the process merely outlives its terminal.
     let _ = thread::Builder::new().name("terminal".to_owned()).spawn(move || {
         let mut is_in_foreground = false;
         loop {
@@ -97,8 +110,10 @@ pub fn stop_with_terminal() {
     });
 }
 
-/// Whether the process was started to outlive its terminal, or the system does not say. `nohup` ignores
-/// SIGHUP. A script's `&` leaves the process in the foreground, but ignores SIGINT.
+/// Whether the process may have been started to outlive its terminal. That shows in the signals
+/// that it ignores: `nohup` makes it ignore SIGHUP, and a script's `&` makes it ignore SIGINT while
+/// leaving it in the foreground process group. If the system does not report ignored signals, the
+/// result is true.
 fn may_be_detached() -> bool {
     const HANGUP_AND_INTERRUPT: u64 = 0b11;
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();

@@ -1,15 +1,17 @@
-//! What `serve`, the fence proxy and the client commands share as processes.
+//! The operating-system side of a `leasehold` process, which `serve`, the fence proxy and the
+//! client commands share.
 //!
-//! | file | does |
+//! | module | job |
 //! | --- | --- |
-//! | [`settings`], [`duration`], [`data_dir`] | file, environment and flags, and the parsers of values |
-//! | [`log`] | output that never waits for its reader |
-//! | [`init`] | signals and orphans |
-//! | [`systemd`] | notifications, the watchdog, priorities in the journal |
-//! | [`cores`], [`descriptors`], [`memory`] | the limits of the process |
-//! | [`owner`] | the owner and the mode of new files |
-//! | [`exit`] | exit codes |
-//! | `platform` | the calls that differ between Linux and other systems |
+//! | [`settings`] | merges the settings from a file, the environment and flags |
+//! | [`duration`], [`data_dir`] | parse and check durations and the path of the data directory |
+//! | [`log`] | writes to standard output and error without ever blocking |
+//! | [`init`] | handles signals, and reaps orphans in a container |
+//! | [`systemd`] | sends notifications and watchdog pings, and sets log priorities |
+//! | [`cores`], [`descriptors`], [`memory`] | find the resource limits of the process |
+//! | [`owner`] | sets the owner and the permissions of new files |
+//! | [`exit`] | defines the exit codes |
+//! | `platform` | has the system calls that differ between Linux and other systems |
 
 pub mod cores;
 pub mod data_dir;

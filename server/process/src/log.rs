@@ -1,7 +1,9 @@
-//! Standard output and error of a process that must never wait for their readers.
+//! Writes to standard output and standard error without blocking the caller.
 //!
-//! Each stream has a bounded queue and a thread. A line that finds the queue full is dropped and
-//! counted.
+//! A direct write blocks when the reader, such as a log collector behind a pipe, stops reading.
+//! That must not stall a server. So each stream has a bounded queue, and a thread that writes the
+//! queued lines. If the queue is full, a line is dropped and counted, and the loss is logged once
+//! the reader has caught up.
 
 use parking_lot::{Condvar, Mutex};
 use std::collections::VecDeque;
@@ -11,7 +13,7 @@ use std::sync::Once;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-/// The default bound of each queue.
+/// The default size limit of each queue.
 pub const QUEUE_BYTES: usize = 1 << 20;
 /// How long an exit waits for the last lines.
 const FLUSH_WITHIN: Duration = Duration::from_secs(1);
@@ -21,7 +23,7 @@ pub static STDOUT: Stream = Stream::new(|line| io::stdout().write_all(line));
 /// Standard error.
 pub static STDERR: Stream = Stream::new(|line| io::stderr().write_all(line));
 
-/// One stream.
+/// An output stream with its queue and its writer thread.
 #[derive(Debug)]
 pub struct Stream {
     write: fn(&[u8]) -> io::Result<()>,
@@ -34,19 +36,21 @@ pub struct Stream {
 #[derive(Debug)]
 struct Queue {
     lines: VecDeque<Vec<u8>>,
-    /// Includes the line that is being written.
+    /// The size of the queued lines, including the one that is being written, so that `flush` waits
+    /// for that line too.
     bytes: usize,
-    /// Dropped lines that have not been logged as such.
+    /// The number of lines that were dropped since the last warning about dropped lines.
     unreported: u64,
 }
 
-/// Lines that were dropped, or could not be written.
+/// The metric for lines that were dropped or could not be written.
 pub static DROPPED: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLock::new(|| {
     let help = "Log lines that were dropped because their reader did not take them";
     prometheus::IntCounter::new("leasehold_log_lines_dropped_total", help).expect("a legal name")
 });
 
-/// Waits for the queued lines, a second at most. For the end of the process.
+/// Waits until the queued lines are written, but at most a second. Call this before the process
+/// exits.
 pub fn flush() {
     let deadline = Instant::now() + FLUSH_WITHIN;
     for stream in [&STDOUT, &STDERR] {
@@ -69,30 +73,33 @@ impl Stream {
         }
     }
 
-    /// Sets the bound of the queue.
+    /// Sets the size limit of the queue.
     pub fn set_max_bytes(&self, bytes: usize) {
         self.max_bytes.store(bytes, Ordering::Relaxed);
     }
 
-    /// Queues a line.
+    /// Queues a line, or drops it if the queue is full.
     pub fn line(&'static self, text: impl Display) {
         self.push(format!("{text}\n").into_bytes());
     }
 
-    /// Starts the thread. From here on the messages of commands take the queue too.
+    /// Starts the writer thread, unless it runs already. From then on, [`Stream::message`] uses the
+    /// queue too.
     pub fn start(&'static self) {
-        // Without its thread the queue fills, and lines are counted as dropped.
+        // If the thread cannot start, the queue fills up, and further lines are counted as dropped.
         self.thread.call_once(|| {
             drop(std::thread::Builder::new().name("log".to_owned()).spawn(|| self.drain()))
         });
     }
 
-    /// Writes a message of a command: directly, unless the queue is in use.
+    /// Writes a command's message to its user. The message is written directly, so that it cannot
+    /// be dropped, unless the writer thread has been started. Then it is queued like a log line.
     pub fn message(&'static self, text: impl Display) {
         if self.thread.is_completed() {
             self.line(text);
         } else {
-            // One write, so that the output of a job cannot split the line.
+            // Use a single write, so that the output of a child process cannot end up inside the
+            // line.
             let _ = (self.write)(format!("{text}\n").as_bytes());
         }
     }

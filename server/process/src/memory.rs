@@ -1,4 +1,9 @@
-//! The memory of the machine and the limit of the process's control group, and how much is in use.
+//! Reads how much memory the process may use and how much it uses, and makes the allocator use
+//! less.
+//!
+//! The limit is that of a Linux control group (cgroup, version 1 or 2), or the machine's memory.
+//! The use counts only memory that the kernel cannot reclaim. The page cache is left out, because
+//! the kernel shrinks it before it kills a process.
 
 use std::cmp::Reverse;
 use std::ffi::{CString, OsStr, OsString};
@@ -6,12 +11,13 @@ use std::fs::read_to_string;
 use std::os::unix::ffi::OsStringExt as _;
 use std::path::{Path, PathBuf};
 
-/// Version 1 writes "no limit" as a number above this.
+/// cgroup version 1 reports "no limit" as a number above this one.
 const UNLIMITED: u64 = 1 << 62;
-/// What the kernel keeps for an idle socket.
+/// The kernel memory that an idle socket takes.
 const SOCKET_BYTES: u64 = 4 << 10;
-/// By default, mimalloc keeps partly used pages for each thread, and freed memory for a second. With
-/// 30,000 locks and backups, that takes over 20 MiB more than with these variables.
+/// The environment variables that make the allocator, mimalloc, keep less free memory. By default
+/// it keeps partly used pages for each thread, and freed memory for a second. With 30,000 locks and
+/// running backups, that takes over 20 MiB more than with these settings.
 const THRIFTY_ALLOCATOR: [(&str, &str); 4] = [
     ("MIMALLOC_PURGE_DELAY", "0"),
     ("MIMALLOC_PAGE_FULL_RETAIN", "0"),
@@ -19,17 +25,18 @@ const THRIFTY_ALLOCATOR: [(&str, &str); 4] = [
     ("MIMALLOC_GENERIC_COLLECT", "500"),
 ];
 
-/// Where a version of control groups keeps its figures.
+/// The files and lines in which one version of cgroups reports the limit and the use of memory.
 #[derive(Debug)]
 struct Version {
     limit_files: &'static [&'static str],
-    /// The lines of `memory.stat` that the kernel cannot reclaim without swap.
+    /// The lines of `memory.stat` for memory that the kernel cannot reclaim without swap.
     unreclaimable: &'static [&'static str],
-    /// What those lines lack for each socket.
+    /// The bytes to add for each open socket, if those lines do not include the memory of sockets.
     socket_bytes: u64,
 }
 
-/// Its one figure for the kernel's memory includes caches of any size, so it is of no use.
+/// Version 1 has a single figure for all kernel memory, which includes reclaimable caches of any
+/// size. So that figure is not used, and the memory of sockets is estimated instead.
 const CGROUP_V1: Version = Version {
     limit_files: &["memory.limit_in_bytes"],
     unreclaimable: &["total_rss", "total_shmem"],
@@ -49,15 +56,19 @@ pub struct Group {
 }
 
 impl Group {
-    /// Of the process's group and those above it, the one with the lowest limit. If several have that
-    /// limit, it is the outermost, whose use includes that of the others.
+    /// Finds the group with the lowest limit among the process's own group and its ancestors. If
+    /// several have that limit, it returns the outermost, because its use includes that of the
+    /// others.
     #[must_use]
     pub fn tightest() -> Option<Self> {
         Self::tightest_of(&read_to_string("/proc/self/cgroup").ok()?, Path::new("/sys/fs/cgroup"))
     }
 
-    /// A container may see its own group as the root, under the name that the host has for it. Then
-    /// only the last ancestor exists.
+    /// `groups` is the text of `/proc/self/cgroup`, and `root` is where cgroups are mounted.
+    ///
+    /// A container may have its own group mounted as the root, while `groups` shows the path that
+    /// the host has for that group. Then the directory of that path does not exist, and the limit
+    /// is found at the last ancestor, the root.
     fn tightest_of(groups: &str, root: &Path) -> Option<Self> {
         let hierarchies = groups.lines().filter_map(|line| {
             let (controllers, group) = line.split_once(':')?.1.split_once(":/")?;
@@ -70,21 +81,24 @@ impl Group {
             Some(Path::new(group).ancestors().map(move |it| Self { dir: mount.join(it), version }))
         });
         let limited = hierarchies.flatten().filter(|group| group.limit().is_some());
-        // Unlike `min_by_key`, this returns the last of equal elements.
+        // Unlike `min_by_key`, `max_by_key` returns the last of equal elements, which is the
+        // outermost group.
         limited.max_by_key(|group| Reverse(group.limit()))
     }
 
-    /// Its present limit, in bytes.
+    /// Reads the group's current limit in bytes. Returns `None` if it has none.
     #[must_use]
     pub fn limit(&self) -> Option<u64> {
         let files = self.version.limit_files.iter().map(|name| self.dir.join(name));
         let limits = files.filter_map(|file| read_to_string(file).ok()?.trim().parse::<u64>().ok());
-        // In version 1, this line shows the limit of a parent that a container cannot see, as under ECS.
+        // In version 1, this line includes the limit of a parent group that the container cannot
+        // see, as under Amazon ECS.
         let inherited = sum_of_lines(&self.dir.join("memory.stat"), &["hierarchical_memory_limit"]);
         limits.chain(inherited).min().filter(|limit| *limit < UNLIMITED)
     }
 
-    /// The bytes that its processes use without the page cache, while so many `sockets` are open.
+    /// The bytes that the group's processes use, without the page cache. `sockets` is the number of
+    /// open sockets, whose kernel memory is estimated if the group does not report it.
     #[must_use]
     pub fn used(&self, sockets: u64) -> Option<u64> {
         let bytes = sum_of_lines(&self.dir.join("memory.stat"), self.version.unreclaimable)?;
@@ -92,42 +106,48 @@ impl Group {
     }
 }
 
-/// The memory of the machine, in bytes. Only Linux tells.
+/// The machine's total memory in bytes, or `None` on other systems than Linux.
 #[must_use]
 pub fn of_machine() -> Option<u64> {
     Some(sum_of_lines(Path::new("/proc/meminfo"), &["MemTotal:"])? * 1_024)
 }
 
-/// As [`Group::used`], for this process alone. Only Linux tells.
+/// Like [`Group::used`], but for this process alone. Returns `None` on other systems than Linux.
 #[must_use]
 pub fn used_by_process(sockets: u64) -> Option<u64> {
     Some(kib_in_status(Path::new("/proc/self/status"))? * 1_024 + sockets * SOCKET_BYTES)
 }
 
-/// gVisor tells only the whole resident size, which includes the program's code.
+/// Reads the unreclaimable memory, in KiB, from a process's status file. gVisor reports only the
+/// whole resident size, which includes the program's code, so that is the fallback.
 fn kib_in_status(file: &Path) -> Option<u64> {
     let unreclaimable = sum_of_lines(file, &["RssAnon:", "RssShmem:", "VmPTE:"]);
     unreclaimable.or_else(|| sum_of_lines(file, &["VmRSS:"]))
 }
 
-/// The allocator asks for huge pages, of which each thread then fills several: 30 MiB in all.
+/// Turns transparent huge pages off. The allocator asks for them, and each thread then occupies
+/// several, which costs about 30 MiB in all.
 pub fn avoid_huge_pages() {
     crate::platform::avoid_huge_pages();
 }
 
-/// Replaces this process with the same program and an allocator that keeps less memory. The allocator
-/// reads its variables before `main`, and only unsafe code could change them later. Returns if they
-/// are all set already, or on failure. `loader_words` go before the program's arguments.
+/// Executes this program again, with environment variables that make the allocator keep less free
+/// memory. The allocator reads them before `main`, and only unsafe code could change its options
+/// later. The function returns only if all the variables are set already, or after a failure.
 ///
-/// Call it before anything is read that cannot be read twice, such as settings from a pipe.
+/// `loader_words` are inserted before the program's arguments. They are the loader's options and
+/// the program's path if the program was started as `ld.so OPTIONS PROGRAM`, and empty otherwise.
+///
+/// Call this before reading anything that cannot be read twice, such as settings from a pipe.
 pub fn restart_with_thrifty_allocator(loader_words: Vec<OsString>) {
     let missing = THRIFTY_ALLOCATOR.iter().filter(|(name, _)| std::env::var_os(name).is_none());
     let missing: Vec<_> = missing.map(|(name, value)| (name.into(), value.into())).collect();
     let Ok(program) = std::env::current_exe() else { return };
     let c_string = |text: OsString| CString::new(text.into_vec()).expect("it was a C string");
     if missing.is_empty() {
-        // The restart has named the process after `program`, with links resolved. `pkill` needs the
-        // name by which it was called.
+        // This may be the second execution, which the kernel has named after `program`, with
+        // symbolic links resolved. Restore the name by which it was called, so that `pkill` finds
+        // the process.
         let called = PathBuf::from(std::env::args_os().next().unwrap_or_default());
         called.file_name().inspect(|name| crate::platform::name_process(&c_string(name.into())));
         return;
@@ -136,11 +156,13 @@ pub fn restart_with_thrifty_allocator(loader_words: Vec<OsString>) {
     words.splice(1..1, loader_words.into_iter().map(c_string));
     let variables = std::env::vars_os().chain(missing);
     let variables = variables.map(|(name, value)| c_string([name, value].join(OsStr::new("="))));
-    // After a failure, `Command::exec` would leave SIGPIPE fatal.
+    // `Command::exec` is not used, because it resets SIGPIPE to its default action. If the exec
+    // then failed, a closed pipe or socket would kill this process.
     let _ = nix::unistd::execve(&c_string(program.into()), &words, &variables.collect::<Vec<_>>());
 }
 
-/// Adds up the numbers that follow these names; `None` if the file has none of them.
+/// Sums the numbers on the lines of `file` that start with one of `names`. Returns `None` if there
+/// is no such line.
 fn sum_of_lines(file: &Path, names: &[&str]) -> Option<u64> {
     let text = read_to_string(file).ok()?;
     let numbers = text.lines().filter_map(|line| {

@@ -1,7 +1,13 @@
-//! Who owns new files, and who may read them. Both are settings of the whole process.
+//! Controls who owns new files and who may read them, and makes it safe for root to work in another
+//! user's directory.
 //!
-//! Under root, a restore opens the backup as root. It notes the token floor as the owner of the backup's
-//! directory, if that user can reach it, and writes the data as the owner of the data directory.
+//! An operator often runs a command such as `restore` with sudo. Its files must belong to the
+//! service's user, or the node could not open them. And root must not follow a symbolic link that
+//! this user has planted, which could point to any file on the machine. So root temporarily becomes
+//! the directory's owner ([`act_in`]), and refuses paths through other users' links.
+//!
+//! The umask and the effective user belong to the whole process, so these functions affect all its
+//! threads.
 
 use crate::platform;
 use nix::unistd::{Gid, Uid, User, getegid, geteuid, setegid, seteuid};
@@ -12,15 +18,18 @@ use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
-/// Setgid and writable by the group: how Kubernetes marks a volume with an `fsGroup`.
+/// The mode bits setgid and group-writable, with which Kubernetes marks a volume that has an
+/// `fsGroup`.
 const SHARED_WITH_GROUP: u32 = 0o2020;
-/// Linux follows no more in one path.
+/// The number of symbolic links that Linux follows at most in one path.
 const LINKS_MAX: usize = 40;
 
-/// Makes new files private to their owner, for a process that writes to `dir`.
+/// Sets the umask so that only their owner can access new files. `dir` is the directory in which
+/// the process will write.
 ///
-/// A directory that is shared with its group stays so, because the next pod may have another user
-/// id. An inherited umask that shuts the group out still counts.
+/// If that directory is shared with its group, as a Kubernetes volume with an `fsGroup` is, the
+/// group gets access too, because the next pod may run with another user id. That exception does
+/// not apply if the inherited umask denies the group read access.
 pub fn keep_new_files_private(dir: &Path) {
     let inherited = umask(Mode::RWXG | Mode::RWXO);
     let mode = nearest_existing(dir).map_or(0, |found| found.mode());
@@ -29,10 +38,11 @@ pub fn keep_new_files_private(dir: &Path) {
     }
 }
 
-/// Runs `work` with [private files](keep_new_files_private). Root runs it as the owner of `dir`, or
-/// of its parent if it does not exist yet.
+/// Runs `work` with a umask that [keeps new files private](keep_new_files_private). If the caller
+/// is root, `work` runs as the owner of `dir`, or of its nearest existing ancestor.
 ///
-/// A `chown` afterwards would not do: root would have followed the links that this user left there.
+/// Writing as root and calling `chown` afterwards would be unsafe, because root would have followed
+/// any symbolic links that the owner has left in the directory.
 pub fn act_in<T>(dir: &Path, work: impl FnOnce() -> T) -> io::Result<T> {
     refuse_foreign_links(dir)?;
     let found = nearest_existing(dir)?;
@@ -61,7 +71,8 @@ fn as_owner<T>(dir: &Path, found: &Metadata, work: impl FnOnce() -> T) -> io::Re
     setegid(group).map_err(failed)?;
     seteuid(user).map_err(failed)?;
     let done = match fs::metadata(dir) {
-        // `work` would take a directory that it cannot reach for one without data.
+        // The owner cannot reach the directory. Fail now, because `work` would mistake it for a
+        // directory without data.
         Err(cause) if cause.kind() == io::ErrorKind::PermissionDenied => {
             Err(io::Error::other(format!(
                 "the data directory's owner, user {user}, lacks permission to enter a parent \
@@ -75,10 +86,10 @@ fn as_owner<T>(dir: &Path, found: &Metadata, work: impl FnOnce() -> T) -> io::Re
     done
 }
 
-/// Opens a file for reading, after [`refuse_foreign_links`].
+/// Opens a file for reading. Under root it applies [`refuse_foreign_links`] first.
 pub fn open(path: &Path) -> io::Result<File> {
     let mut flags = OFlags::RDONLY | OFlags::CLOEXEC;
-    // The file must not turn into a link after the check.
+    // The file's owner could replace it with a symbolic link between the check below and the open.
     if fs::symlink_metadata(path)?.uid() != 0 && geteuid().is_root() {
         flags |= OFlags::NOFOLLOW;
     }
@@ -86,7 +97,8 @@ pub fn open(path: &Path) -> io::Result<File> {
     Ok(File::from(rustix::fs::open(path, flags, Mode::empty())?))
 }
 
-/// Fails for root if the path leads through a symbolic link of another user.
+/// If the caller is root, fails if the path leads through a symbolic link that another user owns.
+/// The targets of root's own links are checked in the same way.
 pub fn refuse_foreign_links(path: &Path) -> io::Result<()> {
     if !geteuid().is_root() {
         return Ok(());
@@ -94,7 +106,8 @@ pub fn refuse_foreign_links(path: &Path) -> io::Result<()> {
     let mut unchecked = vec![path.to_owned()];
     for _ in 0..=LINKS_MAX {
         let Some(path) = unchecked.pop() else { return Ok(()) };
-        // This drops a trailing slash, which would hide a link.
+        // `components` drops a trailing slash, with which `is_symlink` would follow the link
+        // instead of detecting it.
         let mut steps = path.components().as_path().ancestors();
         let Some(link) = steps.find(|step| step.is_symlink()) else { continue };
         let user = fs::symlink_metadata(link)?.uid();

@@ -1,7 +1,8 @@
-//! Reads the settings of `serve` and `fence-proxy`: defaults, file, environment, then flags.
+//! Merges the settings of `serve` or `fence-proxy` from their sources, without parsing the values.
 //!
-//! The command's flags define the settings. A key in the file is the flag with `_` for `-`. A
-//! variable is a prefix and the key in upper case.
+//! A flag overrides an environment variable, which overrides the TOML file, which overrides the
+//! default. The command's flags define which settings exist. For the flag `--data-dir`, the key in
+//! the file is `data_dir`, and the variable is the command's prefix followed by `DATA_DIR`.
 
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command, value_parser};
@@ -12,22 +13,25 @@ use std::fmt;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
-/// A hundred times what all settings need. A device or a log that is named by mistake has no end.
+/// The size limit of the settings file, about a hundred times what all settings need. Without it,
+/// naming a device or a huge log by mistake would use up the memory.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
+/// The flags that are not settings, and so have no key in the file.
 const FLAGS_ONLY: [&str; 3] = ["config", "check_config", "print_config"];
 
 /// Variables by name.
 pub type Environment = BTreeMap<String, String>;
 
-/// The environment of this process. Variables of other programs need not be UTF-8.
+/// The environment of this process. Invalid UTF-8 is replaced instead of causing a panic, because
+/// the variables of other programs may contain any bytes.
 #[must_use]
 pub fn environment() -> Environment {
     let text = |text: OsString| text.to_string_lossy().into_owned();
     std::env::vars_os().map(|(name, value)| (text(name), text(value))).collect()
 }
 
-/// `--config FILE`.
+/// The flag `--config FILE`, which names the settings file.
 #[must_use]
 pub fn config_flag() -> Arg {
     Arg::new("config")
@@ -40,18 +44,19 @@ pub fn config_flag() -> Arg {
 /// Where a value came from.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Origin {
-    /// Built in.
+    /// The setting was not given, and has its default.
     Default,
-    /// A file.
+    /// The file or directory with this path.
     File(PathBuf),
     /// The variable with this name.
     Environment(String),
-    /// A flag.
+    /// The command line.
     Flag,
 }
 
 impl Origin {
-    /// How an error names the setting `key` that has come from here.
+    /// How an error message refers to the setting `key` with this origin: `--data-dir` for a flag,
+    /// and otherwise the key with its origin in parentheses.
     #[must_use]
     pub fn naming(&self, key: &str) -> String {
         match self {
@@ -75,7 +80,8 @@ impl fmt::Display for Origin {
 /// The unparsed settings of one command.
 #[derive(Debug, Clone, Default)]
 pub struct Sources {
-    /// By key, the values from the source that wins. A variable is one value.
+    /// For each key, the values and the origin of the source with the highest precedence. A
+    /// repeated flag or a TOML array gives several values, and a variable always gives one.
     pub values: BTreeMap<String, (Vec<OsString>, Origin)>,
     /// Errors in the file.
     pub mistakes: Vec<String>,

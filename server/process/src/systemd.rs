@@ -1,4 +1,5 @@
-//! The protocols of systemd: notifications, the watchdog, and priorities in the journal.
+//! Implements a service's side of systemd's protocols: `sd_notify` messages, the watchdog, and the
+//! priorities of log lines in systemd's journal. Outside systemd, these functions have no effect.
 
 use crate::platform;
 use std::borrow::Cow;
@@ -30,7 +31,7 @@ pub fn try_notify(state: &str) -> io::Result<()> {
     Ok(())
 }
 
-/// Like [`try_notify`], for a message that is not repeated. A failure is logged.
+/// Like [`try_notify`], but logs a failure. Use it for a message that is sent only once.
 pub fn notify(state: &str) {
     if let Err(error) = try_notify(state) {
         tracing::warn!(%error, state, "could not notify systemd");
@@ -39,7 +40,8 @@ pub fn notify(state: &str) {
 
 /// Sets the line that `systemctl status` shows.
 pub fn set_status(text: &str) -> io::Result<()> {
-    // The text may quote a peer, and a second line would be another notification.
+    // The text may quote another node's message. A line break in it would begin another
+    // notification, such as `READY=1`.
     try_notify(&format!("STATUS={}", text.replace(char::is_control, " ")))
 }
 
@@ -53,7 +55,8 @@ pub fn watchdog_timeout() -> Option<Duration> {
     Some(Duration::from_micros(micros))
 }
 
-/// Starts each line with its syslog priority if standard error is the journal, which removes it.
+/// If standard error goes to systemd's journal, prefixes each line of `text` with the syslog
+/// priority for `level`. The journal removes the prefix, and stores it as the line's priority.
 #[must_use]
 pub fn with_priority(level: Level, text: &str) -> Cow<'_, str> {
     static IS_JOURNAL: LazyLock<bool> = LazyLock::new(stderr_is_journal);
@@ -69,7 +72,8 @@ pub fn with_priority(level: Level, text: &str) -> Cow<'_, str> {
     Cow::Owned(text.split_inclusive('\n').flat_map(|line| [prefix, line]).collect::<String>())
 }
 
-/// The variable alone proves nothing: a child inherits it even if its output is redirected.
+/// Whether standard error is the stream that `JOURNAL_STREAM` names. The presence of the variable
+/// is not enough, because a child process inherits it even if its output is redirected.
 fn stderr_is_journal() -> bool {
     let Ok(journal) = std::env::var("JOURNAL_STREAM") else { return false };
     let Ok(stderr) = rustix::fs::fstat(io::stderr()) else { return false };

@@ -1,4 +1,5 @@
-//! The address of the collector, and the delivery of one batch to it.
+//! Parses the settings for an OpenTelemetry collector, and sends a batch of spans to it over HTTP,
+//! with retries.
 
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Bytes;
@@ -15,19 +16,23 @@ use std::time::Duration;
 use url::Url;
 
 const PATH: &str = "/v1/traces";
+/// The timeout of one attempt to send a batch.
 const ATTEMPT_MAX: Duration = Duration::from_secs(10);
+/// The pauses before the second and the third attempt, before jitter.
 const BACKOFF: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(4)];
-/// The longest `Retry-After` that is honoured. Meanwhile the queue fills.
+/// The longest `Retry-After` that is honoured. During the pause, new spans fill the queue and are
+/// then dropped.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(30);
 const ANSWER_BYTES_MAX: usize = 64 << 10;
 
+/// Where spans are sent, and the headers to send with them.
 #[derive(Debug, Clone)]
 pub(crate) struct Collector {
     pub(crate) url: Uri,
     pub(crate) headers: HeaderMap,
 }
 
-/// Reads a URL, and appends the path for traces unless it is there.
+/// Parses the collector's URL, and appends `/v1/traces` unless the path already ends with that.
 pub(crate) fn parse_url(text: &str) -> Result<Uri, String> {
     if text.contains('@') {
         return Err(
@@ -44,7 +49,8 @@ pub(crate) fn parse_url(text: &str) -> Result<Uri, String> {
     url.as_str().parse().map_err(|_| wrong())
 }
 
-/// Reads `NAME=VALUE`. The value may be percent-encoded, as in `OTEL_EXPORTER_OTLP_HEADERS`.
+/// Parses `NAME=VALUE`. The value may be percent-encoded, as in `OTEL_EXPORTER_OTLP_HEADERS`.
+/// Headers that describe the body are refused, because the exporter sets them itself.
 pub(crate) fn parse_header(text: &str) -> Option<(HeaderName, HeaderValue)> {
     let (name, value) = text.split_once('=')?;
     let value: Vec<u8> = percent_decode_str(value.trim()).collect();
@@ -55,13 +61,15 @@ pub(crate) fn parse_header(text: &str) -> Option<(HeaderName, HeaderValue)> {
     (!describes_body).then_some((name, value))
 }
 
-/// Why spans did not arrive.
+/// A failure to deliver some or all spans of a batch.
 pub(super) struct Loss {
     pub(super) why: String,
-    /// Their number, if the collector took the others.
+    /// How many spans the collector has rejected, if it has accepted the others. `None` means that
+    /// the whole batch is lost.
     pub(super) rejected: Option<usize>,
-    /// How long the collector wants to be left alone.
+    /// The pause that the collector has asked for with `Retry-After`.
     pub(super) retry_after: Duration,
+    /// Whether another attempt may succeed.
     transient: bool,
 }
 
@@ -70,7 +78,8 @@ impl Loss {
         Self { why, rejected: None, retry_after: Duration::ZERO, transient: true }
     }
 
-    /// Random, so that the nodes do not all return to a busy collector at once.
+    /// The pause before the next attempt: `retry_after`, plus 50 to 150 % of `backoff`. The jitter
+    /// keeps the nodes from all returning to a busy collector at once.
     fn pause(&self, backoff: Duration) -> Duration {
         let percent = 50 + RandomState::new().hash_one(()) % 100;
         self.retry_after + backoff * percent as u32 / 100
@@ -91,7 +100,7 @@ impl Sender {
         Self { collector, client: Client::builder(TokioExecutor::new()).build(connector) }
     }
 
-    /// Repeats after the failures that OTLP calls retryable.
+    /// Sends a batch, and retries after the failures that OTLP defines as retryable.
     pub(super) async fn send(&self, body: Bytes) -> Result<(), Loss> {
         let mut pauses = BACKOFF.into_iter();
         loop {
@@ -130,13 +139,15 @@ impl Sender {
     }
 }
 
-/// A date gets the longest pause, which needs no trust in the collector's clock.
+/// Reads a `Retry-After` header. If it has a date instead of seconds, the longest pause is used, so
+/// that the result does not depend on the collector's clock.
 fn retry_after(value: &HeaderValue) -> Duration {
     let seconds = value.to_str().ok().and_then(|text| text.parse().ok());
     seconds.map_or(RETRY_AFTER_MAX, Duration::from_secs).min(RETRY_AFTER_MAX)
 }
 
-/// The count may be a number or text.
+/// Reads how many spans a partly successful export has lost. Collectors write that count as a JSON
+/// number or as a string.
 fn count_rejected(answer: &[u8]) -> Option<usize> {
     let answer: Value = serde_json::from_slice(answer).ok()?;
     let count = answer["partialSuccess"]["rejectedSpans"].to_string();

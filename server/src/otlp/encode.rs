@@ -1,5 +1,6 @@
-//! The JSON form of OTLP's `ExportTraceServiceRequest`. Ids are hexadecimal, 64-bit numbers are
-//! text.
+//! Encodes the spans of HTTP requests as the JSON form of an `ExportTraceServiceRequest`, the
+//! message of the OpenTelemetry protocol (OTLP). In that form, ids are hexadecimal strings and
+//! 64-bit integers are decimal strings.
 
 use leasehold_http::SpanRecord;
 use serde::Serialize;
@@ -8,7 +9,9 @@ use serde_json::json;
 const KIND_SERVER: u8 = 2;
 const STATUS_UNSET: u8 = 0;
 const STATUS_ERROR: u8 = 2;
-/// The methods that the HTTP conventions know. Backends group by the method.
+/// The methods that OpenTelemetry's HTTP conventions know. Any other method is reported as
+/// `_OTHER`, because tracing backends group by the method, and clients could invent any number of
+/// them.
 const METHODS: [&str; 9] =
     ["CONNECT", "DELETE", "GET", "HEAD", "OPTIONS", "PATCH", "POST", "PUT", "TRACE"];
 
@@ -50,6 +53,7 @@ enum Value {
     Bool(bool),
 }
 
+/// Encodes one batch of spans from the node with this id.
 pub(super) fn request(node: u64, records: impl Iterator<Item = SpanRecord>) -> String {
     let service = attributes([
         ("service.name", Some(text("leasehold"))),
@@ -57,14 +61,14 @@ pub(super) fn request(node: u64, records: impl Iterator<Item = SpanRecord>) -> S
         ("service.instance.id", Some(text(node))),
     ]);
     let resource = json!({"attributes": service});
-    // Not through `json!`, which would build a tree of maps for every span.
+    // The spans are serialised directly, because `json!` would build a tree of maps for every span.
     let spans = serde_json::to_string(&records.map(span).collect::<Vec<_>>()).expect("plain data");
     let scope = format!(r#"{{"scope":{{"name":"leasehold"}},"spans":{spans}}}"#);
     format!(r#"{{"resourceSpans":[{{"resource":{resource},"scopeSpans":[{scope}]}}]}}"#)
 }
 
 fn span(record: SpanRecord) -> Span {
-    // A refusal such as `held` is no error of the server.
+    // A 4xx refusal, such as that of a lock that is held, is not an error of the server.
     let failed = record.status.is_some_and(|status| status >= 500);
     let known = METHODS.into_iter().find(|method| *method == record.method);
     Span {
@@ -72,7 +76,8 @@ fn span(record: SpanRecord) -> Span {
         span_id: format!("{:016x}", record.span_id),
         parent_span_id: record.parent_id.map(|id| format!("{id:016x}")),
         trace_state: record.trace_state,
-        // Backends index names, so a client must not be able to invent one.
+        // Backends index the names of spans. So the name has the route's pattern instead of the
+        // request's path, which a client can choose freely.
         name: record
             .route
             .map_or("HTTP".to_owned(), |route| format!("{} {route}", known.unwrap_or("HTTP"))),

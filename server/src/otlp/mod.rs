@@ -17,11 +17,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot};
 
+/// How many spans may wait for export. Further spans are dropped and counted.
 const QUEUE_MAX: usize = 8_192;
 const BATCH_MAX: usize = 512;
-/// The pause after a batch that was not full, in which the next one grows.
+/// The pause after a batch that was not full. It lets spans accumulate, so that the collector does
+/// not get a request for each one.
 const PAUSE: Duration = Duration::from_millis(200);
-/// How long a stop waits for the collector.
+/// How long a shutdown waits for the collector to accept the last spans.
 const FLUSH_MAX: Duration = Duration::from_secs(2);
 const WARN_EVERY: Duration = Duration::from_secs(60);
 
@@ -36,13 +38,15 @@ fn counters(registry: &Registry) -> prometheus::Result<IntCounterVec> {
 
 /// The handle of the exporting thread.
 pub(crate) struct Exporter {
+    /// The function with which the HTTP server queues a span. It never blocks.
     pub(crate) sink: SpanSink,
+    /// Dropping this tells the thread to send what is queued, and then to end.
     stop: oneshot::Sender<()>,
     ended: oneshot::Receiver<()>,
 }
 
 impl Exporter {
-    /// Without a collector, this only registers the counters.
+    /// Registers the metrics, and starts the exporting thread if a collector is configured.
     pub(crate) fn start(
         collector: Option<&Collector>,
         node: u64,
@@ -65,7 +69,7 @@ impl Exporter {
         Ok(Some(Self { sink, stop, ended }))
     }
 
-    /// Sends what is queued, if the collector takes it in time.
+    /// Stops the thread, and waits up to `FLUSH_MAX` for it to send the queued spans.
     pub(crate) async fn flush(self) {
         tracing::info!("sending the last spans");
         drop(self.stop);
@@ -78,6 +82,8 @@ impl Exporter {
     }
 }
 
+/// Sends the queued spans in batches. Once `stopped` fires, it closes the queue, sends the rest,
+/// and returns.
 async fn export(
     sender: &Sender,
     node: u64,

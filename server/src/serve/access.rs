@@ -1,4 +1,5 @@
-//! What `serve` does for access: it makes the first admin, and never exposes the peer port.
+//! The two steps of `serve` that concern authentication: it creates the secret of the first admin,
+//! and it stops a node whose peer port would let unauthenticated callers into a secured cluster.
 
 use super::report::say;
 use crate::settings::Settings;
@@ -8,11 +9,16 @@ use leasehold_util::{file, secret};
 use leasehold_wire::api::AuthMode;
 use std::time::Duration;
 
-/// Longer than an election. A member whom the others refuse never catches up.
+/// How long a starting node may take to catch up with its cluster before its own state is believed.
+/// It is longer than an election. The limit is needed because a member that the others refuse never
+/// catches up.
 const CATCH_UP_WITHIN: Duration = Duration::from_secs(10);
 
-/// Ends if the cluster requires authentication, and this member takes peers without a key. Its API
-/// follows the cluster by itself.
+/// Returns once the cluster requires authentication while this node accepts peers that have no
+/// cluster key. The node must then exit, because a peer can do everything.
+///
+/// Only the peer port needs this check. The API starts to require credentials by itself when the
+/// cluster does.
 pub(super) async fn peer_port_exposed(Settings { node: config, http, .. }: &Settings, node: &Node) {
     if http.access.auth == AuthMode::Required {
         return std::future::pending().await;
@@ -22,7 +28,9 @@ pub(super) async fn peer_port_exposed(Settings { node: config, http, .. }: &Sett
     loop {
         let is_exposed = match &http.access.cluster_keys {
             None => true,
-            // Until the node has caught up, its state may be from before the cluster was reopened.
+            // The key file may allow peers without a key, with the line `none`. That counts only
+            // once the node has caught up, because its own state may date from before an admin ran
+            // `cluster reopen`.
             Some(keys) => {
                 keys.get().accepts_plain()
                     && (node.waits_for().is_none() || began.elapsed() > CATCH_UP_WITHIN)
@@ -34,7 +42,7 @@ pub(super) async fn peer_port_exposed(Settings { node: config, http, .. }: &Sett
         if requires_auth(node) && !std::mem::replace(&mut has_warned, true) {
             tracing::warn!("{}", AccessSettings::OVERRIDDEN);
         }
-        // The key file is reloaded at about this pace.
+        // Keep checking, because both the cluster's state and the key file can change at any time.
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
 }
@@ -43,7 +51,8 @@ fn requires_auth(node: &Node) -> bool {
     node.catalog().get(leasehold_node::AUTH_REQUIRED_KEY).is_some()
 }
 
-/// Without a file of the operator's, the node keeps the secret of an admin in its directory.
+/// If authentication is on and `--admin-credential-file` is not set, uses the file
+/// `admin-credential` in the data directory instead. A missing file is created with a new secret.
 pub(super) fn first_admin(Settings { node, http, .. }: &mut Settings) -> Result<(), String> {
     if http.access.auth == AuthMode::Off || http.access.admin.is_some() {
         return Ok(());

@@ -1,4 +1,5 @@
-//! Why a node ends, and the order in which its parts stop. `leasehold_process::exit` has the codes.
+//! The reasons for which a node stops, their exit codes, and the order in which its parts shut
+//! down. The codes are defined in `leasehold_process::exit`.
 
 use super::report::{exit_with, failed};
 use crate::logging;
@@ -14,19 +15,28 @@ const EXPOSED: &str = "the cluster requires authentication, but this node would 
     unauthenticated peers: give it --auth required, and a --cluster-key-file without the line `none`";
 const BROKEN: &str = "has stopped, and the node cannot serve without it: restart the node";
 
-/// Why a node ends in good order.
+/// A reason for an orderly shutdown. A storage fault is not among them, because it stops the node
+/// at once.
 pub(super) enum End {
+    /// The process has received SIGTERM or SIGINT.
     Signal,
+    /// The cluster requires authentication, but this node accepts peers without a key.
     Exposed,
+    /// The node could not take its place in its cluster, or has stopped in favour of another
+    /// cluster.
     NotAMember(StartError),
+    /// The cluster at `--join` has refused this node's id for good.
     JoinRefused(leasehold_client::api::Error),
+    /// The node was removed from its cluster.
     Removed(Removed),
+    /// The cluster needs a newer release than this one.
     Outdated(Outdated),
+    /// The named thread or task, without which the node cannot serve, has ended.
     Broken(&'static str),
 }
 
 impl End {
-    /// Tells the operator, and returns the exit code.
+    /// Prints the reason for the operator, and returns the exit code.
     pub(super) fn report(self) -> ExitCode {
         match self {
             Self::Signal => ExitCode::SUCCESS,
@@ -43,7 +53,8 @@ impl End {
     }
 }
 
-/// Stops the parts in reverse order, and returns `code` unless the disk fails meanwhile.
+/// Stops the parts in the reverse order of their start, and gives requests in flight up to `drain`
+/// to finish. Returns `code`, or the code of a storage fault if one occurs meanwhile.
 pub(super) async fn shut_down(
     server: Server,
     node: &Node,
@@ -74,7 +85,10 @@ pub(super) async fn shut_down(
     }
 }
 
-/// There is no drain: nothing in memory may be acknowledged now. The next start reads what is durable.
+/// Logs a fault of the storage or the state, and returns its exit code.
+///
+/// Requests in flight get no time to finish, because what is in memory may not be on disk, and must
+/// not be acknowledged. The next start reads what is durable.
 pub(super) fn stopped_by(fault: &StorageFault) -> ExitCode {
     tracing::error!(
         error = %error_chain(fault),

@@ -1,4 +1,5 @@
-//! Starts the HTTP server, within the limit of open files, and prints where it listens.
+//! Starts the HTTP server and prints its addresses. It also limits the number of connections to
+//! what the process's limit on open files allows.
 
 use super::report::say;
 use crate::settings::{Raw, Settings};
@@ -44,10 +45,12 @@ pub(super) fn listen(
     Ok(server)
 }
 
-/// Raises the limit of descriptors, and returns how many connections fit below it. Without a free
-/// descriptor the node could neither refuse a connection nor open its own files.
+/// Raises the limit on open files, and returns how many of the `wanted` connections fit below it.
+/// Some descriptors are kept in reserve, because without a free one the node could neither answer a
+/// surplus connection with an error nor open its own files.
 pub(super) fn connections_possible(wanted: usize) -> usize {
-    /// Files, listeners, what the runtime itself needs, and connections that are being refused.
+    /// The descriptors that are reserved for files, listeners, the runtime, and connections that
+    /// are being refused.
     const OWN: usize = 128 + SURPLUS_CONNECTIONS;
     let limit = leasehold_process::descriptors::raise_limit();
     let Some(limit) = limit.and_then(|limit| usize::try_from(limit).ok()) else { return wanted };

@@ -1,4 +1,9 @@
-//! `leasehold serve`: starts the parts in order, waits, and stops them in reverse.
+//! `leasehold serve`: runs a node until a signal or a fault stops it.
+//!
+//! The start reads the settings, binds the HTTP port, opens the data directory, starts the HTTP
+//! server, and then bootstraps or joins the cluster. The port is bound early, so that liveness
+//! probes are answered while a large data directory is read. At the end the parts stop in reverse
+//! order (see the module `end`).
 
 mod access;
 mod end;
@@ -28,7 +33,8 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// All is saved when `serve` returns. A read that hangs on the disk holds up the exit only this long.
+/// How long the exit waits for the runtime's blocking tasks, such as a read that hangs on the disk.
+/// Abandoning them loses nothing, because all writing is over when `serve` returns.
 const READERS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs a node until a signal or a fault ends it.
@@ -37,8 +43,9 @@ pub fn main(given: &ArgMatches) -> ExitCode {
     main_knowing(given, Command::NEWEST, |_| {})
 }
 
-/// For upgrade tests: runs a node that claims the command version `commands`. Calls `started` once
-/// the node is a member.
+/// Like [`main`], but the node claims to support command versions (formats of Raft log entries) up
+/// to `commands`, and calls `started` once it is a member. The upgrade tests use this to imitate
+/// another release.
 #[doc(hidden)]
 #[must_use]
 pub fn main_knowing(given: &ArgMatches, commands: u16, started: fn(Node)) -> ExitCode {
@@ -52,7 +59,7 @@ pub fn main_knowing(given: &ArgMatches, commands: u16, started: fn(Node)) -> Exi
     let mut settings = match raw.resolve() {
         Ok(settings) => settings,
         Err(mistakes) => {
-            // A misspelt variable may be the cause.
+            // Name the unknown variables too, because a misspelt one may be the cause of a mistake.
             for name in raw.unknown_variables() {
                 complain(&format!(
                     "the environment variable {name} is not a known setting and is ignored"
@@ -100,7 +107,8 @@ pub fn main_knowing(given: &ArgMatches, commands: u16, started: fn(Node)) -> Exi
 }
 
 fn check_config(settings: &Settings) -> ExitCode {
-    // A real start reports this when it opens the directory.
+    // A real start finds this mistake when it opens the directory, which `--check-config` does not
+    // do.
     let dir = &settings.node.dir;
     if dir.exists() && !dir.is_dir() {
         let why = format!("data_dir: {} is a file, not a directory", dir.display());
@@ -115,15 +123,18 @@ async fn serve(
     raw: &Raw,
     started: fn(Node),
 ) -> Result<ExitCode, Box<dyn Error>> {
-    // Listen first: the kernel drops signals for which process 1 has no handler.
+    // Install the signal handlers first. In a container this may be process 1, for which the kernel
+    // drops signals that have no handler.
     let mut stop = tokio::spawn(stop_signal());
     let registry = Registry::new();
     registry.register(Box::new(log::DROPPED.clone()))?;
     process_metrics::register(&registry)?;
     let metrics = Metrics::new(&registry)?;
-    // Bind first: the first message to a peer carries the HTTP address.
+    // Bind before the node starts, because its first message to a peer carries its HTTP address,
+    // whose port may be chosen only now.
     let sockets = Sockets::bind(&settings.http)?;
-    // Reading a large state takes seconds, and a failed liveness probe would restart the node.
+    // Answer liveness probes while the data directory is opened. Reading a large state takes
+    // seconds, and a failed probe would get the node restarted.
     let starting = sockets.answer_probes()?;
     if settings.http_as_bound
         && let Some(address) = sockets.addresses().first()
@@ -160,7 +171,7 @@ async fn serve(
         part = server.broken() => Ok(End::Broken(part)),
         fault = node.storage_failed() => Err(fault),
     };
-    // systemd keeps showing the last status of a process that has ended.
+    // Clear the status, because systemd would keep showing it after the process has ended.
     let _ = systemd::set_status("");
     match ended {
         Ok(end) => Ok(end::shut_down(server, node, exporter, settings.drain, end.report()).await),
@@ -168,7 +179,8 @@ async fn serve(
     }
 }
 
-/// Bootstraps or joins the cluster and prints "ready". Returns only on failure.
+/// Bootstraps or joins the cluster, prints that the node is ready, and then keeps systemd informed.
+/// It returns only if the node cannot become a member, or must stop in favour of another cluster.
 async fn take_part(settings: &Settings, node: &Node, server: &Server, started: fn(Node)) -> End {
     let taken = tokio::select! {
         taken = node.take_part(&settings.node) => taken,
@@ -181,6 +193,7 @@ async fn take_part(settings: &Settings, node: &Node, server: &Server, started: f
     started(node.clone());
     let serving = async {
         server.ready().await;
+        // A node with `--node-id auto` counts as ready only once it has become a voter.
         if settings.node.has_auto_id()
             && let Some(what) = node.unready()
         {

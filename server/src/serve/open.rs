@@ -1,4 +1,5 @@
-//! Finds the token floor and opens the node's data directory.
+//! Opens the node's data directory, after finding the *token floor*: the number that all new
+//! fencing tokens must exceed, so that storage which has seen earlier tokens accepts them.
 
 use super::access::first_admin;
 use super::report::exit_with;
@@ -10,7 +11,7 @@ use leasehold_process::{exit, systemd};
 use leasehold_util::error_chain;
 use std::process::ExitCode;
 
-/// The error is the exit code. Its cause has been printed.
+/// Opens the node. After a failure it prints the cause, and returns the exit code as the error.
 pub(super) async fn open(settings: &mut Settings, metrics: Metrics) -> Result<Node, ExitCode> {
     let (floor, unknown_floor) = token_floor::find(settings).await;
     settings.node.ask_url = join::ask_for_cluster;
@@ -18,7 +19,7 @@ pub(super) async fn open(settings: &mut Settings, metrics: Metrics) -> Result<No
     settings.node.token_floor = floor;
     settings.node.floor_unknown = unknown_floor.as_ref().map(|it| it.why.clone());
     let _ = systemd::set_status("opening the data directory");
-    // On a full disk this waits for space.
+    // On a full disk, this waits until there is free space.
     let node = Node::open(&settings.node, metrics).await.map_err(|error| {
         let code = match error {
             StartError::Open(OpenError::Outdated { .. }) => exit::OUTDATED,
@@ -35,7 +36,8 @@ pub(super) async fn open(settings: &mut Settings, metrics: Metrics) -> Result<No
     Ok(node)
 }
 
-/// Checks the token floor, and makes the first admin. The error is as for [`open`].
+/// Refuses to start a new cluster with a token floor that may be too low, and creates the first
+/// admin's secret. After a failure it prints the cause, and returns the exit code as the error.
 fn prepare(
     settings: &mut Settings,
     node: &Node,
@@ -46,7 +48,8 @@ fn prepare(
         if would_start_cluster {
             return Err(exit_with(exit_code, &why));
         }
-        // Locks must come back after an outage even if the storage does not.
+        // An existing cluster starts anyway. After an outage, its locks must come back even if the
+        // storage at `--fence-url` is still down.
         tracing::warn!(
             why,
             "the token floor may be too low; starting anyway because the cluster already exists"

@@ -1,4 +1,6 @@
-//! The lines that `serve` prints for its operator, beside its log.
+//! Prints the messages of `serve` that are not log events, such as its addresses and the reason for
+//! its exit. They ignore the log's filter and format, but share its queues, so printing never
+//! blocks.
 
 use leasehold_process::{exit, log, systemd};
 use leasehold_util::error_chain;
@@ -6,6 +8,7 @@ use std::error::Error;
 use std::process::ExitCode;
 use tracing::Level;
 
+/// Prints an error with its causes, and returns the exit code for a general failure.
 pub(super) fn failed(error: &dyn Error) -> ExitCode {
     exit_with(exit::FAILED, &error_chain(error))
 }
@@ -16,10 +19,12 @@ pub(super) fn exit_with(code: u8, why: &str) -> ExitCode {
     ExitCode::from(code)
 }
 
+/// Prints a line on standard output.
 pub(super) fn say(line: &str) {
     log::STDOUT.line(line);
 }
 
+/// Prints an error message on standard error.
 pub(super) fn complain(line: &str) {
     log::STDERR.line(systemd::with_priority(Level::ERROR, &format!("leasehold: {line}")));
 }

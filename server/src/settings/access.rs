@@ -1,4 +1,8 @@
-//! Reads the files of credentials, keys and certificates, and refuses what would leave a door open.
+//! Reads the settings for authentication and TLS, and loads their files.
+//!
+//! It also refuses settings that would leave the node unprotected by mistake. If other machines can
+//! reach the API, it needs `--auth required` and TLS. If they can reach the peer port, it needs a
+//! cluster key. `--insecure` waives these two rules.
 
 use super::resolve::{Reader, Settings};
 use leasehold_access::{AdminCredential, Tls};
@@ -7,7 +11,7 @@ use leasehold_wire::api::AuthMode;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-/// Each setting, and the one without which it has no effect.
+/// Pairs of a setting and another that it needs. Giving the first without the second is an error.
 const NEEDS: [(&str, &str); 10] = [
     ("ca_file", "fence_url"),
     ("oidc_client_id", "oidc_issuer"),
@@ -20,7 +24,7 @@ const NEEDS: [(&str, &str); 10] = [
     ("jwt_ca_file", "jwt_issuer"),
     ("jwt_bearer_file", "jwt_issuer"),
 ];
-/// These have no effect while authentication is off.
+/// The settings that are refused with `--auth off`, where they would have no effect.
 const NEED_AUTH: [&str; 5] =
     ["admin_credential_file", "tls_client_ca", "jwt_issuer", "jwt_issuers_file", "oidc_issuer"];
 const SECURE_OR_INSECURE: &str = "`leasehold generate secrets DIR --host NAMES` creates all that a \
@@ -53,7 +57,9 @@ impl Reader<'_> {
         let remote_api = http.listen.iter().find(|address| !is_loopback(address));
         let remote_peer_port =
             node.peers.as_ref().map(|peers| &peers.listen).filter(|at| !names_loopback(at));
-        // This holds for a reload too, so that no edit of the file opens a running node.
+        // Whether the key file may have the line `none`, which admits peers without a key. The rule
+        // also applies to reloads, so that no edit of the file can open the peer port of a running
+        // node.
         let may_be_plain = !is_required && (is_insecure || remote_peer_port.is_none());
         access.cluster_keys =
             self.file("cluster_key_file", |path| ClusterKeys::follow(&path, may_be_plain));
@@ -121,6 +127,7 @@ impl Reader<'_> {
         self.optional(name).map(PathBuf::from)
     }
 
+    /// If the setting `name` has a path, calls `read` with it, and records its error as a mistake.
     pub(super) fn file<T>(
         &mut self,
         name: &str,
@@ -130,6 +137,7 @@ impl Reader<'_> {
         self.check(name, read)
     }
 
+    /// Returns the value, or records the error as a mistake in the setting `name`.
     pub(super) fn check<T>(&mut self, name: &str, result: Result<T, String>) -> Option<T> {
         result.map_err(|why| self.wrong(name, &why)).ok()
     }
@@ -140,7 +148,8 @@ fn is_loopback(address: &SocketAddr) -> bool {
     address.ip().to_canonical().is_loopback()
 }
 
-/// The same for `HOST:PORT`. No name but `localhost` counts, because DNS may change its answer.
+/// Whether only this machine reaches `HOST:PORT`. Of host names only `localhost` counts, because
+/// DNS may later resolve any other name to a public address.
 fn names_loopback(address: &str) -> bool {
     address.starts_with("localhost:") || address.parse().is_ok_and(|at| is_loopback(&at))
 }

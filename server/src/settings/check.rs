@@ -1,10 +1,12 @@
-//! Checks of single settings beyond their type.
+//! Checks the text of single settings for mistakes that parsing alone would not catch, such as a
+//! malformed address or a number above its maximum.
 
 use leasehold_client::Client;
 use std::net::SocketAddr;
 use std::path::Path;
 
-/// Refuses a value that the node would read as something else, or not at all.
+/// Refuses a value of the setting `name` that the node would misread or could not use. The error
+/// says what to write instead.
 pub(super) fn check(name: &str, text: &str) -> Result<(), String> {
     let mut items = text.split(',').map(str::trim).filter(|item| !item.is_empty());
     match name {
@@ -26,7 +28,8 @@ pub(super) fn check(name: &str, text: &str) -> Result<(), String> {
             Err(format!("{text:?} is more than one address, but this setting takes only one"))
         }
         "advertise_peer" => items.try_for_each(address),
-        // It is only shown, so it may be a name or a URL too.
+        // This address is only shown to clients and operators, so it may also be a host name or a
+        // URL. Only a port is checked.
         "advertise_http" => {
             let port = text.rsplit(':').next().unwrap_or_default();
             at_most(port, 65_535, "the number is not a valid port")
@@ -76,6 +79,7 @@ fn url(text: &str) -> Result<(), String> {
     Client::builder().server(text).build().map(drop).map_err(|error| error.to_string())
 }
 
+/// Refuses a number above `max`. Text that is not a number passes, because it is checked elsewhere.
 fn at_most(text: &str, max: u64, why: &str) -> Result<(), String> {
     match text.trim().parse::<u64>() {
         Ok(number) if number > max => Err(format!("{number} is above {max}: {why}")),

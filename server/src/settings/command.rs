@@ -1,4 +1,4 @@
-//! The command line of `serve`.
+//! The command line of `serve`: its help text, its two switches, and a flag for each setting.
 
 use super::keys;
 use clap::{Command, CommandFactory as _, Parser};

@@ -1,7 +1,9 @@
-//! Settings that are given, but empty.
+//! Warns of, or refuses, settings that are given with an empty value.
 //!
-//! An unset variable in a script looks exactly like a template that leaves a setting empty on purpose.
-//! So an empty setting gets a warning, and is refused only where the other settings contradict it.
+//! `--peers "$PEERS"` with an unset variable looks exactly like a template that leaves the setting
+//! empty on purpose. So an empty setting normally causes only a warning. It is an error if the node
+//! has no data yet, the empty value would make it run alone or without a protection, and its other
+//! settings suggest that this is not meant.
 
 use super::keys;
 use super::resolve::Reader;
@@ -9,15 +11,20 @@ use leasehold_node::NodeConfig;
 use leasehold_process::settings::Origin;
 
 impl Reader<'_> {
-    /// Refuses the empty settings that cannot be meant, and returns warnings about the others.
+    /// Records a mistake for each empty setting that cannot be intended, and returns warnings about
+    /// the others.
     pub(super) fn empty_settings(&mut self, node: &NodeConfig) -> Vec<String> {
         let raw = self.raw;
-        // The file of `--print-config` lists every setting, also those that nobody has set.
+        // If no setting is at its default, the file presumably came from `--print-config`. That
+        // output lists every setting, so its empty values were not set by anybody, and deserve no
+        // warning.
         let is_printed = keys::all().all(|key| *raw.origin(key.name) != Origin::Default);
-        // A node with data has run with its settings, and must come back after an upgrade.
+        // Only a node without data is refused. A node with data has already run with these
+        // settings, and must start again after an upgrade.
         let is_new = node.dir.join("format").try_exists().is_ok_and(|exists| !exists);
         let is_alone = node.peers.is_none();
-        // Nobody needs a second id for a single node.
+        // An id other than 1 suggests a member of a cluster, because a single node would keep the
+        // default.
         let is_one_of_several = node.id != 1 && !node.has_auto_id();
         let how = if is_new { "runs alone, as a cluster of its own" } else { "reaches no peers" };
         let alone = format!("node {} {how}", node.id);

@@ -1,4 +1,5 @@
-//! Reads the issuers of JSON web tokens, and the provider for single sign-on.
+//! Reads the issuers whose JSON Web Tokens (JWTs) the node accepts. They come from `--jwt-issuer`,
+//! from `--oidc-issuer` (the provider for single sign-on), and from `--jwt-issuers-file`.
 
 use super::resolve::Reader;
 use leasehold_access::{AccessSettings, Issuer, Oidc};
@@ -6,9 +7,10 @@ use leasehold_util::file;
 use std::collections::BTreeMap;
 use std::path::Path;
 
-/// Each has a task that fetches its keys.
+/// The limit on issuers in the file. Each issuer costs a background task that fetches its keys.
 const ISSUERS_MAX: usize = 32;
-/// A name begins each principal of its issuer, and leaves room for the subject.
+/// The longest name of an issuer. The name is the prefix of its callers' principals, whose length
+/// is limited, so it must leave room for the caller's own name.
 const NAME_BYTES_MAX: usize = 24;
 
 impl Reader<'_> {
@@ -52,7 +54,8 @@ impl Reader<'_> {
     }
 }
 
-/// OAuth separates scopes with spaces, and our other settings use commas.
+/// Splits a list at commas and spaces. OAuth separates scopes with spaces, and our other settings
+/// use commas.
 fn words(text: &str) -> Vec<String> {
     text.split([',', ' ']).filter(|word| !word.is_empty()).map(str::to_owned).collect()
 }
@@ -77,6 +80,7 @@ fn add_from_file(all: &mut Vec<Issuer>, path: &Path) -> Result<(), String> {
     Ok(())
 }
 
+/// Checks an issuer from the file, by itself and against the issuers before it.
 fn check(issuer: &Issuer, others: &[Issuer]) -> Result<(), String> {
     let name = issuer.name.as_str();
     let is_word = name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'));
@@ -95,7 +99,9 @@ fn check(issuer: &Issuer, others: &[Issuer]) -> Result<(), String> {
     if issuer.url.is_empty() || issuer.audience.is_empty() {
         return Err("an issuer's `url` and `audience` must not be empty".to_owned());
     }
-    // A credential names its issuer by URL. Two Kubernetes clusters may have the same one.
+    // A credential refers to its issuer by URL. Two issuers with one URL but different keys, as two
+    // Kubernetes clusters may be, could therefore use each other's credentials. With the same URL
+    // and the same audience, a node could not tell which issuer a JWT belongs to.
     let clashes = |it: &&Issuer| {
         it.url == issuer.url && (it.audience == issuer.audience || it.keys != issuer.keys)
     };

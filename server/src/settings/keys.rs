@@ -1,4 +1,9 @@
 //! The table of all settings of `serve`.
+//!
+//! Each row of `GROUPS` defines a flag (`--drain-ms`), an environment variable
+//! (`LEASEHOLD_DRAIN_MS`), a key of the settings file (`drain_ms`), and a line of the help and of
+//! `docs/settings.md`. A numeric setting also names the field of `Settings` that receives its
+//! value, so it needs no code elsewhere.
 
 use super::Settings;
 use clap::{Arg, ArgAction};
@@ -13,23 +18,25 @@ pub(super) struct Group {
 /// One setting.
 pub(super) struct Key {
     pub(super) name: &'static str,
-    /// The placeholder in the help. A list that may be repeated ends with `,...`.
+    /// The placeholder for the value in the help. If it ends with `,...`, the flag may be repeated.
     pub(super) value: &'static str,
     pub(super) help: &'static str,
     pub(super) kind: Kind,
-    /// Rarely changed, so `-h` leaves it to `--help`.
+    /// Whether the setting is rarely changed. It is then listed by `--help`, but not by `-h`.
     is_tuning: bool,
 }
 
 pub(super) enum Kind {
-    /// Parsed by its own code in `resolve`.
+    /// Any other value. The module `resolve` has its own code to parse each such setting.
     Text { default: &'static str },
     /// A flag without a value; `true` or `false` in a file or variable.
     Switch,
-    /// Stored in `field`, whose value in [`Settings::defaults`] is the default.
+    /// A whole number of at least `min`. It is stored in `field`, and the value of that field in
+    /// [`Settings::defaults`] is its default.
     Number { min: u64, field: Field },
 }
 
+/// Selects the field in which a numeric setting is stored.
 type Field = fn(&mut Settings) -> &mut dyn Number;
 
 /// A numeric field of any width. A duration counts in milliseconds.
@@ -72,16 +79,19 @@ impl Key {
         if secret && !value.is_empty() { "(hidden)" } else { value }
     }
 
+    /// Whether `--print-config` writes the value as a TOML number, if it is one.
     pub(super) fn is_number(&self) -> bool {
         matches!(self.value, "N" | "MS" | "BYTES") || self.name == "node_id"
     }
 
-    /// A replicated setting seeds a new cluster and has no effect later.
+    /// Whether the setting is stored in the cluster when that is created, and is ignored on later
+    /// starts.
     pub(super) fn is_replicated(&self) -> bool {
         self.help.ends_with("(bootstrap only)")
     }
 
-    /// Empty if there is no default, or if it depends on other settings.
+    /// The default as text. It is empty if there is no default, or if that depends on other
+    /// settings.
     pub(super) fn default_text(&self, defaults: &mut Settings) -> String {
         match self.kind {
             Kind::Switch => "false".to_owned(),
@@ -138,7 +148,11 @@ const fn tuning(name: Str, value: Str, min: u64, field: Field, help: Str) -> Key
     Key { is_tuning: true, ..number(name, value, min, field, help) }
 }
 
-/// In the order of the help. The third column is the default of a text, the minimum of a number.
+/// All settings, in the order of the help. The arguments of a row are:
+///
+/// - `text`: the name, the placeholder, the default, and the help.
+/// - `switch`: the name and the help.
+/// - `number` and `tuning`: the name, the placeholder, the minimum, the field, and the help.
 #[rustfmt::skip]
 pub(super) const GROUPS: &[Group] = &[
     Group { heading: "Node", keys: &[

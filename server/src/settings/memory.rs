@@ -1,22 +1,27 @@
-//! The memory limit, and the defaults that follow from it.
+//! Finds the memory limit of the node, and derives from it the default number of connections and
+//! the allocator's settings. The node also compares its memory use with this limit, and refuses new
+//! locks before it would be killed for lack of memory.
 
 use leasehold_node::MemoryMeter;
 use leasehold_process::memory::{self, Group};
 
-/// A busy node needs most of this without any lock.
+/// The lowest value of `memory_max_bytes`. A busy node needs most of this before it holds any lock.
 pub(super) const LIMIT_BYTES_MIN: u64 = 64 << 20;
-/// Up to this limit, the allocator's reserves would take a large part of the room for locks.
+/// Up to this limit, the allocator is set to keep less free memory. Its default reserves would take
+/// a large part of the memory that is left for locks.
 const SMALL_LIMIT_BYTES_MAX: u64 = 256 << 20;
-/// So connections take at most half of the limit, and 1 GiB has the full number of them.
+/// By default, one connection is allowed for each so many bytes of the memory limit. Connections
+/// then take at most half of the limit, and a node with 1 GiB gets the full default number.
 const LIMIT_BYTES_PER_CONNECTION: u64 = 64 << 10;
 
 #[derive(Debug)]
 pub(super) enum MemoryLimit {
-    /// For all processes of the control group together.
+    /// The limit of a control group, which applies to all its processes together.
     OfGroup(Group),
-    /// The machine's memory, for this process alone. A virtual machine can gain more while it runs.
+    /// The machine's memory, against which only this process is counted. It is read anew each time,
+    /// because a virtual machine can gain memory while it runs.
     OfMachine,
-    /// So many bytes for this process alone.
+    /// The value of `memory_max_bytes`, against which only this process is counted.
     Given(u64),
 }
 
@@ -41,14 +46,18 @@ impl MemoryMeter for MemoryLimit {
     fn used(&self, sockets: u64) -> Option<u64> {
         match self {
             Self::OfGroup(group) if let Some(bytes) = group.used(sockets) => Some(bytes),
-            // Under gVisor a group has a limit, but does not tell its use.
+            // Without a group, count this process. That is also the fallback under gVisor, where a
+            // group has a limit but does not report its use.
             _ => memory::used_by_process(sockets),
         }
     }
 }
 
-/// Under a small limit, starts the program anew with an allocator that keeps less memory. That must
-/// happen before the settings are read, so `memory_max_bytes` has no part in it.
+/// If the memory limit is small, executes the program again with an allocator that keeps less free
+/// memory.
+///
+/// That must happen before the settings are read, because they may come from a pipe that cannot be
+/// read twice. So only the detected limit counts here, and not `memory_max_bytes`.
 pub fn fit_allocator_to_limit() {
     let limit = MemoryLimit::detect().and_then(|it| it.limit());
     if limit.is_some_and(|bytes| bytes <= SMALL_LIMIT_BYTES_MAX) {

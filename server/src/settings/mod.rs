@@ -1,14 +1,16 @@
-//! The settings of `serve`.
+//! The settings of `serve`. They are first gathered as text from flags, environment variables and a
+//! file (`Raw`), and then parsed and checked (`Settings`).
 //!
-//! | file | holds |
+//! | module | job |
 //! | --- | --- |
-//! | `keys` | the table of all settings |
-//! | `raw` | their texts and origins |
-//! | `check` | checks of single values |
-//! | `resolve` | parsing, and checks across settings |
-//! | `access` | the same for credentials, keys and certificates |
-//! | `empty` | what is refused or warned of if a setting is empty |
-//! | `memory` | the memory limit, and the defaults that follow from it |
+//! | `keys`, `command` | the table of all settings, and the command line that is built from it |
+//! | `raw` | gathers the text and the origin of each setting |
+//! | `check` | checks single values |
+//! | `resolve` | parses the values, and checks them against each other |
+//! | `access` | loads credentials, keys and certificates, and refuses unprotected ports |
+//! | `issuers` | reads the JWT issuers and the provider for single sign-on |
+//! | `empty` | refuses or warns of settings that are given but empty |
+//! | `memory` | finds the memory limit, and the defaults that follow from it |
 //! | `reference` | the test that generates `docs/settings.md` |
 
 mod access;

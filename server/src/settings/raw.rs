@@ -1,4 +1,8 @@
-//! The settings of `serve` as text, each with its origin.
+//! Gathers the settings of `serve` as unparsed text, each with its origin.
+//!
+//! A flag overrides an environment variable, which overrides the settings file, which overrides the
+//! default. The origins are kept for error messages, `--print-config` and `/v1/config`. The module
+//! `resolve` parses the texts.
 
 use super::Settings;
 use super::command::serve_command;
@@ -16,21 +20,25 @@ const PREFIX: &str = "LEASEHOLD_";
 
 type Origins = BTreeMap<&'static str, Origin>;
 
+/// The text and the origin of every setting.
 #[derive(Debug, Clone)]
 pub(crate) struct Raw {
     pub(super) sources: Sources,
-    /// For each setting that a flag or a variable has emptied, the source that has a value for it.
+    /// The settings in which an empty flag or variable overrides a real value, each with the origin
+    /// of that value. Such an override is often a mistake.
     pub(super) overridden: Origins,
     /// Whether `LEASEHOLD_CONFIG` is empty, and no flag names the file instead.
     pub(super) has_empty_config: bool,
 }
 
 impl Raw {
+    /// Merges the flags, the environment and the settings file.
     pub(crate) fn gather(flags: &ArgMatches, environment: &Environment) -> Self {
         let has_empty_config = !flags.contains_id("config")
             && environment.get("LEASEHOLD_CONFIG").is_some_and(String::is_empty);
-        // The merge keeps only the value that wins. So the empty ones are applied after the merge,
-        // when it shows what they override.
+        // The merge keeps only the winning value of each setting. So the empty flags and variables
+        // are taken out first and applied afterwards, when the result shows which values they
+        // override.
         let (mut flags, mut environment) = (flags.clone(), environment.clone());
         let empty = take_empty(&mut flags, &mut environment);
         let mut sources = Sources::read(&serve_command(), &flags, PREFIX, &environment);
@@ -51,7 +59,8 @@ impl Raw {
         raw
     }
 
-    /// Gives a value to each setting that `secrets_dir` stands for, unless it has one already.
+    /// `--secrets-dir` is shorthand for five settings. This fills in those that have no value of
+    /// their own.
     fn fill_from_secrets_dir(&mut self) {
         if is_blank(self.text("secrets_dir")) {
             return;
@@ -71,11 +80,13 @@ impl Raw {
         }
     }
 
+    /// The environment variables that start with `LEASEHOLD_` but are not settings of any command.
     pub(crate) fn unknown_variables(&self) -> &[String] {
         &self.sources.unknown_variables
     }
 
-    /// Joins a list with commas, and converts a duration with a unit to milliseconds.
+    /// The value of a setting as one string. The items of a list are joined with commas, and a
+    /// duration with a unit is converted to milliseconds.
     pub(super) fn text(&self, name: &str) -> String {
         let text = self.sources.values[name].0.join(OsStr::new(",")).to_string_lossy().into_owned();
         match duration(text.trim()) {
@@ -104,7 +115,8 @@ impl Raw {
         lines.collect()
     }
 
-    /// The rows of `/v1/config`. For a replicated setting, the cluster's value wins.
+    /// The rows of `/v1/config`. Settings that are stored in the cluster at its bootstrap show the
+    /// value in `in_force`, because this node's own value for them is ignored.
     pub(crate) fn effective(&self, in_force: &Limits) -> Vec<Setting<'static>> {
         let mut cluster = Settings::defaults();
         cluster.node.limits.clone_from(in_force);
@@ -143,12 +155,14 @@ fn take_empty(flags: &mut ArgMatches, variables: &mut Environment) -> Origins {
     empty
 }
 
-/// A list of unset variables, such as `$A,$B`, leaves its commas behind.
+/// Whether a value has only white space and commas. Commas count because a list of unset variables,
+/// such as `$A,$B`, leaves them behind.
 fn is_blank(value: impl AsRef<OsStr>) -> bool {
     value.as_ref().to_string_lossy().chars().all(|it| it == ',' || it.is_whitespace())
 }
 
-/// The client, the log and the fence proxy use the same prefix.
+/// Whether a variable, named without `LEASEHOLD_`, belongs to the client commands, the log or the
+/// fence proxy. `serve` does not warn of those as unknown.
 fn is_of_other_part(name: &str) -> bool {
     matches!(name, "SERVER" | "SERVER_CA" | "SERVER_PROXY" | "CLIENT_CERT" | "CLIENT_KEY")
         || matches!(name, "CREDENTIAL" | "CREDENTIAL_FILE" | "CREDENTIAL_COMMAND")

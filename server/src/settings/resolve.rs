@@ -1,4 +1,9 @@
-//! Parses the settings and checks them against each other.
+//! Parses the texts of the settings of `serve` into a `Settings`, and checks the values against
+//! each other.
+//!
+//! A `Reader` does not stop at a mistake. It records the mistake and continues with a stand-in
+//! value, so that the operator sees all mistakes at once. The settings are used only if there were
+//! none.
 
 use super::Raw;
 use super::check::check;
@@ -17,19 +22,21 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// JSON has no larger number that every program reads exactly.
+/// The highest node id. Programs that read JSON numbers as floats would round a larger one.
 const NODE_ID_MAX: u64 = leasehold_wire::api::schema::EXACT_MAX;
 
 const CACHE_BYTES_MIN: usize = 4 << 20;
 
+/// The parsed and checked settings of `serve`.
 #[derive(Debug, Clone)]
 pub(crate) struct Settings {
     pub(crate) node: NodeConfig,
     pub(crate) http: leasehold_http::Settings,
-    /// Advertise the first listener's address once its port is known.
+    /// Whether `advertise_http` is not set. The node then advertises the address of its first
+    /// listener, whose port may be known only after binding.
     pub(crate) http_as_bound: bool,
     pub(crate) json_log: bool,
-    /// Where traces go.
+    /// The OpenTelemetry collector to which traces are sent.
     pub(crate) collector: Option<Collector>,
     /// How long shutdown waits for requests in flight.
     pub(crate) drain: Duration,
@@ -37,19 +44,22 @@ pub(crate) struct Settings {
     pub(crate) token_floor: Option<Floor>,
     pub(crate) fence_urls: Vec<String>,
     pub(crate) fence_ca_file: Option<PathBuf>,
-    /// What may be a mistake, but can be meant.
+    /// Warnings about settings that may be mistakes, but may also be intended.
     pub(crate) warnings: Vec<String>,
 }
 
+/// The value of `--token-floor`: a number that all new fencing tokens exceed.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Floor {
     At(u64),
-    /// Well above the highest token in the stores.
+    /// Derive the floor from the highest token in the storage at `--fence-url`, with a large
+    /// margin.
     Auto,
 }
 
 impl Settings {
-    /// The defaults of the numeric settings. The node and the HTTP server define their own.
+    /// The defaults of the numeric settings, most of which the node and the HTTP server define. A
+    /// zero that is set here means that the value is derived from the machine's memory or cores.
     pub(super) fn defaults() -> Self {
         Self {
             node: NodeConfig { cache_bytes: 0, ..NodeConfig::new(1, PathBuf::new()) },
@@ -100,6 +110,7 @@ impl Raw {
     }
 }
 
+/// Reads settings by name, and collects the mistakes that it finds.
 pub(super) struct Reader<'a> {
     pub(super) raw: &'a Raw,
     mistakes: Vec<String>,
@@ -157,7 +168,8 @@ impl Reader<'_> {
         if http.connections_max == 0 {
             http.connections_max = connections_within(limit);
         }
-        // The caches must fit even if nothing is refused.
+        // `memory_max_bytes = 0` only turns off the refusals near the limit. The caches must still
+        // fit into the real memory.
         let limit = limit.or_else(|| MemoryLimit::detect()?.limit());
         node.cache_bytes = self.cache_bytes(node.cache_bytes, limit);
     }
@@ -206,7 +218,8 @@ impl Reader<'_> {
         None
     }
 
-    /// A comma may also stand inside an address, between its hosts or in its password.
+    /// Splits the list of URLs. A comma may also occur inside a URL, between its hosts or in its
+    /// password, so only a part with `://` begins a new URL.
     fn fence_urls(&mut self) -> Vec<String> {
         let parts = self.list("fence_url");
         let urls: Vec<String> =
@@ -225,7 +238,7 @@ impl Reader<'_> {
             let added = otlp::parse_header(item)
                 .and_then(|(name, value)| headers.try_append(name, value).ok());
             if added.is_none() {
-                // Not quoted: it is probably a secret.
+                // The message does not quote the header, because it probably contains a secret.
                 let rule = "NAME=VALUE, and not a reserved header (Content-* or Transfer-Encoding)";
                 self.wrong("otlp_headers", &format!("header {number} must be {rule}"));
             }
@@ -234,7 +247,8 @@ impl Reader<'_> {
         Some(Collector { url: self.check("otlp_url", url)?, headers })
     }
 
-    /// In a cluster a TTL must span two elections, or a leader change would end the lease.
+    /// In a cluster, the shortest TTL must outlast two elections, or a change of leader could end a
+    /// lease. A default that is too low is raised, and a given value that is too low is refused.
     fn check_ttl_min(&mut self, node: &mut NodeConfig) {
         if node.peers.is_none() {
             return;
@@ -274,7 +288,8 @@ impl Reader<'_> {
         Some(PeerConfig { listen, advertise, initial_members })
     }
 
-    /// Peers dial this address, so it cannot be a wildcard or port 0.
+    /// Other nodes connect to the advertised address, so it cannot be a wildcard address or have
+    /// port 0.
     fn check_advertised(&mut self, advertise: &str) {
         let Ok(address) = advertise.parse::<SocketAddr>() else { return };
         if address.ip().is_unspecified() || address.port() == 0 {
@@ -356,6 +371,8 @@ impl Reader<'_> {
         Some(self.text(name)).filter(|text| !text.is_empty())
     }
 
+    /// Reads a setting that has two possible words, and returns the value that is paired with the
+    /// given word.
     pub(super) fn either<T>(&mut self, name: &str, first: (&str, T), second: (&str, T)) -> T {
         let text = self.text(name);
         if text != first.0 && text != second.0 {
@@ -396,6 +413,7 @@ impl Reader<'_> {
         self.items(name, "an address like 127.0.0.1:7070 or [::1]:7070", |text| text.parse().ok())
     }
 
+    /// Records a mistake in the setting `name`, together with the origin of its value.
     pub(super) fn wrong(&mut self, name: &str, what: &str) {
         self.mistakes.push(format!("{}: {what}", self.raw.origin(name).naming(name)));
     }

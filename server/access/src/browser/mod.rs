@@ -5,15 +5,16 @@ pub(crate) mod provider;
 mod session;
 pub(crate) mod sso;
 
-/// What a browser tells of itself.
+/// What the headers of a request for a dashboard page say about the browser.
 #[derive(Clone, Default)]
 #[expect(missing_debug_implementations, reason = "it holds cookies")]
 #[non_exhaustive]
 pub struct Browser {
-    /// Its cookies, separated by semicolons.
+    /// The cookies that the browser has sent, separated by semicolons.
     pub cookies: Vec<u8>,
-    /// The host name and port at which it has asked.
+    /// The host name and port to which the browser has sent the request.
     pub host: String,
-    /// Whether it has come by https, if a proxy says so.
+    /// Whether the browser used HTTPS according to `X-Forwarded-Proto`, or `None` without that
+    /// header.
     pub is_https_by_proxy: Option<bool>,
 }

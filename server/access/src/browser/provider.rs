@@ -1,6 +1,12 @@
-//! The node as a client of an OIDC provider: the authorization code flow with PKCE.
+//! Talks to the OpenID Connect (OIDC) provider for single sign-on, in the authorization code flow
+//! with PKCE.
 //!
-//! `oauth2` speaks the protocol. `openidconnect` would add a second cryptography stack beside `ring`.
+//! `Provider::authorize` builds the URL at which the person logs in. The provider then sends the
+//! browser back with a code, which `Provider::exchange` trades for an ID token. The provider's
+//! endpoints come from its discovery document.
+//!
+//! The crate `oauth2` implements the protocol. The crate `openidconnect` is not used, because it
+//! would add a second cryptography library beside `ring`.
 
 use crate::caller::{Denied, quoted, unauthenticated};
 use crate::jwt::fetch::{self, blocking, https_url};
@@ -22,21 +28,22 @@ use std::io;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-/// Short, so that an outage is named before the browser is sent there. It also bounds how often
-/// strangers can make the node ask.
+/// How long the discovery document, or the failure to fetch it, is cached. The time is short, so
+/// that an outage of the provider is reported before a browser is redirected there. The cache
+/// limits how often unauthenticated visitors can make this node contact the provider.
 const DISCOVERY_KEPT: Duration = Duration::from_secs(2);
 
 /// The settings of single sign-on.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Oidc {
-    /// The provider. Its audience is the client id.
+    /// The provider, as an issuer of ID tokens. Its `audience` is the dashboard's client id.
     pub issuer: Issuer,
-    /// A public client has none.
+    /// The file with the client secret, or `None` for a public client.
     pub client_secret_file: Option<PathBuf>,
-    /// Without any, the address is made from the request.
+    /// The URLs of the callback page. If there are none, the URL is derived from each request.
     pub redirect_urls: Vec<String>,
-    /// What is asked for beside `openid`.
+    /// The OAuth scopes to request in addition to `openid`.
     pub scopes: Vec<String>,
 }
 
@@ -44,7 +51,8 @@ impl Oidc {
     /// The page that the provider sends the browser back to.
     pub(crate) const CALLBACK: &str = "sign-in-callback";
 
-    /// A public client that asks for no further scope.
+    /// The settings of a public client (one without a secret) that requests only the scope
+    /// `openid`.
     #[must_use]
     pub fn new(issuer: Issuer) -> Self {
         Self { issuer, client_secret_file: None, redirect_urls: Vec::new(), scopes: Vec::new() }
@@ -66,17 +74,23 @@ impl Oidc {
     }
 }
 
-/// The random values that tie the provider's answer to one browser's sign-in.
+/// The values that tie the provider's response to the sign-in that one browser has begun.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Challenge {
+    /// A random value that the provider returns with the code. It prevents cross-site request
+    /// forgery.
     pub(crate) state: String,
+    /// A random value that the ID token must contain. It prevents the replay of another sign-in's
+    /// token.
     pub(crate) nonce: String,
+    /// The PKCE code verifier, without which the provider does not accept the code.
     verifier: String,
     pub(crate) redirect_url: RedirectUrl,
 }
 
-/// All that is read of the token endpoint's answer. Providers send its other fields in forms that the
-/// standard does not allow, as Entra ID does with `expires_in`.
+/// The only fields that are read from the token endpoint's response. Some providers send the other
+/// fields in forms that the standard does not allow, as Entra ID does with `expires_in`, and
+/// parsing those would fail the sign-in.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Tokens {
     pub(crate) id_token: String,
@@ -117,6 +131,7 @@ type Client = oauth2::Client<
 
 pub(crate) struct Provider {
     pub(crate) settings: Oidc,
+    /// The result of the last fetch of the discovery document, and its time.
     discovered: tokio::sync::Mutex<Option<(Instant, Result<Discovery, String>)>>,
 }
 
@@ -125,7 +140,8 @@ impl Provider {
         Self { settings, discovered: None.into() }
     }
 
-    /// The address that the browser goes to.
+    /// Begins a sign-in. Returns the provider's URL to which the browser must be redirected, and
+    /// the challenge that is needed to finish the sign-in.
     pub(crate) async fn authorize(
         &self,
         redirect_url: RedirectUrl,
@@ -152,6 +168,7 @@ impl Provider {
         Ok((url.into(), challenge))
     }
 
+    /// Trades the authorization code for tokens at the provider's token endpoint.
     pub(crate) async fn exchange(
         &self,
         code: &str,
@@ -181,8 +198,8 @@ impl Provider {
             .map_err(explain)
     }
 
-    /// Many providers give groups and names only here, and not in the ID token. It is empty for a
-    /// provider that has no such endpoint.
+    /// Fetches the person's claims from the UserInfo endpoint, because many providers leave groups
+    /// and names out of the ID token. The result is empty if the provider has no such endpoint.
     pub(crate) async fn user_info(
         &self,
         tokens: &Tokens,
@@ -217,18 +234,21 @@ impl Provider {
     }
 }
 
+/// Checks that the discovery document has named an endpoint, and that it is safe to use.
 fn endpoint(url: Option<String>) -> Result<String, Denied> {
     let url =
         url.ok_or_else(|| unusable("its OIDC discovery document has no endpoints for signing in"))?;
     https_url(&url).map(|_| url).map_err(unusable)
 }
 
+/// Turns a failure at the token endpoint into an error that can be shown to the person.
 fn explain(error: RequestTokenError<io::Error, BasicErrorResponse>) -> Denied {
     let refusal = match error {
         RequestTokenError::ServerResponse(refusal) => refusal,
         RequestTokenError::Request(error) => return unusable(error),
         RequestTokenError::Parse(error, _) => {
-            // Other errors quote a value, which may be a token.
+            // Only the parser's message for a missing field is passed on. Its other messages quote
+            // the value, which may be a token.
             let why = error.inner().to_string();
             let why = match error.path().to_string() {
                 _ if why.starts_with("missing field") => why,
@@ -252,6 +272,7 @@ fn explain(error: RequestTokenError<io::Error, BasicErrorResponse>) -> Denied {
     )
 }
 
+/// The 503 for a provider that cannot be reached, or whose response cannot be used.
 pub(crate) fn unusable(why: impl std::fmt::Display) -> Denied {
     let cure = "Try again, or sign in with a secret";
     let detail = format!("the identity provider of --oidc-issuer cannot be used: {why}. {cure}");

@@ -1,4 +1,9 @@
-//! The sessions of the dashboard. A signed cookie holds all of one, so every node can read it.
+//! The sessions of the dashboard.
+//!
+//! Nodes store no sessions. A signed cookie contains the whole session, so every node with the
+//! cluster key can resume it. The cookie names the credential but not its role or scope. Those are
+//! looked up for each request, so a revocation or a change of the credential also applies to its
+//! sessions.
 
 use super::Browser;
 use super::cookie::Cookie;
@@ -10,25 +15,33 @@ use leasehold_core::Principal;
 use leasehold_util::secret;
 use leasehold_wire::api::CredentialKind;
 
+/// The contents of a session cookie. Times are Unix milliseconds.
 pub(crate) struct Session {
+    /// The id of the credential with which the person has signed in.
     credential: String,
-    /// The count of sign-outs when the session began. The next one ends it.
+    /// The caller's sign-out number when the session began. A sign-out raises that number in the
+    /// replicated state, and so ends the session.
     sign_outs: u64,
+    /// When the session was last used. The idle timeout counts from then.
     used_ms: u64,
+    /// When the session ends even if it is in use.
     until_ms: u64,
-    /// The browser reaches the dashboard by https.
+    /// Whether the browser uses HTTPS, so that the cookie gets the attribute `Secure`.
     is_secure: bool,
+    /// The CA or the JWT signing key that vouched for the person. Withdrawing it ends the session.
     anchor: Option<Anchor>,
     principal: Principal,
 }
 
 impl Access {
+    /// The dashboard's cookie whose name ends in `suffix`. The session cookie has no suffix.
     pub(crate) fn cookie(&self, suffix: &str) -> Cookie<'_> {
         let shared = self.settings.cluster_keys.as_ref().map(|keys| keys.get());
         Cookie::new(self.node.cluster(), suffix, shared, &self.own_cookie_key)
     }
 
-    /// `None` if there is no cookie.
+    /// Resumes the session in the browser's cookie. Returns `None` if there is no such cookie, and
+    /// an error if the cookie is invalid or the session has ended.
     pub(crate) fn session(&self, browser: &Browser) -> Option<Result<(Session, Caller), Denied>> {
         let cookie = self.cookie("");
         let session =
@@ -36,6 +49,7 @@ impl Access {
         Some(session.and_then(|session| self.resume(&session).map(|caller| (session, caller))))
     }
 
+    /// Checks that the session has not timed out or been signed out, and looks up its caller.
     fn resume(&self, session: &Session) -> Result<Caller, Denied> {
         let idle_ms = self.settings.session_idle.as_millis() as u64;
         if now_ms() >= session.until_ms.min(session.used_ms.saturating_add(idle_ms)) {
@@ -47,11 +61,15 @@ impl Access {
             return Err(ended());
         }
         match (all.by_id.get(&session.credential), session.anchor) {
+            // A session for a certificate or a JWT must name its CA or signing key. Otherwise it
+            // could not be ended by withdrawing that CA or key.
             (Some((credential, _)), None) if credential.kind != CredentialKind::Secret => {
                 return Err(ended());
             }
             (Some((credential, _)), Some(Anchor::Key(key))) => {
-                // The node that began the session may have fetched a new key before this one.
+                // The node that began the session may have fetched a new signing key that this node
+                // lacks so far. So answer 503 until this node has fetched the keys again, instead
+                // of ending the session.
                 let issuer = credential.issuer.as_ref();
                 let set = self.key_sets.iter().find(|set| Some(&set.issuer.url) == issuer);
                 if let Some(set) = set.filter(|set| !set.has(&key)) {
@@ -63,13 +81,14 @@ impl Access {
         Ok(Caller { anchor: session.anchor, ..caller.until(session.until_ms) })
     }
 
-    /// Begins a session for a caller with a credential. Returns its `Set-Cookie`.
+    /// Begins a session, and returns its `Set-Cookie` value. Fails if the caller has no credential.
     pub fn sign_in(&self, caller: &Caller, browser: &Browser) -> Result<String, Denied> {
         self.own_credential(caller)?;
         Ok(self.begin_session(caller, self.is_https(browser)))
     }
 
-    /// The `Set-Cookie` of a new session.
+    /// Returns the `Set-Cookie` value of a new session, which does not outlast the caller's
+    /// credential, JWT or certificate.
     pub(crate) fn begin_session(&self, caller: &Caller, is_secure: bool) -> String {
         let used_ms = now_ms();
         let until_ms = used_ms.saturating_add(self.settings.session_max.as_millis() as u64);
@@ -85,7 +104,8 @@ impl Access {
         self.cookie("").set(&session.write(), is_secure)
     }
 
-    /// The `Set-Cookie` that starts the idle time of a live session anew.
+    /// Returns a `Set-Cookie` value that restarts the idle timeout, or `None` if the browser has no
+    /// live session.
     pub fn use_session(&self, browser: &Browser) -> Option<String> {
         let session = Session { used_ms: now_ms(), ..self.session(browser)?.ok()?.0 };
         Some(self.cookie("").set(&session.write(), session.is_secure))
@@ -96,7 +116,8 @@ impl Access {
         self.cookie("").remove()
     }
 
-    /// Whether the browser has come by https. A proxy knows that better than the node.
+    /// Whether the browser uses HTTPS. A proxy's header takes precedence over this node's settings,
+    /// because the proxy may terminate TLS.
     pub(crate) fn is_https(&self, browser: &Browser) -> bool {
         browser.is_https_by_proxy.unwrap_or(self.settings.tls.is_some())
     }
@@ -107,6 +128,8 @@ fn ended() -> Denied {
 }
 
 impl Session {
+    /// Joins the fields with dots. The principal is encoded in Base64, because it may contain dots
+    /// and characters that a cookie cannot hold.
     fn write(&self) -> String {
         let Self { credential, sign_outs, used_ms, until_ms, is_secure, .. } = self;
         let anchor = match &self.anchor {

@@ -1,5 +1,12 @@
-//! Single sign-on for the dashboard. A signed cookie carries a sign-in from its start to the
-//! callback, so the two may reach different nodes.
+//! Single sign-on for the dashboard, through an OpenID Connect provider.
+//!
+//! A sign-in takes two requests. [`Access::begin_sso`] redirects the browser to the provider. After
+//! the person has logged in there, the provider redirects the browser to the callback page with an
+//! authorization code. [`Access::finish_sso`] trades that code for an ID token, finds the
+//! credential that matches the token's claims, and begins a session.
+//!
+//! Between the two requests, the state of the sign-in is kept in a signed cookie. So the requests
+//! may reach different nodes.
 
 use super::Browser;
 use crate::Access;
@@ -18,28 +25,36 @@ use std::collections::VecDeque;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
+/// The suffix of the name of the cookie that holds a `PendingSignIn`.
 const COOKIE: &str = "-sso";
-/// Time for a password and a second factor.
+/// How long a person may take at the provider. It leaves time for a password and a second factor.
 const SIGN_IN_WITHIN_MS: u64 = 10 * 60_000;
-/// Each counts as a page while it waits for the provider, and the other pages need room too.
-/// One source gets half of them.
+/// How many requests of sign-ins may wait for the provider at once. Each counts against the limit
+/// on concurrent dashboard pages, so a slow provider would otherwise block the other pages. One
+/// source address may use half of this number.
 const AT_ONCE_MAX: usize = 8;
-/// A longer return address would not fit into the cookie.
+/// The longest address to return to after the sign-in. A longer one would not fit into the cookie,
+/// and is dropped.
 const NEXT_BYTES_MAX: usize = 2_000;
-/// More sign-ins than a node has in the life of one cookie.
+/// How many finished sign-ins are remembered. It is more than a node sees within
+/// `SIGN_IN_WITHIN_MS`, after which a replay fails anyway.
 const FINISHED_MAX: usize = 4_096;
-/// Covers the pause between two fetches of the keys, and one fetch.
+/// How long a sign-in waits for a signing key that this node does not have yet. It covers the pause
+/// between two fetches of the provider's keys, and the timeout of one fetch.
 const KEYS_WITHIN: Duration = Duration::from_secs(8);
 const KEYS_CHECKED_EVERY: Duration = Duration::from_millis(200);
 
 pub(crate) struct Sso {
     provider: Provider,
-    /// The source of each sign-in that waits for the provider.
+    /// The source address of each request that is waiting for the provider.
     in_flight: Mutex<Vec<Option<IpAddr>>>,
-    /// The states of the last sign-ins. The provider refuses a used code at any other node.
+    /// The `state` values of the sign-ins that this node has finished last, so that it refuses a
+    /// replayed callback. A replay at another node fails too, because the provider refuses a code
+    /// that has been used.
     finished: Mutex<VecDeque<String>>,
 }
 
+/// Removes a request's entry from `Sso::in_flight` when the request ends or is cancelled.
 struct InFlight<'a> {
     sso: &'a Sso,
     source: Option<IpAddr>,
@@ -54,18 +69,20 @@ impl Drop for InFlight<'_> {
     }
 }
 
+/// The contents of the cookie that carries a sign-in from its start to the callback.
 #[derive(Serialize, Deserialize)]
 struct PendingSignIn {
     challenge: Challenge,
+    /// The address to return to after the sign-in.
     next: String,
     until_ms: u64,
 }
 
-/// Where the browser goes on to, with these `Set-Cookie` values.
+/// A redirect of the browser, with the cookies to set.
 #[expect(missing_debug_implementations, reason = "it holds cookies")]
 #[non_exhaustive]
 pub struct Onward {
-    /// The address.
+    /// The address to redirect to.
     pub to: String,
     /// The `Set-Cookie` values.
     pub cookies: Vec<String>,
@@ -80,6 +97,7 @@ impl Sso {
         }
     }
 
+    /// Records that the sign-in with this `state` is finished. Fails if it was finished before.
     fn finish_once(&self, state: String) -> Result<(), Denied> {
         let mut finished = self.finished.lock();
         if finished.contains(&state) {
@@ -94,7 +112,11 @@ impl Sso {
 }
 
 impl Access {
-    /// `None` without single sign-on. The provider checks it against those that are registered.
+    /// The URL of the callback page to give to the provider, or `None` without single sign-on.
+    ///
+    /// It is the configured URL for the browser's host, or else the first configured URL, or else
+    /// one that is built from the `Host` header. A forged header does no harm, because the provider
+    /// accepts only the URLs that are registered with it.
     pub fn redirect_url(&self, browser: &Browser) -> Option<String> {
         let configured = &self.sso.as_ref()?.provider.settings.redirect_urls;
         let host = &browser.host;
@@ -134,7 +156,9 @@ impl Access {
         })
     }
 
-    /// `answer` is the provider's code, or its error.
+    /// Handles the provider's redirect to the callback page, and begins the person's session.
+    /// `answer` is the authorization code from that redirect, or the error that the provider sent
+    /// instead.
     pub async fn finish_sso(
         &self,
         source: Option<IpAddr>,
@@ -165,6 +189,8 @@ impl Access {
         Ok(Onward { to: next, cookies: vec![session, self.cookie(COOKIE).remove()] })
     }
 
+    /// Counts this request among those that wait for the provider. Fails if there are too many, or
+    /// if single sign-on is not configured.
     fn enter_sso(&self, source: Option<IpAddr>) -> Result<(&Sso, InFlight<'_>), Denied> {
         let sso = self.sso.as_ref().ok_or_else(|| {
             refuse("single sign-on is not configured: this node has no --oidc-issuer")
@@ -181,7 +207,8 @@ impl Access {
         Ok((sso, InFlight { sso, source }))
     }
 
-    /// Only the browser that began a sign-in can finish it.
+    /// Reads the pending sign-in from the browser's cookie, and checks that it has the callback's
+    /// `state`. So only the browser that began a sign-in can finish it.
     fn pending_sign_in(&self, browser: &Browser, state: &str) -> Result<PendingSignIn, Denied> {
         let cookie = self.cookie(COOKIE);
         let text = cookie.find(browser).and_then(|value| cookie.verify(value));
@@ -211,7 +238,8 @@ impl Access {
     ) -> Result<Verified<'_>, Denied> {
         let set = self.key_sets.iter().find(|set| set.issuer.name == Issuer::SSO);
         let set = set.expect("the provider is among the issuers");
-        // The code is spent, so the browser cannot retry while a new key is fetched.
+        // A 503 means that the token's key may be new and is being fetched. Wait for that here: the
+        // authorization code has been used up, so the browser cannot retry.
         let began = Instant::now();
         let verified = loop {
             match verify::verify(set, jwt) {
@@ -228,7 +256,11 @@ impl Access {
         Ok(verified)
     }
 
-    /// The ID token may be enough, so a failure of the UserInfo endpoint counts only if it is not.
+    /// Finds the caller for the claims of the ID token, completed by those from the provider's
+    /// UserInfo endpoint.
+    ///
+    /// A failure of that endpoint fails the sign-in only if the token lacks a claim that is needed:
+    /// one that a claim rule reads, or the one that names the principal.
     async fn person(
         &self,
         provider: &Provider,
@@ -243,7 +275,8 @@ impl Access {
         let conditions = all.rules_of(jwt.issuer).flat_map(|(conditions, _)| conditions);
         let mut needed =
             conditions.map(|it| claims::name_in(it)).chain([&*jwt.issuer.principal_claim]);
-        // Okta has `email` in the token, and says only in UserInfo whether it is verified.
+        // Okta has `email` in the token, but says only in UserInfo whether the address is verified.
+        // Without that response, an unverified address could sign in.
         let is_in_doubt = |name: &str| name == "email" && jwt.claims["email_verified"].is_null();
         if needed.any(|name| claims::find(&jwt.claims, name).is_none() || is_in_doubt(name)) {
             info?;

@@ -1,4 +1,8 @@
-//! Tells whose credential has failed, so that the journal can name that job. It lets nobody in.
+//! Finds out whose request was denied, so that the journal (the dashboard's record of recent
+//! events) can name a job that still uses an expired or revoked credential.
+//!
+//! A revoked credential is gone from the replicated state, so the node remembers the latest ones in
+//! memory. Nothing in this file grants access.
 
 use crate::Access;
 use crate::caller::Identity;
@@ -9,15 +13,19 @@ use leasehold_wire::api::Problem;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// Far more than are revoked before a forgotten job is noticed.
+/// How many revoked credentials are remembered. It is far more than are revoked before somebody
+/// notices a job that still uses one.
 const REVOKED_MAX: usize = 1_024;
 
-/// The credentials that this process has seen revoked, each with the catalog's version at that time.
+/// The credentials whose revocation this process has seen, by the secret or name that proved them.
+/// Each has the version of the catalog in which it was first missing, so that the oldest can be
+/// evicted.
 #[derive(Debug, Default)]
 pub(crate) struct Revoked(HashMap<Proof, (u64, Arc<Identity>)>);
 
 impl Revoked {
-    /// Adds those of `before` that are gone `now`, and forgets the oldest.
+    /// Adds the credentials that are in `before` but not in `now`, and evicts the oldest entries
+    /// beyond `REVOKED_MAX`.
     pub(crate) fn update(&mut self, before: &Credentials, now: &Credentials) {
         for (proof, caller) in &before.by_proof {
             if !now.by_proof.contains_key(proof) {
@@ -36,8 +44,9 @@ impl Revoked {
 }
 
 impl Access {
-    /// Finds whom a secret, a certificate or a remembered JWT stands for, or stood for before it
-    /// expired or was revoked.
+    /// Finds the identity behind a secret, a certificate or a cached JWT, even if its credential
+    /// has expired or was revoked. Use the result only to report a denial, and never to permit a
+    /// request.
     pub fn recognize(&self, bearer: Option<&str>, channel: &Channel) -> Option<Arc<Identity>> {
         let all = self.credentials();
         let Some(bearer) = bearer else {
@@ -55,7 +64,8 @@ impl Access {
 }
 
 impl Identity {
-    /// Words its denial for others: they learn its principal, and not its scope.
+    /// Describes a denial of this identity for other readers. Unlike the response to the caller,
+    /// the text does not reveal the caller's scope.
     pub fn explain(&self, denial: &Problem<'_>) -> String {
         let principal = &self.principal;
         match denial.reason.as_deref() {

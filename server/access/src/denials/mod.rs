@@ -1,5 +1,8 @@
-//! Counts and slows the requests that are denied, and notes those that only the transitional mode
-//! lets in.
+//! Counts and logs denied requests, and slows down clients that guess credentials.
+//!
+//! It also records *stragglers*: clients that still send requests without a credential or without
+//! TLS, which only `--auth transitional` allows. `leasehold access` lists them, so that an operator
+//! knows whom `--auth required` would lock out.
 
 pub(crate) mod known;
 pub(crate) mod visitors;
@@ -14,7 +17,7 @@ use std::fmt::Display;
 use std::net::IpAddr;
 use std::time::Duration;
 
-/// The values of the label `reason`.
+/// The values of the label `reason` of the metric for denials. Any other reason counts as `other`.
 pub(crate) const REASONS: [&str; 11] = [
     "missing",
     "unknown",
@@ -28,13 +31,16 @@ pub(crate) const REASONS: [&str; 11] = [
     "other",
     "tls",
 ];
-/// The denials of a source in a minute that are logged and answered at once.
+/// How many denials per minute and source address are logged. Further ones are not, so that a
+/// client cannot flood the log, and those for a wrong secret or JWT are delayed by `GUESS_PAUSE`.
 const FREE_DENIALS: u64 = 20;
-/// Too slow for guessing, and too short to be taken for an outage.
+/// The delay is long enough to make guessing slow, and too short for a client to take it for an
+/// outage.
 const GUESS_PAUSE: Duration = Duration::from_secs(1);
 
 impl Access {
-    /// Counts a denial. Returns how long its answer must wait, so that guessing is slow.
+    /// Counts and logs a denial. Returns how long the response must be delayed, if the source
+    /// address has been denied often and may be guessing credentials.
     pub fn denied(
         &self,
         source: Option<IpAddr>,
@@ -53,8 +59,8 @@ impl Access {
         (count > FREE_DENIALS && matches!(reason, "unknown" | "jwt")).then_some(GUESS_PAUSE)
     }
 
-    /// Refuses a request without TLS where that is required, and notes what only the transitional
-    /// mode lets in.
+    /// Refuses a plaintext request if this node has a certificate. In the transitional mode it
+    /// refuses nothing, and instead records the requests that lack TLS or a credential.
     pub fn check_channel<'a>(
         &self,
         channel: &Channel,
@@ -76,7 +82,7 @@ impl Access {
         Ok(())
     }
 
-    /// The denials and stragglers of all members, newest first.
+    /// Asks all members for their recent denials and stragglers, and returns them newest first.
     pub async fn visitors(&self) -> api::Access {
         let mut all = api::Access::default();
         for (node, report) in self.node.reports(Topic::Access, Vec::new()).await {

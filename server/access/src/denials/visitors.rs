@@ -1,5 +1,9 @@
-//! The addresses that were denied, and those that still come without a credential. They stay in this
-//! node's memory, so that a stranger writes no name to a disk. The counts also slow down guessing.
+//! The last hour's statistics, by source address, on two kinds of clients: those that were denied,
+//! and *stragglers*, which send requests without a credential or without TLS under
+//! `--auth transitional`.
+//!
+//! Anybody who reaches the port can cause these records. So they are bounded, and kept only in this
+//! node's memory, where an unauthenticated client cannot get its own text written to disk.
 
 use crate::tls::now_ms;
 use leasehold_wire::api::{Access, Denial, Straggler, Time};
@@ -9,19 +13,22 @@ use std::net::IpAddr;
 
 const MINUTE_MS: u64 = 60_000;
 const KEPT_MS: u64 = 60 * MINUTE_MS;
-/// The sources that are told apart in the denials of a minute, and among the stragglers.
+/// How many addresses get a row of their own among the denials of one minute. All further addresses
+/// share one row.
 const DENIED_MAX: usize = 64;
+/// How many stragglers get a row of their own. All further addresses share one row.
 const STRAGGLERS_MAX: usize = 1_024;
-/// The newest rows of each kind that a node reports.
+/// A node's report has at most this many denials and this many stragglers, the newest of each.
 const REPORTED_MAX: usize = 200;
 
-/// `None` stands for all others.
+/// A client's address. `None` is the row "others", for unknown addresses and those beyond the
+/// limit.
 type Source = Option<IpAddr>;
 
 #[derive(Debug)]
 pub(crate) struct Visitors {
     node: u64,
-    /// By minute.
+    /// The denials, by the minute since the Unix epoch and then by source.
     denials: Mutex<BTreeMap<u64, BTreeMap<Source, Denial>>>,
     stragglers: Mutex<BTreeMap<Source, Straggler>>,
 }
@@ -31,7 +38,8 @@ impl Visitors {
         Self { node, denials: Mutex::default(), stragglers: Mutex::default() }
     }
 
-    /// Returns how often the source was denied in this minute.
+    /// Records a denial, and returns how often its source has been denied in this minute. The row
+    /// keeps the reason and the detail of the first denial.
     pub(crate) fn denied(&self, source: Source, reason: &str, detail: &str) -> u64 {
         let (now, mut minutes) = (now_ms(), self.denials.lock());
         if !minutes.contains_key(&(now / MINUTE_MS)) {
@@ -51,8 +59,12 @@ impl Visitors {
         denial.count
     }
 
+    /// Records a request that had no credential (`anonymous`), no TLS (`plain`), or neither.
     pub(crate) fn straggled(&self, source: Source, anonymous: bool, plain: bool, user_agent: &str) {
         let (now, mut all) = (now_ms(), self.stragglers.lock());
+        // When the table is full, evict the expired rows. The scan is skipped if the row "others"
+        // was already used in this minute, so that a flood of new addresses does not cause a scan
+        // for each request.
         if all.len() >= STRAGGLERS_MAX
             && all.get(&None).is_none_or(|it| it.at.0 / MINUTE_MS != now / MINUTE_MS)
         {

@@ -1,9 +1,16 @@
-//! The conditions of a rule, written `NAME=VALUE`, and how the claims of a JWT meet them.
+//! Checks and evaluates the conditions of claim rules. A claim rule is a credential for all JWTs
+//! that meet its conditions.
+//!
+//! A condition is written `NAME=VALUE`. A JWT meets it if the claim `NAME` has that value, or is a
+//! list that contains it. Dots in the name lead into nested objects. The value may have one
+//! wildcard, as in `acme/*`, `acme:*` or `*@acme.example`.
 
 use serde_json::{Map, Value};
 
-/// Says what is wrong with a condition. A `*` must stand at a separator, because `acme*` would also
-/// let in whoever registers `acme-evil` with a public issuer.
+/// Checks the syntax of a condition. The error continues a sentence about the condition.
+///
+/// A `*` must stand next to a separator, because `acme*` would also admit whoever registers
+/// `acme-evil` with a public issuer.
 pub(crate) fn check(condition: &str) -> Result<(), &'static str> {
     let Some((name, value)) = condition.split_once('=') else {
         return Err("is not NAME=VALUE, like `groups=payments`");
@@ -24,10 +31,12 @@ pub(crate) fn check(condition: &str) -> Result<(), &'static str> {
     Ok(())
 }
 
+/// The name of the claim that a condition reads.
 pub(crate) fn name_in(condition: &str) -> &str {
     condition.split_once('=').map_or(condition, |(name, _)| name)
 }
 
+/// Whether the claims of a JWT meet a condition.
 pub(crate) fn meet(claims: &Value, condition: &str) -> bool {
     let Some((name, wanted)) = condition.split_once('=') else { return false };
     let is_address = name == "email" || wanted.starts_with("*@");
@@ -39,7 +48,8 @@ pub(crate) fn meet(claims: &Value, condition: &str) -> bool {
     })
 }
 
-/// The case of a domain means nothing, and Entra ID sends an address as somebody has typed it.
+/// Puts the domain of an e-mail address into lower case. Domains are case-insensitive, and Entra ID
+/// sends an address in whatever case somebody has typed it.
 fn with_lower_domain(address: &str) -> String {
     match address.rsplit_once('@') {
         Some((mailbox, domain)) => format!("{mailbox}@{}", domain.to_ascii_lowercase()),
@@ -47,12 +57,14 @@ fn with_lower_domain(address: &str) -> String {
     }
 }
 
-/// Whether the issuer has left a claim out because it is too long, as Entra ID does above 200 groups.
+/// Whether the issuer has left a claim out because it is too long, and has listed it in
+/// `_claim_names` instead. Entra ID does so for a person in more than 200 groups.
 pub(crate) fn is_left_out(claims: &Value, name: &str) -> bool {
     claims["_claim_names"].get(name).is_some() && find(claims, name).is_none()
 }
 
-/// Adds what UserInfo says and the ID token does not. If either calls the address unverified, it is.
+/// Adds the claims from the provider's UserInfo endpoint that the ID token lacks. The token's own
+/// claims take precedence, except that an e-mail address is unverified if either source says so.
 pub(crate) fn complete(claims: &mut Value, user_info: &Map<String, Value>) {
     for (name, value) in user_info {
         let is_veto = name == "email_verified" && has(value, "false");
@@ -62,7 +74,8 @@ pub(crate) fn complete(claims: &mut Value, user_info: &Map<String, Value>) {
     }
 }
 
-/// Anybody can type an address into a profile, so one that the issuer calls unverified is absent.
+/// Looks up a claim. An `email` that the issuer marks as unverified counts as missing, because
+/// anybody can type any address into a profile.
 pub(crate) fn find<'a>(claims: &'a Value, name: &str) -> Option<&'a Value> {
     if name == "email" && has(&claims["email_verified"], "false") {
         return None;
@@ -70,12 +83,14 @@ pub(crate) fn find<'a>(claims: &'a Value, name: &str) -> Option<&'a Value> {
     descend(claims, name)
 }
 
-/// A dot leads into an object, but it may also be part of a name, as in `kubernetes.io.namespace`.
+/// Follows a dotted path into nested objects. A dot may also be part of a key, as in
+/// `kubernetes.io.namespace`, so every way to split the path is tried.
 fn descend<'a>(value: &'a Value, path: &str) -> Option<&'a Value> {
     let below = |(at, _)| descend(value.get(&path[..at])?, &path[at + 1..]);
     value.get(path).or_else(|| path.match_indices('.').find_map(below))
 }
 
+/// Whether a claim's value, or any item of it if it is a list, matches the value of a condition.
 fn has(value: &Value, wanted: &str) -> bool {
     match value {
         Value::Array(items) => items.iter().any(|item| has(item, wanted)),

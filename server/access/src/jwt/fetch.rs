@@ -1,4 +1,6 @@
-//! Requests to an issuer. They are bounded in time and size, and follow no redirect.
+//! The HTTP client for requests to a JWT issuer or a single sign-on provider. Every request has a
+//! timeout and a limit on the size of its response, needs TLS unless it stays on this machine, and
+//! follows no redirect.
 
 use crate::caller::quoted;
 use bytes::Bytes;
@@ -16,14 +18,14 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// A person who signs in waits for it.
+/// The timeout of a whole request. It is short, because a person who signs in is waiting.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// The largest key sets have a fifth of it.
+/// The limit on the body of a response. The largest key sets are about a fifth of this size.
 const BYTES_MAX: usize = 1 << 20;
-/// Web application firewalls refuse a request without one.
+/// The `User-Agent` header. Web application firewalls refuse requests that have none.
 const AGENT: &str = concat!("leasehold/", env!("CARGO_PKG_VERSION"));
 
-/// The body of a 200.
+/// Fetches `url`, and returns the body. Any status other than 200 is an error.
 pub(crate) async fn get(
     ca_file: Option<PathBuf>,
     url: &str,
@@ -52,13 +54,15 @@ pub(crate) async fn get(
     Err(format!("{url}: {status}{advice}"))
 }
 
+/// Sends a request, and returns the whole response, whatever its status. With a `ca_file`, only the
+/// CAs in that file are trusted.
 pub(crate) async fn send(
     ca_file: Option<PathBuf>,
     mut request: Request<Vec<u8>>,
 ) -> Result<Response<Vec<u8>>, String> {
     let url = https_url(&request.uri().to_string())?;
     request.headers_mut().insert(USER_AGENT, HeaderValue::from_static(AGENT));
-    // The file is read each time, because it is rotated.
+    // The CA file is read for each request, so that it can be replaced without a restart.
     let config = blocking(move || {
         Ok(tls::client(ca_file.as_deref().map(pem::ca_certificates).transpose()?))
     })
@@ -76,7 +80,8 @@ pub(crate) async fn send(
         .map_err(|why| format!("{url}: {why}"))
 }
 
-/// Obeys `HTTPS_PROXY` and `NO_PROXY`.
+/// Starts the request, through a proxy if `HTTPS_PROXY` and `NO_PROXY` ask for one. A request to
+/// this machine never uses the proxy.
 fn start(config: rustls::ClientConfig, request: Request<Full<Bytes>>) -> ResponseFuture {
     let client = Client::builder(TokioExecutor::new());
     let dialer = Dialer::new(Resolver::default(), TIMEOUT, |_| {});
@@ -91,13 +96,15 @@ fn start(config: rustls::ClientConfig, request: Request<Full<Bytes>>) -> Respons
     client.build(tls::connector_over(tunnel, config)).request(request)
 }
 
+/// Runs file I/O on a thread where it may block.
 pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, String> + Send + 'static,
 ) -> Result<T, String> {
     tokio::task::spawn_blocking(work).await.map_err(|error| error.to_string())?
 }
 
-/// Whoever can change the keys on their way can make any JWT, so they need TLS.
+/// Parses a URL, and refuses plain HTTP unless the host is this machine. An attacker who could
+/// replace an issuer's keys in transit could forge any JWT.
 pub(crate) fn https_url(text: &str) -> Result<Uri, String> {
     let is_safe = |url: &Uri| match url.scheme_str() {
         Some("https") => true,

@@ -1,4 +1,9 @@
-//! An issuer of JWTs: its settings, its discovery document and where its keys are.
+//! The settings of an issuer of JWTs, and the code that fetches its signing keys.
+//!
+//! The keys form a JSON Web Key Set (JWKS). It comes from the file or URL that the operator has
+//! configured, or else from the URL in the issuer's OIDC discovery document. Some issuers, such as
+//! Kubernetes, want a bearer token for these requests. That token is sent only to origins that the
+//! operator has configured, so that a discovery document cannot direct it to another server.
 
 use crate::jwt::fetch::{self, blocking, https_url};
 use crate::jwt::jwk::read_keys;
@@ -7,26 +12,30 @@ use leasehold_util::{file, pem};
 use serde::Deserialize;
 use std::path::{Path, PathBuf};
 
-/// Whose JWTs are accepted. It is also a table of `--jwt-issuers-file`.
+/// An issuer whose JWTs are accepted. It is also the format of an `[[issuer]]` table in
+/// `--jwt-issuers-file`.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Issuer {
-    /// A short word that credentials are created with, and that its principals begin with.
+    /// A short name, by which `credential create --issuer` refers to the issuer. It is also the
+    /// prefix of its callers' principals.
     pub name: String,
-    /// The `iss` of a JWT.
+    /// The value that the `iss` claim of a JWT must have.
     pub url: String,
-    /// What its `aud` must have.
+    /// The value that the `aud` claim of a JWT must contain.
     #[serde(default = "default_audience")]
     pub audience: String,
-    /// The claim that names the caller under a rule.
+    /// The claim that names the caller when a JWT matches a claim rule (a credential for many
+    /// JWTs).
     #[serde(default = "default_principal_claim")]
     pub principal_claim: String,
     /// The URL or the file of the keys. Without it, the discovery document names the URL.
     pub keys: Option<String>,
     /// The CAs to trust, instead of the machine's.
     pub ca_file: Option<PathBuf>,
-    /// A credential for the origin of `keys`, or else of `url`. Kubernetes asks for one.
+    /// A file with the bearer token for fetching the keys, which Kubernetes requires. The token is
+    /// sent to the origin of `keys` if that is set, and otherwise to the origin of `url`.
     pub bearer_file: Option<PathBuf>,
 }
 
@@ -38,7 +47,8 @@ fn default_principal_claim() -> String {
     "sub".to_owned()
 }
 
-/// Kubernetes and CI services have only the first two fields.
+/// The fields that are read from an OIDC discovery document. The optional ones are needed only for
+/// single sign-on, and Kubernetes and CI services do not have them.
 #[derive(Debug, Clone, Deserialize)]
 pub(crate) struct Discovery {
     issuer: String,
@@ -50,9 +60,9 @@ pub(crate) struct Discovery {
 }
 
 impl Issuer {
-    /// The name of `--jwt-issuer`.
+    /// The name of the issuer that `--jwt-issuer` sets up.
     pub const JWT: &str = "jwt";
-    /// The name of `--oidc-issuer`.
+    /// The name of the issuer that `--oidc-issuer` sets up: the provider for single sign-on.
     pub const SSO: &str = "sso";
 
     /// An issuer with the default settings.
@@ -69,7 +79,7 @@ impl Issuer {
         }
     }
 
-    /// Checks all that needs no network.
+    /// Checks the issuer's files and the form of its URL, without using the network.
     pub fn check(&self) -> Result<(), String> {
         self.ca_file.as_deref().map(pem::ca_certificates).transpose()?;
         self.bearer_file.as_deref().map(file::credential).transpose()?;
@@ -84,7 +94,8 @@ impl Issuer {
         Ok(())
     }
 
-    /// What the operator has written to set a field of this issuer.
+    /// The flag, or the key in the issuers file, that sets `field` for this issuer. Error messages
+    /// use it to tell the operator what to change.
     pub(crate) fn setting(&self, field: &str) -> String {
         match (self.name.as_str(), field) {
             (Self::JWT, "url") => "--jwt-issuer".to_owned(),
@@ -97,7 +108,8 @@ impl Issuer {
         }
     }
 
-    /// What the `iss` of its JWTs may be. Google documents both forms of its own.
+    /// The values that are accepted as the `iss` claim. Google documents two forms, with and
+    /// without the scheme. For every other issuer, both elements are its URL.
     pub(crate) fn spellings(&self) -> [&str; 2] {
         match self.url.as_str() {
             google @ "https://accounts.google.com" => [google, "accounts.google.com"],
@@ -105,11 +117,12 @@ impl Issuer {
         }
     }
 
+    /// The path in `keys`, unless that is a URL or is not set.
     pub(crate) fn keys_file(&self) -> Option<&Path> {
         self.keys.as_deref().filter(|keys| !keys.contains("://")).map(Path::new)
     }
 
-    /// The text of the key set.
+    /// Reads or downloads the key set, and returns it unparsed.
     pub(crate) async fn fetch_keys(&self) -> Result<String, String> {
         if let Some(path) = self.keys_file().map(Path::to_owned) {
             return blocking(move || file::text(&path)).await;
@@ -123,7 +136,9 @@ impl Issuer {
             return self.get_configured(&named).await;
         }
         match fetch::get(self.ca_file.clone(), &named, None).await {
-            // Kubernetes names its API server by another address, which must not get the credential.
+            // The discovery document of Kubernetes names the API server by another address, which
+            // must not get the bearer token. If that address fails without the token, try the same
+            // path at the configured origin.
             Err(why) if self.bearer_file.is_some() => {
                 let same_path = format!("{}{}", origin(&ours), theirs.path());
                 self.get_configured(&same_path).await.map_err(|_| {
@@ -138,6 +153,7 @@ impl Issuer {
         }
     }
 
+    /// Fetches the discovery document, and checks that it belongs to this issuer.
     pub(crate) async fn discover(&self) -> Result<Discovery, String> {
         let at = format!("{}/.well-known/openid-configuration", self.url.trim_end_matches('/'));
         let setting = self.setting("url");
@@ -154,7 +170,8 @@ impl Issuer {
                     "give your own tenant's, https://login.microsoftonline.com/TENANT_ID/v2.0, as {setting}"
                 )
             }
-            // That is Entra ID's first version, whose tokens differ from what its manual describes.
+            // This is the issuer of Entra ID's v1.0 tokens, which differ from what its manual
+            // describes. So advise the v2.0 endpoint instead of the issuer that was found.
             first if first.starts_with("https://sts.windows.net/") => {
                 format!("give {}/v2.0 as {setting}", self.url.trim_end_matches('/'))
             }
@@ -171,9 +188,10 @@ impl Issuer {
         Err(why)
     }
 
-    /// Reads from an origin that the operator has named, and that may therefore get the credential.
+    /// Fetches `url` with the bearer token, if there is one. The URL must have an origin that the
+    /// operator has configured.
     async fn get_configured(&self, url: &str) -> Result<String, String> {
-        // The file is read each time, because it is rotated.
+        // The file is read for each request, because the token in it is rotated.
         let path = self.bearer_file.clone();
         let bearer = blocking(move || path.as_deref().map(file::credential).transpose()).await?;
         fetch::get(self.ca_file.clone(), url, bearer.as_deref()).await

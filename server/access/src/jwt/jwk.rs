@@ -1,4 +1,8 @@
-//! An issuer's public keys, and `ring` as the verifier of `jsonwebtoken`.
+//! Parses an issuer's public keys from a JSON Web Key Set (JWKS), and verifies signatures with
+//! them.
+//!
+//! The crate `jsonwebtoken` leaves cryptography to a pluggable provider. This file implements that
+//! provider with `ring`, the library that the rest of the server uses.
 
 use jsonwebtoken::Algorithm::{
     self, ES256, ES384, EdDSA, PS256, PS384, PS512, RS256, RS384, RS512,
@@ -13,22 +17,28 @@ use serde_json::{Value, json};
 
 #[derive(Debug)]
 pub(crate) struct Key {
+    /// The key's `kid`, by which the header of a JWT refers to it.
     pub(crate) id: Option<String>,
-    /// The key fixes them, whatever a JWT says.
+    /// The algorithms that this key may verify. They follow from the key alone, so a forged JWT
+    /// cannot choose another algorithm in its header.
     pub(crate) algorithms: Vec<Algorithm>,
     pub(crate) key: DecodingKey,
-    /// Of the issuer and the key's numbers, since an id can be used again.
+    /// A hash of the issuer's URL and the key material. It identifies the key better than `id`,
+    /// which an issuer may reuse for another key.
     pub(crate) fingerprint: [u8; 32],
 }
 
-/// The type of `jsonwebtoken` refuses a whole set for one key of an unknown kind.
+/// A key set with unparsed keys. The type that `jsonwebtoken` has for this would reject a whole set
+/// because of one key of an unknown kind.
 #[derive(Deserialize)]
 struct Set {
     keys: Vec<Value>,
 }
 
-/// The keys for signatures in a key set. There may be none.
+/// Parses a key set, and returns its signing keys, which may be none. Keys for other purposes or
+/// with unsupported algorithms are skipped.
 pub(crate) fn read_keys(issuer: &str, text: &str) -> Result<Vec<Key>, String> {
+    // The provider must be installed before a key is used. Only the first call installs it.
     let _ = RING.install_default();
     let set: Set = serde_json::from_str(text)
         .map_err(|_| r#"this is not a JWKS, like {"keys": [...]}"#.to_owned())?;
@@ -36,11 +46,11 @@ pub(crate) fn read_keys(issuer: &str, text: &str) -> Result<Vec<Key>, String> {
 }
 
 fn read_key(issuer: &str, jwk: &Value) -> Option<Key> {
-    // SPIFFE has a word of its own.
+    // SPIFFE marks its signing keys with `jwt-svid` instead of `sig`.
     if !matches!(jwk["use"].as_str(), None | Some("sig" | "jwt-svid")) {
         return None;
     }
-    // Some issuers pad their Base64.
+    // Some issuers pad their Base64, which the decoder would reject.
     let number = |name| jwk[name].as_str().unwrap_or_default().trim_end_matches('=');
     let [n, e, x, y] = ["n", "e", "x", "y"].map(number);
     let (mut algorithms, key) = match (jwk["kty"].as_str()?, jwk["crv"].as_str()) {
@@ -63,6 +73,7 @@ fn read_key(issuer: &str, jwk: &Value) -> Option<Key> {
     })
 }
 
+/// The cryptography provider for `jsonwebtoken`. It only verifies, because a node signs no JWTs.
 static RING: CryptoProvider = CryptoProvider {
     signer_factory: |_, _| Err(ErrorKind::UnsupportedAlgorithm.into()),
     verifier_factory: |algorithm, key| Ok(Box::new(Verifier(*algorithm, key.clone()))),
@@ -81,7 +92,8 @@ impl signature::Verifier<Vec<u8>> for Verifier {
     fn verify(&self, message: &[u8], signature: &Vec<u8>) -> Result<(), signature::Error> {
         let verified = match self.1.kind() {
             DecodingKeyKind::RsaModulusExponent { n, e } => {
-                // Some issuers write the modulus with a leading zero.
+                // Some issuers write the modulus with a leading zero byte, which `ring` would
+                // reject.
                 let key = RsaPublicKeyComponents { n: n.strip_prefix(&[0]).unwrap_or(n), e: &**e };
                 key.verify(rsa_scheme(self.0)?, message, signature)
             }

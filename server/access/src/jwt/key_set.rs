@@ -1,4 +1,11 @@
-//! The last known keys of one issuer. A copy in the data directory carries them over a restart.
+//! Caches the signing keys of one JWT issuer, and refreshes them in the background.
+//!
+//! A request never fetches keys itself. If it needs a key that is not in the cache, it wakes the
+//! background task and gets a 503, so that its client retries. Only when a later fetch has not
+//! brought the key either is the request refused for good.
+//!
+//! While the issuer is down, the last keys stay in use. They are also saved in the data directory,
+//! so that a node that restarts during such an outage still accepts JWTs.
 
 use crate::caller::Denied;
 use crate::jwt::fetch::blocking;
@@ -15,34 +22,45 @@ use std::time::{Duration, Instant};
 use std::{fs, io};
 use tokio::sync::Notify;
 
-/// How long a key that the issuer has withdrawn stays in use.
+/// How often the keys are fetched. A key that the issuer has withdrawn stays in use for about this
+/// long.
 const FETCH_EVERY: Duration = Duration::from_secs(60);
-/// Neither a failure nor a stranger's key id makes a node ask more often.
+/// The shortest time between two fetches, so that neither failures nor JWTs with invented key ids
+/// make the node flood the issuer.
 const FETCH_PAUSE: Duration = Duration::from_secs(2);
-/// Strangers can name any key id. Forgetting one only delays its 401.
+/// The limit on `Known::missed`, which anybody can fill by inventing key ids. At the limit the map
+/// is emptied, which only delays the 401 for those ids by one more fetch.
 const MISSED_MAX: usize = 1_024;
 
 #[derive(Debug)]
 pub(crate) struct KeySet {
     pub(crate) issuer: Issuer,
+    /// The file in the data directory in which the keys are saved. It is `None` if the keys come
+    /// from a local file anyway.
     copy: Option<PathBuf>,
     known: RwLock<Known>,
+    /// Wakes the background task before its next regular fetch.
     fetch_now: Notify,
 }
 
 #[derive(Debug, Default)]
 struct Known {
+    /// The key set as it was fetched, to tell whether it has changed.
     text: String,
     keys: Arc<[Key]>,
     /// When the last successful fetch began.
     fetched_at: Option<Instant>,
-    /// When each unknown key was first asked for.
+    /// When a request first needed each key that was not in the cache.
     missed: HashMap<[u8; 32], Instant>,
+    /// Why the last fetch failed, or `None` if it succeeded.
     failure: Option<String>,
 }
 
 impl KeySet {
+    /// Starts with the keys in the issuer's local file or in the saved copy, if there are any.
     pub(crate) fn open(issuer: Issuer, data_dir: Option<&Path>) -> Self {
+        // The file's name has a hash of the keys' source. So after the settings change, the keys of
+        // the previous source are not loaded.
         let source = format!("{} {}", issuer.url, issuer.keys.as_deref().unwrap_or_default());
         let name = format!(
             "jwt-keys-{}-{:.16}.json",
@@ -65,8 +83,12 @@ impl KeySet {
         self.known.read().keys.iter().any(|key| key.fingerprint == *fingerprint)
     }
 
-    /// A key that was not among `searched` may be new. So the answer is a 503 until the issuer was
-    /// asked after that key first came up.
+    /// Decides whether a key that was not found in `searched` really does not exist. `key` is any
+    /// hash that identifies the key.
+    ///
+    /// The issuer may have added the key since the last fetch. So this asks for a new fetch, and
+    /// fails with a 503 until a fetch that began after the first request for this key has
+    /// succeeded. It also fails if the cache has changed since the caller took `searched` from it.
     pub(crate) fn confirm_missing(
         &self,
         searched: &Arc<[Key]>,
@@ -85,7 +107,8 @@ impl KeySet {
             .problem)
     }
 
-    /// Follows the issuer's keys. It never returns.
+    /// Fetches the keys again and again, and never returns. After a failure, and always for a local
+    /// file, it waits only for `FETCH_PAUSE`.
     pub(crate) async fn follow(&self) {
         let mut saved = self.known.read().text.clone();
         loop {
@@ -106,7 +129,10 @@ impl KeySet {
         }
     }
 
-    /// Any readable set replaces the old one, also an empty set.
+    /// Fetches the keys once. `saved` is the text of the copy on disk.
+    ///
+    /// Any valid key set replaces the cached one, even an empty set, so that an issuer can withdraw
+    /// all its keys.
     async fn refresh(&self, saved: &mut String) -> Result<(), String> {
         let began = Instant::now();
         let text = self.issuer.fetch_keys().await?;
@@ -139,6 +165,7 @@ impl KeySet {
         Ok(())
     }
 
+    /// The problem to show to an operator, if the keys cannot be fetched or none is usable.
     pub(crate) fn concern(&self) -> Option<Concern<'static>> {
         let (known, url) = (self.known.read(), &self.issuer.url);
         let (severity, message) = match (&known.failure, known.keys.is_empty()) {
@@ -168,6 +195,7 @@ impl KeySet {
     }
 }
 
+/// Replaces the file at `path` atomically and durably.
 fn save(path: &Path, text: &str) -> io::Result<()> {
     let draft = path.with_extension("new");
     let replace = || {
@@ -175,7 +203,7 @@ fn save(path: &Path, text: &str) -> io::Result<()> {
         fs::File::open(&draft)?.sync_all()?;
         fs::rename(&draft, path)
     };
-    // The old copy would bring a withdrawn key back.
+    // If that fails, delete the old copy, which would bring back a withdrawn key after a restart.
     replace().inspect_err(|_| drop(fs::remove_file(path)))?;
     path.parent().map_or(Ok(()), |dir| fs::File::open(dir)?.sync_all())
 }

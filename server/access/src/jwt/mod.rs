@@ -1,4 +1,5 @@
-//! JWTs: their check, their issuers' keys, and whom they identify.
+//! Verifies JSON Web Tokens (JWTs), fetches their issuers' keys, and matches their claims against
+//! conditions. The module `jwt_callers` uses this to find the credential of a JWT.
 
 pub(crate) mod claims;
 pub(crate) mod fetch;

@@ -1,4 +1,5 @@
-//! Verifies JWTs with their issuer's last known keys.
+//! Verifies the signature, issuer, audience and validity period of a JWT, with the cached keys of
+//! its issuer. Each refusal says which claim or setting is wrong.
 
 use crate::caller::{Denied, quoted, unauthenticated};
 use crate::jwt::issuer::Issuer;
@@ -10,7 +11,8 @@ use jsonwebtoken::errors::ErrorKind;
 use leasehold_util::secret;
 use serde_json::Value;
 
-/// Bounds the work for a JWT without a key id.
+/// The limit on signature checks for one JWT. A JWT without a key id would otherwise be checked
+/// against every key of a large set.
 const KEYS_TRIED_MAX: usize = 64;
 
 /// A JWT whose signature, issuer and audience are right.
@@ -22,16 +24,20 @@ pub(crate) struct Verified<'a> {
 }
 
 impl Verified<'_> {
+    /// When the JWT expires, in Unix milliseconds.
     pub(crate) fn until_ms(&self) -> u64 {
         (self.claims["exp"].as_f64().unwrap_or_default() * 1e3) as u64
     }
 }
 
-/// The keys of the issuer that a JWT claims to be from.
+/// Selects the key set of the issuer that a JWT names in its `iss` claim, without verifying the
+/// JWT. If only one issuer is configured, that one is selected in any case, and `verify` reports a
+/// mismatch.
 pub(crate) fn choose<'a>(all: &'a [KeySet], jwt: &str) -> Result<&'a KeySet, Denied> {
     let claims: Value = insecure_decode_claims(jwt).unwrap_or_default();
     let audiences = claims["aud"].as_array().map_or(std::slice::from_ref(&claims["aud"]), |it| it);
-    // One provider may be configured twice, for people and for services.
+    // One provider may be configured twice, for people and for services. Then prefer the entry
+    // whose audience the JWT has.
     let named =
         all.iter().filter(|set| set.issuer.spellings().iter().any(|url| claims["iss"] == *url));
     let best = named.min_by_key(|set| !audiences.iter().any(|it| *it == set.issuer.audience));
@@ -47,6 +53,8 @@ pub(crate) fn choose<'a>(all: &'a [KeySet], jwt: &str) -> Result<&'a KeySet, Den
     }
 }
 
+/// Verifies a JWT with the keys in `set`. The error is a 401, or a 503 if the JWT's key may be so
+/// new that this node has not fetched it yet.
 pub(crate) fn verify<'a>(set: &'a KeySet, jwt: &str) -> Result<Verified<'a>, Denied> {
     let header = jsonwebtoken::decode_header(jwt).map_err(|_| {
         refuse("the credential is not a JWT with a signature such as RS256 or ES256")
@@ -56,7 +64,9 @@ pub(crate) fn verify<'a>(set: &'a KeySet, jwt: &str) -> Result<Verified<'a>, Den
     if unverified["iss"].as_str().is_some_and(|url| !issuer.spellings().contains(&url)) {
         return Err(explain(issuer, &unverified, &ErrorKind::InvalidIssuer));
     }
-    // A provider may list several applications as the audience of one JWT.
+    // A provider may list several applications as the audience of one JWT. The claim `azp` names
+    // the application to which it was issued, and a token of another application must not be
+    // accepted.
     if issuer.name == Issuer::SSO
         && unverified["azp"].as_str().is_some_and(|it| it != issuer.audience)
     {
@@ -82,6 +92,8 @@ pub(crate) fn verify<'a>(set: &'a KeySet, jwt: &str) -> Result<Verified<'a>, Den
             Err(other) => return Err(explain(issuer, &unverified, &other)),
         }
     }
+    // No key has verified the JWT. Unless it names a key that this node has, the issuer may have
+    // rotated its keys, so the refusal has to wait for another fetch.
     if header.kid.is_none() || keys.iter().all(|key| key.id != header.kid) {
         let name = header.kid.as_deref().unwrap_or(jwt);
         set.confirm_missing(&keys, secret::sha256(name.as_bytes()))?;
@@ -108,7 +120,7 @@ fn explain(issuer: &Issuer, claims: &Value, failure: &ErrorKind) -> Denied {
     }
 }
 
-/// A claim's value in a message.
+/// Formats a claim's value for an error message, escaped and shortened.
 pub(crate) fn shown(value: &Value) -> String {
     quoted(&value.to_string().replace('"', ""))
 }

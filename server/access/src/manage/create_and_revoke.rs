@@ -1,4 +1,10 @@
-//! Creates, replaces and revokes credentials.
+//! Creates, replaces and revokes the credentials in the catalog, the cluster's replicated map from
+//! keys to bytes.
+//!
+//! A credential's *proof* is what a caller must show to use it: a secret, a certificate name, a JWT
+//! subject, or the claims of a *claim rule*, which admits many JWTs. No two credentials may have
+//! the same proof. A replacement changes the rights of a credential, and keeps its id and its
+//! proof.
 
 use super::{Changed, validate};
 use crate::caller::{Caller, quoted};
@@ -13,12 +19,18 @@ use leasehold_wire::api::{
     Invalid, Problem,
 };
 
-/// Every node reads all of them after each change.
+/// The number is limited because every node parses all credentials after each change of the
+/// catalog.
 const CREDENTIALS_MAX: usize = 4_096;
 
 impl Access {
-    /// A repeat with the same subject or hash returns what the first has made. Any other repeat with
-    /// the same idempotency `key` is refused, because the secret that the first has made is not kept.
+    /// Creates a credential, or replaces the one that `wanted.replace` names. `key` is the
+    /// request's `Idempotency-Key`.
+    ///
+    /// If the request brings its own proof, such as a subject or the hash of a secret, a retry
+    /// returns the credential that the first attempt has created. If the service generates the
+    /// secret, a retry with the same `key` is refused instead, because the secret is not stored and
+    /// cannot be returned again.
     pub async fn create_credential(
         &self,
         caller: &Caller,
@@ -29,11 +41,14 @@ impl Access {
         let reason = from_wire::reason_or_none(wanted.reason.as_deref())?;
         let settings = &self.settings;
         let (mut stored, mut secret) = validate::read(wanted, &settings.issuers, caller)?;
-        // Two principals may choose the same key, and neither may be told to revoke the other's.
+        // The key is combined with the principal. Otherwise two admins could choose the same key,
+        // and the second would be told to revoke the first one's credential.
         let own_key = key.map(|key| format!("{}\n{key}", caller.principal));
         stored.request = own_key.map(|key| to_hex(&sha256(key.as_bytes())));
         let mut action = "create_credential";
         if let Some(id) = &wanted.replace {
+            // A replacement keeps the old proof, so a newly generated secret is discarded. If none
+            // was generated, the request has named a proof, which must equal the old one.
             let names_proof = secret.take().is_none();
             stored = replacement(self.stored_as(id).await?, stored, wanted, names_proof)?;
             action = "replace_credential";
@@ -55,6 +70,7 @@ impl Access {
         Ok(Changed { value: CredentialCreated::new(credential, secret), revision, warnings })
     }
 
+    /// Reads the credential with this id from the newest catalog.
     async fn stored_as(&self, id: &str) -> Result<Stored, ApiError> {
         let id = checked_id("replace", id)?;
         let catalog = self.node.read_catalog().await?.value;
@@ -65,7 +81,8 @@ impl Access {
         Ok(stored)
     }
 
-    /// `operator` names the caller and its reason for the audit.
+    /// Deletes a credential and its count of sign-outs. `operator` validates the request's reason,
+    /// and returns it with the caller's name for the audit record.
     pub async fn revoke_credential(
         &self,
         caller: &Caller,
@@ -98,7 +115,8 @@ impl Access {
     }
 }
 
-/// Returns the credential that an earlier, equal request has made.
+/// Checks a new credential against the existing ones. Returns the existing credential if the
+/// request is a retry of the one that created it, and `None` if the new credential can be stored.
 fn check_new<'a>(
     all: &'a Credentials,
     stored: &Stored,
@@ -134,6 +152,8 @@ fn check_new<'a>(
              only once: if you lack it, revoke {id} and create another credential"
         )));
     }
+    // Grants belong to a principal. So if the subjects of two issuers got the same principal by
+    // default, each could release the other's locks.
     let is_namesake = |old: &Credential| {
         old.principal == new.principal
             && old.issuer.as_ref().zip(new.issuer.as_ref()).is_some_and(|(a, b)| a != b)
@@ -156,7 +176,12 @@ fn check_new<'a>(
     Ok(None)
 }
 
-/// It keeps the id and the proof, so that sessions and waits go on as far as the new rights allow.
+/// Applies the rights of `new` to the credential `old`. The id and the proof stay, so open sessions
+/// and waiting requests continue as far as the new rights allow.
+///
+/// `names_proof` says whether the request has named a proof. A request that omits the scopes of a
+/// credential that has some is refused, so that an oversight does not change what the credential
+/// covers.
 fn replacement(
     mut old: Stored,
     new: Stored,
@@ -189,7 +214,8 @@ fn replacement(
         );
         return Err(Invalid::field("read_scopes", problem, "the whole new read scope").into());
     }
-    // Its age decides between equal rules, so `created_at` stays too.
+    // `created_at` stays too, because the older of two otherwise equal claim rules takes
+    // precedence.
     let kept = &mut old.credential;
     kept.role = new.credential.role;
     kept.scopes = new.credential.scopes;
@@ -203,6 +229,8 @@ fn replacement(
     Ok(old)
 }
 
+/// Validates a credential's id. A secret that was given by mistake gets an error that does not
+/// quote it.
 fn checked_id(field: &'static str, text: &str) -> Result<String, Invalid> {
     if text.starts_with("lhs_") {
         return Err(Invalid::field(
@@ -220,7 +248,8 @@ fn not_stored(id: &str) -> ApiError {
     Problem::new(404, Code::NotFound, format!("there is no stored credential {id}{advice}")).into()
 }
 
-/// The audit outlives the credential, so it says what that permitted.
+/// Builds the audit record. It names the principal, the role and the scope, because the record
+/// outlives the credential, whose id alone then says nothing.
 fn audit(operator: Operator, action: &str, credential: &Credential) -> CatalogAudit {
     let Credential { id, principal, role, scopes, .. } = credential;
     let who = match &credential.claims[..] {
@@ -237,6 +266,8 @@ fn conflict(detail: String) -> ApiError {
     Problem::new(409, Code::Conflict, detail).into()
 }
 
+/// Whether `new` asks for the same rights, lifetime and principal as `old`, and `old` has not
+/// expired.
 fn is_repeat(old: &Credential, new: &Credential, wanted: &CreateCredential) -> bool {
     let life = |it: &Credential| it.expires_at.map(|end| end.0.saturating_sub(it.created_at.0));
     (old.role, &old.scopes, &old.read_scopes, life(old))
@@ -245,6 +276,8 @@ fn is_repeat(old: &Credential, new: &Credential, wanted: &CreateCredential) -> b
         && old.expires_at.is_none_or(|end| end > new.created_at)
 }
 
+/// Warns if the node lacks the setting that the credential needs, or if a scope looks like a
+/// mistake.
 fn warnings(settings: &AccessSettings, credential: &Credential) -> Vec<String> {
     let lacks = match credential.kind {
         CredentialKind::Jwt if settings.issuers.is_empty() => Some("--jwt-issuer"),
@@ -269,7 +302,8 @@ fn scope_warning(scope: &str) -> Option<String> {
              space does not separate scopes"
         ));
     }
-    // Names like `payments:7` are below no prefix, so adding a slash would not cover them.
+    // Only a slash makes a prefix. For a scope like `payments:`, the advice to add a slash would be
+    // wrong, because `payments:/` does not cover `payments:7` either.
     let advice = if scope.ends_with([':', '.', '-', '_']) {
         "a prefix must end with a slash, so separate the parts of your lock names with slashes"
             .to_owned()

@@ -1,4 +1,10 @@
-//! Changes of access. Each is a write to the replicated catalog.
+//! Changes to access control: credentials, sign-outs, and whether the cluster requires
+//! authentication.
+//!
+//! Each change is a write to the *catalog*, the cluster's replicated map from keys to bytes, and
+//! goes through `Access::change`. That function locks the catalog, checks the caller again, and
+//! writes. It then waits briefly for the other members to apply the write, so that a new credential
+//! normally works at every node, and a revoked one at none, once the response is sent.
 
 mod create_and_revoke;
 mod required_auth;
@@ -15,7 +21,7 @@ use leasehold_wire::api::{AuthMode, Credential};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// How long a change waits for members that answer and lag.
+/// How long a change waits for members that are reachable but have not applied it yet.
 const SETTLED_WITHIN: Duration = Duration::from_secs(2);
 
 /// Keys of the catalog with their new values. `None` removes a key.
@@ -25,11 +31,11 @@ type Writes = Vec<(String, Option<Vec<u8>>)>;
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Changed<T> {
-    /// The body of the answer.
+    /// The body of the response.
     pub value: T,
     /// The revision of the change.
     pub revision: u64,
-    /// What the caller may not have intended.
+    /// Warnings about effects that the caller may not have intended.
     pub warnings: Vec<String>,
 }
 
@@ -48,7 +54,7 @@ impl StoredCredentials {
         self.0.by_id.values()
     }
 
-    /// Those that have not expired.
+    /// The credentials that have not expired, each with its caller.
     pub fn live(&self) -> impl Iterator<Item = &(Credential, Caller)> {
         let now = now_ms();
         self.all().filter(move |(_, caller)| caller.until_ms.is_none_or(|end| end > now))
@@ -61,7 +67,10 @@ impl Access {
         StoredCredentials(self.credentials())
     }
 
-    /// The id of the caller's credential. An anonymous caller must not make one that outlasts its mode.
+    /// Returns the id of the caller's credential, or a 401 for an anonymous caller.
+    ///
+    /// Anonymous callers are admins while authentication is not required. Without this check, one
+    /// could create a credential that would still work after authentication is turned on.
     pub fn own_credential<'a>(&self, caller: &'a Caller) -> Result<&'a str, Denied> {
         caller.credential().ok_or_else(|| {
         let detail = match self.mode() {
@@ -73,8 +82,9 @@ impl Access {
     })
     }
 
-    /// Refuses a caller whose credential was revoked or narrowed while its request was on the way.
-    /// Call it with the catalog locked and read.
+    /// Refuses a caller whose credential was revoked, or got another role or scope, after its
+    /// request was authenticated. Call this after locking and reading the catalog, so that no
+    /// revocation can come between the check and the write.
     pub fn check_still_entitled(&self, caller: &Caller) -> Result<(), Denied> {
         let all = self.credentials();
         if matches!(&caller.basis, Basis::Stored(id) if !all.by_id.contains_key(id)) {
@@ -86,8 +96,10 @@ impl Access {
         }
     }
 
-    /// Writes what `rule` makes of the newest credentials, and waits until the members have it. Returns
-    /// the revision, and the members that have not confirmed it.
+    /// Locks the catalog, calls `rule` with the newest credentials, and commits the writes that it
+    /// returns. Then it waits for the other members to apply them.
+    ///
+    /// Returns the revision, and the ids of the members that have not confirmed the change.
     async fn change(
         &self,
         caller: &Caller,
@@ -103,7 +115,8 @@ impl Access {
             .map(|(key, value)| (key.into(), value.map(Into::into)))
             .collect();
         if writes.is_empty() {
-            // No other change is to wait for the members.
+            // Unlock now, so that other changes are not blocked while this one waits for the
+            // members.
             drop(lock);
         } else {
             revision = lock.write(all.version, Vec::new(), writes, audit).await?;
@@ -111,7 +124,8 @@ impl Access {
         Ok((revision, self.members_behind().await))
     }
 
-    /// Waits for the members that answer and lag. Returns those that have not confirmed this node's catalog.
+    /// Waits until every reachable member has this node's version of the catalog, or until
+    /// `SETTLED_WITHIN` has passed. Returns the members that are still behind or did not answer.
     async fn members_behind(&self) -> Vec<u64> {
         let version = self.node.catalog_version();
         let began = Instant::now();

@@ -1,5 +1,12 @@
-//! Ends the sessions of a credential or of a person. Cookies are not stored, so the catalog records
-//! the sign-outs, and a cookie from before one is void.
+//! Ends the dashboard sessions of a credential or of a person.
+//!
+//! A session exists only as a signed cookie, so there is nothing to delete. Instead, the replicated
+//! catalog has a number for each credential, which a sign-out raises. A cookie contains the number
+//! from when its session began, and is refused once the number is higher.
+//!
+//! A *claim rule* is a credential that many people share through their JWTs. Under a rule the
+//! number is kept per person, and is the time of the last sign-out, so that old entries can be
+//! deleted.
 
 use super::Writes;
 use crate::Access;
@@ -11,15 +18,17 @@ use leasehold_node::{CatalogAudit, Operator};
 use leasehold_wire::api;
 use std::time::Duration;
 
-/// As many as fit into one value of the catalog.
+/// The limit on people in one list of sign-outs. That many fit into one value of the catalog.
 const SIGN_OUTS_MAX: usize = 3_500;
-/// A sign-out is kept this much longer than any session, for nodes whose clocks or settings differ.
+/// A person's sign-out is kept for the longest lifetime of a session plus this margin. The margin
+/// covers nodes whose clocks or settings differ, which would otherwise accept an old cookie again.
 const SIGN_OUT_MARGIN_MS: u64 = 86_400_000;
-/// Between two sign-outs, so that a viewer cannot keep the catalog from an admin.
+/// The shortest time between two sign-outs at this node. Each one locks the catalog, so a viewer
+/// who signs out in a loop could otherwise block the changes of an admin.
 const SIGN_OUT_PAUSE: Duration = Duration::from_millis(100);
 
 impl Access {
-    /// Ends all sessions of the caller, so a copy of its cookie is void too.
+    /// Ends all sessions of the caller, so that a copy of its cookie stops working too.
     pub async fn sign_out(&self, caller: &Caller) -> Result<(), ApiError> {
         let id = self.own_credential(caller)?;
         let mut next = self.next_sign_out.lock().await;
@@ -35,7 +44,8 @@ impl Access {
         changed.await.map(drop)
     }
 
-    /// Ends the sessions of the person with this principal. Returns the revision.
+    /// Ends the sessions of the person whose principal is `name`, and who signs in under a claim
+    /// rule. Returns the revision of the change.
     pub async fn end_sessions(
         &self,
         caller: &Caller,
@@ -62,6 +72,8 @@ impl Access {
         Ok(revision)
     }
 
+    /// Returns the write that records a person's sign-out, and deletes the expired entries of the
+    /// same list.
     fn sign_out_person(
         &self,
         all: &Credentials,
@@ -74,6 +86,7 @@ impl Access {
         let mut people = all.sign_outs_of_people.get(&list).cloned().unwrap_or_default();
         people.retain(|_, at| at.saturating_add(kept_ms) > now);
         let at = people.entry(person).or_default();
+        // The number must rise even if the clock has not, or a session would survive the sign-out.
         *at = now.max(at.saturating_add(1));
         if people.len() > SIGN_OUTS_MAX {
             let detail = "the limit on recorded sign-outs is reached: to end the user's sessions, \

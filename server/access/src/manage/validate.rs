@@ -1,4 +1,9 @@
-//! Reads the request for a credential.
+//! Validates a request to create a credential, and builds the credential to store.
+//!
+//! The request says how its callers authenticate: with a secret, a client certificate's name, a
+//! JWT's subject, or conditions on a JWT's claims. The last kind is a *claim rule*, which admits
+//! many callers. Checks against the existing credentials are not made here, because they need the
+//! catalog's lock.
 
 use crate::caller::{Caller, quoted};
 use crate::credentials::Stored;
@@ -10,12 +15,13 @@ use leasehold_core::{Principal, Scope};
 use leasehold_util::secret;
 use leasehold_wire::api::{CreateCredential, Credential, CredentialKind, Invalid, Role, Time};
 
-/// A hundred years.
+/// The longest lifetime that can be asked for: a hundred years.
 const LIFE_MAX_MS: u64 = 3_155_760_000_000;
-/// Room for the distinguished name of a group.
+/// The longest condition of a claim rule. It leaves room for a group's LDAP distinguished name.
 const CLAIM_BYTES_MAX: usize = 512;
 
-/// The credential, and its secret if the service makes one.
+/// Builds the credential that `by` asks for. Also returns its secret, if the service has generated
+/// one.
 pub(super) fn read(
     wanted: &CreateCredential,
     issuers: &[Issuer],
@@ -46,6 +52,7 @@ pub(super) fn read(
     Ok((Stored::new(credential, sha256.map(|hash| secret::to_hex(&hash))), secret))
 }
 
+/// Determines the kind of the credential, and its JWT subject or certificate name if it has one.
 fn proof(wanted: &CreateCredential) -> Result<(CredentialKind, Option<String>), Invalid> {
     let CreateCredential { jwt_subject, certificate_name, sha256, .. } = wanted;
     let field = match (jwt_subject, certificate_name, sha256, &wanted.claims[..]) {
@@ -70,7 +77,10 @@ fn proof(wanted: &CreateCredential) -> Result<(CredentialKind, Option<String>), 
     ))
 }
 
-/// A subject without an issuer is of `--jwt-issuer`, also if the nodes get that flag only later.
+/// Selects the issuer of a JWT credential: the one that the request names, or else the only one.
+///
+/// Failing that, a credential for a subject belongs to `--jwt-issuer`. If no issuer is configured
+/// yet, it is stored without one, and works once the nodes get that flag.
 fn issuer<'a>(
     wanted: &CreateCredential,
     kind: CredentialKind,
@@ -102,6 +112,9 @@ fn issuer<'a>(
     }
 }
 
+/// The principal that the request gives, or else the default. That is the subject or certificate
+/// name, or the credential's id for a secret. A subject gets its issuer's name as a prefix, except
+/// for `--jwt-issuer`. A claim rule has the placeholder `ISSUER_NAME:*`.
 fn principal(
     wanted: &CreateCredential,
     issuer: Option<&Issuer>,
@@ -129,7 +142,8 @@ pub(super) fn principal_of_rule() -> Invalid {
     Invalid::field("principal", problem, "no principal together with claims")
 }
 
-/// In order, so that equal rules are seen to be equal.
+/// Validates the conditions of a claim rule. They are returned sorted and without duplicates, so
+/// that equal rules compare as equal.
 fn conditions(given: &[String], issuer: Option<&Issuer>) -> Result<Vec<String>, Invalid> {
     from_wire::bounded("claims", given.len(), CreateCredential::CLAIMS_MAX)?;
     for condition in given {
@@ -163,13 +177,15 @@ fn conditions(given: &[String], issuer: Option<&Issuer>) -> Result<Vec<String>, 
 }
 
 fn hash(text: &str) -> Result<[u8; 32], Invalid> {
-    // `sha256sum` of a variable that is not set.
+    // The hash of the empty string is refused. A script sends it if it runs `sha256sum` on a
+    // variable that is not set.
     let hash = secret::from_hex::<32>(text).filter(|hash| *hash != secret::sha256(b""));
     hash.ok_or_else(|| {
         Invalid::field("sha256", "must be the SHA-256 hash of a secret", "64 hexadecimal digits")
     })
 }
 
+/// Refuses scopes that would limit nothing: those of an admin, and read scopes without scopes.
 fn check_scopes_allowed(
     CreateCredential { role, scopes, read_scopes, .. }: &CreateCredential,
 ) -> Result<(), Invalid> {
@@ -185,6 +201,7 @@ fn check_scopes_allowed(
     Ok(())
 }
 
+/// Validates a name that is, or may become, a principal.
 fn name(field: &'static str, text: &str) -> Result<String, Invalid> {
     let problem = match Principal::parse(text) {
         Err(cause) => cause.to_string(),
@@ -202,6 +219,8 @@ fn name(field: &'static str, text: &str) -> Result<String, Invalid> {
     Err(Invalid::field(field, problem, "1 to 256 bytes of UTF-8 without control characters"))
 }
 
+/// Whether the text has surrounding white space or a byte order mark. Both are invisible leftovers
+/// from copying or from a file, and would keep the name from ever matching.
 fn has_padding(text: &str) -> bool {
     text.trim() != text || text.contains('\u{feff}')
 }

@@ -1,18 +1,21 @@
-//! The names of a node's certificate, and those that a reload takes away.
+//! Detects when a reloaded server certificate lacks names that the previous one had.
 //!
-//! Open connections outlive a certificate, so a lost name fails only later, with each new one.
+//! Open connections keep working after a reload, so an operator would notice a missing name only
+//! later, when new connections fail. A certificate that keeps none of the old names is therefore
+//! rejected, and one that lacks some of them is reported.
 
 use crate::x509;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use x509_cert::TbsCertificate;
 
+/// The subject alternative names of the node's certificate.
 #[derive(Debug, Clone)]
 pub(super) struct Names {
     /// DNS names in lower case, and IP addresses.
     hosts: Vec<String>,
     uris: Vec<String>,
-    /// What an earlier certificate of this process covered, and this one does not.
+    /// The names that an earlier certificate of this process covered, and this one does not.
     pub(super) lost: Vec<String>,
 }
 
@@ -22,12 +25,16 @@ impl Names {
         Self { hosts, uris: x509::uris(leaf), lost: Vec::new() }
     }
 
-    /// Notes which of the `old` names are lost. Fails if no other machine could connect as before.
+    /// Compares these names with those of the previous certificate, and fills in `lost`. Fails if
+    /// the previous certificate had host names for other machines, and none of those or of its URIs
+    /// remains.
     pub(super) fn take_over_from(&mut self, old: &Self) -> Result<(), String> {
-        // `generate` always adds loopback names, and a public CA never issues them.
+        // Loopback names are ignored. `leasehold generate` always adds them, so keeping them proves
+        // nothing, and a public CA never issues them, so losing them is normal.
         let mut remote = old.hosts.clone();
         remote.retain(|host| !is_loopback(host));
-        // A wildcard may be narrowed to the names that are in use.
+        // Match in both directions, because a wildcard may be replaced by the names that are in
+        // use.
         let overlaps = |was: &str| self.hosts.iter().any(|is| covers(is, was) || covers(was, is));
         let keeps_host = remote.iter().any(|host| overlaps(host));
         let keeps_uri = old.uris.iter().any(|uri| self.uris.contains(uri));
@@ -48,7 +55,7 @@ impl Names {
     }
 }
 
-/// A wildcard stands for exactly one label.
+/// Whether a name in a certificate matches `name`. A wildcard stands for exactly one DNS label.
 fn covers(pattern: &str, name: &str) -> bool {
     match (pattern.strip_prefix("*."), name.split_once('.')) {
         (Some(domain), Some((_, parent))) => domain == parent,

@@ -1,4 +1,9 @@
-//! Converts wire shapes to core types. Every value is validated here, once.
+//! Validates the JSON types of requests, and converts them to the commands and names of the lock
+//! rules (`leasehold_core`).
+//!
+//! A parameter named `shape` is a request as it was parsed from JSON. Every error is an `Invalid`,
+//! which becomes a 400 that names the field and says which values are allowed. Each value is
+//! validated here once, so the code behind this module can rely on it.
 
 use leasehold_core::command::{self, Basis, ForceWhen, GrantRef, Holding};
 use leasehold_core::limits::{DomainLimits, Share};
@@ -19,7 +24,8 @@ pub struct Sender<'a> {
 }
 
 impl<'a> Sender<'a> {
-    /// The principal must be authenticated: it owns what the request gets.
+    /// `principal` must be the caller's authenticated name, because it will own the grants and
+    /// leases that the request creates.
     pub fn new(principal: &'a Principal, address: Option<IpAddr>) -> Self {
         Self { principal, address }
     }
@@ -29,7 +35,8 @@ impl<'a> Sender<'a> {
     }
 }
 
-/// The context for validation.
+/// What the validation of a request needs besides the request: its sender, the cluster's limits,
+/// and a source of ids for new leases.
 #[expect(missing_debug_implementations, reason = "it holds the node")]
 pub struct Rules<'a> {
     sender: Sender<'a>,
@@ -38,13 +45,13 @@ pub struct Rules<'a> {
 }
 
 impl<'a> Rules<'a> {
-    /// With the limits that are in force at this node.
+    /// Uses the limits that are in force at `node`.
     pub fn new(sender: Sender<'a>, node: &'a Node) -> Self {
         Self { sender, limits: node.limits(), ids: node }
     }
 }
 
-/// Makes ids for new leases.
+/// Makes ids for new leases. It is a trait so that tests need no node.
 trait LeaseIds {
     fn new_lease_id(&self) -> LeaseId;
 }
@@ -55,7 +62,8 @@ impl LeaseIds for Node {
     }
 }
 
-/// An acquire, and how long it may wait. `key` is what the `Idempotency-Key` header says.
+/// Validates an acquire. Returns the command, and how many milliseconds it may wait for the lock.
+/// `key` is the value of the `Idempotency-Key` header.
 pub fn acquire(
     shape: api::Acquire<'_>,
     key: Option<&str>,
@@ -77,6 +85,8 @@ pub fn acquire(
         holding: holding(&shape.holding)?,
         metadata: shape.metadata.map(metadata),
         address: rules.sender.address,
+        // This field, `ttl_cap_ms`, `policies` and `approval` are not the client's to choose. They
+        // are filled in when the policies evaluate the request.
         priority: 0,
         ttl_cap_ms: None,
         permits,
@@ -101,7 +111,7 @@ pub fn release(shape: &api::Release<'_>, sender: Sender<'_>) -> Result<GrantRef,
     grant_ref(&shape.resource, shape.token, shape.client_id.as_deref(), sender)
 }
 
-/// The waiter and its request.
+/// Validates a request to cancel a wait. Returns the waiter, and the id of its acquire request.
 pub fn cancel_wait(
     shape: &api::CancelWait<'_>,
     sender: Sender<'_>,
@@ -110,7 +120,7 @@ pub fn cancel_wait(
     Ok((owner, request_id("request_id", &shape.request_id)?))
 }
 
-/// The request to withdraw.
+/// Validates a withdrawal, with which a client takes back an acquire that it has given up on.
 pub fn withdraw(
     shape: &api::Withdraw<'_>,
     sender: Sender<'_>,
@@ -125,7 +135,7 @@ pub fn fence_check(shape: &api::FenceCheck<'_>) -> Result<(ResourceName, Token),
     Ok((resource(&shape.resource)?, token(shape.token)?))
 }
 
-/// The command, with the id of the new lease.
+/// Validates a request to open a lease, and chooses the id of the new lease.
 pub fn open_lease(
     shape: api::OpenLease<'_>,
     rules: &Rules<'_>,
@@ -151,7 +161,8 @@ pub fn keep_alive_many(
     Ok((acting_for(shape.client_id.as_deref(), sender)?, leases.collect::<Result<_, _>>()?))
 }
 
-/// One invalid operation rejects the whole batch.
+/// Validates the operations of an ordinary batch, which run in order. One invalid operation rejects
+/// the whole batch.
 pub fn batch(shape: api::Batch<'_>, rules: &Rules<'_>) -> Result<Vec<Operation>, Invalid> {
     bounded("operations", shape.operations.len(), api::Batch::OPERATIONS_MAX)?;
     let operations = shape.operations.into_iter().enumerate().map(|(index, raw)| {
@@ -184,23 +195,24 @@ fn grant_ref(
     })
 }
 
-/// The caller for the core's checks of ownership.
+/// Validates an optional client id, and pairs it with the sender's principal. The lock rules use
+/// the pair to check who owns a grant or a lease.
 pub fn acting_for(client: Option<&str>, sender: Sender<'_>) -> Result<command::Caller, Invalid> {
     let client = client.map(client_id).transpose()?;
     Ok(command::Caller { principal: sender.principal.clone(), client })
 }
 
-/// The field `resource`.
+/// Validates the field `resource`, the name of a lock.
 pub fn resource(text: &str) -> Result<ResourceName, Invalid> {
     ResourceName::parse(text).map_err(|cause| name("resource", cause, ResourceName::MAX_BYTES))
 }
 
-/// The field `client_id`.
+/// Validates the field `client_id`, a label that the client chooses for itself.
 pub fn client_id(text: &str) -> Result<ClientId, Invalid> {
     ClientId::parse(text).map_err(|cause| name("client_id", cause, ClientId::MAX_BYTES))
 }
 
-/// A request id, which came in `field`.
+/// Validates a request id. `field` names the field or header in an error.
 pub fn request_id(field: &'static str, text: &str) -> Result<RequestId, Invalid> {
     RequestId::parse(text).map_err(|cause| name(field, cause, RequestId::MAX_BYTES))
 }
@@ -225,7 +237,7 @@ fn one_request_id(body: Option<&str>, key: Option<&str>) -> Result<Option<Reques
     }
 }
 
-/// The grant to end, when, and the reason for the audit.
+/// Validates a forced release. Returns the resource and the token of the grant, and when to end it.
 pub fn force_release(
     shape: &api::ForceRelease<'_>,
 ) -> Result<(ResourceName, Token, ForceWhen), Invalid> {
@@ -236,7 +248,7 @@ pub fn force_release(
     Ok((resource(&shape.resource)?, token(shape.token)?, when))
 }
 
-/// The reason for an audit record.
+/// Validates the reason that an operator gives for the audit log.
 pub fn reason(text: &str) -> Result<Arc<str>, Invalid> {
     let max = api::ForceRelease::REASON_MAX;
     if (1..=max).contains(&text.len()) && !text.chars().any(char::is_control) {
@@ -246,17 +258,18 @@ pub fn reason(text: &str) -> Result<Arc<str>, Invalid> {
     Err(Invalid::field("reason", format!("must have {allowed}"), allowed))
 }
 
-/// The reason for an audit record, where it may be left out.
+/// Like [`reason()`], but for a reason that is optional. A missing one becomes the empty string.
 pub fn reason_or_none(text: Option<&str>) -> Result<Arc<str>, Invalid> {
     text.map_or_else(|| Ok(Arc::from("")), reason)
 }
 
-/// The id of a node, which came in `field`.
+/// Validates the id of a node. `field` names the field in an error.
 pub fn node_id(field: &'static str, number: u64) -> Result<u64, Invalid> {
     number_within(field, number, 1, schema::EXACT_MAX)
 }
 
-/// Checks the form `HOST:PORT`. The node checks reachability.
+/// Checks that a peer address has the form `HOST:PORT`. Whether it can be reached is checked later,
+/// by the node.
 pub fn peer_addr(text: &str) -> Result<&str, Invalid> {
     let legal = |host: &str| {
         let odd = |c: char| matches!(c, '\0'..=' ' | '\u{7f}'..='\u{9f}' | '/' | '@');
@@ -275,7 +288,7 @@ pub fn peer_addr(text: &str) -> Result<&str, Invalid> {
     })
 }
 
-/// A domain is the part of a resource name before the first slash.
+/// Validates a domain: the part of a resource's name before the first slash.
 pub fn domain(text: &str) -> Result<Arc<str>, Invalid> {
     let allowed = "the name of a resource up to its first slash, or default";
     let problem = match ResourceName::parse(text) {
@@ -301,10 +314,11 @@ pub fn name_part(field: &'static str, text: &str) -> Result<String, Invalid> {
     }
 }
 
-/// The settings that replace a domain's `old` ones.
+/// Validates the settings that replace a domain's `old` ones.
 ///
-/// An omitted hold target stays. A program that does not know the field would otherwise remove the
-/// protection with every change.
+/// If the request omits `hold_target_ms`, which protects a slow database behind the domain's locks,
+/// the old value stays, and only a zero removes it. Otherwise a program that does not know the
+/// field would remove that protection with every change that it makes.
 pub fn domain_limits(shape: &api::SetDomain, old: DomainLimits) -> Result<DomainLimits, Invalid> {
     let read = |field, number: Option<u64>, max| {
         let number = number.map(|number| number_within(field, number, 1, max)).transpose()?;
@@ -325,10 +339,10 @@ pub fn domain_limits(shape: &api::SetDomain, old: DomainLimits) -> Result<Domain
     })
 }
 
-/// The limit is stored as a `u32`.
+/// The highest `queue_max` of a domain, which is stored as a `u32`.
 const QUEUE_MAX: u64 = u32::MAX as u64;
 
-/// The name of a policy or a binding, or the id of a credential.
+/// Validates the name of a policy or a binding, or the id of a credential.
 pub fn catalog_name(field: &'static str, text: &str) -> Result<String, Invalid> {
     is_name(text).then(|| text.to_owned()).ok_or_else(|| {
         let shown = text.escape_debug().to_string();
@@ -340,7 +354,7 @@ pub fn catalog_name(field: &'static str, text: &str) -> Result<String, Invalid> 
     })
 }
 
-/// The field `lease_id`.
+/// Parses the field `lease_id`, which has 32 hexadecimal digits.
 pub fn lease_id(text: &str) -> Result<LeaseId, Invalid> {
     LeaseId::parse(text).ok_or_else(|| {
         Invalid::field(
@@ -357,6 +371,8 @@ fn token(number: u64) -> Result<Token, Invalid> {
 
 fn ttl_ms(number: u64, limits: &Limits) -> Result<u64, Invalid> {
     let Limits { ttl_min_ms: min, ttl_max_ms: max, .. } = *limits;
+    // If the minimum is the one that follows from the cluster's election timing, say so, because
+    // the operator has probably not set it.
     if number < min && [Timing::LAN, Timing::WAN].iter().any(|timing| timing.ttl_min_ms() == min) {
         let what = format!(
             "is {number}, and must be from {min} (the time of two elections in this cluster) \
@@ -385,7 +401,7 @@ fn claim_ms(number: Option<u64>, limits: &Limits) -> Result<Option<u64>, Invalid
     number.map(|ms| number_within("claim_ms", ms, 1, limits.ttl_max_ms)).transpose()
 }
 
-/// A number between two bounds, which are both allowed.
+/// Checks that the `number` in `field` is from `min` to `max`, inclusive.
 pub fn number_within(field: &'static str, number: u64, min: u64, max: u64) -> Result<u64, Invalid> {
     if (min..=max).contains(&number) {
         return Ok(number);
@@ -394,7 +410,7 @@ pub fn number_within(field: &'static str, number: u64, min: u64, max: u64) -> Re
     Err(Invalid::field(field, format!("must be from {allowed}, and is {number}"), allowed))
 }
 
-/// Checks the length of a list.
+/// Checks that the list in `field` has at most `max` items.
 pub fn bounded(field: &'static str, length: usize, max: usize) -> Result<(), Invalid> {
     if length <= max {
         return Ok(());
@@ -406,6 +422,8 @@ pub fn bounded(field: &'static str, length: usize, max: usize) -> Result<(), Inv
     ))
 }
 
+/// Decides which lease the grant will belong to: a new one of its own with the TTL `ttl`, or the
+/// existing `lease`.
 fn basis(ttl: Option<u64>, lease: Option<&str>, rules: &Rules<'_>) -> Result<Basis, Invalid> {
     const ALLOWED: &str = "either ttl_ms or lease_id";
     match (ttl, lease) {
@@ -432,6 +450,7 @@ fn mode(mode: api::Mode) -> command::Mode {
     }
 }
 
+/// Validates the grants that the client says it already holds, which deadlock detection uses.
 fn holding(grants: &[api::Holding<'_>]) -> Result<Vec<Holding>, Invalid> {
     bounded("holding", grants.len(), api::Acquire::HOLDING_MAX)?;
     let read = |grant: &api::Holding<'_>| {
@@ -447,7 +466,8 @@ fn metadata(pairs: api::Metadata<'_>) -> command::Metadata {
     pairs.0.into_iter().map(|(name, value)| (Arc::from(&*name), Arc::from(&*value))).collect()
 }
 
-/// Prefixes the field with `path` if that ends in a dot, and otherwise replaces it.
+/// Makes an error name its place in a list. If `path` ends in a dot, as in `operations[2].`, it is
+/// put before the error's field. Otherwise it replaces that field.
 fn within(path: &str, invalid: Invalid) -> Invalid {
     let field = match (path.ends_with('.'), &invalid.field) {
         (true, Some(inner)) => format!("{path}{inner}"),

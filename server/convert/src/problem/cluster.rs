@@ -1,4 +1,6 @@
-//! Maps failed cluster changes to problems. `detail` is the node's text; `reason` is for programs.
+//! Converts the errors of membership changes and leadership transfers to error responses. Most are
+//! a 409 whose `detail` is the node's message for people, and whose `reason` is a fixed word for
+//! programs.
 
 use super::{outcome_unknown, soon};
 use crate::ApiError;

@@ -1,4 +1,8 @@
-//! Maps each failure of the node to its status, code and fields.
+//! Converts each failure of the node to a `Problem`, the JSON body of an error response: an HTTP
+//! status, an error code for programs, a message for people, and fields with details.
+//!
+//! If a retry can help, the problem suggests a delay in `retry_after_ms`. The delays here are base
+//! values, to which [`spread`] adds jitter before the problem is sent.
 
 pub mod cluster;
 mod overload;
@@ -16,7 +20,8 @@ use leasehold_wire::api::{BatchResult, Code, Problem};
 pub(crate) const SOON_MS: u64 = 1_000;
 /// Retry delay during an election. It is short, so that clients add little to the 1-2 s outage.
 const ELECTION_MS: u64 = 250;
-/// Longest retry delay when any release or expiry makes room.
+/// Retry delay at a limit on capacity, where any release or expiry makes room. Jitter only shortens
+/// it.
 const ROOM_MS: u64 = 2_000;
 /// Retry delay when an operator has to act.
 const LATER_MS: u64 = 5_000;
@@ -34,16 +39,21 @@ impl From<Failure> for ApiError {
     }
 }
 
-/// The problem of one operation among many.
+/// Converts a failure to its problem, with jitter on the retry delay. It is for failures that do
+/// not become an [`ApiError`] directly, such as that of one operation in a batch.
 pub fn of(failure: Failure) -> Problem<'static> {
     let mut problem = without_jitter(failure);
     spread(&mut problem);
     problem
 }
 
-/// Jitters the retry delay of a capacity refusal to 25-100 %, so that clients do not retry
-/// together. A delay that is predicted for a position in a queue is the earliest, so it gets 100-125 %.
-/// So is the end of a policy's pause, which gets up to a second more.
+/// Adds jitter to the retry delay, so that refused clients do not all retry at the same moment.
+///
+/// - If a policy has paused the lock, the delay is the end of the pause. An earlier retry would
+///   fail, so up to a second is added.
+/// - If the delay was predicted from a position in the lock's queue, it is also the earliest useful
+///   time, so up to 25 % is added.
+/// - After a refusal for lack of capacity, the delay becomes 25 to 100 % of its value.
 pub fn spread(problem: &mut Problem<'_>) {
     let is_not_yet = problem.is_not_yet();
     let full = problem.max.is_some()
@@ -114,7 +124,8 @@ Failure::NotEvaluated => soon(Code::PolicyUnavailable, "the policies gave no ver
         )
         .with_field("limit"),
         Failure::Internal(cause) => {
-            // One operation of a batch; a whole request is logged with its trace id instead.
+            // Only `of` gets here, whose result has no room for the cause, so log it now. An
+            // `ApiError` keeps the cause, and the HTTP layer logs it with the trace id.
             tracing::error!(cause, "operation failed");
             *ApiError::internal(cause).problem
         }
@@ -194,11 +205,13 @@ fn refused(refusal: Refusal) -> Problem<'static> {
                 admin runs `leasehold cluster lift-hold --reason TEXT`";
             Problem::new(503, Code::NotReady, detail).with_retry_after_ms(pause_ms.max(50))
         }
-        // The term changed before the command was applied, so it had no effect.
+        // What the policies saw had changed by the time of the grant, so nothing was granted.
         Refusal::Outdated(_) => soon(
             Code::NotReady,
             "the state kept changing while the policies were evaluated; nothing was done: send the request again",
         ),
+        // The command had no effect, because it was decided in another Raft term, or because the
+        // wait, grant or lease that it concerns has changed since.
         Refusal::Void => no_leader("the leader changed; nothing was done"),
     }
 }
@@ -221,7 +234,8 @@ fn held(holders: &[Holder], total: usize, queue_length: usize) -> Problem<'stati
     problem
 }
 
-/// It names the lock, because a client may have asked for several in one call.
+/// Says who holds the lock. The message names the lock, because a client may have asked for several
+/// locks in one call.
 fn who_holds(holders: &[Holder], total: usize) -> String {
     let Some(Holder { grant, .. }) = holders.first() else {
         return "other clients are queued for the lock".to_owned();
@@ -245,6 +259,8 @@ fn who_holds(holders: &[Holder], total: usize) -> String {
     }
 }
 
+/// The problem for an acquire whose field `holding` claims a grant that the client does not have.
+/// `grant` is the grant that has the claimed token, if there is one.
 fn not_holding(named: &Holding, grant: Option<&Grant>) -> Problem<'static> {
     let Holding { resource, token } = named;
     let why = match grant {
@@ -282,6 +298,7 @@ fn wait_timeout(timeout: &WaitTimeout) -> Problem<'static> {
     problem
 }
 
+/// The problem for a request that would exceed one of the lock table's limits.
 fn full(bound: Bound, max: u64, queue_length: usize) -> Problem<'static> {
     let (reason, what, retry_ms) = match bound {
         Bound::Queue => ("queue_full", "waiters are queued for the lock", Some(SOON_MS)),
@@ -301,7 +318,8 @@ fn full(bound: Bound, max: u64, queue_length: usize) -> Problem<'static> {
         ),
         Bound::CatalogKeys => ("capacity", "chunks of policies and bindings are stored", None),
         Bound::CatalogBytes => ("capacity", "bytes of policies and bindings are stored", None),
-        // No wait helps: an operator has to bootstrap a new cluster.
+        // There is no retry delay, because waiting cannot help: an operator has to bootstrap a new
+        // cluster.
         Bound::Tokens => (
             "capacity",
             "fencing tokens have been issued, and the token counter cannot go higher",
@@ -327,7 +345,9 @@ fn client_full(max: u64) -> Problem<'static> {
         .with_max(max)
 }
 
-/// A 429 like that of `grants_max`. After a 503 clients withdraw their request, which takes memory.
+/// The problem of a node that is near its memory limit. It is a 429, as at the limit `grants_max`,
+/// and not a 503. After a 503, clients withdraw their request, and recording the withdrawal would
+/// take more memory.
 fn memory_short(max: u64) -> Problem<'static> {
     let detail = "the node is near its memory limit (memory_max_bytes), and takes no new locks, \
         waiters or leases; this attempt had no effect";
@@ -372,6 +392,7 @@ fn ttl_above_cap(cap_ms: u64) -> Problem<'static> {
     problem
 }
 
+/// The problem for a request that names a grant that is not live.
 fn gone(gone: Gone) -> Problem<'static> {
     match gone {
         Gone::Known(record) => {
@@ -392,6 +413,7 @@ fn gone(gone: Gone) -> Problem<'static> {
     }
 }
 
+/// The problem for a token that was never granted to this client for this resource.
 fn never(Holding { resource, token }: &Holding, holders: &[Holder]) -> Problem<'static> {
     let holder = holders.first().map_or("none".to_owned(), |one| one.grant.token.to_string());
     let detail = format!(
@@ -418,17 +440,19 @@ fn outcome_unknown(request_id: Option<&leasehold_core::RequestId>) -> Problem<'s
     problem
 }
 
-/// The problem for a forwarded read that got no answer.
+/// The problem for a read that this node has forwarded to the leader, and that got no response.
 pub fn leader_silent() -> Problem<'static> {
     no_leader("the leader did not answer the request that this node forwarded; nothing was changed")
 }
 
-/// A refusal at a bound of this node.
+/// The 503 for a request that this node refuses because it has reached one of its own limits,
+/// `max`.
 pub fn at_bound(code: Code, reason: &'static str, max: usize, detail: String) -> Problem<'static> {
     let problem = Problem::new(503, code, detail).with_retry_after_ms(SOON_MS);
     problem.with_reason(reason).with_max(max as u64)
 }
 
+/// A 503 with a short retry delay.
 fn soon(code: Code, detail: &'static str) -> Problem<'static> {
     Problem::new(503, code, detail).with_retry_after_ms(SOON_MS)
 }

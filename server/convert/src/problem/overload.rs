@@ -1,10 +1,14 @@
-//! The problems of requests that were not begun, because the log or the lock is too slow for them.
+//! The error responses for requests that are refused because of load, before they have any effect.
+//! Either the Raft log cannot keep up, or the wait for the lock would be too long, or the holders
+//! of a domain's locks are slow.
 
 use leasehold_gate::{Budget, Refusal};
 use leasehold_node::{HoldersSlow, WaitRefused};
 use leasehold_wire::api::{Code, Problem};
 use std::borrow::Cow;
 
+/// The problem for an acquire in a domain whose holders take longer than its hold target. Only a
+/// limited number of holders is admitted then, to protect the database behind the locks.
 pub(super) fn holders_slow(slow: HoldersSlow) -> Problem<'static> {
     let HoldersSlow { domain, status, retry_after_ms } = slow;
     let limit = status.limit.unwrap_or_default();
@@ -20,6 +24,8 @@ pub(super) fn holders_slow(slow: HoldersSlow) -> Problem<'static> {
     problem
 }
 
+/// The problem for a request that admission control has refused: the Raft log is overloaded, the
+/// request's domain exceeds its share of the log, or the request would miss its own deadline.
 pub(super) fn at_gate(refusal: &Refusal) -> Problem<'static> {
     let at_limit = |status, code, reason: &'static str, detail: &'static str| {
         Problem::new(status, code, detail).with_reason(reason).with_max(refusal.max as u64)
@@ -46,18 +52,22 @@ pub(super) fn at_gate(refusal: &Refusal) -> Problem<'static> {
     problem.with_retry_after_ms(refusal.retry_after.as_millis() as u64)
 }
 
-/// The problem of a request that finds `max` others of its kind in progress.
+/// The 503 for a request that finds `max` others of its kind in progress. `what` names that kind,
+/// in the plural.
 pub fn busy(reason: &'static str, what: &str, max: usize) -> Problem<'static> {
     let who = if reason == "dashboard" { reason } else { "node" };
     let detail = format!("the {who} is busy with {max} other {what}: try again");
     super::at_bound(Code::Overloaded, reason, max, detail)
 }
 
-/// A 503, because clients repeat those and give up on a 408.
+/// The problem for a request that cannot be served within its timeout. It is a 503, because clients
+/// retry a 503 but give up on a 408.
 pub fn out_of_time(detail: impl Into<Cow<'static, str>>) -> Problem<'static> {
     Problem::new(503, Code::Overloaded, detail).with_reason("timeout").with_retry_after_ms(250)
 }
 
+/// The problem for an acquire that is not queued, because the lock's queue is full or the predicted
+/// wait might exceed its `wait_ms`.
 pub(super) fn wait_refused(refused: &WaitRefused) -> Problem<'static> {
     let WaitRefused { queue_max, queue_length, predicted_ms, retry_after_ms } = *refused;
     let (reason, detail) = match queue_max {

@@ -1,9 +1,9 @@
-//! Wire shapes of the cluster status.
+//! Converts a node's view of its cluster to the JSON of `GET /v1/cluster`.
 
 use leasehold_node::{ClusterView, NodeRole, NodeView};
 use leasehold_wire::api;
 
-/// The answer of `GET /v1/cluster`.
+/// The cluster's status. Fields that a member reports itself are absent if it has not answered.
 pub fn cluster(view: &ClusterView) -> api::Cluster<'_> {
     let mut shape = api::Cluster::new(view.this_node, view.nodes.iter().map(node).collect());
     shape.cluster_id = view.cluster.map(|id| id.to_string().into());

@@ -1,4 +1,4 @@
-//! Wire shapes of events, grant records and audit records.
+//! Converts the events of a watch, the history of grants and the audit log to their JSON types.
 
 use super::date;
 use super::{ended_how, left_how, mode, owned};
@@ -7,8 +7,9 @@ use leasehold_core::outcome::AuditResult;
 use leasehold_node::{AuditEntry, Change, ChangeKind, GrantSeen, Named, action_name};
 use leasehold_wire::api::{self, EventKind, Time};
 
-/// An event of a watch.
+/// Converts a change of the cluster's state to the event that a watch sends.
 pub fn event(change: &Change) -> api::Event<'_> {
+    // Every arm but one replaces the kind `LeaseEnding`, which is only a placeholder here.
     let blank = api::Event::new(change.revision, EventKind::LeaseEnding, date(change.at_ms));
     match &change.kind {
         ChangeKind::LeaseOpened { client, ttl_ms } => api::Event {
@@ -87,6 +88,7 @@ pub fn event(change: &Change) -> api::Event<'_> {
     }
 }
 
+/// Adds the fields that identify a grant to an event.
 fn of_grant<'a>(grant: &'a Named, blank: api::Event<'a>) -> api::Event<'a> {
     api::Event {
         resource: Some(grant.resource.as_str().into()),
@@ -104,12 +106,13 @@ fn ended(how: command::EndedHow) -> EventKind {
         command::EndedHow::Revoked => EventKind::Revoked,
         command::EndedHow::PassedOn => EventKind::PassedOn,
         command::EndedHow::Restored => EventKind::Restored,
-        // Only tickets are cancelled; a grant is released.
+        // `Cancelled` does not occur here, because only a wait can be cancelled, and not a grant.
         command::EndedHow::Released | command::EndedHow::Cancelled => EventKind::Released,
     }
 }
 
-/// With `at_ms`, the record says whether the grant was valid then.
+/// Converts a live or ended grant to its record in the history. If `at_ms` is given, the record
+/// also says whether the grant was valid at that time.
 pub fn grant_record(seen: &GrantSeen, at_ms: Option<u64>) -> api::GrantRecord<'_> {
     let grant = &*seen.grant;
     let (how, ended_at_ms) = seen.ended.unzip();
@@ -143,7 +146,7 @@ pub fn grant_record(seen: &GrantSeen, at_ms: Option<u64>) -> api::GrantRecord<'_
     shape
 }
 
-/// How a grant has ended.
+/// Converts the way in which a grant has ended to the API's enum.
 pub fn ended_word(how: command::EndedHow) -> api::EndedHow {
     match how {
         command::EndedHow::Released => api::EndedHow::Released,
@@ -156,19 +159,22 @@ pub fn ended_word(how: command::EndedHow) -> api::EndedHow {
     }
 }
 
-/// Splits the stored target of a change of the catalog into the target proper, and the rule that a
-/// binding's record has on a second line. No name or pattern has a line end.
+/// Splits the stored target of an audited change into the target's name and, for a policy binding,
+/// the binding's rule. The rule is stored on a second line, which is unambiguous because no name or
+/// pattern contains a line break.
 #[must_use]
 pub fn split_rule(stored: &str) -> (&str, Option<&str>) {
     stored.split_once('\n').map_or((stored, None), |(target, rule)| (target, Some(rule)))
 }
 
-/// A record of the audit, without the rule of a binding, which not every reader may see.
+/// Converts an entry of the audit log. The rule of a policy binding is left out, because not every
+/// reader may see it.
 pub fn audit_record(entry: &AuditEntry) -> api::AuditRecord<'_> {
     let order = &entry.record.order;
     let (target, token) = match &order.action {
         Action::ForceRelease { resource, token, .. } => (owned(resource.as_str()), Some(token.0)),
-        // The whole id would let a reader act as the owner of a lease that lives on.
+        // Only the start of the id is shown. The lease may still be live, and its whole id would
+        // let a reader act as its owner.
         Action::RevokeLease { lease } => (format!("{:08x}..", lease.0 >> 96).into(), None),
         Action::SetDomain { domain, .. } => (owned(domain), None),
         Action::ChangeCatalog { target, .. } => (owned(split_rule(target).0), None),

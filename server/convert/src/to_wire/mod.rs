@@ -1,4 +1,7 @@
-//! Converts the node's results to wire shapes.
+//! Converts the node's results about locks, leases and clients to the JSON types of the API.
+//!
+//! A *grant* is one client's hold on a lock, and belongs to a *lease*, which expires unless it is
+//! renewed. A grant is *draining* while an operator's forced release waits for it to run out.
 
 pub mod cluster;
 pub mod history;
@@ -16,7 +19,8 @@ use leasehold_wire::api::{self, HexId, Time};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// The time that the API shows for the stamp of a record.
+/// Converts a record's stamp to the wall-clock time that the API shows. Stamps never decrease, so
+/// the two differ if the wall clock was set back.
 #[must_use]
 pub fn date(stamp_ms: u64) -> Time {
     Time(leasehold_node::date_of(stamp_ms))
@@ -59,7 +63,8 @@ fn without_notes(mut verdict: api::PolicyVerdict<'_>) -> api::PolicyVerdict<'_> 
     verdict
 }
 
-/// The token for storage. A shared grant does not fence.
+/// The token that a holder may show to its storage. A shared grant has none, because its holder
+/// does not exclude other holders.
 pub fn fencing_token(grant: &Grant) -> Option<u64> {
     (grant.mode == Mode::Exclusive).then_some(grant.token.0)
 }
@@ -74,7 +79,8 @@ pub fn renewed(renewed: &Renewed) -> api::Renewed<'static> {
     shape
 }
 
-/// The grants of a lease that an operator is ending.
+/// Converts the grants of a lease that an operator is force-releasing, with the time that each has
+/// left.
 pub fn draining_grants(grants: &[DrainingGrant]) -> Vec<api::DrainingGrant<'static>> {
     let shape = |grant: &DrainingGrant| api::DrainingGrant {
         resource: owned(grant.resource.as_str()),
@@ -85,7 +91,8 @@ pub fn draining_grants(grants: &[DrainingGrant]) -> Vec<api::DrainingGrant<'stat
     grants.iter().map(shape).collect()
 }
 
-/// The grants that a lease has lost.
+/// Converts the grants that have ended while their lease lives on, so that the holder learns of the
+/// loss.
 pub fn ended_grants(lost: &[LostGrant]) -> Vec<api::EndedGrant<'static>> {
     let shape = |lost: &LostGrant| api::EndedGrant {
         resource: owned(lost.resource.as_str()),
@@ -133,11 +140,13 @@ fn lock_summary(summary: &LockSummary) -> api::LockSummary<'_> {
     shape
 }
 
+/// Whether the lock is used for a leader election, which the holder's metadata marks.
 fn is_election(holders: &[Holder]) -> bool {
     holders.first().is_some_and(|holder| holder.grant.is_elected())
 }
 
-/// The slots of the `listed` holders, of `total` in all.
+/// Describes a semaphore, or returns `None` for an ordinary lock. `listed` are the holders whose
+/// slots are shown, and `total` counts all holders.
 pub fn semaphore(permits: Option<u16>, listed: &[Holder], total: usize) -> Option<api::Semaphore> {
     let slots = listed.iter().filter_map(|Holder { grant, .. }| {
         grant.permit.map(|permit| api::Slot::new(permit.slot, grant.token.0, permit.permits))
@@ -175,7 +184,8 @@ pub fn holders(holders: &[Holder]) -> Vec<api::Holder<'static>> {
     holders.iter().map(in_full).collect()
 }
 
-/// Without metadata: a page of locks has up to 8,000 holders.
+/// A holder without its metadata, which would make a page of locks, with up to 8,000 holders, too
+/// large.
 fn holder_in_brief(holder: &Holder) -> api::Holder<'static> {
     let grant = &holder.grant;
     let mut shape = api::Holder::new(
@@ -201,7 +211,7 @@ pub fn metadata(pairs: &Metadata) -> api::Metadata<'static> {
     api::Metadata(pairs.iter().map(|(name, value)| (owned(name), owned(value))).collect())
 }
 
-/// A lease with its grants and tickets.
+/// A lease, with its grants and the locks that it is waiting for.
 pub fn lease(status: &LeaseStatus) -> api::Lease<'_> {
     let grant = |grant: &Arc<Grant>| api::LeaseGrant {
         resource: owned(grant.resource.as_str()),
@@ -216,7 +226,7 @@ pub fn lease(status: &LeaseStatus) -> api::Lease<'_> {
     shape
 }
 
-/// A lease without its grants and tickets.
+/// A lease with only the numbers of its grants and waits, for lists.
 pub fn lease_summary(status: &LeaseStatus) -> api::Lease<'_> {
     let mut shape = api::Lease::new(
         hex(status.id),
@@ -236,7 +246,7 @@ pub fn lease_summary(status: &LeaseStatus) -> api::Lease<'_> {
     shape
 }
 
-/// A page of any list.
+/// Converts a page of any list, using `item` for each entry.
 pub fn page<'a, T, W>(page: &'a Page<T>, item: impl Fn(&'a T) -> W) -> api::Page<'a, W> {
     let next_cursor = page.next.as_deref().map(Into::into);
     api::Page { next_cursor, items: page.items.iter().map(item).collect(), total: page.total }
@@ -275,12 +285,12 @@ pub fn fence(status: FenceStatus) -> api::FenceChecked {
     }
 }
 
-/// The id of a lease.
+/// A lease's id in the type that is written as hexadecimal digits.
 pub fn hex(lease: LeaseId) -> HexId {
     HexId(lease.0)
 }
 
-/// Exclusive or shared.
+/// Converts a lock's mode, exclusive or shared, to the API's enum.
 pub fn mode(mode: Mode) -> api::Mode {
     match mode {
         Mode::Exclusive => api::Mode::Exclusive,

@@ -1,4 +1,5 @@
-//! Words for the faults of the network between the members.
+//! Turns a member's measurements of the network into *concerns*: the problems that
+//! `leasehold attention` and the cluster status show to an operator.
 
 use leasehold_node::NetworkStatus;
 use leasehold_wire::api::{Concern, Severity};

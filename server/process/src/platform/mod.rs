@@ -1,4 +1,6 @@
-//! What differs between systems: abstract sockets, huge pages, groups and the limit of descriptors.
+//! Selects the implementation of the few system calls that differ between Linux and other Unix
+//! systems. `--cfg leasehold_portable` selects the portable one on Linux too, so that it can be
+//! tested there.
 
 #[cfg(all(target_os = "linux", not(leasehold_portable)))]
 mod linux;

@@ -1,12 +1,13 @@
-//! What every Unix offers.
+//! The implementation for other Unix systems, such as macOS, of the system calls that differ
+//! between operating systems. What only Linux offers is skipped or returns an error.
 
 use rustix::process::Rlimit;
 use std::ffi::CStr;
 use std::io;
 use std::os::unix::net::SocketAddr;
 
-/// What macOS grants to any process. It reports no hard limit, but does not honour an unlimited
-/// soft one.
+/// The number of open files that macOS grants to any process. It is used if the hard limit is
+/// reported as unlimited, because macOS does not honour an unlimited soft limit.
 const OPEN_MAX: u64 = 10_240;
 
 pub(crate) fn abstract_address(_name: &[u8]) -> io::Result<SocketAddr> {
@@ -19,15 +20,17 @@ pub(crate) fn abstract_address(_name: &[u8]) -> io::Result<SocketAddr> {
 /// macOS has no transparent huge pages.
 pub(crate) fn avoid_huge_pages() {}
 
-/// Only on Linux does a node start anew, and so lose its name.
+/// Does nothing. The name needs restoring only after a node has executed itself again to configure
+/// its allocator, which it does only on Linux.
 pub(crate) fn name_process(_name: &CStr) {}
 
-/// On macOS a directory service decides on the groups.
+/// Does nothing, because on macOS a directory service determines the groups of a process.
 pub(crate) fn leave_supplementary_groups() -> nix::Result<()> {
     Ok(())
 }
 
-/// The soft limit to ask for, which is never below the present one; `None` is unlimited.
+/// The soft limit on open files to ask for, which is never below the current one. `None` means
+/// unlimited.
 pub(crate) fn descriptors_max(limit: &Rlimit) -> Option<u64> {
     limit.maximum.or(limit.current.map(|current| current.max(OPEN_MAX)))
 }
