@@ -1,4 +1,14 @@
-//! The requests by domain: how many are in flight, their turns, and which domains flood.
+//! Keeps a queue of requests for each domain, and serves the queues by weighted round robin.
+//!
+//! A *request* is an acquire or a new lease, and a *domain* is the part of a lock's name before the
+//! first slash. Each domain has a weight, called its `share`. In its *turn*, a domain may put that
+//! many requests into the batch that is being *cut* (filled) for the Raft log, and then the next
+//! domain follows. So one domain's long queue does not delay the requests of the others.
+//!
+//! This module also counts each domain's requests *in flight*, which are queued or in a batch that
+//! has not ended, and measures its *demand* in requests per second. From the demand, a periodic
+//! *review* in `floods` finds the domains that *flood*: they ask for more than their share of an
+//! overloaded log. The other active domains are a flood's *neighbours*.
 
 mod floods;
 
@@ -10,25 +20,32 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// How often demand is measured.
+/// How often the demand is measured, and the floods are determined.
 const REVIEW_EVERY: Duration = Duration::from_millis(250);
-/// A domain is a neighbour for this long after its last request.
+/// A domain without requests in flight is forgotten this long after its last request. Until then it
+/// counts as a neighbour.
 const IDLE_AFTER: Duration = Duration::from_secs(2);
-/// Domains that are remembered without a request in flight.
+/// How many domains without a request in flight are remembered. Clients choose the names, so
+/// without a bound they could fill the memory.
 const IDLE_MAX: usize = 256;
+/// How many domains the status lists.
 const SHOWN_MAX: usize = 32;
 
-/// The requests of one batch, by domain.
+/// How many requests of each domain one batch has. A domain can appear more than once.
 pub(crate) type InFlightByDomain = Vec<(Arc<str>, usize)>;
 
+/// A request in its domain's queue.
 #[derive(Debug)]
 pub(crate) struct Queued<T> {
     pub(crate) work: T,
     pub(crate) since: Instant,
     pub(crate) deadline: Option<Instant>,
-    /// The releases that must be cut before it.
+    /// The request may enter a batch only once the gate's total count of releases that have left
+    /// their queue has reached this number.
     pub(crate) releases_before: u64,
+    /// See [`Request::exempt`]. Such a request is never trimmed from its queue.
     exempt: bool,
+    /// Rises with each queued request, so a queue can be searched by it.
     number: u64,
 }
 
@@ -36,17 +53,20 @@ pub(crate) struct Queued<T> {
 struct Domain<T> {
     name: Arc<str>,
     queue: VecDeque<Queued<T>>,
-    /// Queued or in flight.
+    /// The requests that are queued, or in a batch that has not ended.
     in_flight: usize,
     share: u32,
     strict: bool,
-    /// The requests that are left of its turn; `None` if it is not in line for one.
+    /// How many more requests the domain may put into a batch in its current or next turn. `None`
+    /// if the domain is not in [`Domains::turns`].
     turn: Option<u32>,
     demand: Demand,
+    /// When the domain's last request arrived.
     seen: Instant,
     floods: bool,
 }
 
+/// A moving average of the requests per second, including refused requests.
 #[derive(Debug, Default)]
 struct Demand {
     since_review: u32,
@@ -56,45 +76,49 @@ struct Demand {
 impl Demand {
     fn review(&mut self, seconds: f64) {
         let rate = f64::from(std::mem::take(&mut self.since_review)) / seconds;
-        // After one period the old rate counts for half.
+        // The weight of the old average halves with each `REVIEW_EVERY` that has passed.
         let old = 0.5_f64.powf(seconds / REVIEW_EVERY.as_secs_f64());
         self.per_second = old * self.per_second + (1.0 - old) * rate;
     }
 }
 
-/// What a domain has, for the decision on its next request.
+/// The figures of one domain that decide whether its next request is admitted.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Standing {
     pub(crate) in_flight: usize,
     pub(crate) queued: usize,
-    /// Its part of the shares of all domains that have a request in flight, itself included.
+    /// The domain's fraction of the total weight of all domains that have a request in flight. The
+    /// domain itself is always included in the total.
     pub(crate) part: f64,
     pub(crate) floods: bool,
-    /// It has asked before, and does not flood.
+    /// Whether the domain is known from earlier requests, and does not flood.
     pub(crate) is_non_flooding: bool,
 }
 
-/// What a cut does with the next request.
+/// What [`Domains::cut`] does with the first request of a domain's queue.
 pub(crate) enum Pick {
     Take,
     Refuse,
-    /// The domain waits for the next batch.
+    /// Leave this domain's requests for the next batch, and go on with the other domains.
     Skip,
+    /// The batch is full.
     Stop,
 }
 
 #[derive(Debug)]
 pub(crate) struct Domains<T> {
     all: BTreeMap<Arc<str>, Domain<T>>,
-    /// Weighted round robin: the domain whose turn it is comes first.
+    /// The order of the round robin. The domain whose turn it is comes first.
     turns: VecDeque<Arc<str>>,
     totals: Totals,
+    /// The number of the last request that was queued.
     numbered: u64,
     demand: Demand,
     reviewed: Instant,
-    /// The capacity at which the overload began, while it lasts.
+    /// While the log is overloaded, its capacity in requests per second. Otherwise `None`.
     overloaded: Option<f64>,
-    /// The domain whose queue has last jumped, and when.
+    /// A domain that counts as a flood because its queue grew suddenly, before any review has found
+    /// an overload, and the time at which that began.
     onset: Option<(Arc<str>, Instant)>,
     has_neighbours: bool,
     throttled_for: Option<NeighbourClass>,
@@ -104,14 +128,16 @@ pub(crate) struct Domains<T> {
 struct Totals {
     queued: usize,
     in_flight: usize,
-    /// Those of floods among them.
+    /// The part of `in_flight` that belongs to flooding domains.
     flood_in_flight: usize,
-    /// The domains that have a request in flight, and their shares.
+    /// The number of domains that have a request in flight.
     active: usize,
+    /// The total weight of the active domains.
     shares: u64,
 }
 
 impl Totals {
+    /// Sets a domain's count of requests in flight and its weight, and updates the totals to match.
     fn set_in_flight<T>(&mut self, domain: &mut Domain<T>, in_flight: usize, share: u32) {
         let (was, is) = (domain.in_flight > 0, in_flight > 0);
         self.in_flight = self.in_flight + in_flight - domain.in_flight;
@@ -160,33 +186,34 @@ impl<T> Domains<T> {
         self.totals.in_flight - self.totals.flood_in_flight
     }
 
-    /// Whether the log is overloaded while some domain is not flooding.
+    /// Whether some domain does not flood, while the log is overloaded or a flood is beginning.
     pub(crate) fn has_neighbours(&self) -> bool {
         self.has_neighbours
     }
 
-    /// Requests a second, refused ones included.
+    /// The requests per second of all domains, including refused requests.
     pub(crate) fn demand(&self) -> f64 {
         self.demand.per_second
     }
 
-    /// The neighbours for whom floods get short batches, if any.
+    /// The most demanding neighbour for whose sake the floods get only a few requests into each
+    /// batch. `None` if floods are not throttled.
     pub(crate) fn throttled_for(&self) -> Option<NeighbourClass> {
         self.throttled_for
     }
 
-    /// The name of a domain that floods while others do not.
+    /// Returns the domain's name if it floods while others do not, so that a refusal can blame it.
     pub(crate) fn flooding_name(&self, name: &str) -> Option<Arc<str>> {
         let domain = self.all.get(name).filter(|domain| domain.floods && self.has_neighbours)?;
         (name != Request::NO_DOMAIN).then(|| domain.name.clone())
     }
 
-    /// The share of a domain, and whether it is strict.
+    /// The weight of a domain and whether it has `strict_latency`, as of its last request.
     pub(crate) fn settings(&self, name: &str) -> Option<(u32, bool)> {
         self.all.get(name).map(|domain| (domain.share, domain.strict))
     }
 
-    /// `share` is `None` for the one that the domain had.
+    /// Returns a domain's figures. If `share` is `None`, the weight of its last request is used.
     pub(crate) fn standing(&self, name: &str, share: Option<u32>) -> Standing {
         let known = self.all.get(name);
         let had = known.map_or(1, |domain| domain.share);
@@ -197,13 +224,15 @@ impl<T> Domains<T> {
             in_flight,
             queued: known.map_or(0, |domain| domain.queue.len()),
             part: f64::from(share) / (others as f64 + f64::from(share)),
-            // An onset may be a mere burst, and lowers no limit.
+            // A queue that grew suddenly may be only a burst. So a domain gets the lower limit of a
+            // flood only once a review has found the log overloaded.
             floods: self.overloaded.is_some() && known.is_some_and(|domain| domain.floods),
             is_non_flooding: known.is_some_and(|domain| !domain.floods),
         }
     }
 
-    /// Counts a request that was refused.
+    /// Adds a refused request to the demand. If too many idle domains are remembered already, the
+    /// request of an unknown domain counts only in the total.
     pub(crate) fn count(&mut self, request: &Request<'_>, now: Instant) {
         if self.all.len() < self.totals.active + IDLE_MAX || self.all.contains_key(request.domain) {
             self.ask(request, now);
@@ -212,6 +241,8 @@ impl<T> Domains<T> {
         }
     }
 
+    /// Adds a request to the demand, and stores its domain's settings. Creates the domain if it is
+    /// new.
     fn ask(&mut self, request: &Request<'_>, now: Instant) -> (&mut Domain<T>, &mut Totals) {
         if !self.all.contains_key(request.domain) {
             let domain = Domain {
@@ -270,8 +301,9 @@ impl<T> Domains<T> {
         self.totals.remove(domain, index)
     }
 
-    /// Offers the requests to `pick` in turns, with whether their domain floods. Returns the requests
-    /// of those that it has taken.
+    /// Offers the queued requests to `pick` in the order of the round robin, each with whether its
+    /// domain floods, and moves them to `taken` or `refused`. Returns how many were taken from each
+    /// domain, which the caller passes to [`Self::free`] when the batch has ended.
     pub(crate) fn cut(
         &mut self,
         mut pick: impl FnMut(&Queued<T>, bool) -> Pick,
@@ -305,10 +337,12 @@ impl<T> Domains<T> {
                 None => drop(self.turns.pop_front()),
             }
         }
+        // The skipped domains keep their places at the front for the next batch.
         skipped.into_iter().rev().for_each(|name| self.turns.push_front(name));
         in_flight
     }
 
+    /// Stops counting the requests of a batch that has ended as in flight.
     pub(crate) fn free(&mut self, in_flight: InFlightByDomain) {
         for (name, count) in in_flight {
             let is_crowded = self.all.len() >= self.totals.active + IDLE_MAX;
@@ -320,12 +354,12 @@ impl<T> Domains<T> {
         }
     }
 
-    /// The domains that may have queued requests, the last in line first.
+    /// The domains that may have queued requests, in the reverse order of their turns.
     pub(crate) fn waiting(&self) -> Vec<Arc<str>> {
         self.turns.iter().rev().cloned().collect()
     }
 
-    /// Removes the newest requests of a domain until `keep` are left, or only exempt ones beyond.
+    /// Removes and returns a domain's queued requests beyond the oldest `keep`, except exempt ones.
     pub(crate) fn trim(&mut self, name: &str, keep: usize) -> Vec<T> {
         let Some(domain) = self.all.get_mut(name) else { return Vec::new() };
         let mut removed = Vec::new();

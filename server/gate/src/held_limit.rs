@@ -1,14 +1,19 @@
-//! Keeps the limit from rising while a gain in speed is in doubt.
+//! Keeps the limit on requests in flight from rising while it is unclear whether the Raft log has
+//! really become faster.
 //!
-//! Until the node has measured it, a shorter round trip looks like a far faster disk. A limit that
-//! followed at once would admit several times what the log can serve.
+//! The disk's speed is estimated from the time of each batch, less the network's round trip. When
+//! the round trip gets shorter, the node goes on subtracting the old value until it has measured
+//! the new one, so the disk looks far faster than it is. A limit that followed at once would admit
+//! several times what the log can serve, and those requests would time out. So after such a
+//! *doubtful gain*, the earlier limit is *held* for a short time.
 
 use std::time::{Duration, Instant};
 
-/// By then the node has measured the round trip, and two batches have corrected the cost.
+/// How long a limit is held. By then the node has measured the round trip again, and two batches
+/// have corrected the estimate.
 const HOLD_FOR: Duration = Duration::from_secs(1);
-/// An erratic disk raises new doubts all the time, and must not stay at the limit of a bad moment.
-/// So a limit that is held again and again may double in this time.
+/// A limit that is held again and again may double in this time. An erratic disk shows doubtful
+/// gains all the time, and would otherwise stay at the limit of its worst moment.
 const DOUBLES_IN: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default)]
@@ -18,7 +23,8 @@ pub(crate) struct HeldLimit {
 }
 
 impl HeldLimit {
-    /// Holds the limit that was `measured` before the gain, or a lower one that is held already.
+    /// Holds the limit that was `measured` before the gain. If a lower limit is already held, that
+    /// limit is held for longer instead, and grows a little.
     pub(crate) fn hold(&mut self, measured: usize, now: Instant) {
         let grown = self.age(now).map(|age| {
             let growth = age.div_duration_f64(DOUBLES_IN).exp2();
@@ -28,11 +34,12 @@ impl HeldLimit {
         self.since = Some(now);
     }
 
+    /// The limit that is held at `now`, if any.
     pub(crate) fn at(&self, now: Instant) -> Option<usize> {
         self.age(now).map(|_| self.limit)
     }
 
-    /// `None` unless a limit is held.
+    /// For how long the limit has been held. `None` if no limit is held.
     fn age(&self, now: Instant) -> Option<Duration> {
         let age = now.saturating_duration_since(self.since?);
         (age < HOLD_FOR).then_some(age)

@@ -1,36 +1,47 @@
-//! Limits the holders of a domain while the resource behind its locks is slow.
+//! Limits the number of lock holders in a domain while the resource behind its locks, such as a
+//! database, is slow.
 //!
-//! A lock's hold time is the latency of that resource, and the number of holders is its concurrency.
-//! The operator names the *target*, which is the longest hold time that is still of use. A domain
-//! becomes *limited* when most of its recent holders outlast the target, or when holders that were
-//! quick stop releasing for a third of it.
+//! A lock's hold time is the latency of that resource, and the number of holders is its
+//! concurrency. The operator sets the *target*, which is the longest hold time that is still of
+//! use. A domain becomes *limited* when most of its recent holders outlast the target, or when
+//! holders that were quick stop releasing for about a third of the target.
 //!
-//! By Little's law, the domain finishes in time as many holders as it released within the last target.
-//! So that number is the limit, plus two with which the domain can show that it has recovered. Each
-//! release raises the limit by one, and the limit lifts after two targets without a refusal.
+//! By Little's law, the number of concurrent holders that can finish within the target equals the
+//! number of locks that were released within the last target. So that number is the limit, plus two
+//! holders with which the domain can show that it has recovered. Each release raises the limit by
+//! one, and the limit lifts after two targets without a refusal.
 //!
-//! A holder that is older than two targets is written off. Otherwise dead holders would block the
-//! domain until they expire, and callers that give up late would count as throughput.
+//! A holder that is older than two targets is not counted, and neither is its release. Otherwise
+//! dead holders would block the domain until they expire, and callers that give up late would count
+//! as throughput.
+//!
+//! The counts are kept in 16 *slots* of an eighth of the target each. A slot's *age* is its index:
+//! slot 0 is the current one, the slots 0 to 7 cover the last target, and a holder that was granted
+//! in slot 9 or an older one has outlasted the target.
 
 use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
 const SLOTS_PER_TARGET: u32 = 8;
-/// The ring spans two targets.
+/// The slots together span two targets.
 const SLOTS: usize = 16;
-/// So many holders are always admitted.
+/// This many holders are admitted even if nothing is released. Without them, a limited domain could
+/// never show that its resource has recovered.
 const PROBES: u64 = 2;
-/// Fewer grants do not tell a slow resource from a few long jobs.
+/// The number of grants that a verdict should be based on. Fewer do not tell a slow resource from a
+/// few long jobs.
 const GRANTS_MIN: u64 = 8;
 
 /// What happened in an eighth of the target.
 #[derive(Debug, Clone, Copy, Default)]
 struct Slot {
-    /// Tokens rise, so they tell in which slot a grant was made.
+    /// The token of the slot's first grant. Tokens only rise, so a grant's token tells in which
+    /// slot it was made, and no record of single grants is needed.
     first_token: Option<u64>,
     granted: u64,
     /// How many of those grants are still held.
     held: u64,
+    /// The releases during this slot, whichever slot their grants were made in.
     released: u64,
     /// How many of those releases ended a hold that was shorter than a slot.
     quick: u64,
@@ -54,7 +65,7 @@ pub struct HolderLimit {
 pub struct HolderStatus {
     /// The longest hold time that is still of use.
     pub target: Duration,
-    /// The holders that are not written off.
+    /// The number of holders that got their grant within the last two targets.
     pub holders: u64,
     /// How many holders are admitted. `None` while the domain is not limited.
     pub limit: Option<u64>,
@@ -63,7 +74,7 @@ pub struct HolderStatus {
 }
 
 impl HolderLimit {
-    /// Knows of no holder, and so admits everybody.
+    /// Starts without any holders, and so admits everybody at first.
     #[must_use]
     pub fn new(target: Duration, now: Instant) -> Self {
         let slots = [Slot::default(); SLOTS];
@@ -76,7 +87,7 @@ impl HolderLimit {
         self.target
     }
 
-    /// Moves on to `now`. The other methods act at the time of the last such call.
+    /// Advances the time to `now`. The other methods act at the time of the last such call.
     pub fn advance(&mut self, now: Instant) {
         self.now = now;
         let elapsed = now.saturating_duration_since(self.slot_began);
@@ -85,10 +96,11 @@ impl HolderLimit {
         self.begin_slots(SLOTS.min(passed as usize));
     }
 
-    /// Moves on by the time that has `passed`, on a node that does not lead.
+    /// Advances the time by `passed`, on a node that is not the leader.
     ///
-    /// Such a node sees no refusals. So it asks for room once in each slot, and is then limited
-    /// whenever a leader would be.
+    /// Only [`Self::admit`] makes a domain limited, and a follower gets no acquires to admit. So it
+    /// simulates one acquire in each slot. It is then limited whenever the leader would be, and can
+    /// keep the limit if it becomes the leader.
     pub fn follow(&mut self, passed: Duration) {
         let until = self.now + passed;
         for _ in 0..2 * SLOTS {
@@ -102,8 +114,9 @@ impl HolderLimit {
         self.advance(until);
     }
 
-    /// Lets a new leader go on at `now` where it has stopped following. Its holders had no leader to
-    /// release to in between, so that time does not count.
+    /// Continues at `now` with the counts that this node had as a follower, when it becomes the
+    /// leader. The time since the last [`Self::follow`] is skipped, because holders had no leader
+    /// to send their releases to, and would wrongly look slow.
     pub fn take_over(&mut self, now: Instant) {
         self.now = now;
         self.slot_began = now;
@@ -121,7 +134,8 @@ impl HolderLimit {
     /// Counts the end of a grant. `released_after` is its hold time, if its holder has released it.
     pub fn ended(&mut self, token: u64, released_after: Option<Duration>) {
         let Some(age) = self.age_of(token) else { return };
-        // A follower that installs a snapshot misses grants.
+        // The subtraction saturates, because a follower that installs a snapshot has not counted
+        // the grants in it.
         self.slots[age].held = self.slots[age].held.saturating_sub(1);
         if let Some(held) = released_after {
             self.slots[0].released += 1;
@@ -129,19 +143,21 @@ impl HolderLimit {
         }
     }
 
-    /// Whether a live grant of this domain counts among the holders.
+    /// Whether a live grant of this domain is recent enough to count among the holders.
     #[must_use]
     pub fn counts(&self, token: u64) -> bool {
         self.age_of(token).is_some()
     }
 
-    /// Decides whether there is room for one more holder, and otherwise returns the limit.
+    /// Decides whether there is room for one more holder. The error is the current limit.
     ///
-    /// `unapplied` acquires were admitted, and are not granted yet. A *patient* caller will ask
-    /// again. It gets a little more room, or callers that arrive more often would take every place.
+    /// `unapplied` is the number of acquires that were admitted and are not granted yet. A caller
+    /// `is_patient` if it has a long wait, and so will retry after a refusal. It gets a little more
+    /// room, or callers that arrive more often would take every free place.
     pub fn admit(&mut self, unapplied: u64, is_patient: bool) -> Result<(), u64> {
         if self.limited_slots == 0 && self.has_stalled() {
-            // These releases describe the healthy past.
+            // These releases are from before the stall. Counting them would set the limit to the
+            // throughput of the healthy resource.
             self.slots[4..=7].iter_mut().for_each(|slot| slot.released = 0);
             self.limited_slots = SLOTS;
         }
@@ -156,14 +172,19 @@ impl HolderLimit {
         Err(limit)
     }
 
-    /// What an operator sees.
+    /// Returns the figures that operators see.
     #[must_use]
     pub fn status(&self) -> HolderStatus {
         let limit = (self.limited_slots > 0).then(|| self.limit());
         HolderStatus { target: self.target, holders: self.holders(), limit, refused: self.refused }
     }
 
-    /// Whether most holders outlast the target, and the newer ones are on their way to do so.
+    /// Whether most holders outlast the target. Both of these must be true:
+    ///
+    /// - Of the grants that are just older than the target, more than half and at least four are
+    ///   still held. The range of slots is extended backwards until it has `GRANTS_MIN` grants.
+    /// - Of the grants that are between half a target and a target old, more than half are still
+    ///   held, so the slowness has not ended.
     fn is_slow(&self) -> bool {
         let mut overdue = (9..SLOTS).map(|oldest| self.sum(9..=oldest));
         let overdue = overdue.find(|it| it.granted >= GRANTS_MIN).unwrap_or(self.sum(9..=15));
@@ -172,7 +193,14 @@ impl HolderLimit {
     }
 
     /// Whether holders that were quick have stopped releasing. Without this test, a frozen resource
-    /// would take all threads of its callers before any hold reaches the target.
+    /// would block all threads of its callers before any hold reaches the target.
+    ///
+    /// It looks at the last few slots, and all of these must be true:
+    ///
+    /// - At least two holders from slot 3 or an older one still hold their locks.
+    /// - The releases in these slots are fewer than a quarter of the grants.
+    /// - In an equally long period before, the quick releases were at least half of that number of
+    ///   grants.
     fn has_stalled(&self) -> bool {
         // At a low rate, it takes more than three slots to see enough grants.
         let enough = (3..=6).find(|oldest| self.sum(1..=*oldest).granted >= GRANTS_MIN);
@@ -191,6 +219,7 @@ impl HolderLimit {
         self.sum(0..=15).held
     }
 
+    /// Adds up the counts of the slots with these ages.
     fn sum(&self, ages: RangeInclusive<usize>) -> Slot {
         let mut sum = Slot::default();
         for slot in &self.slots[ages] {
@@ -202,6 +231,8 @@ impl HolderLimit {
         sum
     }
 
+    /// The age of the slot in which this token was granted. `None` if the grant is older than all
+    /// slots.
     fn age_of(&self, token: u64) -> Option<usize> {
         self.slots.iter().position(|slot| slot.first_token.is_some_and(|first| first <= token))
     }
@@ -210,6 +241,7 @@ impl HolderLimit {
         self.target / SLOTS_PER_TARGET
     }
 
+    /// Starts `count` empty slots, and drops as many of the oldest.
     fn begin_slots(&mut self, count: usize) {
         self.slots.rotate_right(count);
         self.slots[..count].fill(Slot::default());

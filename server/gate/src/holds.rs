@@ -1,13 +1,21 @@
-//! Predicts the wait for a lock from its recent holds.
+//! Predicts how long a waiter will wait for a lock, from the lock's recent *holds*. A hold is the
+//! time from a grant to its end.
+//!
+//! The predicted wait is the number of holds ahead of the waiter times a typical hold, less the
+//! time that the current holder has already had. The leader shows the prediction to operators, and
+//! uses it to refuse an acquire with `shed_early` whose wait would probably time out.
+//!
+//! Only locks that have had waiters are tracked. Their number is bounded by two generations of a
+//! map: when the newer one is full, it replaces the older one, so unused locks are evicted.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-/// The holds of a resource that count.
+/// How many of a resource's latest holds are kept.
 const HOLDS_MAX: usize = 16;
-/// Fewer say nothing.
+/// With fewer holds than this, there is no prediction.
 const HOLDS_MIN: usize = 3;
-/// The resources of one generation. The generation before it is kept too.
+/// The maximum number of resources in each of the two generations.
 const RESOURCES_MAX: usize = 4_096;
 
 /// The recent holds of the resources that had waiters, in seconds, newest first.
@@ -24,14 +32,16 @@ pub struct Prediction {
     pub hold: Duration,
     /// The likeliest wait.
     pub wait: Duration,
-    /// A wait that is seldom exceeded. Behind slow holders every new waiter is at the end of its
-    /// time, so half of them would wait in vain without this margin.
+    /// A wait that is seldom exceeded: `wait` plus a margin. Behind slow holders, the queue grows
+    /// until each new waiter's predicted wait is about its timeout. If waiters were admitted by
+    /// `wait` alone, half of them would then time out.
     pub at_most: Duration,
 }
 
 impl Prediction {
-    /// The same for a pool in which any of so many holders can make room. Their releases come that much
-    /// more often, and their deviations even out.
+    /// Adapts the prediction to a semaphore, where the release of any of `holders` holders makes
+    /// room. Releases come that many times more often, and their deviations even out, so `hold` and
+    /// the margin are divided by `holders`. `wait` stays as it is.
     #[must_use]
     pub fn among(self, holders: usize) -> Self {
         let holders = u32::try_from(holders).unwrap_or(u32::MAX).max(1);
@@ -47,7 +57,8 @@ impl<R> Default for Holds<R> {
 }
 
 impl<R: Ord + Clone> Holds<R> {
-    /// Notes the end of a hold. A resource is followed once it `has_waiters`.
+    /// Records a hold that has ended. A resource that is not tracked yet is ignored unless it
+    /// `has_waiters`.
     pub fn record(&mut self, resource: &R, held: Duration, has_waiters: impl FnOnce() -> bool) {
         if !self.recent.contains_key(resource) {
             let known = self.older.remove(resource);
@@ -63,8 +74,9 @@ impl<R: Ord + Clone> Holds<R> {
         }
     }
 
-    /// The wait behind `ahead` holds, of which the first has lasted `held`. `None` without a history,
-    /// or if that hold is so long that the history says nothing of it.
+    /// Predicts the wait behind `ahead` holds, of which the first has already lasted `held`.
+    /// Returns `None` if too few holds are known, or if the current hold is so much longer than the
+    /// known ones that they say nothing about it.
     #[must_use]
     pub fn predict(&self, resource: &R, ahead: usize, held: Duration) -> Option<Prediction> {
         let holds = self.recent.get(resource).or_else(|| self.older.get(resource));
@@ -76,13 +88,16 @@ impl<R: Ord + Clone> Holds<R> {
         if held.as_secs_f64() > (4.0 * longest[0]).max(1.0) {
             return None;
         }
-        // One holder that hung counts as the next longest.
+        // The longest hold counts only as much as the second longest, so that one holder that hung
+        // does not distort the mean.
         let capped = || holds.iter().map(|hold| hold.min(longest[1]));
         let mean = capped().sum::<f64>() / holds.len() as f64;
         let deviation = capped().map(|hold| (hold - mean).abs()).sum::<f64>() / holds.len() as f64;
-        // The median of the last three follows a slowdown at once.
+        // The mean follows a slowdown only gradually. The median of the last three holds follows it
+        // after two.
         let hold = mean.max(median3(holds[0], holds[1], holds[2]));
         let wait = (ahead as f64 * hold - held.as_secs_f64().min(hold)).max(0.0);
+        // The deviation of a sum of independent holds grows with the square root of their number.
         let at_most = 1.05 * wait + 1.5 * deviation * (ahead as f64).sqrt();
         let [hold, wait, at_most] = [hold, wait, at_most].map(Duration::from_secs_f64);
         Some(Prediction { hold, wait, at_most })

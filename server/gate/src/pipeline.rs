@@ -1,17 +1,21 @@
-//! When the next batch may follow those that are in flight.
+//! Decides when the next batch of commands may be sent to Raft while earlier batches are still in
+//! flight, that is, not yet applied.
 //!
-//! A batch occupies the disks for its cost, and then only travels for a round trip. So the next one
-//! is due when the disks should be free. On a short network it waits for the answer instead, which
-//! needs no estimate.
+//! The time of a batch has two parts. It occupies the disks for its *cost*, and it spends one round
+//! trip on the network. If the nodes are far apart, waiting for each batch to be applied would
+//! leave the disks idle for most of the time. So the next batch is due when the disks are estimated
+//! to be free. If the round trip is short, the next batch waits until the previous one is applied,
+//! which needs no estimate.
 
 use crate::Gate;
 use std::time::{Duration, Instant};
 
-/// A shorter round trip is below what a timer can resolve, and counts as a part of the cost.
+/// Batches are not pipelined below this round trip, because the timer cannot resolve shorter times.
+/// Such a round trip counts as a part of a batch's cost.
 const ROUND_TRIP_MIN: Duration = Duration::from_millis(1);
 
 impl<T> Gate<T> {
-    /// Takes the measured round trip to a quorum.
+    /// Tells the gate the measured round trip to a quorum, which turns pipelining on or off.
     pub fn set_round_trip(&mut self, round_trip: Duration) {
         let is_worth_it = round_trip >= ROUND_TRIP_MIN && self.settings.in_flight_max > 1;
         self.round_trip = if is_worth_it { round_trip } else { Duration::ZERO };
@@ -23,7 +27,8 @@ impl<T> Gate<T> {
         !self.round_trip.is_zero()
     }
 
-    /// When to call [`Gate::cut`]; `None` while nothing is queued, or there is no room in flight.
+    /// When to call [`Gate::cut`]. `None` if nothing is queued, or if a batch in flight must be
+    /// settled first.
     #[must_use]
     pub fn ready_at(&self) -> Option<Instant> {
         let wanted = self.ready_at?;
@@ -33,11 +38,13 @@ impl<T> Gate<T> {
         }
         let first_answer = self.expected_answers().next()?;
         let disks_free = self.expected_answers().last()? - self.round_trip;
-        // If the disks have slowed down, no more than one round trip's work is sent on a guess.
+        // Send nothing more if the disks would still be busy when the oldest batch should be
+        // applied. So if the disks have slowed down, at most one round trip's worth of work has
+        // been sent on an outdated estimate.
         (disks_free < first_answer).then(|| wanted.max(disks_free).max(newest.cut + self.spacing()))
     }
 
-    /// When each batch in flight should be applied.
+    /// When each batch in flight is expected to be applied, oldest first.
     fn expected_answers(&self) -> impl Iterator<Item = Instant> {
         self.in_flight_batches.iter().scan(self.last.at, |answer, batch| {
             let cost = Duration::from_secs_f64(self.cost.latest().estimate_capped(batch.size));
@@ -46,7 +53,9 @@ impl<T> Gate<T> {
         })
     }
 
-    /// Spreads the batches over the round trip. Otherwise a burst would use up all of them at once.
+    /// The shortest interval between pipelined batches. It spreads them over the round trip.
+    /// Otherwise a burst would use up `in_flight_max` at once, and the next request would wait for
+    /// a whole round trip.
     pub(crate) fn spacing(&self) -> Duration {
         self.round_trip / u32::try_from(self.settings.in_flight_max.max(1)).unwrap_or(u32::MAX)
     }

@@ -1,11 +1,17 @@
-//! Counts what a batch holds while it is being cut, and decides whether one more command fits.
+//! Counts the commands and bytes of a batch while it is being filled, and decides whether one more
+//! command fits.
+//!
+//! A batch becomes one entry of the Raft log. A *request* is an acquire or a new lease, and a
+//! *flood* is a domain that asks for more than its share of an overloaded log. `sizing` computes
+//! the [`Limits`].
 
 use crate::domains::{Pick, Queued};
 use crate::types::Work;
 use std::collections::VecDeque;
 use std::time::Instant;
 
-/// An entry stays below the bound of a Raft entry (256 KiB) with room for its frame.
+/// The maximum size of a batch's commands. It leaves room for the framing within the 256 KiB that a
+/// Raft entry may have.
 const BYTES_MAX: usize = 192 << 10;
 
 /// The most commands of each kind that a batch may take.
@@ -14,10 +20,11 @@ pub(super) struct Limits {
     pub(super) commands: usize,
     pub(super) releases: usize,
     pub(super) requests: usize,
-    /// These count as `requests` too.
+    /// Requests of flooding domains. They count against `requests` too.
     pub(super) flood_requests: usize,
 }
 
+/// The counts of the batch that is being filled. The caller keeps the commands themselves.
 #[derive(Default)]
 pub(super) struct Draft {
     pub(super) limits: Limits,
@@ -28,7 +35,7 @@ pub(super) struct Draft {
     pub(super) flood_requests: usize,
     /// Whether a request stayed behind for lack of room.
     pub(super) is_full: bool,
-    /// The sum over its requests.
+    /// The total time for which the batch's requests have been queued.
     waited_seconds: f64,
 }
 
@@ -50,7 +57,8 @@ impl Draft {
         queue.drain(..count).collect()
     }
 
-    /// Counts the request if it fits.
+    /// Decides whether a request joins the batch, and counts it if so. When the floods have used up
+    /// their limit, only they are skipped, so that other domains can still fill the batch.
     pub(super) fn offer<T: Work>(
         &mut self,
         request: &Queued<T>,
@@ -74,7 +82,8 @@ impl Draft {
         self.waited_seconds / self.requests.max(1) as f64
     }
 
-    /// Counts the bytes of a command if it fits. The first always does, or it would block its queue.
+    /// Counts the bytes of a command if it fits. The first command of a batch always fits, or an
+    /// oversized command would block its queue for ever.
     fn reserve(&mut self, work: &impl Work) -> bool {
         let commands = self.others + self.requests;
         let bytes = self.bytes + work.bytes();

@@ -1,13 +1,18 @@
-//! Cuts batches from the queues.
+//! *Cuts* batches: takes commands out of the queues to form the next entry of the Raft log.
 //!
-//! A batch takes *releases* first, with cancellations, because they free locks. Background
-//! commands such as expiries follow, and then requests, by weighted round robin over the domains.
+//! A batch takes releases and cancellations first, because they free locks. Background commands
+//! such as expiries follow. Last come the *requests* (acquires and new leases), by weighted round
+//! robin over their domains.
 //!
-//! Releases never fill a batch while requests wait. They leave a quarter of it to those, or half while
-//! the requests are at their limit.
+//! Releases never fill a batch while requests are queued. They leave up to a quarter of the batch
+//! to the requests, or half while requests are being refused at the limit on requests in flight.
 //!
-//! Every request waits for the batch before it, whoever has filled that. So a flood may add only a part
-//! of the fixed cost to a batch; `cost::pace` has the factors.
+//! Every request waits for the batch before its own, whichever domain has filled that batch. So a
+//! *flood*, a domain that asks for more than its share of an overloaded log, is throttled while
+//! other domains are active: it earns credit for requests at a fixed rate, and a batch takes only
+//! as many as it has credit for. `cost::pace` computes the rate.
+//!
+//! A *probe* is a batch that is kept small in order to measure the log's fixed cost (see `sizing`).
 
 mod draft;
 mod settle;
@@ -20,19 +25,23 @@ use crate::{Gate, InFlightBatch};
 use draft::Draft;
 use std::time::{Duration, Instant};
 
-/// A background command can end many leases, so a batch takes only one while clients wait, and
-/// this many otherwise.
+/// The maximum number of background commands in a batch while no client's command is queued.
+/// Otherwise a batch takes only one, because each can end many leases, which would delay the
+/// clients.
 const BACKGROUND_MAX: usize = 8;
-/// A queue is trimmed at this multiple of its limit. The limit's ordinary swings must not refuse
-/// what was admitted.
+/// A domain's queue is trimmed only when it exceeds this multiple of the domain's limit. The limit
+/// fluctuates, and that alone must not refuse requests that were already admitted.
 const TRIM_FACTOR: usize = 2;
-/// The shortest rest of the log, so that a rounding error cannot make the caller spin.
+/// The shortest pause until the next cut while only throttled requests are queued. Without it, a
+/// rounding error could make the caller spin.
 const REST_SECONDS_MIN: f64 = 1e-5;
-/// The longest rest, so that a wrong estimate cannot stop a flood altogether.
+/// The longest pause until the next cut while only throttled requests are queued, so that a wrong
+/// estimate cannot stop a flooding domain altogether.
 const REST_SECONDS_MAX: f64 = 1.0;
 
 impl<T: Work> Gate<T> {
-    /// Cuts the next batch.
+    /// Takes the next batch out of the queues. The caller must answer the refused requests, and
+    /// must pass a batch that is not empty to [`Gate::settle`] when it has ended.
     pub fn cut(&mut self, now: Instant) -> Cut<T> {
         self.review(now);
         self.notice_onset(now);
@@ -58,8 +67,9 @@ impl<T: Work> Gate<T> {
         Cut { number: self.batches, commands, refused }
     }
 
-    /// Refuses the newest requests where the limit has fallen far below the queue. Otherwise the
-    /// first second of a brownout would fill the next ten.
+    /// Refuses the newest queued requests of each domain whose limit has fallen far below the
+    /// length of its queue. Otherwise, when the disk becomes ten times slower, the requests of the
+    /// first second would occupy it for the next ten.
     fn trim_queues(&mut self, now: Instant) -> Vec<(T, Refusal)> {
         let mut refused = Vec::new();
         if !self.is_limiting(now)
@@ -91,7 +101,8 @@ impl<T: Work> Gate<T> {
         commands
     }
 
-    /// Moves requests to `commands`, or to `late` if the batch would miss their deadline.
+    /// Moves queued requests to `commands`, or to `late` if the batch would be applied after their
+    /// deadline. Returns how many it has moved to `commands` for each domain.
     fn take_requests(
         &mut self,
         draft: &mut Draft,
@@ -105,7 +116,7 @@ impl<T: Work> Gate<T> {
             if request.deadline.is_some_and(|deadline| deadline <= applied_at) {
                 Pick::Refuse
             } else if request.releases_before > releases_cut {
-                // It must follow an end that is still queued.
+                // The request must follow a release that is still queued.
                 Pick::Skip
             } else {
                 draft.offer(request, is_flood, now)
@@ -114,12 +125,14 @@ impl<T: Work> Gate<T> {
         self.domains.cut(pick, commands, late)
     }
 
-    /// How long the batch will take once it has its requests. Refusals rest on this, so it errs on
-    /// the short side, and is zero if the cost estimate is not recent.
+    /// Estimates how long the batch will take once it has its requests. Requests are refused on
+    /// this estimate, so it errs on the short side, and is zero if the log has not been measured
+    /// recently.
     fn expected_time(&self, draft: &Draft, now: Instant) -> Duration {
         if now.saturating_duration_since(self.last.at) >= STALE_AFTER {
             return Duration::ZERO;
         }
+        // Assume the fewest requests: if all belong to floods, the batch takes only this many.
         let if_all_flood = draft.limits.flood_requests.max(1);
         let requests = self.domains.queued().min(draft.limits.requests).min(if_all_flood);
         let seconds = self.cost.trusted().estimate_capped(size(requests, draft.others));
@@ -130,7 +143,8 @@ impl<T: Work> Gate<T> {
         if late.is_empty() {
             return Vec::new();
         }
-        // They may be of several domains, so the advice is that for a domain without a queue.
+        // The requests may belong to several domains, so the refusal's figures are computed for a
+        // domain that has nothing queued.
         let standing = Standing { part: 1.0, ..Standing::default() };
         refuse_all(late, self.refuse(Budget::Deadline, standing, now))
     }
@@ -144,7 +158,8 @@ impl<T: Work> Gate<T> {
         if self.domains.queued() == 0 {
             return None;
         }
-        // Only floods are left. The log rests until they have earned one request.
+        // Only requests of throttled domains are left. The next cut is due when they have earned
+        // the credit for one request.
         let rest = (1.0 - self.flood_credit) / self.pace(true).rate();
         Some(now + Duration::from_secs_f64(rest.clamp(REST_SECONDS_MIN, REST_SECONDS_MAX)))
     }

@@ -1,4 +1,9 @@
-//! Learns from a batch that has ended.
+//! *Settles* a batch that has ended: stops counting its requests as in flight, and learns from its
+//! duration how fast the Raft log is.
+//!
+//! The duration updates the cost model, from which the limit on requests in flight is computed. It
+//! also updates the *backlog*, the run of batches that left requests behind in the queues, which
+//! decides whether that limit is enforced.
 
 use crate::backlog::Backlog;
 use crate::cost::TOLERANCE;
@@ -10,7 +15,8 @@ use std::time::Instant;
 const BATCHES_WITHOUT_BACKLOG: f64 = 2.0;
 
 impl<T: Work> Gate<T> {
-    /// Ends the flight of a batch. Only one that was `applied` says how fast the log is.
+    /// Reports that the batch `number` has ended. Its duration is measured only if it was
+    /// `applied`, because a failure says nothing about the log's speed.
     pub fn settle(&mut self, number: u64, applied: bool, now: Instant) {
         let index = self.in_flight_batches.iter().position(|batch| batch.number == number);
         let Some(mut batch) = index.and_then(|index| self.in_flight_batches.remove(index)) else {
@@ -24,8 +30,9 @@ impl<T: Work> Gate<T> {
         }
     }
 
-    /// The time of a batch without the round trip and the wait behind the batch before it. `None`
-    /// if it ended so soon after that one that they must have shared a sync.
+    /// The time that a batch took, without the round trip and without its wait behind the previous
+    /// batch. `None` if it ended so soon after the previous batch that the two must have shared a
+    /// disk sync.
     fn own_seconds(&self, batch: &InFlightBatch, now: Instant) -> Option<f64> {
         let resolution = self.spacing() / 2;
         if now < self.last.at + resolution {
@@ -35,7 +42,9 @@ impl<T: Work> Gate<T> {
         Some(now.saturating_duration_since(began).max(resolution).as_secs_f64())
     }
 
-    /// A gain in speed is doubtful if a shorter round trip could explain it.
+    /// Keeps the limit from rising if this batch was unexpectedly fast, and a shorter round trip
+    /// could explain that. The round trip is subtracted from each batch's time, so an outdated,
+    /// longer one makes the disk look faster than it is.
     fn hold_limit_after_doubtful_gain(&mut self, batch: &InFlightBatch, took: f64, now: Instant) {
         let least_expected = (1.0 - TOLERANCE) * self.cost.trusted().estimate_capped(batch.size);
         let with_round_trip = took + batch.round_trip.as_secs_f64();
@@ -48,7 +57,8 @@ impl<T: Work> Gate<T> {
     fn learn(&mut self, batch: &InFlightBatch, took: f64, now: Instant) {
         let is_confirmed = self.cost.record(batch.size, took);
 
-        // If the limit has kept the queue short, an empty queue does not end the backlog.
+        // If requests were refused at the limit since the previous batch, the queue may be empty
+        // only because of those refusals. The backlog has not ended then.
         let was_limited = self.limited_at.is_some_and(|at| at >= self.last.at);
         if batch.left_behind {
             self.backlog.add(took);

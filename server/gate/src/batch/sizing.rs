@@ -1,25 +1,35 @@
-//! Decides how many commands of each kind the next batch may take.
+//! Decides how many commands of each kind the next batch of the Raft log may take.
 //!
-//! The upper bound is [`crate::Settings::batch_max`].
+//! The total is at most [`crate::Settings::batch_max`]. Within that, a batch takes as many
+//! *requests* (acquires and new leases) and releases as fit into a time budget, which [`Pace`]
+//! computes from the measured cost of a batch. Three rules adjust this:
+//!
+//! - Part of the batch is reserved for requests, so that releases cannot starve them.
+//! - A *flood*, a domain that asks for more than its share of an overloaded log, is throttled by a
+//!   token bucket while other domains are active.
+//! - A *probe* is a batch that is kept small on purpose, as in BBR's ProbeRTT. If all batches had
+//!   the same size, the cost model could not tell the fixed cost of a batch from the cost of a
+//!   command.
 
 use super::draft::Limits;
 use crate::cost::{COMMANDS_PER_REQUEST, NeighbourClass, Pace};
 use crate::{Gate, STRETCH};
 use std::time::Instant;
 
-/// The first probe may still carry the releases of a large batch. The second does not, so a third would
-/// teach nothing.
+/// The maximum number of probes in a row. The first probe may still carry the releases that follow
+/// a large batch. The second is really small, so a third would show nothing new.
 const PROBES_MAX: u32 = 2;
-/// So many requests at once may be chance, and never count as the start of a flood.
+/// Up to this many queued requests can be a coincidence, and never count as the start of a flood.
 const HARMLESS_BURST: usize = 8;
-/// A quarter of a batch is reserved for requests, or a flood of releases would starve them.
+/// A quarter of a batch is reserved for queued requests, or a mass of releases would starve them.
 const RESERVE_DIVISOR: usize = 4;
-/// At the limit, requests and their releases get half each. Otherwise full batches of each kind would
-/// alternate, and some requests would wait twice as long.
+/// While requests are being refused at the limit, requests and releases get half of a batch each.
+/// Otherwise full batches of each kind would alternate, and some requests would wait twice as long.
 const RESERVE_DIVISOR_AT_LIMIT: usize = 2;
 
 impl<T> Gate<T> {
-    /// Marks new floods. The periodic review would find one only after its first long batches.
+    /// Marks a domain as a flood as soon as its queue jumps. The periodic review of demand would
+    /// find the flood only after its first long batches had delayed the other domains.
     pub(super) fn notice_onset(&mut self, now: Instant) {
         let model = self.cost.trusted();
         let beside_non_flooding =
@@ -28,8 +38,9 @@ impl<T> Gate<T> {
         self.domains.notice_onset(harmless, self.pace(false).rate(), model, now);
     }
 
-    /// A *probe* is a small batch that tells the fixed cost from that of a command, as in BBR's
-    /// ProbeRTT. It costs throughput, so it is sent only when refusals are near.
+    /// Whether the next batch should be a probe. A probe costs throughput, so one is sent only if
+    /// the cost model needs it and refusals are likely: the last batch was slow, or left requests
+    /// behind.
     pub(super) fn is_probe_due(&self) -> bool {
         // A request waits for two batches: the one in flight and its own.
         let is_slow = 2.0 * self.last.took > self.settings.delay_max.as_secs_f64();
@@ -42,7 +53,8 @@ impl<T> Gate<T> {
         let has_just_refused = self.limited_at.is_some_and(|at| at >= self.last.cut);
         let is_at_limit = has_just_refused && self.is_limiting(now);
 
-        // Beside non-flooding domains, a probe leaves out only the floods.
+        // A probe has a single command. But while floods are throttled, it leaves out only the
+        // floods' requests, so that the other domains do not wait for it.
         let is_single = is_probe && self.domains.throttled_for().is_none();
         let commands = if is_single { 1 } else { self.settings.batch_max };
 
@@ -57,7 +69,8 @@ impl<T> Gate<T> {
         Limits { commands, releases, requests: requests.saturating_mul(stretch), flood_requests }
     }
 
-    /// Fills the floods' token bucket at their rate, and returns the whole requests in it.
+    /// Refills the token bucket of the throttled domains, and returns how many whole requests it
+    /// allows. There is no limit while no domain is throttled.
     fn earn_flood_credit(&mut self, now: Instant) -> usize {
         let elapsed = now.saturating_duration_since(self.flood_credited_at);
         self.flood_credited_at = now;
@@ -66,13 +79,15 @@ impl<T> Gate<T> {
         }
         let pace = self.pace(true);
         let earned = elapsed.as_secs_f64() * pace.rate();
-        // Small batches say little about the cost of large ones, so the size grows in steps.
+        // Small batches say little about the cost of large ones. So one refill is at most the size
+        // of the largest measured batch, and batches grow in steps.
         let proven = self.cost.trusted().largest.max(HARMLESS_BURST as f64);
         self.flood_credit += earned.min(pace.requests.clamp(1.0, proven));
         self.flood_credit as usize
     }
 
-    /// At most one request is carried over, so that a flood cannot save up for a long batch.
+    /// Takes a batch's requests out of the token bucket. At most one request is carried over, so
+    /// that a flood cannot save up for a long batch.
     pub(super) fn spend_flood_credit(&mut self, requests: usize) {
         self.flood_credit = (self.flood_credit - requests as f64).clamp(0.0, 1.0);
     }

@@ -1,8 +1,10 @@
-//! Fits the cost model to measured batches by weighted least squares.
+//! Fits the cost model `seconds = fixed + slope·size` to the measured batches of the Raft log, by
+//! weighted least squares. The slope is the cost of one command.
 //!
-//! With the size `x` and the time `y` of each batch, it minimises `Σ w·(y − fixed − slope·x)²`.
-//! The weight is `w = DECAY^age / y²`. Dividing by `y²` makes the error relative, so that a small
-//! batch determines the fixed cost. With the weighted means `x̄` and `ȳ`:
+//! With the size `x` and the time `y` of each batch, it minimises `Σ w·(y − fixed − slope·x)²`. The
+//! weight is `w = DECAY^age / y²`, where the newest batch has the age 0. Dividing by `y²` makes the
+//! error relative, so that a small batch determines the fixed cost. With the weighted means `x̄`
+//! and `ȳ`:
 //!
 //! ```text
 //! Sxx = Σ w·(x − x̄)²      Sxy = Σ w·(x − x̄)(y − ȳ)      Syy = Σ w·(y − ȳ)²
@@ -52,10 +54,11 @@ impl SizeRange {
     }
 }
 
-/// Fits a model to at least one sample, newest first.
+/// Fits a model to `samples`, which are ordered newest first and must not be empty.
 ///
-/// The slope moves from that of `previous` only as far as the samples demand. Otherwise the jitter
-/// of a sync would move it while batches are small.
+/// The slope keeps the value that `previous` suggests, unless that lies outside the confidence
+/// interval of the samples. Otherwise the jitter of the disk sync would move the slope while
+/// batches are small.
 pub(super) fn fit(samples: &VecDeque<Sample>, previous: CostModel) -> CostModel {
     let sums = WeightedSums::of(samples);
     let sizes = SizeRange::of(samples.iter());

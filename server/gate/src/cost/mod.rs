@@ -1,17 +1,19 @@
-//! Measures what a batch costs.
+//! Estimates how long the Raft log takes to commit a batch of commands, which is called its *cost*.
 //!
-//! A batch takes a fixed time (a sync and a round trip) and a time for each command. A rate alone
-//! would not do: small batches would make a healthy disk look slow, and a limit that follows a slow
-//! sync would shrink the batches that make up for it.
+//! The model is a line: a fixed time for each batch (a disk sync and a round trip), plus a time for
+//! each command. A single rate of commands per second would not do. Small batches would make a
+//! healthy disk look slow, and after a slow sync the lower rate would shrink the batches, just when
+//! larger ones are needed to catch up.
 //!
-//! Each batch updates three models, in this order:
+//! Each measured batch updates three versions of the model, in this order:
 //!
 //! 1. `latest` is fitted to the batches since the log last changed its speed.
-//! 2. `confirmed` is `latest`, but it rises only as far as two batches in a row agree.
-//! 3. `trusted` is `confirmed`, raised by as much as that has lately been too low.
+//! 2. `confirmed` follows `latest`, but gets slower only as far as two batches in a row agree.
+//! 3. `trusted` is `confirmed`, scaled up by as much as `confirmed` has recently underestimated.
 //!
-//! The sizes of batches follow the model at once. Refusals follow only what is confirmed, so one slow
-//! sync refuses nobody. If recent batches are too alike to fit a line, one small batch *probes*.
+//! The size of the next batch is computed from `latest`, so it adapts at once. Refusals are based
+//! on `trusted`, so one slow sync refuses nobody. If the recent batches are too similar in size to
+//! fit a line, the gate sends a *probe*, which is a batch that is kept small on purpose.
 
 mod fit;
 mod model;
@@ -25,19 +27,25 @@ use model::BATCH_SECONDS_MIN;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// An idle log's cost is unknown after this, because the disk may have recovered unseen.
+/// After the log has been idle for this long, the estimate causes no refusals, because a slow disk
+/// may have recovered in the meantime.
 pub(crate) const STALE_AFTER: Duration = Duration::from_millis(250);
 /// The samples that are kept. An older one would weigh less than 4 % of the newest.
 const WINDOW: usize = 32;
-/// Shorter than [`WINDOW`], so that a new probe comes before the last one is forgotten.
+/// How many of the latest samples must vary in size for no probe to be needed. It is less than
+/// [`WINDOW`], so that a new probe is sent before the last one is forgotten.
 const PROBE_WINDOW: usize = WINDOW * 3 / 4;
-/// The predictions that correct the model: enough to hold several stalls of an erratic disk.
+/// How many recent estimates are compared with their measurements to compute `trusted`. They are
+/// enough to include several stalls of an erratic disk.
 const OUTCOMES: usize = 12;
-/// A batch may miss its estimate by this share. Ordinary noise must not look like a new speed.
+/// The fraction by which a batch may differ from its estimate without being an outlier. Ordinary
+/// noise must not look like a change of speed.
 pub(crate) const TOLERANCE: f64 = 0.25;
-/// A difference by this factor is no noise, so one batch is enough to show a new speed.
+/// A difference by this factor cannot be noise, so a single batch is enough to show a change of
+/// speed.
 const CONTRADICTION_FACTOR: f64 = 2.0;
-/// Scheduling alone causes such differences, which on a fast disk exceed any share.
+/// A difference that the scheduling of threads alone can cause. It is allowed on top of the
+/// relative tolerances, because on a fast disk it exceeds the whole time of a batch.
 const JITTER_SECONDS: f64 = 0.005;
 
 /// What a batch took, and what `confirmed` estimated for it, in seconds.
@@ -47,6 +55,7 @@ struct Outcome {
     estimated: f64,
 }
 
+/// The recent measurements, and the three models that are derived from them.
 #[derive(Debug, Default)]
 pub(crate) struct Cost {
     /// The batches since the log last changed its speed, newest first.
@@ -60,17 +69,19 @@ pub(crate) struct Cost {
 }
 
 impl Cost {
-    /// Follows every batch. It sizes the next one, which harms nobody if it is wrong.
+    /// The model that follows every batch at once. It sets the size of the next batch, where an
+    /// error refuses no request.
     pub(crate) fn latest(&self) -> CostModel {
         self.latest
     }
 
-    /// Ignores a single slow batch. Refusals rest on it.
+    /// The model that ignores a single slow batch. Refusals are based on it.
     pub(crate) fn trusted(&self) -> CostModel {
         self.trusted
     }
 
-    /// Learns from a batch. Returns whether the batch before it confirms the new model.
+    /// Updates the models with a measured batch. Returns whether this batch and the previous one
+    /// together confirm `latest`.
     pub(crate) fn record(&mut self, size: f64, seconds: f64) -> bool {
         let new = Sample { size, seconds: seconds.max(BATCH_SECONDS_MIN) };
         let previous = self.samples.front().copied();
@@ -84,7 +95,8 @@ impl Cost {
         is_confirmed
     }
 
-    /// Whether the batches are too alike to tell the two costs apart, and a smaller one would help.
+    /// Whether the recent batches are too similar in size to tell the fixed cost from the cost of a
+    /// command, and a smaller batch is possible.
     pub(crate) fn needs_probe(&self) -> bool {
         let sizes = SizeRange::of(self.samples.iter().take(PROBE_WINDOW));
         sizes.smallest > size(1, 0) && !sizes.shows_slope()
@@ -94,7 +106,8 @@ impl Cost {
     fn forget_outdated(&mut self, new: Sample) {
         self.samples.retain(|old| !is_far_slower(*old, new) && !is_far_slower(new, *old));
 
-        // A smaller change shows as two outliers in a row. The first of them stays.
+        // A smaller change of speed shows as two outliers in a row. Of the old samples, only the
+        // first of these outliers is then kept.
         let expected = self.latest.estimate(new.size);
         let is_outlier = (new.seconds - expected).abs() > TOLERANCE * expected + JITTER_SECONDS;
         let has_changed = is_outlier && self.last_was_outlier;
@@ -102,8 +115,9 @@ impl Cost {
         self.samples.truncate(if has_changed { 1 } else { WINDOW - 1 });
     }
 
-    /// Lets `confirmed` rise by the smaller slowdown of the two batches, plus the tolerance. It
-    /// falls at once. Returns whether it has reached `latest`.
+    /// Moves `confirmed` towards `latest`, and returns whether it has got there. It follows a
+    /// faster model at once. It follows a slower one only by the smaller of the slowdowns that the
+    /// last two batches show, plus the tolerance.
     fn update_confirmed(&mut self, new: Sample, previous: Sample) -> bool {
         let slowdown = |batch: Sample| batch.seconds / self.confirmed.estimate_positive(batch.size);
         let size = new.size.max(previous.size);
@@ -114,8 +128,12 @@ impl Cost {
         wanted <= allowed
     }
 
-    /// On an erratic disk, the next batch never confirms a slow one. So `trusted` is scaled by
-    /// `Σ measured / Σ estimated`, without the worst excess: a single stall changes nothing.
+    /// Sets `trusted` to `confirmed`, scaled up by `Σ measured / Σ estimated` over the recent
+    /// batches.
+    ///
+    /// On an erratic disk slow and fast batches alternate, so no slow batch is ever confirmed, and
+    /// `confirmed` alone would admit too much. The largest excess over an estimate is left out of
+    /// the sum, so that a single stall changes nothing.
     fn update_trusted(&mut self, new: Sample) {
         let outcome =
             Outcome { measured: new.seconds, estimated: self.confirmed.estimate(new.size) };
@@ -131,7 +149,8 @@ impl Cost {
     }
 }
 
-/// Whether no model can explain both batches. At worst, the time is proportional to the size.
+/// Whether `batch` took so much longer than `other` that the log's speed must have changed between
+/// them. At one speed, the time grows at most in proportion to the size.
 fn is_far_slower(batch: Sample, other: Sample) -> bool {
     let growth = (batch.size / other.size).max(1.0);
     batch.seconds > CONTRADICTION_FACTOR * other.seconds * growth + JITTER_SECONDS

@@ -1,17 +1,23 @@
-//! The cost model: `seconds = fixed + per_command × size`.
+//! The model of how long the Raft log takes to commit a batch of commands: `seconds = fixed +
+//! per_command × size`.
+//!
+//! The [`size`] of a batch is a weighted count of its commands. A *request*, which is an acquire or
+//! a new lease, weighs more than other commands such as releases.
 
 use crate::types::Settings;
 
-/// Each request is followed by the command that ends it.
+/// Each request costs the log two commands: the request itself, and later the command that ends its
+/// grant or lease.
 pub(crate) const COMMANDS_PER_REQUEST: f64 = 2.0;
 /// A lower bound on the time of a batch, so that rates stay finite.
 pub(super) const BATCH_SECONDS_MIN: f64 = 1e-6;
 /// A request has more bytes and more work than its release.
 const REQUEST_WEIGHT: f64 = 1.4;
-/// With [`REQUEST_WEIGHT`] it averages 1, so a balanced batch has the size of its count.
+/// The weight of a command that is not a request. It and [`REQUEST_WEIGHT`] average 1, so the size
+/// of a batch with as many releases as requests equals its number of commands.
 const OTHER_WEIGHT: f64 = 0.6;
-/// The model is believed up to this multiple of the largest measured batch. Beyond that, a small
-/// error in `per_command` would refuse requests that the log could serve.
+/// The model is extrapolated only up to this multiple of the largest measured batch. Beyond that, a
+/// small error in `per_command` would refuse requests that the log could serve.
 const EXTRAPOLATION_MAX: f64 = 2.0;
 
 /// The size of a batch in average commands.
@@ -41,13 +47,15 @@ impl CostModel {
         self.estimate(size.min(EXTRAPOLATION_MAX * self.largest))
     }
 
-    /// The same, for use as a divisor: a model without samples estimates zero.
+    /// Like [`Self::estimate`], but never zero, so that it can be a divisor. A model without
+    /// samples estimates zero.
     pub(super) fn estimate_positive(self, size: f64) -> f64 {
         const NANOSECOND: f64 = 1e-9;
         self.estimate(size).max(NANOSECOND)
     }
 
-    /// Requests per second in the largest batches, however long those take.
+    /// The requests per second that the log serves in batches of `batch_max` commands, however long
+    /// such a batch takes.
     pub(crate) fn peak_rate(self, settings: &Settings) -> f64 {
         let size = settings.batch_max as f64;
         size / COMMANDS_PER_REQUEST / self.estimate(size).max(BATCH_SECONDS_MIN)
