@@ -1,4 +1,10 @@
-//! An answer, whoever made it: a handler, a refusal, the leader or a page.
+//! The type of an HTTP response, which the code calls an [`Answer`], and the methods that set its
+//! headers.
+//!
+//! Handlers, the dashboard's pages and the forwarding to the leader all produce this type. It does
+//! not depend on a connection, so it can be written to a socket, returned to the node that
+//! forwarded the request, or given to a page. An error's body is a [`Problem`], a JSON document
+//! with a status and a code.
 
 use crate::bounds::PIECE;
 use crate::trace_context::TraceId;
@@ -26,7 +32,8 @@ const TRACE: HeaderName = HeaderName::from_static("leasehold-trace-id");
 const WARNING: HeaderName = HeaderName::from_static("leasehold-warning");
 const BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
 
-/// Warnings in one answer, and bytes of each. nginx refuses an answer whose head exceeds 4 KiB.
+/// The maximum number of warnings in one answer. With [`WARNING_BYTES_MAX`], it keeps the headers
+/// below 4 KiB, above which nginx refuses a response.
 const WARNINGS_MAX: usize = 6;
 const WARNING_BYTES_MAX: usize = 400;
 
@@ -37,7 +44,8 @@ pub(crate) struct Answer {
     pub(crate) status: StatusCode,
     pub(crate) headers: Vec<(HeaderName, HeaderValue)>,
     pub(crate) body: Content,
-    /// The problem that its body has, or for which a page keeps its visitor out.
+    /// The problem in the body, kept for metrics and logs. For a page of the dashboard, it is the
+    /// 401 or 403 because of which the page refused its visitor.
     pub(crate) problem: Option<Box<Problem<'static>>>,
 }
 
@@ -53,23 +61,25 @@ impl Answer {
 
     pub(crate) fn bytes(mut body: Vec<u8>, content_type: HeaderValue) -> Self {
         if body.len() > PIECE {
-            // Only its length counts against `answers_max`.
+            // The limit on unread answers (`answers_max`) counts only a body's length, so spare
+            // capacity would be memory that nothing limits.
             body.shrink_to_fit();
         }
         Self::new(Content::Whole(body.into()), content_type)
     }
 
-    /// Server-sent events.
+    /// An answer that is a stream of server-sent events.
     pub(crate) fn events(chunks: impl Stream<Item = io::Result<Bytes>> + Send + 'static) -> Self {
         Self::stream(chunks, EVENTS)
     }
 
-    /// A body that is sent while it is produced.
+    /// An answer whose body is sent while it is being produced.
     pub(crate) fn stream(
         chunks: impl Stream<Item = io::Result<Bytes>> + Send + 'static,
         content_type: HeaderValue,
     ) -> Self {
-        // Otherwise nginx holds events back until its buffer is full, and spools backups.
+        // Without this header, nginx delays events until its buffer is full, and copies a backup to
+        // its own disk.
         let unbuffered = Some(HeaderValue::from_static("no"));
         Self::new(Content::Stream(chunks.boxed()), content_type)
             .no_store()
@@ -77,13 +87,15 @@ impl Answer {
     }
 
     fn new(body: Content, content_type: HeaderValue) -> Self {
-        // Room for those of a grant.
+        // Enough for the headers of a grant, so that the list is allocated only once.
         let headers = Vec::with_capacity(4);
         let answer = Self { status: StatusCode::OK, headers, body, problem: None };
         answer.with(header::CONTENT_TYPE, Some(content_type))
     }
 
-    /// The leader's answer. A later release may send a problem that is not known here.
+    /// Converts the leader's response to a forwarded request. If the leader runs a later release,
+    /// this node may be unable to parse its problem. The client still gets the leader's body, and
+    /// this node counts the request as `internal`.
     pub(crate) fn of_leader(ForwardedAnswer { status, headers, body }: ForwardedAnswer) -> Self {
         let unknown = |_error| {
             Problem::new(status, Code::Internal, "this node cannot read the leader's answer")
@@ -93,7 +105,7 @@ impl Answer {
         Self { problem, ..Self::of_parts(status, &headers, body) }
     }
 
-    /// The answer of the leader or of a page, unchanged.
+    /// Builds an answer from a status, headers and a body that the leader or a page has produced.
     pub(crate) fn of_parts(
         status: u16,
         headers: &[(impl AsRef<str>, impl AsRef<[u8]>)],
@@ -115,7 +127,7 @@ impl Answer {
         self
     }
 
-    /// Ends a stream at `end`. Nothing that comes after it is sent.
+    /// Ends a streamed body when `end` completes. A body that is not streamed stays as it is.
     pub(crate) fn until(self, end: impl Future + Send + 'static) -> Self {
         match self.body {
             Content::Stream(chunks) => {
@@ -131,6 +143,7 @@ impl Answer {
         self.with(header::SET_COOKIE, Some(cookie))
     }
 
+    /// Echoes the request's `Leasehold-Correlation-Id`, if it had one.
     pub(crate) fn correlated(self, id: Option<HeaderValue>) -> Self {
         self.with(crate::request::head::CORRELATION_ID, id)
     }
@@ -145,12 +158,12 @@ impl Answer {
         self.with(FENCING_TOKEN, token)
     }
 
-    /// The revision that the answer reflects.
+    /// Sets `Leasehold-Revision`: the revision of the cluster's state that the answer reflects.
     pub(crate) fn at(self, revision: u64) -> Self {
         self.with(REVISION, Some(revision))
     }
 
-    /// Sets the upper bound on staleness.
+    /// Sets `Leasehold-Age-Ms`: how far a stale read can be behind the leader at most.
     pub(crate) fn aged(self, age_ms: Option<u64>) -> Self {
         self.with(AGE, age_ms)
     }
@@ -165,12 +178,14 @@ impl Answer {
         if self.header(&LEADER).is_some() { self } else { self.with(LEADER, leader) }
     }
 
-    /// Tells how long ago the leader has changed.
+    /// Sets `Leasehold-Leader-Age-Ms`: how long ago the leader changed.
     pub(crate) fn with_leader_age(self, age_ms: Option<u64>) -> Self {
         self.with(LEADER_AGE, age_ms)
     }
 
-    /// Adds one `Leasehold-Warning` for each warning, in printable ASCII, before those that it has.
+    /// Adds one `Leasehold-Warning` header for each warning, escaped to printable ASCII. The new
+    /// warnings go before any that the answer already has, and those beyond [`WARNINGS_MAX`] are
+    /// dropped.
     pub(crate) fn warn(&mut self, warnings: &[String]) {
         if warnings.is_empty() {
             return;
@@ -194,7 +209,7 @@ impl Answer {
         self.headers.iter().find(|(name, _)| name == wanted).map(|(_, value)| value)
     }
 
-    /// The bytes that the answer keeps in memory. A stream is made as it is read, so it has none.
+    /// The body, if it is in memory. For a streamed body, the result is empty.
     pub(crate) fn whole(&self) -> &[u8] {
         match &self.body {
             Content::Whole(body) => body,
@@ -222,6 +237,7 @@ impl From<Answer> for ForwardedAnswer {
 }
 
 impl Answer {
+    /// Renders an error as a problem document, with the headers that belong to it.
     pub(crate) fn of_error(mut error: ApiError, trace: TraceId) -> Self {
         let trace = trace.to_string();
         let traced = HeaderValue::from_str(&trace).ok();
@@ -252,7 +268,7 @@ pub(crate) fn problem_of(answered: &Answered) -> Option<&Problem<'static>> {
     }
 }
 
-/// Attaches warnings to a handler's result, good or bad.
+/// Attaches warnings to a handler's result, whether that is an answer or an error.
 pub(crate) fn with_warnings(mut answered: Answered, warnings: Vec<String>) -> Answered {
     match &mut answered {
         Ok(answer) => answer.warn(&warnings),
@@ -266,7 +282,7 @@ fn to_status(status: u16) -> StatusCode {
 }
 
 fn write(shape: &impl Serialize) -> Vec<u8> {
-    // Large enough for a grant or a problem, so that the hot answers allocate once.
+    // Large enough for a grant or a problem, so that the most frequent answers allocate only once.
     let mut body = Vec::with_capacity(512);
     serde_json::to_writer(&mut body, shape)
         .expect("shapes have string keys, and memory takes every byte");

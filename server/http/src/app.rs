@@ -1,4 +1,8 @@
-//! The parts that handlers work with. No part knows the whole.
+//! The state that all handlers of a server share ([`App`]), and the types that tie a route to its
+//! handler.
+//!
+//! `App` creates the parts, such as access control, the policy evaluator and the statistics, and
+//! gives each the other parts that it needs. None of them depends on `App` itself.
 
 use crate::answer::Answered;
 use crate::bounds::Bounds;
@@ -28,21 +32,22 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Instant;
 
-/// Lists the node's settings with the limits in force, without secrets.
+/// A function that lists the node's settings for `GET /v1/config`, without secrets. Its argument is
+/// the limits that are in force in the cluster.
 pub type ListSettings = Arc<dyn Fn(&Limits) -> Vec<Setting<'static>> + Send + Sync>;
 
-/// What [`crate::start`] puts together.
+/// The arguments from which [`crate::start`] builds a server.
 #[expect(missing_debug_implementations, reason = "it holds closures")]
 pub struct Parts {
     /// The settings of the listeners.
     pub settings: Settings,
     /// The node behind the API.
     pub node: Node,
-    /// Takes the HTTP metrics, and is served at `/metrics`.
+    /// The HTTP metrics are registered here, and `/metrics` serves the whole registry.
     pub registry: Registry,
     /// The source of `GET /v1/config`.
     pub list_settings: ListSettings,
-    /// Turns traces on.
+    /// Receives the spans of sampled requests. `None` turns tracing off.
     pub spans: Option<SpanSink>,
 }
 
@@ -50,9 +55,12 @@ pub struct Parts {
 pub(crate) struct App {
     pub(crate) routes: &'static [Row],
     pub(crate) node: Node,
+    /// The node's limits on connections, lists, uploads and unread responses.
     pub(crate) bounds: Bounds,
+    /// Keeps waiters from using up the connections and memory that lock holders need.
     pub(crate) room: Room,
     pub(crate) access: Arc<Access>,
+    /// The quota that each team (all callers with the same scope) has of the node's limits.
     pub(crate) teams: Teams,
     pub(crate) evaluator: Arc<Evaluator>,
     pub(crate) policy_store: Arc<PolicyStore>,
@@ -112,12 +120,13 @@ impl App {
         })
     }
 
+    /// Finds the route of a request, among the routes that its listener or origin `serves`.
     pub(crate) fn find(&self, serves: Serves, head: &RequestHead) -> Found {
         let routes = self.routes.iter().map(|row| &row.route);
         router::find(routes, serves, head, || accept::names_html(&head.headers))
     }
 
-    /// The answer of `/readyz`.
+    /// Decides whether `/readyz` succeeds. The error says what the node is waiting for.
     pub(crate) fn check_ready(&self) -> Result<(), ApiError> {
         if let Some(name) = self.watchdog.stuck() {
             return Err(ApiError::stuck(name));
@@ -136,7 +145,7 @@ impl fmt::Debug for App {
     }
 }
 
-/// A route with its handler.
+/// One row of the route table: a route with its handler.
 #[derive(Clone)]
 pub(crate) struct Row {
     pub(crate) route: Route,
@@ -146,11 +155,12 @@ pub(crate) struct Row {
 #[derive(Clone, Copy)]
 pub(crate) enum Handler {
     Api(&'static (dyn for<'a> Handle<'a> + Sync)),
-    /// A page cannot leave its thread, so the origin renders it.
+    /// A page of the dashboard. Its future is not `Send`, so it cannot be a [`Handle`]. The code
+    /// that received the request renders it instead.
     Page,
 }
 
-/// Any `async fn(&App, &Request) -> Answered`.
+/// A handler of the API. Every `async fn(&App, &Request) -> Answered` implements this trait.
 pub(crate) trait Handle<'a> {
     fn handle(&self, app: &'a App, request: &'a Request<'a>) -> BoxFuture<'a, Answered>;
 }
@@ -166,6 +176,8 @@ where
 }
 
 impl Route {
+    /// Attaches the handler to a route. The handler is leaked, because the route table lives as
+    /// long as the process.
     pub(crate) fn to(self, handler: impl for<'a> Handle<'a> + Sync + 'static) -> Row {
         Row { route: self, handler: Handler::Api(Box::leak(Box::new(handler))) }
     }

@@ -1,4 +1,7 @@
-//! The metrics of the HTTP layer.
+//! The Prometheus metrics of the HTTP layer, and the guards that count a request when it ends.
+//!
+//! When a client hangs up, the future of its request is dropped. The guards count such a request
+//! with the outcome `hung_up`, so no request is missing from the counts.
 
 use leasehold_util::metrics::Maker;
 use leasehold_wire::api::{Code, Latency};
@@ -14,7 +17,8 @@ pub(crate) const UNREADABLE: &str = "unreadable";
 
 const FORWARD_OUTCOMES: [&str; 4] = ["answered", "not_sent", "no_answer", "hung_up"];
 
-/// A hundredth of the fsync of a fast disk, up to the longest wait.
+/// The buckets of request durations, in seconds. They range from well below the sync of a fast disk
+/// up to the longest wait for a lock.
 const BUCKETS: &[f64] = &[
     0.000_1, 0.000_25, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5,
     5.0, 10.0, 30.0, 60.0,
@@ -42,7 +46,7 @@ pub(crate) struct Metrics {
 }
 
 impl Metrics {
-    /// Registers all metrics. Series start at zero, except those of [`RouteMetrics`].
+    /// Registers all metrics. A series of [`RouteMetrics`] appears only when it is first used.
     pub(crate) fn new(registry: &Registry) -> prometheus::Result<Self> {
         let make = Maker(registry);
         Ok(Self {
@@ -127,7 +131,8 @@ impl Metrics {
     }
 }
 
-/// Estimates each quantile as the upper bound of its bucket.
+/// Summarises the histogram of one route. Each quantile is estimated as the upper bound of its
+/// bucket.
 fn latency(metric: &prometheus::proto::Metric) -> Option<Latency<'static>> {
     let route = metric.get_label().iter().find(|label| label.name() == "route")?.value().to_owned();
     let histogram = metric.get_histogram();
@@ -148,7 +153,8 @@ fn latency(metric: &prometheus::proto::Metric) -> Option<Latency<'static>> {
     })
 }
 
-/// The series of one route. Each is born on first use: most pairs of route and outcome never occur.
+/// The series of one route. Each is created on first use, because most pairs of route and outcome
+/// never occur, and would only enlarge every scrape.
 #[derive(Debug)]
 pub(crate) struct RouteMetrics {
     name: &'static str,
@@ -184,12 +190,13 @@ pub(crate) struct Timer<'a> {
 }
 
 impl Timer<'_> {
-    /// Counts nothing.
+    /// Drops the timer without counting the request.
     pub(crate) fn discard(mut self) {
         self.ended = true;
     }
 
-    /// Records success, or the outcome of a problem.
+    /// Counts the request and records its duration. `problem` is the outcome's label, or `None` for
+    /// a success.
     pub(crate) fn end(mut self, problem: Option<&str>) {
         self.ended = true;
         self.metrics.seconds().observe(self.received.elapsed().as_secs_f64());

@@ -1,4 +1,8 @@
-//! Records a refusal in the figures, or a denial of access in the journal and the log.
+//! Records a failed request, so that operators can see who was refused and why.
+//!
+//! A *denial* is a 401 or a 403 from access control. It is counted by source address, and is noted
+//! in the journal, which is the node's record of the last week. Any other failure of a request for
+//! locks or leases is counted in the statistics on refusals.
 
 use crate::app::App;
 use crate::request::asked::Asked;
@@ -10,20 +14,23 @@ use std::time::Duration;
 
 /// A request that has failed.
 pub(crate) struct Refused<'a> {
-    /// `None` unless it is a request for locks or leases.
+    /// The resources and client ids that the request names. `None` unless it is a request for locks
+    /// or leases.
     pub(crate) asked: Option<&'a Asked>,
+    /// The caller, if it is known.
     pub(crate) sender: Option<&'a Identity>,
     pub(crate) source: Option<SocketAddr>,
     pub(crate) trace: TraceId,
 }
 
-/// Whether it is a 401 or a 403 that no policy gave.
+/// Whether the problem is a 401 or a 403 from access control, and not from a policy.
 pub(crate) fn is_denial(problem: &Problem<'_>) -> bool {
     matches!(problem.code, Code::Unauthenticated | Code::Forbidden)
 }
 
 impl Refused<'_> {
-    /// Returns how long the answer must be delayed, so that guessing credentials is slow.
+    /// Records the failure. Returns how long the response must be delayed, so that guessing
+    /// credentials is slow.
     pub(crate) fn record(&self, app: &App, problem: &Problem<'_>) -> Option<Duration> {
         if is_denial(problem) {
             return self.record_denial(app, problem);
@@ -46,7 +53,9 @@ impl Refused<'_> {
         app.access.denied(address, reason, &problem.detail, Some(&self.trace))
     }
 
-    /// Notes a denial. Of an unknown caller it keeps no names, nor the words, which may quote it.
+    /// Notes a denial in the journal. If the caller has no known credential, neither the names in
+    /// its request nor the problem's text are stored, because that text may quote the request.
+    /// Otherwise anybody could write into the journal.
     fn note_in_journal(&self, app: &App, asked: &Asked, denial: &Problem<'_>) {
         let Some(caller) = self.sender.filter(|caller| caller.credential().is_some()) else {
             let told =

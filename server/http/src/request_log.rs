@@ -1,6 +1,8 @@
-//! Follows one request on one node, for the request log and for traces.
+//! Writes the request log, and produces the spans for distributed tracing.
 //!
-//! Every request has a trace id. Only one that is logged or sampled allocates a record.
+//! A [`Span`] follows one request on one node, and reports it when it is dropped. So a request
+//! whose client hangs up is reported too. Every request has a trace id, but only a request that is
+//! logged or sampled for tracing allocates a [`SpanRecord`].
 
 use crate::answer::{Answer, FENCING_TOKEN};
 use crate::request::head::{self, TRACE_STATE};
@@ -19,32 +21,35 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-/// Of a method or a path, which may be as long as a head.
+/// The recorded method and path are cut to this length. A client can make them as long as a whole
+/// request head.
 const TEXT_BYTES_MAX: usize = 256;
 
-/// Takes the record of each sampled request. It must not block.
+/// Receives the record of each sampled request. It runs on the thread that served the request, so
+/// it must not block.
 pub type SpanSink = Arc<dyn Fn(Box<SpanRecord>) + Send + Sync>;
 
 /// A request that has ended on this node.
 #[derive(Debug, Default)]
 pub struct SpanRecord {
-    /// The same on every node.
+    /// The id of the trace, which is the same on every node that handles the request.
     pub trace_id: u128,
-    /// Never 0.
+    /// The id of this node's span. It is never 0.
     pub span_id: u64,
     /// The span of the client, or of the node that forwarded the request.
     pub parent_id: Option<u64>,
     /// The `tracestate` that came with the parent, or empty.
     pub trace_state: String,
-    /// Since the Unix epoch.
+    /// When the request began, as the time since the Unix epoch.
     pub start: Duration,
-    /// Until the head of the answer was ready.
+    /// The time until the response was ready to be sent. It does not include the sending of the
+    /// body.
     pub duration: Duration,
     /// Whether the client used TLS. For a forwarded request, whether this node serves TLS.
     pub is_tls: bool,
     /// The HTTP method.
     pub method: String,
-    /// Without the query.
+    /// The path of the URL, without the query, and with lease ids and secrets shortened.
     pub path: String,
     /// The pattern that the path matched.
     pub route: Option<&'static str>,
@@ -52,30 +57,30 @@ pub struct SpanRecord {
     pub forwarded: bool,
     /// The client's address.
     pub source: Option<IpAddr>,
-    /// If the request names a valid one.
+    /// The resource, if the request names a valid one.
     pub resource: Option<ResourceName>,
-    /// If the request names a valid one.
+    /// The client id, if the request names a valid one.
     pub client: Option<ClientId>,
-    /// The token in the answer.
+    /// The fencing token in the response.
     pub token: Option<u64>,
-    /// Absent if the client hung up.
+    /// The HTTP status. `None` if the client hung up before the response.
     pub status: Option<u16>,
     /// `ok`, `hung_up`, or the code of the problem.
     pub outcome: &'static str,
 }
 
-/// Where the records go.
+/// The settings for logging and tracing, from which each request's [`Span`] is created.
 pub(crate) struct Spans {
     sink: Option<SpanSink>,
     ratio: f64,
     log: bool,
 }
 
-/// Reports when it is dropped, so also if the client hangs up.
+/// One request on this node. It is logged and exported when it is dropped.
 pub(crate) struct Span<'a> {
     spans: &'a Spans,
     received: Instant,
-    /// The parent for the leader's span.
+    /// The trace context that is passed on if the request is forwarded to the leader.
     pub(crate) context: TraceContext,
     record: Option<Box<SpanRecord>>,
 }
@@ -101,7 +106,8 @@ impl Spans {
     ) -> Span<'_> {
         let parent = head::trace_parent(head);
         let mut context = parent.unwrap_or_else(|| TraceContext::root(self.ratio));
-        // A node that exports nothing passes the parent on: the leader's span would be an orphan.
+        // A node that exports no span passes on the client's span id unchanged. Otherwise the
+        // leader's span would have a parent that the collector never receives.
         let exported = context.sampled && self.sink.is_some();
         if exported {
             context.span = trace_context::span_id();
@@ -131,10 +137,12 @@ impl Spans {
 }
 
 impl Span<'_> {
-    /// Notes who asks for what. Metadata and other fields of the body are never recorded.
+    /// Records the resource, the client id and the caller's address. Metadata and other fields of
+    /// the body are never recorded.
     pub(crate) fn describe(&mut self, request: &Request<'_>) {
         let Some(record) = &mut self.record else { return };
         if request.call.shares_answer {
+            // An operation of an independent batch is recorded under the path of its own route.
             record.path = request.route.path.to_owned();
         }
         let query = Query::<Names>::from_query(head::query(request.head));
@@ -165,7 +173,7 @@ impl Span<'_> {
         record.outcome = problem.map_or("ok", |code| code.as_str());
     }
 
-    /// Leaves no record.
+    /// Ends the span without logging or exporting it.
     pub(crate) fn discard(mut self) {
         self.record = None;
     }
@@ -184,8 +192,9 @@ impl Drop for Span<'_> {
     }
 }
 
-/// A path for logs and traces. Whoever knows the id of an anonymous lease can end it, and a secret
-/// may be typed in the place of its id.
+/// Shortens every lease id and secret in a path to eight characters, for logs and traces. Whoever
+/// knows the id of an anonymous lease can end that lease. And a user may put a credential's secret,
+/// which begins with `lhs_`, where its id belongs.
 pub(crate) fn without_lease_id(path: &str) -> String {
     let is_id = |part: &str| {
         part.starts_with("lhs_")

@@ -1,17 +1,25 @@
-//! Counts the locks of a scope. That takes a scan, and every page asks for it.
+//! Counts the locks, grants, waiters, leases and clients within a *scope*, which is the set of
+//! resources that a credential is limited to.
+//!
+//! The node has ready totals only for all resources, so counting a scope takes a scan. Every page
+//! of the dashboard asks for these counts. To limit the cost, only one scan runs at a time, and the
+//! result for a large scope is cached.
 
 use leasehold_core::Scope;
 use leasehold_node::Node;
 use std::time::Instant;
 use tokio::sync::Mutex;
 
-/// The count of a large scope is shared for this many times as long as it took.
+/// The counts of a large scope are cached for this multiple of the time that the scan took. So its
+/// scans take at most a twentieth of the time.
 const SHARED_TIMES: u32 = 20;
+/// A scope is large if it has at least this many grants and waiters together.
 const LARGE: usize = 1_000;
 
 /// Locks, grants, waiters, leases and clients.
 type Figures = [u64; 5];
 
+/// The cached counts of each large scope, with the time at which they expire.
 #[derive(Debug, Default)]
 pub(crate) struct Counts(Mutex<Vec<(Scope, Instant, Figures)>>);
 

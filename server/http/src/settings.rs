@@ -13,15 +13,16 @@ use std::time::Duration;
 pub struct Settings {
     /// Where the API listens. Port 0 takes a free one.
     pub listen: Vec<SocketAddr>,
-    /// Moves health and metrics to an address of their own.
+    /// A separate address for the health probes and the metrics.
     pub ops_listen: Option<SocketAddr>,
-    /// Who gets in.
+    /// The settings of authentication and TLS.
     pub access: AccessSettings,
-    /// HTTP worker threads.
+    /// The number of HTTP worker threads.
     pub workers: usize,
-    /// Open connections in all; further ones are refused.
+    /// The maximum number of open connections. Further connections are refused.
     pub connections_max: usize,
-    /// Bytes of answers that clients have not read yet, in all. Beyond it large reads are refused.
+    /// The maximum total size in bytes of the large responses that clients have not read yet.
+    /// Beyond it, read requests with a large response are refused.
     pub answers_max: usize,
     /// Host names under which browsers reach this node, beside `localhost` and IP addresses.
     /// A request that may come from a browser is refused under any other name, because a name
@@ -41,30 +42,31 @@ pub struct Settings {
     /// How long a write to a client may be blocked.
     pub write_timeout: Duration,
     /// The longest wait of an acquire that came through a proxy, in milliseconds. The default
-    /// leaves time to answer before the common proxy time-out of 60 s.
+    /// leaves time to respond before the common proxy timeout of 60 s.
     pub proxied_wait_ms_max: u64,
     /// How long a thread may make no progress before `/livez` fails.
     pub stuck_after: Duration,
-    /// Open watch streams on this node.
+    /// The maximum number of open watch streams on this node.
     pub watch_streams_max: usize,
-    /// How much of each shared bound is reserved for the teams in equal parts; 0 means no quotas.
+    /// The percentage of each shared limit that is reserved for the teams, in equal parts. A team
+    /// is all callers with the same scope. 0 turns the quotas off.
     pub team_reserve_percent: u32,
     /// How long a connection may be idle between requests.
     pub idle_timeout: Duration,
-    /// How long a stopping server goes on listening, so that load balancers see that it is not
-    /// ready any more before connections are refused.
+    /// How long a stopping server keeps listening, so that load balancers see `/readyz` fail before
+    /// connections are refused.
     pub linger: Duration,
-    /// Proxies whose `X-Forwarded-For` names the client.
+    /// The proxies whose `X-Forwarded-For` header is trusted to name the client's address.
     pub trusted_proxies: Vec<ipnet::IpNet>,
     /// Whether policies of the large tier are accepted and run.
     pub large_policies: bool,
     /// Where the compiled code of large policies is kept.
     pub policy_cache_dir: Option<PathBuf>,
-    /// How much of it; 0 keeps none.
+    /// The maximum size of the cache in `policy_cache_dir`. 0 turns the cache off.
     pub policy_cache_max_bytes: u64,
-    /// Requests that are kept for back-tests.
+    /// How many recent requests are recorded for back-tests of policies.
     pub policy_recording_max: usize,
-    /// What is left out of those.
+    /// What is removed from the requests that are recorded for back-tests.
     pub policy_redact: Redaction,
     /// Whether every request is logged, except probes and scrapes.
     pub log_requests: bool,

@@ -1,9 +1,18 @@
-//! Tells the team of a caller, and keeps it to its quota of this node's bounds.
+//! Finds the team of a caller, and limits each team to its quota of this node's shared resources,
+//! such as connections, watch streams and lists. Without quotas, one team could use up a limit for
+//! everybody.
 //!
-//! A team is all callers with the same scope. Only an admin makes scopes, whereas a team can have any
-//! number of principals and client ids. [`Team`] has the rule. A caller without a scope has no quota.
+//! A *team* is all callers whose credentials have the same *scope*, which is the set of resources
+//! that they may change. Quotas follow the scope because only an admin can create one, whereas a
+//! team can have any number of principals and client ids. A caller without a scope has no quota.
 //!
-//! The quotas on locks and leases are in `leader/teams.rs` of the node. No command depends on a quota.
+//! A part of each limit is divided equally into *reserves*, which no other team can take, and the
+//! rest is common. [`Team`] has the exact rule. A [`TeamQuota`] counts the use of one limit, and a
+//! [`Portion`] counts against it until it is dropped.
+//!
+//! The quotas on locks and leases are enforced by the leader, in the crate `leasehold_node`. All
+//! quotas are checked before a command is proposed, so the replicated state machine does not depend
+//! on them.
 
 use crate::bounds::{Bounds, Charge, RECENT};
 use crate::connection::progress::Progress;
@@ -22,9 +31,11 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// A team earns its reserve of the audit anew in this time, so the records of others stay as long.
+/// A team may write its reserve of audit records once in this period. The audit log has a fixed
+/// size, so without this limit one team could quickly push out the records of the others.
 const AUDIT_PERIOD: Duration = Duration::from_secs(30 * 24 * 3_600);
-/// Lists take turns, so this bounds how many of one team can stand before that of another.
+/// The number of list requests in progress that the teams' quotas divide. Lists are served in
+/// order, so this limits how many of one team's lists can be ahead of another team's.
 const LISTS_WAITING: usize = 256;
 
 pub(crate) struct Teams {
@@ -33,14 +44,20 @@ pub(crate) struct Teams {
     reserve_percent: u32,
     hasher: RandomState,
     census: Mutex<Census>,
-    /// A token bucket of audit records for each team, kept as the time when it is full again.
+    /// A token bucket of audit records for each team, stored as the time at which it will be full
+    /// again.
     audit_full_at: Mutex<HashMap<u64, Instant>>,
     pub(crate) watches: TeamQuota,
+    /// The event streams that tell the dashboard's pages when to refresh.
     pub(crate) ticks: TeamQuota,
+    /// Changes of policy bindings that are in progress.
     pub(crate) changes: TeamQuota,
+    /// Tests and back-tests of policies that are in progress.
     pub(crate) tests: TeamQuota,
+    /// Connections that are kept open. A connection is counted only from its first response on.
     connections: TeamQuota,
-    /// A request that waits occupies a connection before it has an answer.
+    /// Requests in progress. `connections` alone would not do, because a request that waits for a
+    /// lock occupies its connection before it has a response.
     requests: TeamQuota,
     lists: TeamQuota,
     answers: TeamQuota,
@@ -49,13 +66,14 @@ pub(crate) struct Teams {
     exports: TeamQuota,
 }
 
-/// The teams in one version of the catalog.
+/// The number of teams in one version of the catalog, which is the replicated store of credentials.
 #[derive(Default, Clone, Copy)]
 struct Census {
     version: u64,
-    /// It is 0 while nobody needs protection from anybody.
+    /// The number of teams, or 0 if quotas are pointless because all credentials have the same
+    /// scope or principal.
     teams: u32,
-    /// The same among the credentials that can take locks.
+    /// Like `teams`, but counting only the credentials that may take locks.
     locking_teams: u32,
 }
 
@@ -92,7 +110,8 @@ impl Teams {
 
     /// The caller's team, if quotas apply to it.
     pub(crate) fn of(&self, caller: &Identity) -> Option<Team> {
-        // Neither a caller without a scope nor a stranger has any part.
+        // A scope has no parts if it is unlimited, or if its caller failed to authenticate. Neither
+        // caller belongs to a team.
         if self.reserve_percent == 0 || caller.scope.parts().next().is_none() {
             return None;
         }
@@ -104,6 +123,7 @@ impl Teams {
         Team { id: self.hasher.hash_one(scope), teams, reserve_percent: self.reserve_percent }
     }
 
+    /// Returns the number of teams, and counts them again if the catalog has changed.
     fn census(&self) -> Census {
         let version = self.node.catalog_version();
         let mut census = self.census.lock();
@@ -113,7 +133,8 @@ impl Teams {
         *census
     }
 
-    /// Counts the teams, and tells the node their principals.
+    /// Counts the teams. It also tells the node which team each principal is in, so that a new
+    /// leader can count the existing locks against the teams' quotas.
     fn take_census(&self) -> Census {
         let credentials = self.access.stored_credentials();
         let teams = count_teams(&credentials, Role::Viewer);
@@ -129,7 +150,7 @@ impl Teams {
         }
     }
 
-    /// The call of a request that may add grants or leases.
+    /// The request's [`Call`] with the team against which the leader counts new grants and leases.
     pub(crate) fn call(&self, request: &Request<'_>) -> Call {
         let team = self
             .of(&request.caller)
@@ -137,7 +158,8 @@ impl Teams {
         Call { team: team.filter(|team| team.teams > 0), ..request.call }
     }
 
-    /// Counts one more for the caller's team, if it has one.
+    /// Takes one unit of `quota` for the caller's team, or refuses the request. Returns `None` if
+    /// the caller has no team.
     pub(crate) fn take(
         &self,
         quota: &TeamQuota,
@@ -161,14 +183,17 @@ impl Teams {
         })
     }
 
-    /// Makes a change within the team's quota of audit records. Refusals have a ration of their own.
+    /// Runs a change that writes an audit record, unless the caller's team has used up its quota of
+    /// such records. A change that fails does not count, because the records of refusals are
+    /// limited separately.
     pub(crate) async fn audited<T, E: Into<ApiError>>(
         &self,
         caller: &Identity,
         change: impl Future<Output = Result<T, E>>,
     ) -> Result<T, ApiError> {
         let Some(team) = self.of(caller) else { return change.await.map_err(Into::into) };
-        // The team pays first, because a change outlives a client that hangs up.
+        // Count the record before the change runs, because the change goes on if the client hangs
+        // up and this future is dropped.
         let cost = self.pay_record(team, caller)?;
         change.await.map_err(|refusal| {
             self.audit_full_at.lock().entry(team.id).and_modify(|full_at| *full_at -= cost);
@@ -176,7 +201,8 @@ impl Teams {
         })
     }
 
-    /// Returns the time in which the team earns the record back.
+    /// Takes one audit record from the team's token bucket. Returns the time that the bucket needs
+    /// to refill by one record.
     fn pay_record(&self, team: Team, caller: &Identity) -> Result<Duration, ApiError> {
         let reserve = team.reserve(self.node.audit_max());
         let cost = AUDIT_PERIOD / u32::try_from(reserve).unwrap_or(u32::MAX);
@@ -197,7 +223,9 @@ impl Teams {
         Ok(cost)
     }
 
-    /// Counts a request on a client's connection while it is served. No holder is refused.
+    /// Counts a request on a client's connection against its team's quota, until the result is
+    /// dropped. Renewals, releases and batches are not counted, so that a quota never costs a
+    /// holder its lock.
     pub(crate) fn on_request(&self, request: &Request<'_>) -> Result<Option<Portion>, ApiError> {
         let route = request.route;
         if route.gives != Gives::Dashboard {
@@ -216,7 +244,8 @@ impl Teams {
         self.take(quota, &request.caller)
     }
 
-    /// Counts a large answer until it is read. Beyond the team's quota it does not fit.
+    /// Counts a large response against its team's quota of unread bytes. If the quota is used up,
+    /// the `charge` is marked as not fitting.
     pub(crate) fn on_answer(&self, caller: Option<&Identity>, charge: Option<&mut Charge>) {
         let Some((caller, charge)) = caller.zip(charge) else { return };
         match self.take_many(&self.answers, caller, charge.bytes as u64) {
@@ -225,7 +254,8 @@ impl Teams {
         }
     }
 
-    /// Whether a connection may stay open after its answer.
+    /// Whether a connection may stay open after its response. A connection counts against the first
+    /// team that uses it, and is closed if that team has no quota left.
     pub(crate) fn keeps(&self, caller: Option<&Identity>, connection: &Progress) -> bool {
         let Some(caller) = caller.filter(|_| connection.portion.get().is_none()) else {
             return true;
@@ -237,6 +267,7 @@ impl Teams {
         }
     }
 
+    /// The warning for `leasehold attention` if a quota has recently refused a request.
     pub(crate) fn concern(&self) -> Option<Concern<'static>> {
         let (over, ago) = self.node.last_over_quota().filter(|(_, ago)| *ago < RECENT)?;
         let OverQuota { principal, bound, reserve } = over;
@@ -250,11 +281,13 @@ impl Teams {
     }
 }
 
-/// The teams with a live credential of at least this role, or 0 if one team or principal has them all.
+/// Counts the teams that have a live credential with at least this role. Returns 0 if all such
+/// credentials have the same scope or the same principal, because nobody needs protection then.
 fn count_teams(credentials: &StoredCredentials, role: Role) -> u32 {
     let counted = || credentials.live().filter(|(_, it)| it.role >= role);
     let scopes: HashSet<&Scope> = counted().map(|(_, caller)| &caller.scope).collect();
-    // The rules of one issuer have the same principal, and stand for different callers.
+    // The JWT claim rules of one issuer share a principal but stand for different callers, so the
+    // claims are compared too.
     let principals: HashSet<_> = counted().map(|(it, _)| (&it.principal, &it.claims)).collect();
     if scopes.len() < 2 || principals.len() < 2 {
         return 0;

@@ -1,4 +1,5 @@
-//! The id that finds a request in logs and traces, and the W3C `traceparent` that carries it.
+//! Trace ids, which identify a request in logs and traces, and the W3C Trace Context headers
+//! `traceparent` and `tracestate` that carry them between the client and the nodes.
 
 use actix_web::http::header::HeaderValue;
 use fastrand::Rng;
@@ -6,11 +7,13 @@ use std::cell::RefCell;
 use std::fmt;
 
 thread_local! {
-    /// Ids must be unique, not secret, so a request makes no system call for one.
+    /// A fast generator that is seeded once for each thread. Ids must be unique but need not be
+    /// secret, so a request makes no system call for one.
     static RANDOM: RefCell<Rng> = RefCell::new(getrandom::u64().map_or_else(|_| Rng::new(), Rng::with_seed));
 }
 
-/// 128 bits: the caller's own trace if it sent one, random otherwise.
+/// The id of a trace. It is the caller's if the request has a valid `traceparent`, and otherwise
+/// random.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct TraceId(pub(crate) u128);
 
@@ -26,15 +29,17 @@ impl TraceId {
     }
 }
 
+/// A random id. It is never 0, which the W3C format forbids.
 pub(crate) fn span_id() -> u64 {
     RANDOM.with_borrow_mut(|random| random.u64(..)).max(1)
 }
 
-/// As much of a `tracestate` as the W3C asks to pass on.
+/// The length of a `tracestate` that the W3C recommendation asks a service to pass on.
 const STATE_BYTES_MAX: usize = 512;
 const STATE_MEMBERS_MAX: usize = 32;
 
-/// Joins the `tracestate` headers. The oldest members, at the end, give way to the bounds.
+/// Joins the `tracestate` headers into one value, without malformed members. If it is too long, the
+/// oldest members, which are at the end, are dropped.
 pub(crate) fn state(headers: &[&[u8]]) -> String {
     let members = headers.iter().flat_map(|header| header.split(|byte| *byte == b','));
     let members = members.filter_map(|member| std::str::from_utf8(member.trim_ascii()).ok());
@@ -68,7 +73,8 @@ impl TraceContext {
         text.try_into().expect("hexadecimal digits are a legal header")
     }
 
-    /// Reads `version-trace-parent-flags`, where later versions may append.
+    /// Parses a `traceparent` of the form `version-trace-parent-flags`. A version other than `00`
+    /// may have further fields, which are ignored.
     pub(crate) fn parse(value: &[u8]) -> Option<Self> {
         let lower_hex = |part: &[u8]| part.iter().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'));
         let dashes = value.len() >= 55 && [2, 35, 52].iter().all(|&at| value[at] == b'-');

@@ -1,8 +1,14 @@
-//! Notices threads that are stuck, so that `/livez` fails on the threads that still answer, and
-//! threads and tasks that have ended, so that the process exits.
+//! Detects two kinds of failure inside the process. If a thread is stuck, `/livez` fails, as long
+//! as another thread can still serve it. If a thread or task that the server needs has ended, the
+//! process exits.
 //!
-//! The watchdog counts its own rounds, not elapsed time. When the whole process is frozen or gets
-//! no CPU, the watchdog stands still with the threads that it watches, and raises no false alarm.
+//! The watchdog works in *rounds*. In each round, it checks that every watched tokio runtime has
+//! finished an empty task, the *probe*, and that each thread of a multi-threaded runtime is parked
+//! or has made progress.
+//!
+//! It counts its own rounds, and not the elapsed time. When the whole process is frozen or gets no
+//! CPU, the watchdog stands still together with the threads that it watches, and so raises no false
+//! alarm.
 
 use parking_lot::Mutex;
 use std::time::Duration;
@@ -13,14 +19,16 @@ use tokio::task::JoinHandle;
 /// A thread is stuck when it has made no progress in this many consecutive rounds.
 const ROUNDS: u32 = 20;
 
-/// The runtimes without which the process cannot serve.
+/// Watches the runtimes and tasks without which the process cannot serve.
 #[derive(Default)]
 pub(crate) struct Watchdog {
     watched: Mutex<Vec<Watched>>,
+    /// The name of the first needed task that has ended.
     ended: watch::Sender<Option<&'static str>>,
 }
 
-/// Reports the end of a task: by a return, by a panic, or with its runtime.
+/// Reports the end of a task when it is dropped: because the task has returned or panicked, or
+/// because its runtime has shut down.
 struct Notice(watch::Sender<Option<&'static str>>, &'static str);
 
 impl Drop for Notice {
@@ -34,16 +42,19 @@ struct Watched {
     runtime: Handle,
     /// An empty task. A runtime that works finishes it, however busy it is.
     probe: JoinHandle<()>,
+    /// For how many rounds the probe has been unfinished.
     missed: u32,
-    /// Any thread of a pool can run the probe, so each thread is also checked by itself.
+    /// The threads of a multi-threaded runtime. Any of them can run the probe, so the probe alone
+    /// would not show that one of them is stuck.
     pool: Vec<Thread>,
 }
 
 #[derive(Clone, Default)]
 struct Thread {
-    /// How often it has parked or woken, and how long it has worked, as of the last round.
-    /// A thread that never parks publishes these every 61 polls.
+    /// How often the thread has parked or woken, and how long it has worked, as of the last round.
+    /// Tokio updates these metrics every 61 polls even for a thread that never parks.
     progress: (u64, Duration),
+    /// For how many rounds the thread has been awake without progress.
     missed: u32,
 }
 
@@ -57,7 +68,8 @@ impl Watchdog {
         };
         let (probe, pool) = (runtime.spawn(async {}), vec![Thread::default(); threads]);
         self.watched.lock().push(Watched { name, runtime, probe, missed: 0, pool });
-        // A runtime that has ended finishes every probe at once.
+        // A runtime that has shut down cancels each probe at once, which looks like progress. This
+        // task detects that case, because it is dropped with its runtime.
         self.spawn_needed(name, std::future::pending());
     }
 
@@ -74,19 +86,20 @@ impl Watchdog {
         });
     }
 
-    /// Waits for the end of a needed task or a watched runtime, and names it.
+    /// Waits until a needed task or a watched runtime has ended, and returns its name.
     pub(crate) async fn ended(&self) -> &'static str {
         let mut ended = self.ended.subscribe();
         // This cannot fail: `self` holds a sender.
         ended.wait_for(Option::is_some).await.ok().and_then(|name| *name).unwrap_or_default()
     }
 
-    /// Names a thread that is stuck.
+    /// Returns the name of a watched runtime that has a stuck thread, if there is one.
     pub(crate) fn stuck(&self) -> Option<&'static str> {
         self.watched.lock().iter().find(|watched| watched.is_stuck()).map(|watched| watched.name)
     }
 
-    /// Checks until it is dropped. It must run on a thread that it does not watch.
+    /// Runs the rounds until the future is dropped. It must run on a thread that it does not watch,
+    /// or it would get stuck together with that thread.
     pub(crate) async fn run(&self, stuck_after: Duration) {
         loop {
             tokio::time::sleep(stuck_after / ROUNDS).await;
@@ -112,6 +125,7 @@ impl Watched {
         for (index, thread) in self.pool.iter_mut().enumerate() {
             let switches = metrics.worker_park_unpark_count(index);
             let progress = (switches, metrics.worker_total_busy_duration(index));
+            // The count rises both when the thread parks and when it wakes.
             let parked = switches % 2 == 1;
             let works = parked || progress != thread.progress;
             let missed = if works { 0 } else { thread.missed.saturating_add(1) };

@@ -1,27 +1,34 @@
-//! Bounds the operations in open independent batches.
+//! Limits how many operations of independent batches run at a time, so that they cannot exhaust the
+//! node's memory.
 //!
-//! An operation takes about 3 KiB until its whole batch has ended, and its text only a fifteenth of
-//! that. So a surplus batch waits as text. An open batch waits for nothing but the log, and never for
-//! a lock, so the turn of the next one soon comes.
+//! An *independent batch* is a request that carries the acquires, renewals and releases of many
+//! unrelated calls. It is *open* while its operations run. Each operation then takes about 3 KiB
+//! until the whole batch has ended, whereas its JSON text takes only a fifteenth of that. So a
+//! batch for which there is no room waits as unparsed text. The wait is short, because an open
+//! batch waits only for the Raft log, and never for a lock.
 
 use leasehold_convert::{ApiError, problem};
 use leasehold_wire::api::Code;
 use leasehold_wire::api::batch::Verb;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-/// The bounds follow `connections_max`, whose default follows the memory limit. This range begins at
-/// the default for 128 MiB, because clients that send batches need few connections.
+/// The limits are proportional to `connections_max`, whose default follows the memory limit. That
+/// setting is first clamped to this range. The lower end is its default for 128 MiB, because
+/// clients that send batches need few connections, so a low setting must not throttle them.
 const CONNECTIONS: (usize, usize) = (2_048, 65_536);
-/// With the default of `connections_max`, the text that waits takes at most an eighth of the limit.
+/// With the default of `connections_max`, the text of the waiting batches then takes at most an
+/// eighth of the memory limit.
 const WAITING_BYTES_PER_CONNECTION: usize = 8 << 10;
 
-/// Has one queue for each verb, with one permit for each operation. So a renewal, which needs no
-/// disk, never waits behind releases, and neither waits behind batches that only acquire.
+/// Three queues of batches, each a semaphore with one permit for each running operation. With
+/// separate queues, a renewal, which needs no disk write, never waits behind releases, and neither
+/// of them waits behind batches that only acquire.
 #[derive(Debug)]
 pub(crate) struct OpenBatches {
     renewing: Semaphore,
     releasing: Semaphore,
     acquiring: Semaphore,
+    /// Has one permit for each byte of text that may wait.
     waiting_bytes: Semaphore,
     waiting_bytes_max: usize,
 }
@@ -40,7 +47,12 @@ impl OpenBatches {
         }
     }
 
-    /// Waits for the turn of a batch. `has` reads its text, so only a surplus batch is asked.
+    /// Waits until a batch may run. Its operations are counted until the result is dropped.
+    ///
+    /// `has` says whether the batch contains a verb. It parses the batch's text, so it is called
+    /// only if the batch cannot run at once. If too much text is waiting already, a batch that only
+    /// acquires is refused. One with a renewal or a release still waits, because its client holds
+    /// locks.
     pub(crate) async fn open(
         &self,
         operations: u32,

@@ -1,4 +1,5 @@
-//! Bounds on what is open or in memory at once.
+//! A limit on how many things of one kind, such as connections, uploads or lists, a node serves at
+//! a time. It is a semaphore that also knows the error with which to refuse a request.
 
 use bytes::Bytes;
 use leasehold_convert::{ApiError, problem};
@@ -10,12 +11,13 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 pub(crate) struct ConcurrencyLimit {
     /// The `reason` of a refusal.
     reason: &'static str,
+    /// The name of the limited things, in the plural, for the text of a refusal.
     what: &'static str,
     pub(crate) max: usize,
     free: Arc<Semaphore>,
 }
 
-/// Held while a request is served.
+/// One permit of a [`ConcurrencyLimit`]. Dropping it frees the permit.
 #[derive(Debug)]
 pub(crate) struct InFlight {
     _permit: OwnedSemaphorePermit,
@@ -41,7 +43,9 @@ impl ConcurrencyLimit {
 }
 
 impl InFlight {
-    /// Ties this to an upload, because a compilation outlives a client that hangs up.
+    /// Ties the permit to the bytes of an upload, so that it is freed only with their last clone.
+    /// The compilation of a policy goes on after its client has hung up, and keeps those bytes in
+    /// memory.
     pub(crate) fn hold(self, bytes: Bytes) -> Bytes {
         Bytes::from_owner(Held { bytes, _in_flight: self })
     }

@@ -1,8 +1,14 @@
-//! The bounds that every node has for itself: on connections, batches, pages, exports, uploads and
-//! unread answers.
+//! The *bounds* (limits) that each node applies to its own resources: connections, batches, lists,
+//! the dashboard's pages and exports, uploads, and responses that clients have not read yet.
 //!
-//! The door checks them before it reads a request's body, and again afterwards. The leader's log is
-//! bounded by admission control, `leasehold_gate`.
+//! The door, which checks every request, calls [`Bounds::on_head`] before it reads a request's
+//! body, and [`Bounds::on_body`] afterwards. The leader's Raft log is protected elsewhere, by the
+//! admission control in `leasehold_gate`.
+//!
+//! A *surplus connection* is one beyond `connections_max`. A few of these are accepted for one
+//! request each, so that a full node still serves renewals, releases, liveness probes and metrics,
+//! and can tell other clients why it refuses them. A node *drains* while it shuts down: it finishes
+//! the requests in progress, and refuses new acquires.
 
 mod batches;
 mod concurrency;
@@ -23,17 +29,21 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
-/// Connections beyond `connections_max` that get one answer. Further ones are closed at once.
+/// How many connections beyond `connections_max` are accepted, for one request each. Further
+/// connections are closed at once.
 pub const SURPLUS_CONNECTIONS: usize = 128;
-/// The time-outs of a client that uses room beyond a bound.
+/// The timeout for a client that uses a resource beyond its limit, such as a surplus connection. It
+/// is short, so that the resource is soon free again.
 pub(crate) const SHORT_TIMEOUT: Duration = Duration::from_secs(1);
-/// An answer of this size fits the buffer that every connection has, and is not counted as unread.
+/// The size of the pieces in which a response body is written. A body of up to this size fits the
+/// buffer that every connection has, so it does not count against `answers_max`.
 pub(crate) const PIECE: usize = 32 << 10;
-/// Pages of lists that are built at once. A page takes memory before its size is known.
+/// How many pages of lists are built at a time. A page takes memory before its size is known, so
+/// `answers_max` cannot limit it.
 const LISTS_MAX: usize = 16;
-/// Uploads that a node has in memory, whether it compiles or forwards them.
+/// How many uploaded policies a node has in memory at a time, whether it compiles or forwards them.
 const UPLOADS_MAX: usize = 4;
-/// How long a refusal needs attention.
+/// For how long after a refusal at a limit `leasehold attention` reports it.
 pub(crate) const RECENT: Duration = Duration::from_secs(300);
 
 pub(crate) struct Bounds {
@@ -43,20 +53,27 @@ pub(crate) struct Bounds {
     answers_max: usize,
     pub(crate) batches: OpenBatches,
     pub(crate) lists: ConcurrencyLimit,
-    /// Apart, or two nodes that take each other for the leader could wait for each other's limit.
+    /// Lists that another node has forwarded. If they shared `lists`, two nodes that each take the
+    /// other for the leader could deadlock, each waiting for a permit of the other.
     pub(crate) forwarded_lists: ConcurrencyLimit,
     pub(crate) uploads: ConcurrencyLimit,
-    /// Forms with a file. The call of the API counts as an upload too.
+    /// The dashboard's forms that upload a file. They cannot share `uploads`, because the page
+    /// passes the file on to the API, and that call takes a permit of `uploads`.
     pub(crate) forms: ConcurrencyLimit,
+    /// The dashboard's pages that are being rendered.
     pub(crate) pages: ConcurrencyLimit,
-    /// Apart from the pages, so that open tabs never keep an operator from acting.
+    /// The dashboard's form submissions. They do not share `pages`, so that many open tabs never
+    /// keep an operator from acting.
     pub(crate) actions: ConcurrencyLimit,
+    /// The dashboard's CSV downloads.
     pub(crate) exports: ConcurrencyLimit,
+    /// The event streams that tell the dashboard's pages when to refresh.
     pub(crate) ticks: ConcurrencyLimit,
     pub(crate) watches: ConcurrencyLimit,
-    /// Fewer than the surplus connections, so that probes always find one.
+    /// Renewals and releases on surplus connections. The limit is below the number of those
+    /// connections, so that they leave some for liveness probes.
     surplus_holders: ConcurrencyLimit,
-    /// Bytes of large answers that are being sent.
+    /// The total size of the large responses that are being sent, and the gauge that reports it.
     unread: Arc<(AtomicUsize, IntGauge)>,
     pub(crate) connections_refused: Refusals,
     answers_refused: Refusals,
@@ -82,7 +99,8 @@ impl Bounds {
             pages: ConcurrencyLimit::new("dashboard", "pages", 32),
             actions: ConcurrencyLimit::new("dashboard", "actions", 16),
             exports: ConcurrencyLimit::new("dashboard", "exports", 2),
-            // A stream keeps its connection, which a client of locks may need.
+            // Each stream occupies a connection, so the dashboard gets only a small part of those
+            // that the clients of locks need.
             ticks: ConcurrencyLimit::new("dashboard", "streams", (connections_max / 8).min(256)),
             watches: ConcurrencyLimit::new("capacity", "streams", settings.watch_streams_max),
             surplus_holders: ConcurrencyLimit::new(
@@ -96,8 +114,11 @@ impl Bounds {
         }
     }
 
-    /// A connection beyond `connections_max` serves only what keeps the node alive and explains the
-    /// refusals, and holders. Those may wait for the disk, so they are limited.
+    /// Decides whether a request on a surplus connection is served.
+    ///
+    /// Routes with [`Mark::OnSurplus`] always are: they keep the node from being restarted, or
+    /// explain the refusals. Renewals and releases are served only in a limited number, because
+    /// they may wait for the disk. All other requests are refused.
     pub(crate) fn on_surplus(&self, route: &Route) -> Result<Option<InFlight>, ApiError> {
         if route.is(Mark::OnSurplus) {
             return Ok(None);
@@ -106,16 +127,19 @@ impl Bounds {
         in_flight.flatten().map(Some).ok_or_else(|| self.refuse_surplus())
     }
 
-    /// Decides by the route and the state of the node.
+    /// Refuses a request that the node cannot serve because it is still starting, or is draining.
     pub(crate) fn on_head(&self, route: &Route, forwarded: bool) -> Result<(), ApiError> {
-        // Never answer from a state that has not caught up with the log. A page reads none itself.
+        // Never answer from a state that has not caught up with the log. The dashboard's pages are
+        // exempt, because they read the state only through calls of the API, which are checked
+        // here.
         if !route.is_ops()
             && !route.is_dashboard()
             && !route.is(Mark::BeforeBootstrap)
             && (!route.is(Mark::Diagnosis) || self.node.is_empty())
             && let Some(what) = self.node.waits_for()
         {
-            // The node of a forwarded request's client is ready, so `no_leader` fits better.
+            // The client of a forwarded request is connected to another node, which is ready. So
+            // `not_ready` would mislead it.
             return Err(if forwarded {
                 Failure::NoLeader.into()
             } else {
@@ -138,7 +162,8 @@ impl Bounds {
         leasehold_convert::problem::at_bound(Code::NotReady, "connections", max, detail).into()
     }
 
-    /// Counts a complete request, if its kind is limited.
+    /// Takes a permit for a request whose body has arrived, if its kind is limited. A list waits
+    /// for its permit, whereas a request for the dashboard is refused if there is none.
     pub(crate) async fn on_body(
         &self,
         route: &Route,
@@ -146,7 +171,8 @@ impl Bounds {
         needs_leader: bool,
         forwarded: bool,
     ) -> Result<Option<InFlight>, ApiError> {
-        // A stale read is not counted: it must not queue behind reads that wait for a quorum.
+        // A stale read, which uses this node's own state, takes no permit. Otherwise it would queue
+        // behind reads that wait for a quorum.
         if route.is(Mark::Paged) && (needs_leader || route.gives == Gives::File) {
             return Ok(Some(
                 if forwarded { &self.forwarded_lists } else { &self.lists }.wait().await,
@@ -158,7 +184,7 @@ impl Bounds {
         match path.rsplit('.').next() {
             _ if !route.is_read() => self.actions.take().map(Some),
             Some("csv") => self.exports.take().map(Some),
-            // Assets are constant, and the page of a refusal needs them.
+            // Assets are constant, and the page that shows a refusal needs them.
             Some("css" | "js" | "svg" | "woff2") => Ok(None),
             _ => self.pages.take().map(Some),
         }
@@ -173,13 +199,14 @@ impl Bounds {
         *self.draining.borrow()
     }
 
-    /// Ends when the node drains or this is dropped.
+    /// A future that completes when the node begins to drain, or when `self` is dropped.
     pub(crate) fn draining(&self) -> impl Future<Output = ()> + use<> {
         let mut draining = self.draining.subscribe();
         async move { drop(draining.wait_for(|draining| *draining).await) }
     }
 
-    /// Counts a large answer as unread.
+    /// Counts a response of this size as unread until the result is dropped. Returns `None` for a
+    /// response that is too small to count.
     pub(crate) fn charge(&self, bytes: usize) -> Option<Charge> {
         (bytes > PIECE).then(|| {
             let before = self.unread.0.fetch_add(bytes, Relaxed);
@@ -189,7 +216,7 @@ impl Bounds {
         })
     }
 
-    /// Refuses a read whose answer does not fit.
+    /// The refusal of a read request whose response would exceed `answers_max`.
     pub(crate) fn refuse_answer(&self) -> ApiError {
         self.answers_refused.count();
         let max = self.answers_max;
@@ -200,7 +227,8 @@ impl Bounds {
         leasehold_convert::problem::at_bound(Code::Overloaded, "answers", max, detail).into()
     }
 
-    /// The bounds at which this node has recently refused clients.
+    /// The warnings for `leasehold attention` about limits at which this node has recently refused
+    /// clients.
     pub(crate) fn concerns(&self) -> Vec<Concern<'static>> {
         let connections = self.connections_refused.concern(
             "connections_refused",
@@ -222,9 +250,10 @@ impl Bounds {
 pub(crate) struct Charge {
     unread: Arc<(AtomicUsize, IntGauge)>,
     pub(crate) bytes: usize,
-    /// The same bytes in the quota of the caller's team.
+    /// Counts the same bytes against the quota of the caller's team, if it has one.
     pub(crate) portion: Option<Portion>,
-    /// The only large answer always fits, or it could never be read.
+    /// Whether the bytes are within the limit. A response always fits if no other is unread, or one
+    /// that is larger than the limit could never be read.
     pub(crate) fits: bool,
 }
 
@@ -242,7 +271,7 @@ pub(crate) struct ConnectionLimit {
     surplus: ConcurrencyLimit,
 }
 
-/// Held while a connection is open.
+/// A connection's permit from a [`ConnectionLimit`]. Dropping it makes room for another connection.
 #[derive(Debug)]
 pub(crate) struct OpenConnection {
     pub(crate) surplus: bool,
@@ -263,7 +292,7 @@ impl ConnectionLimit {
     }
 }
 
-/// The refusals at one bound.
+/// How often one limit has refused a client, and when it last did.
 #[derive(Debug)]
 pub(crate) struct Refusals {
     total: IntCounter,

@@ -1,4 +1,7 @@
-//! Listening sockets, and the options of accepted ones.
+//! Opens the listening sockets, and sets the TCP options of accepted connections.
+//!
+//! A client that dies while it waits for a lock sends nothing, so only the kernel can notice it.
+//! The options make the kernel do so within about 10 s, and the dead waiter then leaves the queue.
 
 use crate::platform;
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
@@ -10,16 +13,18 @@ use std::time::Duration;
 /// Connections that the kernel holds until a worker takes them.
 const BACKLOG: i32 = 1_024;
 
-/// Detects a dead client after about 11 s of silence.
+/// The three keepalive settings together detect a dead client after about 11 s of silence.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(5);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
 const KEEPALIVE_PROBES: u32 = 3;
-/// Detects a dead client while sent data is unacknowledged.
+/// How long sent data may stay unacknowledged before the client counts as dead. Keepalive probes do
+/// not cover this case.
 const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(10);
-/// The kernel takes no longer time-out.
+/// The largest `TCP_USER_TIMEOUT` that the kernel accepts.
 const USER_TIMEOUT_MAX: Duration = Duration::from_millis(i32::MAX as u64);
-/// Unsent bytes that the kernel holds for a client. Without this bound it takes megabytes and asks
-/// for more only after a large part has left, so a slow reader looks like one that has stopped.
+/// How many unsent bytes the kernel buffers for a client. Without this limit it buffers megabytes,
+/// and accepts more only after a large part has been sent. A slow reader would then hit the write
+/// timeout like one that has stopped.
 const UNSENT_MAX: u32 = 128 << 10;
 
 /// A bound socket. It refuses connections until it listens.
@@ -48,8 +53,9 @@ impl Bound {
     }
 }
 
-/// Ends after the listener is dropped. Nothing else shows that actix's accepting thread has died.
-/// Without `/proc` it never ends.
+/// A future that completes once `listener` has been closed. Actix's accepting thread owns the
+/// listener, and nothing else shows that this thread has died. The future polls the descriptor's
+/// link in `/proc`, so on a system without `/proc` it never completes.
 pub(crate) fn closed(listener: &TcpListener) -> impl Future<Output = ()> + use<> {
     let path = format!("/proc/self/fd/{}", listener.as_raw_fd());
     let socket = std::fs::read_link(&path).ok();
@@ -60,7 +66,7 @@ pub(crate) fn closed(listener: &TcpListener) -> impl Future<Output = ()> + use<>
     }
 }
 
-/// Sets the options that detect a dead client, whose ticket must leave the queue.
+/// Sets the options of an accepted connection, above all those that detect a dead client.
 pub(crate) fn tune<'s>(accepted: impl Into<SockRef<'s>>) -> io::Result<()> {
     let socket: SockRef<'_> = accepted.into();
     let keepalive = TcpKeepalive::new()
@@ -74,10 +80,13 @@ pub(crate) fn tune<'s>(accepted: impl Into<SockRef<'s>>) -> io::Result<()> {
     socket.set_tcp_nodelay(true)
 }
 
-/// Lets the client take nothing for `pause`, and at least for [`UNACKNOWLEDGED_MAX`].
+/// Sets for how long the client may accept no data before the kernel closes the connection:
+/// `pause`, but at least [`UNACKNOWLEDGED_MAX`].
 ///
-/// `TCP_USER_TIMEOUT` also runs while a live client's window is full, and it overrides the number
-/// of keepalive probes. So it has to be long during a large answer, and short during a wait.
+/// `TCP_USER_TIMEOUT` also runs while a live client's receive window is full, and it overrides the
+/// number of keepalive probes. So it must be long during a large response, or a slow reader would
+/// be disconnected. And it must be short while a client waits for a lock, or a dead waiter would
+/// stay in the queue.
 pub(crate) fn allow_pause(socket: &Socket, pause: Duration) -> io::Result<()> {
     platform::set_user_timeout(socket, pause.clamp(UNACKNOWLEDGED_MAX, USER_TIMEOUT_MAX))
 }

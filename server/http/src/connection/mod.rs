@@ -1,10 +1,16 @@
-//! A client's connection: a wrapper around its socket.
+//! A wrapper around a client's socket. Actix's HTTP/1 layer reads and writes through it, which lets
+//! it add what actix lacks. The *head* of a request is its request line and headers.
 //!
-//! Actix answers a malformed head itself, with an empty body. The wrapper recognises those writes
-//! and replaces them with a problem. Exception: a pipelined answer that shares a write with an
-//! earlier one keeps its empty body.
+//! - It disconnects a client whose head is late, that stays idle, that stops reading its response,
+//!   or that pipelines too much. Such a client would otherwise occupy a connection and its buffers.
+//! - Actix itself responds to a malformed head, with an empty body. The wrapper recognises those
+//!   writes, and replaces them with a problem document that explains the error. The exception is
+//!   the response to a pipelined request that shares its write with an earlier response: it keeps
+//!   its empty body.
+//! - It repairs two kinds of request that actix would mishandle (see `request_line`).
 //!
-//! It also disconnects a client whose head is late, who stays idle, who stops reading, or who pipelines too much.
+//! The wrapper does not parse requests. It learns the stage of the current request from a
+//! [`Progress`], which it shares with the code that serves the requests.
 
 pub(crate) mod listen;
 pub(crate) mod outgoing;
@@ -33,49 +39,53 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep};
 
-/// A socket, counted while it is open.
+/// A client's socket. It counts against `connections_max` until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Connection {
     socket: Stream,
     progress: Rc<Progress>,
+    /// Counts the requests whose head was malformed or late, and which therefore have no route.
     unreadable: Arc<RouteMetrics>,
     timeouts: Timeouts,
-    /// Times the client's silence. It is reset when it fires, not for every request.
+    /// Enforces the timeouts for the head and for idleness. It is moved to a later deadline only
+    /// when it fires, which saves resetting it for every request.
     timer: Pin<Box<Sleep>>,
-    /// Runs while a write is blocked.
+    /// The write timeout, while a write is blocked.
     stalled: Option<Pin<Box<Sleep>>>,
     replacement: Option<Replacement>,
     line: RequestLine,
     pipeline: Pipeline,
-    /// Nothing has arrived yet.
+    /// Whether the client has sent nothing yet.
     fresh: bool,
-    /// Bytes sent since the client last sent any.
+    /// The bytes that were written since the client last sent any.
     sent: usize,
-    /// Closing the socket resets the connection.
+    /// Whether `SO_LINGER` is zero, so that closing the socket sends a TCP reset.
     resets: bool,
     _counted: GaugeGuard,
     _slot: OpenConnection,
 }
 
-/// An answer of up to this size fits the smallest receive window, so its reader cannot stall it.
+/// A response of up to this size fits the smallest TCP receive window. So a client acknowledges it
+/// even without reading it, and needs no longer kernel timeout.
 const SMALL_ANSWER: usize = 1 << 10;
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Timeouts {
-    /// For the head of a request to arrive.
+    /// How long the head of a request may take to arrive.
     pub(crate) head: Duration,
-    /// For the next request to begin.
+    /// How long a client may take to begin its next request.
     pub(crate) idle: Duration,
-    /// For a blocked write to make progress.
+    /// How long a blocked write may make no progress.
     pub(crate) write: Duration,
 }
 
+/// A problem document that is being written in place of one of actix's empty error responses.
 #[derive(Debug)]
 struct Replacement {
     bytes: Vec<u8>,
     sent: usize,
-    /// Discards further input after the write. Closing with unread input would reset the
-    /// connection, and the client would lose its answer.
+    /// Discards further input after the write. Closing a socket with unread input would reset the
+    /// connection, and the client could lose the response.
     dropping: Option<Dropping>,
 }
 
@@ -85,7 +95,7 @@ struct Dropping {
     bytes_left: usize,
 }
 
-/// For how long, and how much, a refused client's further input is dropped.
+/// For how long a refused client's further input is read and discarded.
 const DROPPED_MAX: Duration = Duration::from_secs(1);
 const DROPPED_BYTES_MAX: usize = 1 << 20;
 
@@ -120,7 +130,7 @@ impl Connection {
         Rc::clone(&self.progress)
     }
 
-    /// Until when the client may be silent; `None` while it waits for us.
+    /// The deadline for the client's next input. `None` while the client waits for the server.
     fn due(&self) -> Option<Instant> {
         let Self { progress, timeouts, .. } = self;
         let due = match progress.head_since().or(progress.rest_since()) {
@@ -130,7 +140,8 @@ impl Connection {
         Some(due.into())
     }
 
-    /// Whether that time is over. Otherwise the task is woken by then.
+    /// Whether the deadline for the client's next input has passed. If there is one and it has not,
+    /// the task will be woken no later than that deadline.
     fn is_late(&mut self, cx: &mut Context<'_>) -> bool {
         let Some(due) = self.due() else { return false };
         if due < self.timer.deadline() {
@@ -146,12 +157,14 @@ impl Connection {
         false
     }
 
-    /// Writes with a time-out: a stalled reader would hold a buffer, and perhaps a watch slot.
+    /// Writes with a timeout. A client that has stopped reading would otherwise occupy a buffer for
+    /// ever, and perhaps one of the limited watch streams.
     fn send(&mut self, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         self.pipeline.resume(&self.progress, cx);
         if self.progress.ends_by_close.take() {
-            // Only a reset tells this reader that its answer is incomplete. The kernel sends it
-            // even if the process is killed; `poll_shutdown` calls it off.
+            // This response ends where the connection ends, so only a reset can tell the client
+            // that it is incomplete. With a linger of zero, the kernel sends a reset even if the
+            // process is killed. `poll_shutdown` restores the normal close.
             self.resets = true;
             SockRef::from(self.socket.socket()).set_linger(Some(Duration::ZERO))?;
         }
@@ -163,6 +176,8 @@ impl Connection {
         self.stall(cx)
     }
 
+    /// Waits while a write is blocked, and fails when the write timeout expires. A response beyond
+    /// the node's limit on unread bytes gets a short timeout, so that its memory is soon freed.
     fn stall<T>(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<T>> {
         let mut limit = self.timeouts.write;
         if self.progress.over_bound.get() {
@@ -173,7 +188,10 @@ impl Connection {
         Poll::Ready(Err(io::ErrorKind::TimedOut.into()))
     }
 
-    /// Gives the reader of a large answer the whole write time-out, until its next request.
+    /// Updates `sent`, and with it the kernel's timeout for unacknowledged data. That timeout is
+    /// normally short, to detect dead clients. During a large response it is raised to the write
+    /// timeout, or the kernel would disconnect a client that merely reads slowly. The client's next
+    /// request lowers it again.
     fn set_sent(&mut self, sent: usize) -> io::Result<()> {
         let before = std::mem::replace(&mut self.sent, sent);
         let pause = match (before > SMALL_ANSWER, sent > SMALL_ANSWER) {
@@ -184,11 +202,13 @@ impl Connection {
         listen::allow_pause(&SockRef::from(self.socket.socket()), pause)
     }
 
-    /// Looks at the bytes that a read has added to `into` from `start` on.
+    /// Processes the bytes that a read has added to `into` from `start` on: notes a hang-up or the
+    /// start of a head, and applies the repairs of `request_line`.
     fn received(&mut self, into: &mut ReadBuf<'_>, start: usize) -> io::Result<()> {
         const NO_BODY: &[u8] = b"Content-Length: 0\r\n\r\n";
         let bytes = &mut into.filled_mut()[start..];
         if bytes.is_empty() {
+            // A read of no bytes is the end of the input, unless the buffer had no room.
             self.progress.hung_up.set(into.remaining() > 0);
             return Ok(());
         }
@@ -212,15 +232,17 @@ impl Connection {
         self.set_sent(0)
     }
 
-    /// Sends a 408 if possible, then reports end of input.
+    /// Ends a connection whose head is late: sends a 408 if possible, and reports the end of the
+    /// input.
     fn cut_late_head(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if self.line.is_empty() {
-            // A connection pool would take an unasked 408 for the answer to its next request.
+            // The client has not begun a request. A connection pool would take an unrequested 408
+            // for the response to its next request.
             return Poll::Ready(Ok(()));
         }
         let answer = closing_response(late_head(), TraceId::random());
         self.unreadable.count(Code::RequestTimeout);
-        // One attempt is enough: no other answer fills the buffer.
+        // One attempt is enough, because no other response is filling the socket's buffer.
         let _ = Pin::new(&mut self.socket).poll_write(cx, &answer);
         Poll::Ready(Ok(()))
     }
@@ -292,10 +314,12 @@ impl AsyncWrite for Connection {
         let Self { socket, pipeline, progress, .. } = &mut *self;
         pipeline.resume(progress, cx);
         if Pin::new(socket).poll_flush(cx)?.is_pending() {
-            // TLS has kept back what the socket did not take.
+            // The TLS layer still has data that the socket did not take, so the write timeout
+            // applies.
             return self.stall(cx);
         }
-        // The HTTP layer does not read again after an answer, so the idle time is watched from here.
+        // Actix does not poll for input again right after a response, so the idle timer must be
+        // started here.
         if self.progress.idle_since().is_some() && self.is_late(cx) {
             cx.waker().wake_by_ref();
         }
@@ -323,7 +347,8 @@ impl AsyncRead for Connection {
             Poll::Pending if self.is_late(cx) => match self.progress.head_since() {
                 Some(_) => self.cut_late_head(cx),
                 None => {
-                    // Every request is answered, so only report end of input.
+                    // Every request has had its response, so the connection is closed without a
+                    // 408.
                     self.progress.stop_timing();
                     Poll::Ready(Ok(()))
                 }
@@ -337,7 +362,8 @@ impl AsyncRead for Connection {
     }
 }
 
-/// The problem for an error response that actix made itself. Ours always have a body.
+/// If `bytes` are an error response that actix has made itself, returns the problem to send
+/// instead. Actix's responses are told from ours by their empty body.
 fn recognise(bytes: &[u8]) -> Option<Problem<'static>> {
     let rest = bytes.strip_prefix(b"HTTP/1.1 4")?;
     let (status, rest) = (rest.get(..2)?, rest.get(2..)?);

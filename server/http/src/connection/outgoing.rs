@@ -1,4 +1,8 @@
-//! The body of an answer while it is sent.
+//! The body of a response while actix sends it to the client.
+//!
+//! Actix copies each chunk that it gets into its own buffer. So a large body is handed over in
+//! small pieces, and is never in memory twice. Actix drops the body when it has taken the last
+//! piece, which tells the connection that the response has ended.
 
 use crate::answer::Content;
 use crate::bounds::{Charge, PIECE};
@@ -11,9 +15,10 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 
-/// A body that keeps its charge, and its connection busy, until its last piece is taken. The HTTP
-/// layer copies what it is given, so it gets a large body in pieces.
+/// A response body. Until it is dropped, its connection counts as busy, and its bytes count against
+/// the node's limit on unread responses.
 pub(crate) struct Outgoing {
+    /// What is left of the whole body, or of the current chunk of `stream`.
     rest: Bytes,
     stream: Option<BoxStream<'static, io::Result<Bytes>>>,
     progress: Rc<Progress>,
@@ -49,7 +54,7 @@ impl MessageBody for Outgoing {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<io::Result<Bytes>>> {
-        // An empty chunk would end the body.
+        // Skip empty chunks, because actix would take one for the end of the body.
         while self.rest.is_empty() {
             let Some(stream) = &mut self.stream else { return Poll::Ready(None) };
             match ready!(stream.poll_next_unpin(cx)) {

@@ -1,10 +1,14 @@
-//! Pipelined requests wait here as bytes.
+//! Limits the memory that a client can occupy by pipelining, that is, by sending further requests
+//! before it has the response to the first.
 //!
-//! The HTTP layer parses all input that it can get, and a parsed request takes a hundred times
-//! the memory of its text. So it gets a few heads at a time, and none while it is busy.
+//! Actix parses all input that it can read, and a parsed request takes a hundred times the memory
+//! of its text. So this module buffers the input as plain bytes, and gives it to actix in *turns*
+//! of a few requests. Actix gets nothing while a request is being served or a response is being
+//! sent.
 //!
-//! A turn ends after a request line. If it ended before or inside a body, the HTTP layer would take
-//! that body for an unread one of the request that it answers, and close the connection.
+//! A turn that is cut short ends right after a request line. If it ended just before or inside a
+//! body, actix would take the missing body for an unread body of the request that it is answering,
+//! and would close the connection.
 
 use crate::connection::progress::Progress;
 use bytes::{Buf as _, BytesMut};
@@ -13,25 +17,30 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, ReadBuf};
 
-/// What a client may send, beyond the request that is being served, before its answer.
+/// How much input is buffered beyond the request that is being served. A client that sends more
+/// before its response has begun is disconnected.
 const AHEAD_MAX: usize = 128 << 10;
-/// Heads that the HTTP layer gets in one turn.
+/// How many request lines actix gets in one turn.
 const HEADS_MAX: u8 = 4;
 
 /// The input of one connection.
 #[derive(Debug, Default)]
 pub(crate) struct Pipeline {
+    /// Input that was read from the socket, and that actix has not got yet.
     ahead: BytesMut,
-    /// Request lines in this turn.
+    /// The number of request lines that actix has got in this turn.
     heads: u8,
-    /// The last eight bytes of the current line, without its carriage return.
+    /// The last eight bytes of the current line, without its carriage return. They show whether the
+    /// line ends in `HTTP/1.x`, even if it arrives in several reads.
     recent: u64,
-    /// The last read held input back.
+    /// Whether input was buffered while the connection was busy, so that [`Self::resume`] must wake
+    /// the task.
     held: bool,
 }
 
 impl Pipeline {
-    /// Reads like the socket itself: no bytes mean that the connection is over.
+    /// Reads like the socket itself: a read of no bytes means that the connection has ended.
+    /// Returning `Pending` ends the turn.
     pub(crate) fn poll_read(
         &mut self,
         socket: &mut (impl AsyncRead + Unpin),
@@ -53,14 +62,17 @@ impl Pipeline {
         read
     }
 
-    /// Makes the HTTP layer read again once it has room for what was held back.
+    /// Wakes the task if input is buffered and the connection has stopped being busy. The socket
+    /// would not wake it for bytes that have already been read.
     pub(crate) fn resume(&mut self, progress: &Progress, cx: &Context<'_>) {
         if !progress.is_busy() && std::mem::take(&mut self.held) {
             cx.waker().wake_by_ref();
         }
     }
 
-    /// Goes on reading, because only a read shows that a waiter has hung up.
+    /// Reads into the buffer while the connection is busy, and gives actix nothing. The socket must
+    /// still be read, because only a read shows that a client has hung up during its wait for a
+    /// lock.
     fn hold(
         &mut self,
         socket: &mut (impl AsyncRead + Unpin),
@@ -72,7 +84,9 @@ impl Pipeline {
         loop {
             self.held = !self.ahead.is_empty();
             if self.ahead.len() > AHEAD_MAX {
-                // While an answer is sent, the writes show a hang-up.
+                // The buffer is full, so reading must stop. While a response is being sent, a
+                // failed write shows a hang-up. Otherwise nothing would, so the connection is
+                // ended.
                 return if progress.sending.get() { Poll::Pending } else { Poll::Ready(Ok(())) };
             }
             ready!(Pin::new(&mut *socket).poll_read(cx, space))?;
@@ -84,6 +98,7 @@ impl Pipeline {
         }
     }
 
+    /// Gives actix the input that belongs to this turn, from the buffer or else from the socket.
     fn pass(
         &mut self,
         socket: &mut (impl AsyncRead + Unpin),
@@ -106,12 +121,13 @@ impl Pipeline {
         Poll::Ready(Ok(()))
     }
 
-    /// How many of these bytes belong to this turn.
+    /// Counts the request lines in `bytes`, and returns how many of the bytes belong to this turn.
     fn share(&mut self, bytes: &[u8]) -> usize {
         let mut start = 0;
         for end in memchr::memchr_iter(b'\n', bytes) {
             self.remember(&bytes[start..end]);
-            // No JSON has a line that ends like this.
+            // A request line ends in `HTTP/1.` and one digit. No line of a JSON body can end like
+            // that.
             self.heads += u8::from(self.recent >> 8 == u64::from_be_bytes(*b"\0HTTP/1."));
             (self.recent, start) = (0, end + 1);
             if self.heads == HEADS_MAX {
@@ -122,6 +138,7 @@ impl Pipeline {
         bytes.len()
     }
 
+    /// Appends a part of the current line to `recent`.
     fn remember(&mut self, line: &[u8]) {
         let line = line.strip_suffix(b"\r").unwrap_or(line);
         self.recent = match line.last_chunk() {

@@ -1,29 +1,36 @@
-//! The progress of the current request, shared by the connection and `origins::socket`.
+//! Tracks the stage of the current request on a connection: whether its head (request line and
+//! headers) or body is arriving, or it is being served.
 //!
-//! Actix neither times every head nor bounds the input that arrives while a request is served, and it
-//! would set a new timer for the idle time after each answer. The connection does all three with this state.
+//! The wrapper around the socket sees only bytes, and `origins::socket` sees only parsed requests,
+//! so both update this shared state. The wrapper needs it for three jobs that actix does badly.
+//! Actix does not apply a timeout to every head, it does not limit the input that arrives while a
+//! request is served, and it would create a new idle timer after each response.
 
 use leasehold_access::Channel;
 use leasehold_node::Portion;
 use std::cell::{Cell, OnceCell};
 use std::time::Instant;
 
-/// Shared by a connection and its requests, which live on the same thread.
+/// The state of one connection. The connection and its requests run on the same thread, so cells
+/// are enough.
 #[derive(Debug)]
 pub(crate) struct Progress {
     stage: Cell<Stage>,
-    /// The connection is beyond `connections_max`: it gets one answer.
+    /// Whether the connection is beyond `connections_max`, and so is closed after one response.
     pub(crate) surplus: bool,
+    /// Whether the connection uses TLS, and the client's certificate if it has shown one.
     pub(crate) channel: Channel,
-    /// The connection counts for the first team that uses it.
+    /// Counts the connection against the quota of the first team (callers with one scope) that uses
+    /// it.
     pub(crate) portion: OnceCell<Portion>,
     /// The client has closed the connection. Requests that it sent before may still be parsed.
     pub(crate) hung_up: Cell<bool>,
     /// The body of an answer is being sent.
     pub(crate) sending: Cell<bool>,
-    /// When the last answer was handed to the HTTP layer in full.
+    /// When actix took the last byte of the last response. The idle timeout counts from then.
     sent_at: Cell<Option<Instant>>,
-    /// The last answer is beyond `answers_max`, and could not be refused.
+    /// Whether the last response exceeds the limit on unread responses, but could not be refused.
+    /// It then gets a short write timeout.
     pub(crate) over_bound: Cell<bool>,
     /// The answer has neither a length nor chunks: it ends where the connection ends.
     pub(crate) ends_by_close: Cell<bool>,
@@ -37,14 +44,15 @@ enum Stage {
     Head { since: Instant },
     /// The body is arriving.
     Body { chunked: bool },
-    /// The request was answered before its chunked body ended.
+    /// The request was answered before its chunked body had ended, and the rest is still arriving.
     Rest { since: Instant },
     /// The request is complete and unanswered.
     Serving,
 }
 
 impl Progress {
-    /// The first head is timed from the accept.
+    /// Starts in the stage of the head, so that a client that connects and sends nothing hits the
+    /// head's timeout.
     pub(crate) fn new(surplus: bool, channel: Channel) -> Self {
         Self {
             stage: Cell::new(Stage::Head { since: Instant::now() }),
@@ -59,7 +67,7 @@ impl Progress {
         }
     }
 
-    /// Bytes arrived.
+    /// Notes that bytes have arrived. On an idle connection, they begin the next head.
     pub(crate) fn received(&self) {
         if self.stage.get() == Stage::Idle {
             self.stage.set(Stage::Head { since: Instant::now() });
@@ -79,7 +87,8 @@ impl Progress {
         }
     }
 
-    /// Since when the rest of an answered request is outstanding. Actix would wait for ever.
+    /// Since when the rest of an answered request's body has been outstanding. It needs a timeout,
+    /// because actix would wait for it for ever.
     pub(crate) fn rest_since(&self) -> Option<Instant> {
         match self.stage.get() {
             Stage::Rest { since } => Some(since),
@@ -93,28 +102,29 @@ impl Progress {
         if is_idle { self.sent_at.get() } else { None }
     }
 
-    /// The body of the answer has ended.
+    /// Notes that the body of the response has ended.
     pub(crate) fn sent(&self) {
         self.sending.set(false);
         self.sent_at.set(Some(Instant::now()));
     }
 
-    /// The connection is being closed, so it is not idle.
+    /// Stops the idle timeout, because the connection is being closed.
     pub(crate) fn stop_timing(&self) {
         self.sent_at.set(None);
     }
 
-    /// The head is complete.
+    /// Notes that the head is complete, and whether the body that follows is chunked.
     pub(crate) fn entered(&self, chunked: bool) {
         self.stage.set(Stage::Body { chunked });
     }
 
-    /// The body is complete too.
+    /// Notes that the whole request has arrived.
     pub(crate) fn serving(&self) {
         self.stage.set(Stage::Serving);
     }
 
-    /// This is called before the write: the next request may arrive before it.
+    /// Notes that the response is ready. Call it before the response is written, because the next
+    /// request may arrive before that write has finished.
     pub(crate) fn answered(&self) {
         let next = match self.stage.get() {
             Stage::Body { chunked: true } => Stage::Rest { since: Instant::now() },

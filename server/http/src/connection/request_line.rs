@@ -1,4 +1,9 @@
-//! Requests that the HTTP layer refuses or mishandles: says why, or repairs them.
+//! Looks at the raw bytes of a request's head, for the cases in which actix refuses or mishandles
+//! it.
+//!
+//! - [`RequestLine`] keeps the first line, so that a 400 can say what is wrong with it.
+//! - [`is_post_without_length`] detects a request from nginx that actix would refuse.
+//! - [`ignore_upgrade`] hides an `Upgrade` header, after which actix would close the connection.
 
 /// How much of a request line is kept for the error message.
 const KEPT_MAX: usize = 2 << 10;
@@ -12,7 +17,8 @@ impl RequestLine {
         self.0.clear();
     }
 
-    /// Takes the next bytes of the head. Empty lines before a request do not count.
+    /// Takes the next bytes of the head, and keeps those that belong to its first line. Empty lines
+    /// before a request are skipped.
     pub(crate) fn push(&mut self, bytes: &[u8]) {
         if self.0.ends_with(b"\n") {
             return;
@@ -26,7 +32,7 @@ impl RequestLine {
         self.0.is_empty()
     }
 
-    /// What to change, if the line shows why the request is malformed.
+    /// Tells the client what to change, if the line shows why the request is malformed.
     pub(crate) fn advice(&self) -> Option<String> {
         if self.0.first() == Some(&leasehold_util::tls::HANDSHAKE) {
             return Some(
@@ -55,10 +61,11 @@ impl RequestLine {
     }
 }
 
-/// Whether `bytes` are exactly the head of an HTTP/1.0 POST without `Content-Length`.
+/// Whether `bytes` are exactly the head of an HTTP/1.0 POST without `Content-Length`. Actix refuses
+/// such a request, so the caller adds the header.
 ///
-/// nginx turns every POST without a body, such as a keep-alive, into this. It sends the head in
-/// one write on a new connection.
+/// nginx sends every POST without a body, such as the keep-alive of a lease, in this form. It sends
+/// the head in one write on a new connection, so only a connection's first read is checked.
 pub(crate) fn is_post_without_length(bytes: &[u8]) -> bool {
     let Some(head) = bytes.strip_suffix(b"\n\r\n") else { return false };
     let mut lines = head.split(|byte| *byte == b'\n');
@@ -70,10 +77,11 @@ pub(crate) fn is_post_without_length(bytes: &[u8]) -> bool {
         && lines.all(is_other_header)
 }
 
-/// Overwrites an offer to upgrade the protocol in the head with which `bytes` begin.
+/// Overwrites an offer to upgrade the protocol, in the head with which `bytes` begin. The word
+/// `upgrade` becomes `ignored`, which has the same length.
 ///
 /// Java's `HttpClient` offers h2c with every request, and a server may ignore that (RFC 9110, 7.8).
-/// The HTTP layer would close the connection after the answer, and no handler can keep it open.
+/// But actix would close the connection after the response, and no handler can prevent that.
 pub(crate) fn ignore_upgrade(bytes: &mut [u8]) {
     let lines = bytes.split_mut(|byte| *byte == b'\n');
     for line in lines.take_while(|line| !line.trim_ascii().is_empty()) {

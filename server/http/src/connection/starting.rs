@@ -1,7 +1,8 @@
-//! Answers on the listeners while the node reads its data.
+//! A minimal HTTP server that responds on the listeners while the node is still reading its data.
 //!
-//! Liveness probes get 200. Everything else gets `not_ready`, which sends a client on to another
-//! node. A connection gets one answer, so none has to be handed to the real workers.
+//! Liveness probes get 200, so that a supervisor does not restart a node whose start takes long.
+//! Every other request gets 503 `not_ready`, on which a client tries another node. Each connection
+//! is closed after one response, so none has to be handed over to the real workers later.
 
 use crate::bounds::{SHORT_TIMEOUT, SURPLUS_CONNECTIONS};
 use crate::connection;
@@ -16,17 +17,18 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
-/// Bytes that are read of one request.
+/// The maximum number of bytes that are read from one connection.
 const REQUEST_MAX: u64 = 512 << 10;
 
 const ALIVE: &[u8] = b"HTTP/1.1 200 OK\r\ncontent-type: application/json\r\n\
     cache-control: no-store\r\nconnection: close\r\ncontent-length: 15\r\n\r\n{\"status\":\"ok\"}";
 
-/// Answers probes until it is ended or dropped.
+/// The tasks that respond during the start. They run until this is ended or dropped.
 #[derive(Debug, Default)]
 pub struct Starting(JoinSet<()>);
 
 impl Starting {
+    /// Starts responding on `listener`. `health` says whether it serves the liveness probes.
     pub(crate) fn add(
         &mut self,
         listener: std::net::TcpListener,
@@ -37,7 +39,8 @@ impl Starting {
         Ok(())
     }
 
-    /// Accepted connections still get their answer. New ones wait for [`crate::start`].
+    /// Stops accepting. Connections that are already accepted still get their response, and new
+    /// ones wait in the kernel until [`crate::start`] serves them.
     pub async fn end(mut self) {
         self.0.shutdown().await;
     }
@@ -47,7 +50,7 @@ async fn accept(listener: TcpListener, health: bool, tls: Option<Arc<Reloaded<Tl
     let slots = Arc::new(Semaphore::new(SURPLUS_CONNECTIONS));
     while let Ok(slot) = Arc::clone(&slots).acquire_owned().await {
         let Ok((socket, _)) = listener.accept().await else {
-            // Out of descriptors, most likely: another try at once would spin.
+            // The process has most likely run out of file descriptors. Retrying at once would spin.
             tokio::time::sleep(SHORT_TIMEOUT / 10).await;
             continue;
         };

@@ -1,7 +1,21 @@
-//! The front door: the only way to a handler, for a socket, another node and the dashboard alike.
+//! The *door*: the checks that every request passes on its way to a handler.
 //!
-//! A route is closed to a caller with a scope, unless it is marked `Scoped`. Its handler must then keep
-//! to the scope. `tests/suites/access/walk.rs` fails for a route that it has no rule for.
+//! A request can come from a client's socket, from another node that forwards it, or from a page of
+//! the dashboard. All three call [`enter`], and nothing else creates a [`Request`] for a handler,
+//! so no origin can skip a check. The steps are:
+//!
+//! 1. Check the head (the request line and the headers), and whether the node can serve the route
+//!    now.
+//! 2. Authenticate the caller, and check its role and scope. This precedes the body, so that an
+//!    unknown caller cannot make the node read a large one.
+//! 3. Read the body, within limits of size and time.
+//! 4. Count the request against its team's quota and the node's limits.
+//! 5. Run the handler within the client's deadline, or forward the request to the leader.
+//!
+//! A caller's *scope* is the set of resources that its credential is limited to. A caller with a
+//! scope is refused on every route that needs a permission and is not marked `Scoped`. The handler
+//! of a `Scoped` route must enforce the scope itself. `tests/suites/access/walk.rs` tests that, and
+//! fails for a route that it has no rule for.
 
 use crate::answer::{Answer, Answered};
 use crate::app::{App, Handle, Handler, Row};
@@ -26,10 +40,12 @@ use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-/// Room for a long JWT.
+/// The maximum size of a form from a caller that is not signed in. It has room for a long JWT.
 const SIGN_IN_BYTES_MAX: usize = 16 << 10;
 
-/// Far shorter than the reload of a CA or a key, and longer than an ordinary body takes.
+/// If a body takes longer than this to arrive, the caller is authenticated again, because the CA or
+/// key that proved it may have been withdrawn meanwhile. The time is far shorter than the interval
+/// at which those are reloaded, and longer than an ordinary body takes.
 const SLOW_BODY: Duration = Duration::from_millis(50);
 
 /// A request whose route is known, before any check.
@@ -37,19 +53,25 @@ pub(crate) struct Arrival<'a> {
     pub(crate) origin: Origin<'a>,
     pub(crate) row: &'static Row,
     pub(crate) head: &'a RequestHead,
+    /// The variable segments of the path, such as `{id}`.
     pub(crate) segments: &'a [String],
     pub(crate) trace: TraceContext,
-    /// Where the handler leaves the request's names.
+    /// Where the handler stores the resources and client ids that the request names, so that the
+    /// origin can record them with a refusal.
     pub(crate) asked: &'a OnceLock<Asked>,
 }
 
+/// Where a request comes from.
 #[derive(Clone, Copy)]
 pub(crate) enum Origin<'a> {
-    /// A client's connection. A surplus one is beyond `connections_max`.
+    /// A client's connection. It is `surplus` if it is beyond `connections_max`. `is_ops_port` says
+    /// that it came to the separate address for probes and metrics.
     Socket { received: Instant, surplus: bool, channel: &'a Channel, is_ops_port: bool },
-    /// A call that a page makes for this caller, or that the peer port makes for a node that joins.
+    /// A call that a page of the dashboard makes for this caller. The request of a node that joins
+    /// the cluster through the peer port comes this way too.
     Dashboard(&'a Caller),
-    /// Another node, which has checked head and body by its own limits, and vouches for the caller.
+    /// Another node, which has already checked the head and the body against its own limits, and
+    /// has authenticated the caller.
     Peer { caller: &'a Caller, call: Call, body: &'a Bytes },
 }
 
@@ -63,8 +85,10 @@ impl Origin<'_> {
     }
 }
 
-/// Takes a request to its handler, here or on the leader. `complete` sees it once its body is there,
-/// and says whether its client still is.
+/// Checks a request, and has it served by its handler, on this node or on the leader.
+///
+/// `chunks` is the body. `complete` is called once the body has arrived, and returns whether the
+/// client is still connected. `render` serves the routes that are pages of the dashboard.
 #[expect(clippy::disallowed_methods, reason = "this is the door")]
 pub(crate) async fn enter<'a, Page: Future<Output = Answered>>(
     app: &App,
@@ -83,7 +107,8 @@ pub(crate) async fn enter<'a, Page: Future<Output = Answered>>(
     let catalog_version = app.node.catalog_version();
     let mut caller = authenticate(app, origin, route, head)?;
     if forwarded && needs_leader && !app.forwarder.leads() {
-        // A request takes one hop at most.
+        // A request is never forwarded twice, so it cannot circle between nodes that disagree about
+        // the leader.
         return Err(Failure::NoLeader.into());
     }
     let body = read_body(app, origin, &caller, route, head, chunks).await?;
@@ -96,10 +121,13 @@ pub(crate) async fn enter<'a, Page: Future<Output = Answered>>(
     let via = origin.via(app);
     let request = &Request::new(route, head, segments, body, caller, call, trace, via, asked);
     if !complete(request) && request.class() == Class::Acquire {
-        // The connection drops this future. A grant would reach nobody.
+        // The client has hung up, so a grant would reach nobody and block the lock until it
+        // expires. The connection is about to drop this future.
         return std::future::pending().await;
     }
     if surplus && request.class() == Class::Acquire {
+        // A batch has passed `on_surplus` as a possible renewal or release, but its body has an
+        // acquire.
         return Err(app.bounds.refuse_surplus());
     }
     let _portion = match origin {
@@ -125,14 +153,18 @@ pub(crate) async fn enter<'a, Page: Future<Output = Answered>>(
             Handler::Page => render(request).await,
         }
     };
-    // A handler owns its state, so a panic leaves nothing shared half changed.
+    // A panic fails only this request. That is safe because a handler owns its state, so the panic
+    // leaves no shared data half changed.
     AssertUnwindSafe(handled).catch_unwind().await.unwrap_or_else(|panic| {
         app.metrics.panics.inc();
         Err(ApiError::panicked(&*panic))
     })
 }
 
-/// Ends a wait at the client's own node, since the leader has not seen its certificate or JWT.
+/// Completes if the request is an acquire, and this node stops trusting the *anchor* of its caller:
+/// the CA of its certificate, or the key of its JWT. That ends the caller's wait for a lock. It
+/// must be checked on the client's own node, because the leader never sees the certificate or the
+/// JWT.
 async fn anchor_withdrawn(app: &App, request: &Request<'_>) -> Denied {
     if request.route.class == Class::Acquire && request.caller.has_anchor() {
         return Box::pin(app.access.anchor_withdrawn(&request.caller)).await;
@@ -140,6 +172,8 @@ async fn anchor_withdrawn(app: &App, request: &Request<'_>) -> Denied {
     std::future::pending().await
 }
 
+/// Makes an event stream end when its caller's credential ends, or gets another role or scope. The
+/// stream would otherwise go on with the rights that it was opened with.
 fn end_with_credential(app: &App, request: &Request<'_>, answer: Answer) -> Answer {
     if request.route.gives != Gives::Events {
         return answer;
@@ -149,7 +183,8 @@ fn end_with_credential(app: &App, request: &Request<'_>, answer: Answer) -> Answ
     answer.until(Arc::clone(&app.access).ended(request.caller.clone(), permit))
 }
 
-/// Runs the handler within the client's deadline, or leaves the request to the leader.
+/// Runs the handler within the client's deadline. With `may_forward`, a node that is not the leader
+/// forwards the request instead.
 async fn handle(
     app: &App,
     handler: &(dyn for<'a> Handle<'a> + Sync),
@@ -158,7 +193,7 @@ async fn handle(
 ) -> Answered {
     let mut may_have_run = false;
     if may_forward && !app.forwarder.leads() {
-        // Boxed, because its size would be copied with every request.
+        // Boxed, because this large future would otherwise enlarge the future of every request.
         match Box::pin(forward::to_leader(&*app.forwarder, &app.metrics, &app.bounds, request))
             .await?
         {
@@ -172,12 +207,13 @@ async fn handle(
     })
 }
 
-/// The `render` of an origin that is not a browser.
+/// The `render` argument of [`enter`] for an origin that serves no pages.
 pub(crate) fn no_pages(_: &Request<'_>) -> std::future::Ready<Answered> {
     std::future::ready(Err(ApiError::not_found()))
 }
 
-/// Checks all that needs only the head, and reads the client's deadline.
+/// Makes the checks that need only the head. Returns the request's time of receipt and its
+/// deadline.
 fn check_head(
     app: &App,
     origin: Origin<'_>,
@@ -190,9 +226,11 @@ fn check_head(
         Origin::Peer { call, .. } => return Ok(call),
     };
     head::check_size(head, app.settings.head_max)?;
-    // Probes and scrapers reach a node by any name, and learn nothing about locks.
+    // Probes and scrapers are exempt: they reach a node under any host name, and learn nothing
+    // about locks.
     if !route.is_ops() {
-        // A page under a rebound name has no credential.
+        // The host check prevents DNS rebinding. It is not needed if credentials are required,
+        // because a page that an attacker serves under its own name has none.
         if app.access.mode() != AuthMode::Required {
             browser::check_host(&head.method, &head.headers, &app.settings.hosts)?;
         }
@@ -203,8 +241,11 @@ fn check_head(
     Ok(request::call(&head.headers, received)?)
 }
 
-/// The caller, if its role and scope permit the route. The leader checks that again for a forwarded
-/// request, because the two nodes may run different versions.
+/// Identifies the caller, and checks that its role and scope permit the route. The leader repeats
+/// that check for a forwarded request, because the two nodes may run different releases.
+///
+/// A caller that cannot be identified becomes a *stranger*, who may use only the routes that need
+/// no permission.
 fn authenticate(
     app: &App,
     origin: Origin<'_>,
@@ -212,7 +253,9 @@ fn authenticate(
     head: &RequestHead,
 ) -> Result<Caller, ApiError> {
     let access = &app.access;
-    // These are needed most when the node is cut off. A page shows only what its calls may read.
+    // These routes accept the last known credentials even if the node is cut off from the cluster,
+    // because that is when operators need them most. For a page this is safe, because each of its
+    // calls of the API is checked by itself.
     let may_be_stale =
         route.is_ops() || route.is(Mark::Diagnosis) || route.permission == Permission::None;
     let valid = |found: Result<Caller, Denied>, source| {
@@ -220,7 +263,8 @@ fn authenticate(
         found.unwrap_or_else(Caller::stranger).at(source)
     };
     let caller = match origin {
-        // Probes have no credential, and whoever reaches the port for metrics may read them.
+        // Probes have no credential, and whoever can reach the separate port for metrics may read
+        // them.
         Origin::Socket { is_ops_port, .. } if is_ops_port || route.is_probe() => {
             access.anonymous.clone()
         }
@@ -231,14 +275,15 @@ fn authenticate(
                 access.identify(credentials::bearer(&head.headers), browser.as_ref(), channel);
             let caller =
                 valid(found, request::source::of_head(head, &app.settings.trusted_proxies));
-            // The page that names the mistake needs its styles.
+            // A browser that is refused for not using TLS gets a page that says so, and that page
+            // needs its style sheet.
             if head.uri.path() != "/ui/style.css" {
                 access
                     .check_channel(channel, &caller, || credentials::user_agent(&head.headers))?;
             }
             caller
         }
-        // The page that signs in passes on what was typed.
+        // The sign-in page passes on the credential that the user typed, as a bearer token.
         Origin::Dashboard(caller) => match credentials::bearer(&head.headers) {
             Some(typed) => valid(access.by_bearer(typed), caller.source),
             None => valid(Ok(caller.clone()), caller.source),
@@ -268,7 +313,8 @@ async fn read_body(
             return Ok(bounds.uploads.take()?.hold(body.clone()));
         }
         (Origin::Peer { body, .. }, _) => return Ok(body.clone()),
-        // A stranger can only sign in.
+        // A caller that is not signed in can only submit the sign-in form, so it gets a lower
+        // limit.
         (_, Body::Form) if caller.may(Permission::Read).is_err() => {
             return body::read(headers, chunks, SIGN_IN_BYTES_MAX, settings.body_timeout).await;
         }
@@ -289,7 +335,7 @@ async fn read_body(
     body::read(headers, chunks, size_max, timeout).await
 }
 
-/// Logs an error and renders it. The request was complete at `since`.
+/// Logs an error, and renders it as a response. `since` is when the whole request had arrived.
 pub(crate) fn refusal(
     app: &App,
     mut error: ApiError,
@@ -299,13 +345,15 @@ pub(crate) fn refusal(
     since: Instant,
 ) -> Answer {
     log_refusal(app, &mut error, trace, method, path, since);
-    // Never name this node: it has just failed to act as the leader.
+    // These errors name the leader, so that the client can go there. They never name this node,
+    // which has just failed to act as the leader.
     let needs_leader = matches!(error.problem.code, Code::NoLeader | Code::OutcomeUnknown);
     let leader = needs_leader.then(|| app.forwarder.other_leader());
     Answer::of_error(error, trace).led_by(leader.flatten())
 }
 
-/// Logs an error, and times it if it sheds its request at once.
+/// Logs an error. If the request was refused for overload without having been queued, the time from
+/// `since` until now is also recorded in a histogram.
 pub(crate) fn log_refusal(
     app: &App,
     error: &mut ApiError,

@@ -1,12 +1,20 @@
-//! Forwards requests to the leader.
+//! Forwards a request from a follower to the leader, and returns the leader's response.
 //!
-//! The door decides which requests are forwarded, and the node provides the transport. This module
-//! decides what is sent again and how failures are reported. If the leader is lost, the outcome is
-//! unknown: a repeatable request goes to the next leader, and any other gets `outcome_unknown`.
+//! The door (the checks in front of all handlers) decides which requests are forwarded, and the
+//! node provides the transport. This module decides which requests are sent again after a failure,
+//! and what the client is told.
 //!
-//! Every read is repeatable, and so is an acquire that has a request id. A request that may have run is never reported
-//! as not run. It is forwarded unchanged, with its age and its trace id, so the leader counts its
-//! validity from the first receipt.
+//! If the leader is lost after a request was sent, the request may or may not have taken effect. A
+//! request that is safe to repeat is then sent to the next leader. That is true of every read, and
+//! of a request with a request id on a route that takes an `Idempotency-Key`, such as an acquire.
+//! Any other request gets `outcome_unknown`.
+//!
+//! Invariant: a request that may have taken effect is never reported as not run. Otherwise a client
+//! could hold a lock without knowing it. A 429 or a 503 would claim that nothing was done, so after
+//! such an attempt it is never passed on to the client.
+//!
+//! The request is forwarded with its trace id and with the time since it was received, so the
+//! leader counts a grant's validity from the receipt on this node.
 
 use crate::answer::Answer;
 use crate::bounds::Bounds;
@@ -21,14 +29,14 @@ use leasehold_convert::{ApiError, problem};
 use leasehold_node::{Call, Failure, Forwarded, ForwardedAnswer, Node, Priority};
 use std::time::{Duration, Instant};
 
-/// The node's view of the leader. Tests replace it.
+/// What forwarding needs from the node. It is a trait so that tests can fake the leader.
 pub(crate) trait Forwarder: Send + Sync {
     fn leads(&self) -> bool;
     /// Who leads, as far as this node knows.
     fn leader(&self) -> Option<u64>;
-    /// The same, unless it is this node.
+    /// Like `leader`, but `None` if the leader is this node.
     fn other_leader(&self) -> Option<u64>;
-    /// The upper bound on this node's staleness, if known.
+    /// How far this node's state can be behind the leader's at most, if that is known.
     fn age(&self) -> Option<Duration>;
     /// Sends a request to the leader. Dropping the future cancels it there.
     fn forward(
@@ -36,9 +44,10 @@ pub(crate) trait Forwarder: Send + Sync {
         request: Forwarded,
         priority: Priority,
     ) -> BoxFuture<'static, Result<ForwardedAnswer, Failure>>;
-    /// Waits until a leader, new or `before` again, can be tried. False on time-out.
+    /// Waits until a request that failed at the leader `before` is worth sending again, to a new
+    /// leader or to the same one. Returns false if that does not happen in the time `within`.
     fn led_again(&self, before: u64, within: Duration) -> BoxFuture<'static, bool>;
-    /// The end of the election, if the leader was lost a moment ago.
+    /// If the leader was lost a moment ago, returns a future that completes when the election ends.
     fn election(&self) -> Option<BoxFuture<'static, ()>>;
 }
 
@@ -78,29 +87,33 @@ impl Forwarder for Node {
     }
 }
 
-/// How long a draining node waits for the answers to forwarded requests.
+/// How long a node that is shutting down waits for the responses to forwarded requests.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a request waits for the next leader: above most elections, below client time-outs.
+/// How long a request whose outcome is unknown waits for the next leader. It is longer than most
+/// elections, and shorter than the clients' timeouts.
 const NEXT_LEADER_WITHIN: Duration = Duration::from_secs(3);
 
-/// How long a request that was not sent waits for an election. The clients' first attempt takes longer.
+/// How long a request that has not been sent yet waits for a running election. It is shorter than
+/// the timeout of the client libraries' first attempt.
 const ELECTION_WITHIN: Duration = Duration::from_secs(1);
 
-/// Keeps a request until a running election ends, which is sooner than its client would be back.
-/// Half of its time is left for the work, or for another node.
+/// Delays a request until a running election ends. That serves it sooner than a refusal and the
+/// client's retry would. The delay takes at most half of the time to the client's deadline, so that
+/// the rest is left for the work, or for a retry on another node.
 pub(crate) async fn await_election(forwarder: &dyn Forwarder, call: Call) {
     let Some(election) = forwarder.election() else { return };
     let half = call.deadline.map(|at| at.saturating_duration_since(call.received) / 2);
     let until = call.received + half.unwrap_or(Duration::MAX).min(ELECTION_WITHIN);
-    // Afterwards the request fares as it would have without the wait.
+    // A timeout is no error: the request then goes on as it would have without the wait.
     let _ = tokio::time::timeout_at(until.into(), election).await;
 }
 
 /// The result of forwarding.
 pub(crate) enum Relayed {
     Answered(Answer),
-    /// This node has become the leader, or knows none, which its handler reports. With
-    /// `may_have_run`, an earlier attempt may have taken effect.
+    /// The request must be handled on this node. Either this node has become the leader, or it
+    /// knows no leader, which the handler will report. With `may_have_run`, an earlier attempt on
+    /// another node may have taken effect.
     Here {
         may_have_run: bool,
     },
@@ -136,7 +149,8 @@ pub(crate) async fn to_leader(
     result.map_err(|failure| unanswered(request, failure))
 }
 
-/// Sends a request once, or until it is answered if it is repeatable.
+/// Sends a request to the leader. It is sent again if it certainly was not delivered and the leader
+/// has changed, or if its outcome is unknown and a repeat is safe.
 async fn send(
     forwarder: &dyn Forwarder,
     request: &Request<'_>,
@@ -144,7 +158,7 @@ async fn send(
 ) -> Result<Relayed, Failure> {
     let unknown = || Failure::OutcomeUnknown { request_id: None };
     let priority = if request.class().goes_first() { Priority::First } else { Priority::Ordinary };
-    // Set once an attempt may have taken effect.
+    // When to give up. It is set once an attempt may have taken effect.
     let mut retry_until: Option<Instant> = None;
     loop {
         let result = forwarder.forward(forwarded(request), priority).await;
@@ -152,7 +166,8 @@ async fn send(
             await_election(forwarder, request.call).await;
         }
         match result {
-            // These say nothing about the earlier attempt.
+            // A 429 or a 503 says only that this attempt had no effect, and nothing about the
+            // earlier one. So keep trying.
             Ok(answer) if retry_until.is_some() && matches!(answer.status, 429 | 503) => {}
             Ok(answer) => {
                 let answer = Answer::of_leader(answer);
@@ -185,14 +200,16 @@ async fn send(
     }
 }
 
-/// How long to wait for a leader.
+/// How long to wait for the next leader, which is never beyond the client's deadline.
 fn next_leader_timeout(request: &Request<'_>) -> Duration {
     let deadline = request.call.deadline;
     let left = deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
     left.map_or(NEXT_LEADER_WITHIN, |left| left.min(NEXT_LEADER_WITHIN))
 }
 
-/// Not a release, although its repeat is harmless: the client would get the repeat's result.
+/// Whether a request whose outcome is unknown may be sent again. A release may not, although its
+/// repeat would do no harm: the client would get the result of the repeat instead of the result of
+/// its own release.
 fn is_safe_to_repeat(request: &Request<'_>) -> bool {
     let route = request.route;
     route.is_read() || route.reads("idempotency-key") && request.request_id().is_some()
@@ -206,12 +223,15 @@ pub(crate) fn keep_outcome_unknown(request: &Request<'_>, error: ApiError) -> Ap
     error
 }
 
+/// Builds the message for the leader. It has only the headers that the leader needs, and the
+/// authenticated caller in place of its credential.
 fn forwarded(request: &Request<'_>) -> Forwarded {
     let (head, caller, now) = (request.head, &request.caller, Instant::now());
     let pair = |name: &HeaderName, it: &HeaderValue| (name.to_string(), it.as_bytes().to_vec());
     let kept = head.headers.iter().filter(|(name, _)| match name.as_str() {
         "idempotency-key" | "last-event-id" | "if-match" | "if-none-match" => true,
-        // A state belongs to the client's trace, not to one that began here.
+        // A `tracestate` belongs to the client's trace, so it is dropped if the trace began on this
+        // node.
         "tracestate" => head::trace_parent(head).is_some(),
         other => request.route.reads(other),
     });
@@ -233,7 +253,8 @@ fn forwarded(request: &Request<'_>) -> Forwarded {
     }
 }
 
-/// The fault for a request that the leader did not answer.
+/// The error for a request that the leader did not answer. A read changes nothing, so it is never
+/// reported as `outcome_unknown`.
 fn unanswered(request: &Request<'_>, failure: Failure) -> ApiError {
     match failure {
         Failure::OutcomeUnknown { .. } if request.route.is_read() => {

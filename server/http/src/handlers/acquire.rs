@@ -1,4 +1,8 @@
-//! `POST /v1/acquire-lock`
+//! `POST /v1/acquire-lock`: acquires a lock, and waits for it if the request has `wait_ms`.
+//!
+//! The handler has two steps, which the acquires of an independent batch use too. [`check`] needs
+//! no waiting: it checks the caller's scope, refuses the request early in an overload, and
+//! validates it. [`run`] has the policies evaluated, and asks the node for the lock.
 
 use crate::answer::{self, Answer, Answered};
 use crate::app::App;
@@ -18,7 +22,7 @@ use std::sync::Arc;
 pub(super) struct Validated {
     command: Box<Acquire>,
     wait: Wait,
-    /// The parts of the request that have no effect, or a smaller one than was asked for.
+    /// Warnings about parts of the request that have no effect, or less than the client asked for.
     warnings: Vec<String>,
 }
 
@@ -33,8 +37,8 @@ pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
     answer::with_warnings(Ok(render(&granted)), warnings)
 }
 
-/// Authorizes, sheds and validates. This is separate from [`run`], so that the future of `run` does not
-/// hold the large `shape`.
+/// Checks the caller's scope, refuses the request if the leader is overloaded, and validates it.
+/// This is separate from [`run`], so that the future of `run` does not contain the large `shape`.
 pub(super) fn check(
     app: &App,
     request: &Request<'_>,
@@ -51,7 +55,8 @@ pub(super) fn check(
     validate(app, request, shape, key.as_deref())
 }
 
-/// Returns the grant and the warnings. The caller counts the grant, once it is handed out.
+/// Acquires the lock, and returns the grant and the warnings. The caller counts the grant in the
+/// statistics, because in a batch it is handed out only later.
 pub(super) async fn run(
     app: &App,
     request: &Request<'_>,
@@ -81,7 +86,9 @@ fn shed_if_overloaded(
     shape: &api::Acquire<'_>,
     key: Option<&str>,
 ) -> Result<(), Failure> {
-    // A repeat would lose its ticket or its grant if it were shed.
+    // The repeat of an earlier request may already have a grant or a place in the queue, and would
+    // lose it if it were refused. The node decides on such requests later, when it can look them
+    // up.
     let may_be_repeat = shape.request_id.is_some() || key.is_some();
     if may_be_repeat {
         return Ok(());
@@ -129,10 +136,11 @@ async fn acquire_while_permitted(
     if !may_lose_permission {
         return app.evaluator.acquire(app.teams.call(request), command, wait).await;
     }
-    // Boxed, because its size would be copied with every acquire.
+    // Boxed, because this large future would otherwise enlarge the future of every acquire.
     Box::pin(async {
         let resource = command.resource.clone();
-        // Its JWT may expire meanwhile. That ends no wait, because the grant is its principal's.
+        // The expiry of a JWT does not end the wait, because the grant will belong to the
+        // principal, and not to that JWT.
         let caller = request.caller.clone().without_expiry();
         let permit = |now: &Caller| {
             now.may(request.route.permission)?;
@@ -147,6 +155,8 @@ async fn acquire_while_permitted(
     .await
 }
 
+/// Notes a refusal in the leader's streaks of failures. An operation that is only told to leave its
+/// batch and be sent alone has not been refused.
 fn count_refusal(app: &App, asked: &Asked, error: &ApiError) {
     if !error.continues_alone()
         && let Some(cause) = asked.refused_by(&error.problem)

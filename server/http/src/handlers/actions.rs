@@ -1,4 +1,10 @@
-//! The operators' actions in `/v1/journal`. Only the audit records them.
+//! Adds the actions of operators to a response of `GET /v1/journal`.
+//!
+//! The *journal* is each node's record of the last week's events. It does not store actions such as
+//! a forced release, a change of a policy binding or a change of the members. Those are only in the
+//! *audit log*, which is part of the replicated state. This module reads the period from this
+//! node's copy of the audit log, and converts the records into journal entries, as far as the
+//! caller may see them.
 
 use super::audit;
 use crate::app::App;
@@ -12,15 +18,20 @@ use leasehold_statistics::{Filter, newest_entries};
 use leasehold_wire::api::{Journal, JournalEntry, JournalKind, Time, Window};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The audit's clock may be ahead of the journal's by less than this.
+/// How far the audit log's clock may be ahead of the journal's. A period that ends now is extended
+/// by this much, or it could miss the latest action.
 const AHEAD_MS: u64 = 2_000;
-/// A change of the cluster that began in a period has its result within this time.
+/// A change of the cluster has one record for its beginning and one for its result, at most this
+/// far apart. Records are read this far beyond both ends of the period, so that both are found.
 const RESULT_MS: u64 = 600_000;
-/// For a caller with a scope, each revoked lease takes a search of the history.
+/// How many revoked leases are considered for a caller with a scope. Each takes a search of the
+/// grant history, to learn whether the lease had a lock in that scope.
 const REVOCATIONS_MAX: usize = 64;
+/// The kinds of journal entries that audit records become.
 const KINDS: [JournalKind; 3] = [JournalKind::Binding, JournalKind::Member, JournalKind::Action];
 
-/// Adds the actions of the journal's period that are asked for, and that the caller may see.
+/// Adds the actions in the period of `journal` that match `filter` and `kinds`, and that the caller
+/// may see.
 pub(super) async fn add(
     app: &App,
     caller: &Caller,
@@ -64,7 +75,8 @@ pub(super) async fn add(
     for record in &records {
         let is_readable = readable.contains(&record.revision);
         let entry = entry(record, is_readable);
-        // Other routes show these to a viewer too.
+        // These entries are listed even if the caller may not read their records, because other
+        // routes show the same changes to any viewer.
         let is_public = entry.kind == JournalKind::Member
             || (entry.kind == JournalKind::Binding && caller.read_scope.is_whole());
         if is_readable || is_public {
@@ -78,8 +90,9 @@ pub(super) async fn add(
     Ok(())
 }
 
-/// A change of the cluster has a record for its beginning, and a later one for its result. This
-/// leaves only the result, and returns the times of the beginnings by the revisions of the results.
+/// Merges the two records of each change of the cluster: one for its beginning, and a later one for
+/// its result. It removes the beginnings that have a result, and returns their times, keyed by the
+/// revision of the result.
 fn take_completed_beginnings(newest_first: &mut Vec<AuditEntry>) -> BTreeMap<u64, Time> {
     let mut results = Vec::new();
     let mut beginnings = BTreeMap::new();
@@ -96,7 +109,7 @@ fn take_completed_beginnings(newest_first: &mut Vec<AuditEntry>) -> BTreeMap<u64
     beginnings
 }
 
-/// Returns whether there were too many.
+/// Keeps only the newest [`REVOCATIONS_MAX`] revocations of leases. Returns whether it dropped any.
 fn drop_old_revocations(newest_first: &mut Vec<AuditEntry>) -> bool {
     let mut count = 0;
     newest_first.retain(|entry| {
@@ -107,7 +120,8 @@ fn drop_old_revocations(newest_first: &mut Vec<AuditEntry>) -> bool {
     count > REVOCATIONS_MAX
 }
 
-/// Only a caller that may read the record learns who acted, and why.
+/// Converts an audit record. The entry says who acted and why only if the caller may read the
+/// record.
 fn entry(audited: &AuditEntry, is_readable: bool) -> JournalEntry {
     let record = to_wire::history::audit_record(audited);
     let result = audited.record.result;

@@ -1,4 +1,8 @@
-//! `GET /v1/audit`: who did what.
+//! `GET /v1/audit`: lists the audit log, which records the administrative actions and who took
+//! them.
+//!
+//! A caller with a *scope* (a credential that is limited to some resources) sees only the records
+//! that concern that scope.
 
 use super::bindings::pattern_in;
 use super::policies::is_within;
@@ -14,6 +18,7 @@ use leasehold_node::{AuditEntry, Failure};
 use leasehold_wire::api;
 use leasehold_wire::api::pattern::Pattern;
 
+/// How many records are read at a time after a page in which the caller may see none.
 const SKIPPED_AT_ONCE: usize = 1_000;
 
 pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
@@ -25,7 +30,8 @@ pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
     loop {
         page.value.items =
             shown(app, &request.caller, std::mem::take(&mut page.value.items)).await?;
-        // An empty page is the last.
+        // If the caller may see none of these records, read on, so that only the last page can be
+        // empty.
         let next = page.value.next.as_deref().and_then(|text| text.parse().ok());
         let Some(before) = next.filter(|_| page.value.items.is_empty()) else { break };
         page.value = app.node.audit(Some(before), SKIPPED_AT_ONCE).await?.value;
@@ -42,8 +48,10 @@ pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
     Ok(Answer::json(&shape).at(page.revision).no_store())
 }
 
-/// A team sees that a binding on `**` has changed, because that affects its locks. But it sees the
-/// rule only if it could have read the binding, which takes a scope over the whole pattern.
+/// Converts a record. For a change of a policy binding, it adds the binding's *rule* (its settings)
+/// only if the caller's scope covers the binding's whole pattern, as reading the binding itself
+/// requires. So a team sees that a binding on `**` has changed, because that affects its locks, but
+/// does not see the rule.
 fn with_rule<'a>(entry: &'a AuditEntry, caller: &Caller) -> api::AuditRecord<'a> {
     let mut record = audit_record(entry);
     if let Action::ChangeCatalog { target, .. } = &entry.record.order.action
@@ -54,8 +62,9 @@ fn with_rule<'a>(entry: &'a AuditEntry, caller: &Caller) -> api::AuditRecord<'a>
     record
 }
 
-/// A caller with a scope sees what anybody did to its locks and domains. Where a record names no
-/// resource, it sees its own.
+/// Keeps the records that the caller may see. A caller with a scope sees what anybody did to its
+/// locks, its domains and the bindings that affect them. It also sees its own revocations of
+/// leases, and its own changes of bindings that were refused.
 pub(super) async fn shown(
     app: &App,
     caller: &Caller,
@@ -65,6 +74,8 @@ pub(super) async fn shown(
     if scope.is_whole() {
         return Ok(entries);
     }
+    // If a credential with a wider scope has the same principal, a record of that principal may not
+    // be this caller's.
     let has_own_name = app.access.has_own_name(caller);
     let mut shown = Vec::new();
     for entry in entries {

@@ -1,7 +1,8 @@
-//! `GET /v1/backup`: the whole state as one file, streamed at the reader's pace.
+//! `GET /v1/backup`, which streams the whole state as one file at the reader's pace, and `POST
+//! /v1/backup/saved`.
 //!
-//! An incomplete backup fails as a transfer: it lacks the last chunk, or with HTTP/1.0 its
-//! connection is reset. The file also has its own end mark.
+//! A backup that fails halfway must not look complete. So the HTTP transfer fails too: it lacks its
+//! last chunk, or with HTTP/1.0 the connection is reset. The file also has an end mark of its own.
 
 use crate::answer::{Answer, Answered};
 use crate::app::App;
@@ -26,7 +27,8 @@ pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
     Ok(Answer::stream(stream::unfold(backup, next), BACKUP).at(revision))
 }
 
-/// `POST /v1/backup/saved`
+/// `POST /v1/backup/saved`: sets the metric for the time of the last backup. The download does not
+/// set it, because only the client knows whether the file has reached its disk.
 pub(crate) async fn saved(app: &App, request: &Request<'_>) -> Answered {
     request.body_or_default::<Empty>()?;
     app.metrics.last_backup.set((app.node.wall_clock_ms() / 1_000).cast_signed());

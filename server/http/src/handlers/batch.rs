@@ -1,4 +1,9 @@
-//! `POST /v1/batch`
+//! `POST /v1/batch`: runs several acquires, renewals and releases in one request.
+//!
+//! This file serves an ordinary batch. Its operations run in order, never wait for a lock, and each
+//! get a result of their own. But if one operation is invalid or outside the caller's scope, the
+//! whole request is refused. A batch with `"independent": true` is passed to the module
+//! `independent`.
 
 use super::independent;
 use crate::answer::{self, Answer, Answered};
@@ -51,6 +56,7 @@ pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
     )
 }
 
+/// The resource, the client and the kind of an operation, for the statistics.
 fn subject(operation: &Operation) -> Subject {
     let of_grant =
         |grant: &GrantRef| Subject::new(Some(&grant.resource), grant.caller.client.as_ref());
@@ -64,6 +70,7 @@ fn subject(operation: &Operation) -> Subject {
     }
 }
 
+/// Updates the streak of failures of the operation's client and resource. A grant ends the streak.
 fn note_health(app: &App, subject: &Subject, result: &Verdict<Operated>) {
     let Subject { resource: Some(resource), client: Some(client), .. } = subject else { return };
     match result {

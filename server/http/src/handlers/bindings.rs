@@ -1,4 +1,16 @@
-//! `/v1/bindings`: which policy evaluates which resources.
+//! `/v1/bindings`: lists, reads and changes policy bindings.
+//!
+//! A *binding* applies a policy, with its settings, to all resources that match a pattern. Bindings
+//! are stored in the *catalog*, the replicated store of policies and credentials. Each change makes
+//! a new *revision* of the binding, and some earlier revisions are kept for a rollback.
+//!
+//! A caller with a *scope* (a credential that is limited to some resources) may read or change a
+//! binding only if the scope covers its whole pattern. A binding also has the *rank* of whoever
+//! changed it last, and a caller of a lower rank may not change it.
+//!
+//! Changes of the catalog run one at a time, so a change may have to wait. Its checks are therefore
+//! in a closure, which the policy store calls with the current catalog when the change's turn has
+//! come.
 
 use super::policies::{entitlement, is_within, operator, page, rank};
 use crate::answer::{Answer, Answered, with_warnings};
@@ -41,7 +53,8 @@ pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
     let catalog = app.policy_store.read().await?;
     let mut binding = shown(&catalog.value, &name, &request.caller)?.clone();
     binding.current.rank = Some(catalog.value.rank(&name));
-    // The counts come first, so that they have no refusal that the list has yet to get.
+    // Read the counts before the list of refused clients. In the other order, the counts could
+    // include a refusal that is missing from the list.
     let counted = app.statistics.activity(binding.current.changed_at).await;
     app.policy_store.add_activity(&mut binding, &counted);
     app.policy_store.survey(Inquiry::Binding(name)).await.add_refused(&mut binding);
@@ -61,7 +74,7 @@ pub(super) fn shown<'a>(
     Ok(binding)
 }
 
-/// Whether the caller may replace what has this name, if anything has it.
+/// Checks that the caller's scope covers the existing binding of this name, if there is one.
 fn may_replace(catalog: &Catalog, name: &str, caller: &Caller) -> Result<(), Denied> {
     let is_own =
         catalog.binding(name).ok().is_none_or(|it| is_within(&caller.scope, &it.current.pattern));
@@ -74,7 +87,8 @@ fn may_bind(pattern: &str, caller: &Caller) -> Result<(), Denied> {
     })
 }
 
-/// Keeps a team to its quota of the bindings that all teams share.
+/// Refuses a binding that would exceed the quota of the caller's team (all callers with the same
+/// scope). The number of bindings is limited, so one team could otherwise use them all up.
 fn check_quota(
     catalog: &Catalog,
     new: &Binding,
@@ -120,7 +134,8 @@ pub(crate) async fn put(app: &App, request: &Request<'_>) -> Answered {
             Ok(with_target(change))
         });
     let done = app.teams.audited(&request.caller, change).await?;
-    // The change is made, also if the node is too busy to count.
+    // Add which requests and locks the binding matches. The change has been made, so if the team
+    // has no quota left for that work, respond without those figures instead of failing.
     let binding = match app.teams.take(&app.teams.tests, &request.caller) {
         Ok(_portion) => {
             app.evaluator.with_reach(done.value, request.caller.read_scope.clone()).await
@@ -130,7 +145,8 @@ pub(crate) async fn put(app: &App, request: &Request<'_>) -> Answered {
     with_warnings(Ok(tagged(binding, &request.caller, done.revision)), warnings)
 }
 
-/// `POST /v1/bindings/{name}/rollback`. It runs no policy, so no policy can prevent it.
+/// `POST /v1/bindings/{name}/rollback`. It runs no policy, so a broken policy cannot prevent its
+/// own rollback.
 pub(crate) async fn rollback(app: &App, request: &Request<'_>) -> Answered {
     let name = from_wire::catalog_name("name", request.segment(0))?;
     let wanted: api::Rollback = request.body_or_default()?;
@@ -177,7 +193,9 @@ pub(crate) async fn delete(app: &App, request: &Request<'_>) -> Answered {
     Ok(Answer::json(&shape).at(done.revision).no_store())
 }
 
-/// The write is conditional on the version of `catalog`, so what holds here holds then.
+/// Checks `If-Match` or `If-None-Match` against the binding's current revision. The write that
+/// follows succeeds only if the catalog is still at the version of `catalog`, so no other change
+/// can come between the check and the write.
 fn check_precondition(headers: &HeaderMap, catalog: &Catalog, name: &str) -> Result<(), ApiError> {
     let current = catalog.binding(name).ok().map(|binding| Revision(binding.current.revision));
     let absent = "there is no such binding: send If-None-Match: * to create it";
@@ -200,11 +218,13 @@ fn check_precondition(headers: &HeaderMap, catalog: &Catalog, name: &str) -> Res
     Err(problem.into())
 }
 
-/// The audit outlives the kept revisions, so it says what was bound, and on a second line the rule.
-/// The limits on settings and patterns keep that line below 10 KiB.
+/// The text that the audit record of a change stores as its target. The record outlives the
+/// binding's kept revisions, so it says what was bound, and has the whole rule as JSON on a second
+/// line. The limits on settings and patterns keep that line below 10 KiB.
 ///
-/// The line must not end in `)`. Release 0.7.0 then finds no pattern in the record, and hides the
-/// record from callers with a scope instead of showing them a rule that they may not read.
+/// The second line must not end in `)`. Because it does not, a node of release 0.7.0 finds no
+/// pattern in the record, and hides the record from callers with a scope. Otherwise it would show
+/// them a rule that they may not read.
 fn target(Binding { name, current, .. }: &Binding) -> String {
     let api::BindingRevision { revision, policy, version, pattern, mode, .. } = current;
     let rule = serde_json::to_string(&api::SetBinding::from(current.clone()))
@@ -212,7 +232,8 @@ fn target(Binding { name, current, .. }: &Binding) -> String {
     format!("{name} (revision {revision}: {mode} {policy}@{version} on {pattern})\n{rule}")
 }
 
-/// The pattern in a [`target`]. No name has a space.
+/// Extracts the pattern from a [`target`]. Splitting at ` on ` is safe, because no name has a
+/// space.
 pub(super) fn pattern_in(target: &str) -> Option<&str> {
     let (_, version_and_pattern) = split_rule(target).0.split_once('@')?;
     version_and_pattern.split_once(" on ")?.1.strip_suffix(')')
@@ -223,6 +244,8 @@ fn with_target(change: Change<Binding>) -> (Change<Binding>, String) {
     (change, target)
 }
 
+/// Renders a binding with its revision as the `ETag`. Earlier revisions, their refusals, and held
+/// locks that lie outside the caller's scope are left out.
 fn tagged(mut binding: Binding, caller: &Caller, revision: u64) -> Answer {
     binding.earlier.retain(|earlier| is_within(&caller.read_scope, &earlier.pattern));
     if binding.last_refusing().is_none() {

@@ -1,4 +1,5 @@
-//! `POST /v1/cancel-wait`
+//! `POST /v1/cancel-wait`: removes a waiting acquire, which is named by its `request_id`, from its
+//! lock's queue.
 
 use crate::answer::{Answer, Answered};
 use crate::app::App;
@@ -11,6 +12,7 @@ pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
     let shape: api::CancelWait<'_> = api::parse(&request.body)?;
     let (owner, request_id) = from_wire::cancel_wait(&shape, request.caller.sender())?;
     request.note(Asked::one(None, Some(&owner.client)));
+    // The request names no resource, so the lock must be looked up to check the caller's scope.
     if let Some(resource) = app.node.resource_of_request(&owner, &request_id) {
         let caller = &request.caller;
         let is_within = caller.scope.covers(resource.as_str());

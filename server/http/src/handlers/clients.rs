@@ -1,4 +1,5 @@
-//! `GET /v1/clients`
+//! `GET /v1/clients`: lists the clients that have a lease, hold a lock or wait for one, within the
+//! resources that the caller may read.
 
 use super::locks::Reading;
 use crate::answer::{Answer, Answered};

@@ -1,7 +1,9 @@
-//! `/v1/cluster`: status, membership changes and leadership transfer.
+//! `/v1/cluster`: the cluster's status, its bootstrap, changes of its members, and the transfer of
+//! leadership.
 //!
-//! A change writes two audit records: `begun` before it starts, then `done` or `refused`. If the
-//! leader changes in between, the next leader writes `done`.
+//! A change of the members or of the leader takes several steps, so it writes two audit records:
+//! `begun` before it starts, and then `done` or `refused`. If the leader changes in between, the
+//! next leader writes `done`.
 
 use crate::answer::{Answer, Answered};
 use crate::app::App;
@@ -25,7 +27,8 @@ pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
     Ok(Answer::json(&report).no_store())
 }
 
-/// `POST /v1/cluster/found`. There is no audit yet to write to.
+/// `POST /v1/cluster/found`: forms a new cluster from empty nodes. It is logged and not audited,
+/// because the audit log is part of the cluster's state, which did not exist before.
 pub(crate) async fn bootstrap(app: &App, request: &Request<'_>) -> Answered {
     request.body_or_default::<api::Empty>()?;
     let voters = app.node.bootstrap().await?;
@@ -33,7 +36,8 @@ pub(crate) async fn bootstrap(app: &App, request: &Request<'_>) -> Answered {
     Ok(Answer::json(&api::ClusterFounded { voters }).no_store())
 }
 
-/// `POST /v1/cluster/confirm-move`
+/// `POST /v1/cluster/confirm-move`: an operator confirms that all nodes have moved to new
+/// addresses.
 pub(crate) async fn confirm_move(app: &App, request: &Request<'_>) -> Answered {
     request.body_or_default::<api::Empty>()?;
     let operator = request.caller.operator(from_wire::reason_or_none(None)?);
@@ -47,12 +51,13 @@ pub(crate) async fn confirm_move(app: &App, request: &Request<'_>) -> Answered {
     Ok(Answer::json(&api::MoveConfirmed::new(moved, missing, unverified)).no_store())
 }
 
-/// `POST /v1/cluster/add`
+/// `POST /v1/cluster/add`: adds a node as a learner.
 pub(crate) async fn add(app: &App, request: &Request<'_>) -> Answered {
     let shape: api::AddNode<'_> = api::parse(&request.body)?;
     let node = from_wire::node_id("id", shape.id)?;
     let address = from_wire::peer_addr(&shape.peer_addr)?;
-    // A new member without --auth must not keep a young cluster from closing.
+    // A cluster begins to require authentication once all its members do. Record that now if it is
+    // due, or a new member without `--auth` could prevent it.
     app.access.require_auth_if_due().await?;
     let adding = app.node.add_learner(node, address);
     change(app, request, shape.reason.as_deref(), ClusterChange::Add { node }, adding).await?;
@@ -100,11 +105,13 @@ pub(crate) async fn transfer(app: &App, request: &Request<'_>) -> Answered {
     Ok(Answer::json(&api::LeadershipTransferred { leader: change.await? }).no_store())
 }
 
-/// `POST /v1/cluster/token-jump`
+/// `POST /v1/cluster/token-jump`: sets whether fencing tokens jump ahead after a cold start.
 pub(crate) async fn set_token_jump(app: &App, request: &Request<'_>) -> Answered {
     let shape: api::SetTokenJump<'_> = api::parse(&request.body)?;
     let operator = request.caller.operator(from_wire::reason_or_none(shape.reason.as_deref())?);
     let wanted = if shape.enabled { TokenJump::On } else { TokenJump::Off };
+    // Credentials are stored in the catalog. With the catalog locked, the caller's credential
+    // cannot be revoked between the check and the change.
     let _catalog_lock = app.node.lock_catalog().await?;
     app.node.read_catalog().await?;
     app.access.check_still_entitled(&request.caller)?;

@@ -1,4 +1,5 @@
-//! `/v1/credentials`: who may do what.
+//! `/v1/credentials`: lists, creates and revokes the credentials that say who may do what. The
+//! crate `leasehold_access` does the work.
 
 use super::policies::{operator, page};
 use crate::answer::{self, Answer, Answered};
@@ -10,6 +11,7 @@ use serde::Serialize;
 
 /// `GET /v1/credentials`
 pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
+    // Refuses an anonymous caller, even if this node's mode treats it as an admin.
     app.access.own_credential(&request.caller)?;
     let revision = app.node.read_catalog().await?.revision;
     let stored = app.access.stored_credentials();

@@ -1,4 +1,6 @@
-//! `/v1/domains`: per-domain settings.
+//! `/v1/domains`: reads, sets and resets the settings of a domain, which is the part of a lock's
+//! name before the first slash. A change needs `If-Match` or `If-None-Match`, so that it cannot
+//! overwrite another change unseen.
 
 use crate::answer::{Answer, Answered};
 use crate::app::App;
@@ -10,7 +12,8 @@ use leasehold_core::limits::DomainSettings;
 use leasehold_wire::api::{self, Code, Invalid, Problem};
 use std::sync::Arc;
 
-/// `GET /v1/domains`: one of them, or a page of all.
+/// `GET /v1/domains`: the settings of the named domain, or else a page of all domains that have
+/// settings.
 pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
     let query = request.query()?;
     let limit = query.limit()?;
@@ -30,6 +33,8 @@ pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
     Ok(answer.at(found.revision).no_store())
 }
 
+/// Returns one page of domains. A cursor is the letter `d` followed by the last name of the
+/// previous page.
 async fn list(app: &App, scope: &Scope, query: &Query, limit: usize) -> Answered {
     let after = query.text("cursor").map(|text| text.strip_prefix('d').ok_or_else(bad_cursor));
     let after = after.transpose()?.map(from_wire::domain).transpose().map_err(|_| bad_cursor())?;
@@ -61,7 +66,9 @@ pub(crate) async fn delete(app: &App, request: &Request<'_>) -> Answered {
     Ok(Answer::json(&shape).at(revision).no_store())
 }
 
-/// Sets or resets a domain if the precondition holds. Returns its name, settings and revision.
+/// Sets a domain's settings to `wanted`, or resets them if that is `None`, provided that the
+/// request's precondition holds. Returns the domain's name, its new settings, and the revision of
+/// the change.
 async fn change(
     app: &App,
     request: &Request<'_>,

@@ -1,4 +1,5 @@
-//! `POST /v1/fence/check`
+//! `POST /v1/fence/check`: tells whether a fencing token is still current, for storage that cannot
+//! remember the highest token itself.
 
 use crate::answer::{Answer, Answered};
 use crate::app::App;

@@ -1,4 +1,9 @@
-//! `GET /v1/grants`: the history of grants.
+//! `GET /v1/grants` and `GET /v1/grants/search`: the history of grants, which tells who held a lock
+//! at a given time.
+//!
+//! Old grants are deleted from the history, so it is complete only from a certain time on. An empty
+//! list for an earlier time would wrongly say that nobody held the lock. So such a query gets a 404
+//! with the reason `forgotten`, unless a grant that is still kept answers it beyond doubt.
 
 use crate::answer::{self, Answer, Answered};
 use crate::app::App;
@@ -39,7 +44,8 @@ pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
             Invalid::field("to", "must not be before `from`", "a time at or after `from`").into()
         );
     }
-    // The history is ordered by stamps.
+    // The history is ordered by stamps, which are timestamps that never fall. They differ from the
+    // wall clock's time if that clock has been set back.
     let at_ms = at_ms.map(stamp_of);
     let from_ms = from_ms.map(stamp_of).or(at_ms);
     let to_ms = to_ms.map(stamp_of).or(at_ms);
@@ -50,6 +56,8 @@ pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
     }
     let since_ms = app.node.grants_complete_since_ms();
     let is_before_record = from_ms.or(to_ms).is_some_and(|at_ms| at_ms < since_ms);
+    // A query for the holder of one lock at one instant may still have a certain answer, if an
+    // exclusive grant of that time is kept. That is checked below.
     let asks_for_holder = at_ms.is_some() && resource.is_some();
     if is_before_record && !asks_for_holder {
         return Err(before_the_record(since_ms).into());
@@ -77,7 +85,8 @@ pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
     let shape = to_wire::page(&page.value, |seen| to_wire::history::grant_record(seen, None));
     let shape = api::Page { total: None, ..shape };
     let mut warnings = Vec::new();
-    // The end of such a list would say that nothing came before.
+    // Without a warning, the last page of a list without `from` would suggest that there were no
+    // earlier grants.
     if from_ms.is_none() && page.value.next.is_none() && app.node.is_history_short().await? {
         let since = to_wire::date(app.node.grants_complete_since_ms());
         warnings.push(format!("grants that ended before {since} {}", api::retention::INCOMPLETE));
@@ -85,7 +94,7 @@ pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
     answer::with_warnings(Ok(Answer::json(&shape).at(page.revision).no_store()), warnings)
 }
 
-/// `GET /v1/grants/search`
+/// `GET /v1/grants/search`: finds ended grants by a part of the lock's name or of the client id.
 pub(crate) async fn search(app: &App, request: &Request<'_>) -> Answered {
     let query = request.query()?;
     let text = from_wire::name_part("search", query.text("search").unwrap_or_default())?;
@@ -99,7 +108,8 @@ pub(crate) async fn search(app: &App, request: &Request<'_>) -> Answered {
     Ok(Answer::json(&shape).at(found.revision).no_store())
 }
 
-/// One grant by its token: with `at`, the answer to "was token N valid at time T".
+/// Looks up one grant by its token. With `at`, the response also says whether the token was valid
+/// at that time.
 async fn one(
     app: &App,
     caller: &Caller,
@@ -155,13 +165,15 @@ fn unknown(token: Token, why: NoGrant) -> ApiError {
     problem.into()
 }
 
-/// Whether no other grant of its lock was valid meanwhile, however much of the history is missing.
-/// A grant that a restore has ended spans the lost time.
+/// Whether this grant proves that its lock had no other holder during its time, however much of the
+/// history is missing. An exclusive grant does, unless a restore has ended it: its record then
+/// spans the time that the restore has lost, in which others may have held the lock.
 fn rules_out_others(seen: &GrantSeen) -> bool {
     seen.grant.mode == Mode::Exclusive && !matches!(seen.ended, Some((EndedHow::Restored, _)))
 }
 
-/// An empty page would wrongly claim that no grant was valid.
+/// The error for a time at which the history is not complete. An empty page would wrongly claim
+/// that no grant was valid then.
 fn before_the_record(since_ms: u64) -> Problem<'static> {
     let since = to_wire::date(since_ms);
     let detail = format!(

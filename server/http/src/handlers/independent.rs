@@ -1,8 +1,15 @@
-//! `POST /v1/batch` with `independent`: the calls of many callers, which share only their request.
+//! `POST /v1/batch` with `"independent": true`. The client libraries use such a batch to send the
+//! unrelated calls of many threads or tasks in one request.
 //!
-//! Each operation runs the code of its own route, and is logged and counted as a request to that route.
-//! It differs in two ways, which [`leasehold_node::Call::shares_answer`] brings about: it waits for
-//! nothing but the log, and its grant is handed out only when all operations have ended.
+//! Each operation is served as if it had come alone: it runs the code of its own route, succeeds or
+//! fails by itself, and is logged and counted as a request to that route. But all operations share
+//! one response, which causes two differences (see [`leasehold_node::Call::shares_answer`]):
+//!
+//! - An operation waits for nothing but the Raft log, or it would delay all the others. An acquire
+//!   that would have to wait for its lock, or whose domain is throttled, gets the result *continue
+//!   alone*, and the client sends it again as a request of its own.
+//! - A grant is *handed out* only when all operations have ended. Until then the client cannot have
+//!   received it, so if the client hangs up, the lock can pass to the next waiter at once.
 
 use super::{acquire, batch, release, renew};
 use crate::answer::{Answer, Answered};
@@ -29,10 +36,12 @@ use std::pin::pin;
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
-/// Policies cost processor time, so other requests of this thread get a turn this often.
+/// While a batch starts its operations, it yields this often. Evaluating their policies takes CPU
+/// time, and would otherwise block the other requests of this worker thread.
 const TURN: Duration = Duration::from_millis(1);
 
-/// The operations of an independent batch, unread, so that an invalid one fails by itself.
+/// Returns the operations if the body is an independent batch. They are left unparsed, so that an
+/// invalid operation fails alone.
 pub(super) fn operations_of(body: &[u8]) -> Option<Vec<&RawValue>> {
     #[derive(Deserialize)]
     #[serde(deny_unknown_fields)]
@@ -41,7 +50,7 @@ pub(super) fn operations_of(body: &[u8]) -> Option<Vec<&RawValue>> {
         #[serde(borrow)]
         operations: Vec<&'a RawValue>,
     }
-    // Serde would also take a list for a struct.
+    // Serde would also accept a JSON array for a struct, so insist on an object.
     let object = Some(without_bom(body).trim_ascii_start()).filter(|it| it.starts_with(b"{"))?;
     let envelope: Envelope<'_> = serde_json::from_str(str::from_utf8(object).ok()?).ok()?;
     envelope.independent.then_some(envelope.operations)
@@ -51,7 +60,8 @@ pub(super) async fn post(app: &App, batch: &Request<'_>, operations: &[&RawValue
     from_wire::bounded("operations", operations.len(), api::Batch::OPERATIONS_MAX)?;
     let has = |verb| operations.iter().any(|text| verb_of(text.get()) == Some(verb));
     let _open = app.bounds.batches.open(operations.len() as u32, batch.body.len(), has).await?;
-    // Only a refusal of the whole request leads its client to another node.
+    // Fail the whole request, and not each operation, because only then does the client try another
+    // node.
     if !app.node.is_leading() {
         return Err(Failure::NoLeader.into());
     }
@@ -60,13 +70,16 @@ pub(super) async fn post(app: &App, batch: &Request<'_>, operations: &[&RawValue
     let started = operations.iter().map(|text| Box::pin(serve(app, batch, &routes, text.get())));
     let mut ended = run_concurrently(started, app.node.expect_batch()).await;
 
-    // Nothing is awaited from here on, so a client that hangs up has got all grants or none.
+    // Nothing is awaited from here on, so a hang-up cannot interrupt this: either all grants are
+    // handed out, or none.
     let results = ended.iter_mut().map(|it| it.conclude(app, batch.call)).collect();
     Ok(Answer::json(&api::BatchResults::new(results)).at(app.node.revision()))
 }
 
-/// Like `join_all`, but lets other tasks run while it starts the futures. It drops `starting` before any
-/// other task runs.
+/// Like `join_all`, but yields to other tasks every [`TURN`] while it starts the futures.
+///
+/// `shared_entry` is a guard that delays the next log entry, so that the operations can share that
+/// entry. It is dropped before this function first yields, or it would delay other requests too.
 async fn run_concurrently<F: Future>(
     futures: impl ExactSizeIterator<Item = F>,
     shared_entry: impl Sized,
@@ -91,7 +104,7 @@ async fn run_concurrently<F: Future>(
     outputs
 }
 
-/// The routes under which operations count.
+/// The routes under which the operations are logged and counted, each with its metrics.
 struct Routes {
     acquire: Counted,
     renew: Counted,
@@ -126,10 +139,11 @@ impl Routes {
     }
 }
 
-/// An operation that has ended, and waits for the others.
+/// An operation that has ended, and whose result waits for the rest of the batch.
 struct EndedOperation<'a> {
     outcome: Result<Done, Box<BatchResult<'static>>>,
-    /// Dropping them reports a hang-up.
+    /// The operation's log record and its timer for the metrics. If they are dropped before
+    /// [`Self::conclude`], they report that the client hung up.
     records: Option<(Span<'a>, Timer<'a>)>,
 }
 
@@ -143,10 +157,11 @@ struct Done {
 enum Checked<'a> {
     Acquire(acquire::Validated),
     Release(GrantRef),
-    /// It is validated and authorized only when it runs.
+    /// A renewal is validated, and its scope is checked, only when it runs.
     Renew(api::Renew<'a>),
 }
 
+/// Parses, checks and runs one operation, whose JSON is `text`.
 async fn serve<'a>(
     app: &'a App,
     batch: &Request<'_>,
@@ -175,7 +190,7 @@ async fn serve<'a>(
     EndedOperation { outcome, records }
 }
 
-/// The rest of the operation may be invalid.
+/// Reads only the field `op`, so it works even if the rest of the operation is invalid.
 fn verb_of(text: &str) -> Option<Verb> {
     #[derive(Deserialize)]
     struct Named {
@@ -218,14 +233,16 @@ async fn run(app: &App, request: &Request<'_>, checked: Checked<'_>) -> Result<D
             Ok(done(released.revision, Operated::Released(released.value)))
         }
         Checked::Renew(shape) => {
-            // Boxed, because its size would be copied with every operation.
+            // Boxed, because this large future would otherwise enlarge the future of every
+            // operation.
             let renewed = Box::pin(renew::run(app, request, &shape)).await?;
             Ok(done(renewed.revision, Operated::Renewed(renewed)))
         }
     }
 }
 
-/// Records and renders a failure, as the origin does for a request.
+/// Records an operation's failure and renders it, as `origins::socket` does for a whole request.
+/// *Continue alone* is no failure, and is not recorded.
 fn refuse(
     app: &App,
     request: &Request<'_>,
@@ -241,7 +258,8 @@ fn refuse(
     let trace: TraceId = request.trace.trace;
     let asked = Some(asked.get_or_init(|| Asked::read(&request.body)));
     let refused = Refused { asked, sender: Some(&caller.identity), source: caller.source, trace };
-    // The caller has a valid credential, so nothing is delayed.
+    // The delay that slows down the guessing of credentials is ignored, because this caller has
+    // been authenticated.
     refused.record(app, &error.problem);
     door::log_refusal(app, &mut error, trace, route.method.as_str(), route.path, call.received);
 
@@ -252,7 +270,8 @@ fn refuse(
 }
 
 impl EndedOperation<'_> {
-    /// Hands out its grant, counts it, and returns its result.
+    /// Hands out the operation's grant if it has one, logs and counts the operation, and returns
+    /// its result.
     fn conclude(&mut self, app: &App, call: Call) -> BatchResult<'_> {
         let (result, token) = match &mut self.outcome {
             Ok(done) => done.hand_out(app, call),
@@ -260,6 +279,7 @@ impl EndedOperation<'_> {
         };
         let Some((span, timer)) = self.records.take() else { return result };
         if result.status == BatchResult::CONTINUE_ALONE {
+            // The operation will be logged and counted when the client sends it alone.
             span.discard();
             timer.discard();
         } else {
@@ -272,7 +292,8 @@ impl EndedOperation<'_> {
 }
 
 impl Done {
-    /// Returns the result, and the token for the log.
+    /// Marks a grant as given to the client, and reduces the reported validity by the time that the
+    /// result has waited for the batch. Returns the result, and the token for the request log.
     fn hand_out(&mut self, app: &App, call: Call) -> (BatchResult<'_>, Option<u64>) {
         let mut token = None;
         if let Operated::Granted(granted) = &mut self.operated {

@@ -1,4 +1,8 @@
-//! `GET /v1/journal` and `GET /v1/stale-holders`
+//! `GET /v1/journal` and `GET /v1/stale-holders`, and the query parameters that they share with the
+//! other statistics.
+//!
+//! The *journal* has the notable events of the last week, such as outages, long waits and refusals.
+//! A *stale holder* is a client that has used a grant after it had ended.
 
 use super::actions;
 use super::grants::instant;
@@ -21,7 +25,8 @@ pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
     let kinds = kinds(&query)?;
     let journal = app.statistics.journal(period, filter.clone(), kinds.clone()).await;
     let mut journal = journal.map_err(forgotten)?;
-    // The other events are needed most when the history cannot be read.
+    // If the operators' actions cannot be read from the audit log, only mark the response as
+    // incomplete. The other events are needed most during such a failure.
     let added = actions::add(app, &request.caller, &mut journal, &filter, &kinds).await;
     journal.capped |= added.is_err();
     Ok(Answer::json(&with_actions_apart(journal.merged())).no_store())
@@ -80,7 +85,8 @@ pub(super) fn period(app: &App, query: &Query) -> Result<Period, Invalid> {
     }
 }
 
-/// An empty answer would claim that nothing happened.
+/// The error for a period before the journal's start. An empty response would wrongly claim that
+/// nothing happened.
 pub(super) fn forgotten(forgotten: Forgotten) -> Problem<'static> {
     let detail = format!(
         "the journal does not cover this period: it begins at {}, and keeps a week at most; older \
@@ -90,6 +96,7 @@ pub(super) fn forgotten(forgotten: Forgotten) -> Problem<'static> {
     Problem::new(404, Code::NotFound, detail).with_reason("forgotten")
 }
 
+/// Reads the parameter `kind`, which is a list with commas.
 fn kinds(query: &Query) -> Result<Vec<JournalKind>, Invalid> {
     let words = query.text("kind").into_iter().flat_map(|list| list.split(','));
     let read = |word: &str| {

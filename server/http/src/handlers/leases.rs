@@ -1,4 +1,11 @@
-//! `/v1/leases`: leases that can hold many grants.
+//! `/v1/leases`: opens, renews, reads, lists and ends leases.
+//!
+//! A *lease* has a time to live, and its grants end with it. An acquire normally creates a lease of
+//! its own. With these routes, a client opens one lease for many locks, and renews them all with
+//! one *keep-alive*.
+//!
+//! A caller with a *scope* (a credential that is limited to some resources) may act on a lease only
+//! if all of the lease's locks are within that scope.
 
 use super::locks::Reading;
 use crate::answer::{Answer, Answered};
@@ -50,6 +57,8 @@ pub(crate) async fn keep_alive(app: &App, request: &Request<'_>) -> Answered {
     app.statistics.served(None, &[timing]);
     let revision = renewed.revision;
     let mut shape = kept_alive(lease, &Ok(renewed));
+    // After an election, the response lists the lease's tokens, so that the client can notice a
+    // grant that the new leader does not know.
     shape.tokens = app.node.tokens_after_election(lease);
     Ok(Answer::json(&shape).at(revision))
 }
@@ -122,7 +131,8 @@ pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
     Ok(reading.stamp(Answer::json(&shape), page.revision))
 }
 
-/// `DELETE /v1/leases/{id}`: by its owner, or with a reason and `now` by an operator.
+/// `DELETE /v1/leases/{id}`: the owner ends its lease. With `reason` and `now=true`, an operator
+/// revokes the lease instead.
 pub(crate) async fn end(app: &App, request: &Request<'_>) -> Answered {
     let query = request.query()?;
     let lease = from_wire::lease_id(request.segment(0))?;
@@ -136,7 +146,7 @@ pub(crate) async fn end(app: &App, request: &Request<'_>) -> Answered {
     Ok(Answer::json(&api::LeaseEnded { ended: true }).at(ended.revision))
 }
 
-/// The leases that an operator may see and end.
+/// A filter for the leases that this operator may see and end.
 fn in_scope(app: &App, caller: &Caller) -> LeasesFilter {
     if caller.scope.is_whole() {
         return LeasesFilter::default();
@@ -145,7 +155,10 @@ fn in_scope(app: &App, caller: &Caller) -> LeasesFilter {
     LeasesFilter { scope: caller.scope.clone(), principals, ..LeasesFilter::default() }
 }
 
-/// A principal acts for its own lease, or an anonymous one, only while all of that is in its scope.
+/// Refuses a caller with a scope if the lease has a lock outside that scope. Otherwise the caller
+/// could renew or end that lock through the lease. The check applies to the leases that the caller
+/// can act for: those of its own principal, and anonymous ones. `lease` is called only if the
+/// caller has a scope.
 pub(super) fn may_use(
     app: &App,
     caller: &Caller,
@@ -164,6 +177,7 @@ fn may_operate(app: &App, caller: &Caller, lease: LeaseId) -> Result<(), Denied>
     caller.within(&caller.scope, is_within, || "all locks of the lease".to_owned())
 }
 
+/// Ends a lease on an operator's order, and writes an audit record.
 async fn revoke(
     app: &App,
     request: &Request<'_>,
@@ -180,7 +194,7 @@ async fn revoke(
         return Err(Invalid::field("now", problem, "true").into());
     }
     let client = request.query()?.client()?;
-    // A lease never changes its client, so this check need not be in the log.
+    // A lease never changes its client id, so this check need not be part of the logged command.
     if let Some(client) = client
         && app.node.lease(lease).await?.value.client_id != client.as_str()
     {

@@ -1,4 +1,7 @@
-//! `POST /v1/cluster/lift-hold`
+//! `POST /v1/cluster/lift-hold`: an operator ends a grant pause early.
+//!
+//! After a restore or a possible loss of log entries, the cluster grants no locks until the leases
+//! whose records may be lost have run out. The API calls this pause a `hold`.
 
 use crate::answer::{Answer, Answered};
 use crate::app::App;

@@ -1,4 +1,8 @@
-//! `GET /v1/lock` and `GET /v1/locks`
+//! `GET /v1/lock`, which shows one lock's holders and waiters, and `GET /v1/locks`, which lists
+//! locks.
+//!
+//! With `consistency=stale`, the node answers from its own state without asking the leader. Such a
+//! *stale read* reports how far that state can be behind, instead of a revision.
 
 use crate::answer::{Answer, Answered};
 use crate::app::App;
@@ -11,7 +15,7 @@ use leasehold_node::{LockState, LocksFilter};
 use leasehold_wire::api::Invalid;
 use std::time::{Duration, Instant};
 
-/// Waiters that one lock's answer lists; its `queue_length` counts them all.
+/// How many waiters the response for one lock lists. Its `queue_length` counts all of them.
 const QUEUE_SHOWN: usize = 256;
 
 const ORDERS: [(&str, LockOrder); 5] = [
@@ -62,25 +66,28 @@ fn filter(request: &Request<'_>) -> Result<LocksFilter, Invalid> {
     }
 }
 
-/// A read, with the node's staleness at its start if it is a stale read.
+/// A read in progress, which remembers what its response must say about the freshness of the data.
 #[derive(Clone, Copy)]
 pub(crate) struct Reading {
     pub(crate) stale: bool,
+    /// For a stale read, how far the node was behind at most when the read began, and that instant.
     seen: Option<(Duration, Instant)>,
 }
 
 impl Reading {
-    /// Samples the staleness before the read: afterwards the node may be fresher than the data.
+    /// Call this before the read. Afterwards the node may have caught up, and would report the data
+    /// as fresher than it is.
     pub(crate) fn begin(forwarder: &dyn Forwarder, stale: bool) -> Self {
         let begun = Instant::now();
         let age = stale.then(|| forwarder.age()).flatten();
         Self { stale, seen: age.map(|age| (age, begun)) }
     }
 
-    /// Sets the revision, or for a stale read the upper bound on its staleness.
+    /// Sets the header with the revision, or for a stale read the header with the maximum age of
+    /// the data.
     pub(crate) fn stamp(self, answer: Answer, revision: u64) -> Answer {
         let age_ms = self.seen.map(|(age, begun)| {
-            // A node that is its own quorum is never stale.
+            // An age of zero means that the node is a quorum by itself, and so is never behind.
             let age = if age.is_zero() { age } else { age + begun.elapsed() };
             age.as_micros().div_ceil(1_000) as u64
         });

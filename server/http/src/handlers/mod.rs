@@ -1,4 +1,10 @@
-//! One handler for each route. It parses the request, calls the node and renders the result.
+//! The handlers of the API's routes. A handler parses its request, calls the node or another part
+//! of the server, and renders the result.
+//!
+//! Before a handler runs, the caller's role has been checked against the route's permission. If the
+//! route needs the leader, a follower has forwarded the request. The handler of a route that is
+//! marked `Scoped` must itself check the caller's scope, which is the set of resources that its
+//! credential is limited to. `route_table` declares the routes.
 
 pub(crate) mod access;
 pub(crate) mod acquire;

@@ -1,4 +1,10 @@
-//! `/v1/policies`: upload, list, try and delete versions of policies.
+//! `/v1/policies`: uploads, lists, downloads, tests and deletes versions of policies. It also has
+//! the helpers that the handlers of bindings and credentials share.
+//!
+//! A *policy* is a WebAssembly program that the leader runs on requests, and a *binding* applies a
+//! policy to the resources that match a pattern. Both are stored in the *catalog*, a replicated
+//! store whose changes run one at a time. A caller with a *scope* (a credential that is limited to
+//! some resources) sees all policies, but only the bindings within its scope.
 
 use crate::answer::{Answer, Answered};
 use crate::app::App;
@@ -27,7 +33,7 @@ pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
     Ok(Answer::json(&page).at(catalog.revision).no_store())
 }
 
-/// `GET /v1/ready-policies`
+/// `GET /v1/ready-policies`: the built-in policies that are not stored in the catalog yet.
 pub(crate) async fn list_builtin(app: &App, request: &Request<'_>) -> Answered {
     let catalog = app.policy_store.read().await?;
     let mut page =
@@ -52,19 +58,24 @@ pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
     let catalog = app.policy_store.read().await?;
     let mut policy = catalog.value.policy(&name)?;
     hide_foreign(&mut policy, &catalog.value, &request.caller);
+    // `ready` marks a built-in policy that is not stored yet. For a stored policy, ask the members
+    // for the state of each version.
     if !policy.ready {
         add_states(&mut policy, &app.node.reports(Topic::Policies, Vec::new()).await);
     }
     Ok(Answer::json(&policy).at(catalog.revision).no_store())
 }
 
+/// Removes what a caller with a scope may not see: the bindings outside its scope, and the names of
+/// other uploaders.
 fn hide_foreign(policy: &mut api::Policy, catalog: &Catalog, caller: &Caller) {
     let is_shown = |name: &String| {
         catalog.binding(name).is_ok_and(|it| is_within(&caller.read_scope, &it.current.pattern))
     };
     for version in &mut policy.versions {
         version.bindings.retain(is_shown);
-        // The first team that binds a built-in policy is on record as its uploader.
+        // The first team that binds a built-in policy is recorded as its uploader, so this name can
+        // be that of another team.
         let is_other =
             !version.uploaded_by.is_empty() && version.uploaded_by != caller.principal.as_str();
         if is_other && !caller.read_scope.is_whole() {
@@ -73,7 +84,7 @@ fn hide_foreign(policy: &mut api::Policy, catalog: &Catalog, caller: &Caller) {
     }
 }
 
-/// Whether a scope has all that a pattern can match.
+/// Whether a scope covers every resource that a pattern can match.
 pub(super) fn is_within(scope: &Scope, pattern: &str) -> bool {
     pattern
         .split_once('*')
@@ -90,6 +101,8 @@ pub(crate) async fn upload_as_declared(app: &App, request: &Request<'_>) -> Answ
     store(app, request, None).await
 }
 
+/// Compiles the uploaded policy, and stores it as a new version. Without a `given` name, it uses
+/// the name that the policy declares.
 async fn store(app: &App, request: &Request<'_>, given: Option<String>) -> Answered {
     const ACTION: &str = "upload_policy";
     let operator = operator(request)?;
@@ -101,6 +114,7 @@ async fn store(app: &App, request: &Request<'_>, given: Option<String>) -> Answe
     });
     let entitled = entitlement(app, request);
     let target = given.as_deref().unwrap_or("-");
+    // A refused upload gets an audit record too.
     let (name, policy) = app.policy_store.audited(operator.clone(), ACTION, target, named).await?;
     let done = app
         .policy_store
@@ -136,6 +150,7 @@ fn declared_name(policy: &Policy) -> Result<String, ApiError> {
     Err(Problem::new(422, Code::InvalidPolicy, detail).with_field("name").into())
 }
 
+/// Describes one check that the uploaded policy has passed, for the response.
 fn passed(step: Step, policy: &Policy, bytes: u64) -> api::PolicyCheck {
     let detail = match step {
         Step::Size => format!("{bytes} bytes of at most {}", policy.tier().limits().upload_bytes),
@@ -157,7 +172,8 @@ fn rejected(why: &Rejection, file: &[u8]) -> ApiError {
         return problem.with_retry_after_ms(1_000).into();
     }
     let mut detail = format!("the policy fails at step {why}");
-    // `curl -d @FILE` drops zero bytes and line ends.
+    // Every Wasm file begins with these bytes. The usual cause of their absence is `curl -d @FILE`,
+    // which drops zero bytes and line ends.
     if !file.starts_with(b"\0asm") {
         detail.push_str(" (with curl, send the file with --data-binary @FILE)");
     }
@@ -187,6 +203,8 @@ pub(crate) async fn test(app: &App, request: &Request<'_>) -> Answered {
     let mut asked: api::TestPolicy = api::parse(&request.body)?;
     let given: serde_json::Value =
         serde_json::from_slice(without_bom(&request.body)).unwrap_or_default();
+    // The second parse shows which fields the caller has left out, so that only those are filled
+    // in.
     asked.request.complete(|field| !given["request"][field].is_null(), app.node.wall_clock_ms());
     from_wire::resource(&asked.request.resource)
         .map_err(|invalid| Invalid { field: Some("request.resource".into()), ..invalid })?;
@@ -206,7 +224,8 @@ fn at_most(field: &'static str, count: usize, max: usize, what: &str) -> Result<
     Err(Invalid::field(field, format!("must have {allowed}"), allowed))
 }
 
-/// `POST /v1/policies/{name}/versions/{version}/backtest`
+/// `POST /v1/policies/{name}/versions/{version}/backtest`: runs the policy on recorded requests, to
+/// show what it would have decided.
 pub(crate) async fn backtest(app: &App, request: &Request<'_>) -> Answered {
     let (name, version) = name_and_version(request)?;
     let asked: api::Backtest = request.body_or_default()?;
@@ -227,13 +246,15 @@ fn name_and_version(request: &Request<'_>) -> Result<(String, u64), Invalid> {
     Ok((from_wire::catalog_name("name", request.segment(0))?, version))
 }
 
-/// Who makes a change and why, for the audit; and with which rank.
+/// Returns who makes a change and why, for the audit log, and the caller's [`rank`].
 pub(super) fn operator(request: &Request<'_>) -> Result<(Operator, Rank), Invalid> {
     let reason = from_wire::reason_or_none(request.query()?.text("reason"))?;
     Ok((request.caller.operator(reason), rank(&request.caller)))
 }
 
-/// A check for the moment of a change. A revocation can overtake a change that waits.
+/// Returns a check that the caller's credential is still valid, to be run when the change is made.
+/// A change can wait behind other changes of the catalog, and one of those may revoke the
+/// credential.
 pub(super) fn entitlement(
     app: &App,
     request: &Request<'_>,
@@ -243,7 +264,7 @@ pub(super) fn entitlement(
     move || access.check_still_entitled(&caller)
 }
 
-/// The rank of a caller that may bind policies.
+/// The rank of a caller that may bind policies. A caller cannot change a binding of a higher rank.
 pub(super) fn rank(caller: &Caller) -> Rank {
     match caller.role {
         Role::Admin => Rank::Admin,
@@ -252,7 +273,8 @@ pub(super) fn rank(caller: &Caller) -> Rank {
     }
 }
 
-/// The page that the query asks for, of items that are in the order of their names.
+/// Returns the page of `all` that the query's `cursor` and `limit` select. `all` must be sorted by
+/// name. A cursor is the letter `p` followed by the last name of the previous page.
 pub(super) fn page<T>(
     request: &Request<'_>,
     all: impl ExactSizeIterator<Item = T>,

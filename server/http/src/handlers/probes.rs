@@ -1,4 +1,6 @@
-//! `/livez`, `/readyz`, `/healthz`, `/metrics`: never shed, and none waits for anything.
+//! The health probes `/livez`, `/healthz` and `/readyz`, and `/metrics`. They read only this node's
+//! memory, so they wait for neither the disk nor the leader, and admission control never refuses
+//! them.
 
 use crate::answer::{Answer, Answered};
 use crate::app::App;
@@ -8,9 +10,10 @@ use leasehold_convert::ApiError;
 use leasehold_wire::api::Health;
 use prometheus::{Encoder as _, Registry, TextEncoder};
 
-/// Whether the process can serve. It cannot while one of its threads is stuck.
+/// `/livez` and `/healthz`: succeed unless one of the process's threads is stuck.
 ///
-/// A client whose own node is silent asks this, to learn whether the leader has changed.
+/// The response says how long ago the leader changed. A client whose own node does not respond asks
+/// this route, to learn whether the leader has changed.
 pub(crate) async fn live(app: &App, _: &Request<'_>) -> Answered {
     match app.watchdog.stuck() {
         Some(name) => Err(ApiError::stuck(name)),
@@ -18,7 +21,7 @@ pub(crate) async fn live(app: &App, _: &Request<'_>) -> Answered {
     }
 }
 
-/// Whether a load balancer should send requests here.
+/// `/readyz`: whether a load balancer should send requests to this node.
 pub(crate) async fn ready_to_serve(app: &App, _: &Request<'_>) -> Answered {
     app.check_ready().map(|()| healthy(app))
 }

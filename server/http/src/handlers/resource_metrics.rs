@@ -22,7 +22,8 @@ pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
         let filter = LocksFilter {
             scope: request.caller.read_scope.clone(),
             state: Some(state),
-            // Elections have old grants and standing queues, and would crowd out a stuck lock.
+            // The locks of leader elections always have old grants and waiters. They would push a
+            // lock that is really stuck out of the list.
             election: Some(false),
             sort: Some(sort),
             limit,
@@ -34,7 +35,8 @@ pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
     probes::render(&registry.map_err(|cause| ApiError::internal(cause.to_string()))?)
 }
 
-/// The registry lives for one answer, so that no name outlives its lock.
+/// Builds a new registry for this one response. In a lasting registry, the series of a lock would
+/// stay after the lock was gone.
 fn measure(node: &Node, locks: &[LockSummary]) -> prometheus::Result<Registry> {
     let registry = Registry::new();
     let gauges = |name, help| Maker(&registry).gauges(name, help, &["resource"]);

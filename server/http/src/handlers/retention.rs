@@ -1,4 +1,4 @@
-//! `/v1/retention`: how much history is kept.
+//! `/v1/retention`: reads and changes how many ended grants the history keeps, and for how long.
 
 use crate::answer::{Answer, Answered};
 use crate::app::App;
@@ -8,7 +8,7 @@ use leasehold_node::{AtRevision, Retention};
 use leasehold_wire::api::schema::EXACT_MAX;
 use leasehold_wire::api::{self, Invalid, Time};
 
-/// The same as for `--history-ms`.
+/// The shortest retention time. The flag `--history-ms` has the same minimum.
 const HISTORY_MS_MIN: u64 = 1_000;
 
 /// `GET /v1/retention`
@@ -31,7 +31,8 @@ pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
     Ok(answer(&app.node.set_retention(operator, history_max, history_ms).await?))
 }
 
-/// A slip such as `6m` for six months would wipe the history on every member.
+/// Refuses to lower a limit. The caller must confirm that with `delete_history`, because a slip
+/// such as `6m` (six minutes) for six months would wipe the history on every member.
 fn check_not_lower(field: &'static str, given: Option<u64>, current: u64) -> Result<(), Invalid> {
     let Some(lower) = given.filter(|given| *given < current) else { return Ok(()) };
     let problem = format!(

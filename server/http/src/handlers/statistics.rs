@@ -1,4 +1,10 @@
-//! `GET /v1/performance`, `GET /v1/refusals`, `GET /v1/verdicts` and `GET /v1/gate`
+//! The statistics over a period of time: latencies, refusals, the verdicts of policies, and
+//! admission control.
+//!
+//! The crate `leasehold_statistics` computes the figures, and shares them between callers. The
+//! handlers then remove what the caller may not see. A caller with a *scope* (a credential that is
+//! limited to some resources) gets only the figures of the domains and policy bindings within that
+//! scope.
 
 use super::journal::{self, forgotten, period};
 use super::policies;
@@ -16,6 +22,7 @@ use leasehold_wire::api::{
 };
 use std::sync::Arc;
 
+/// `GET /v1/performance`: latencies by operation, stage and domain.
 pub(crate) async fn performance(app: &App, request: &Request<'_>) -> Answered {
     let query = request.query()?;
     let period = period(app, &query)?;
@@ -39,6 +46,7 @@ pub(crate) async fn performance(app: &App, request: &Request<'_>) -> Answered {
     Ok(Answer::json(&shape).no_store())
 }
 
+/// `GET /v1/refusals`: the refused requests by reason and domain, with recent examples.
 pub(crate) async fn refusals(app: &App, request: &Request<'_>) -> Answered {
     let query = request.query()?;
     let period = period(app, &query)?;
@@ -74,6 +82,7 @@ pub(crate) async fn refusals(app: &App, request: &Request<'_>) -> Answered {
     Ok(Answer::json(&shape).no_store())
 }
 
+/// `GET /v1/verdicts`: how many requests each policy binding has allowed, adjusted or refused.
 pub(crate) async fn verdicts(app: &App, request: &Request<'_>) -> Answered {
     let query = request.query()?;
     let period = period(app, &query)?;
@@ -81,7 +90,8 @@ pub(crate) async fn verdicts(app: &App, request: &Request<'_>) -> Answered {
         query.text("binding").map(|name| from_wire::catalog_name("binding", name)).transpose()?;
     let catalog = app.policy_store.read_locally().await?;
     let scope = &request.caller.read_scope;
-    // A name may have been another team's before, so a caller with a scope gets only kept revisions.
+    // A binding's name may have belonged to another team before. So a caller with a scope gets only
+    // the revisions that are still stored, whose patterns can be checked against that scope.
     let is_wanted = |name: &str, revision: Option<u64>| {
         let is_in_scope = |binding: &Binding| {
             let mut kept = [&binding.current].into_iter().chain(&binding.earlier);
@@ -92,10 +102,11 @@ pub(crate) async fn verdicts(app: &App, request: &Request<'_>) -> Answered {
         only.as_deref().is_none_or(|only| only == name) && may_read
     };
     let shared = app.statistics.verdicts(period).await.map_err(forgotten)?;
+    // Leave out the revisions of a deleted binding whose name another binding has taken.
     let mut shape = shared.of(|name, revision| {
         is_wanted(name, Some(revision)) && !catalog.is_of_namesake(name, revision)
     });
-    // The verdicts of a deleted binding were given, so they stay in the sums over all bindings.
+    // The verdicts of a deleted binding did happen, so they stay in the sums over all bindings.
     if only.is_none() {
         let all = shared.of(|name, revision| is_wanted(name, Some(revision)));
         (shape.enforced, shape.shadow) = (all.enforced, all.shadow);
@@ -104,6 +115,7 @@ pub(crate) async fn verdicts(app: &App, request: &Request<'_>) -> Answered {
     Ok(Answer::json(&shape).no_store())
 }
 
+/// `GET /v1/gate`: the figures of admission control, which only the leader has.
 pub(crate) async fn gate(app: &App, request: &Request<'_>) -> Answered {
     let window_ms = request.query()?.number("window_ms", Window::MIN_MS..=Window::MAX_MS)?;
     let window_ms = window_ms.unwrap_or(Window::DEFAULT_MS);
@@ -114,7 +126,9 @@ pub(crate) fn stage_words() -> Vec<&'static str> {
     [Stage::WORDS, &["all"]].concat()
 }
 
-/// Figures are kept by domain. So a caller with a scope gets those of one that is wholly in it.
+/// The domain whose figures the caller gets, or `None` for all domains. Figures are kept by domain,
+/// so a caller with a scope must name a domain that its scope covers completely. If its scope is
+/// exactly one domain, that domain is the default.
 fn domain(query: &Query, caller: &Caller) -> Result<Option<Arc<str>>, ApiError> {
     let scope = &caller.read_scope;
     let only = scope.parts().next().filter(|_| scope.parts().count() == 1);
@@ -129,7 +143,8 @@ fn domain(query: &Query, caller: &Caller) -> Result<Option<Arc<str>>, ApiError> 
     Ok(domain)
 }
 
-/// A row without a name stands for several domains.
+/// Whether the caller may see a domain's row. A row without a name sums up several domains, so only
+/// a caller without a scope may see it.
 fn is_within(scope: &Scope, domain: Option<&str>) -> bool {
     domain.map_or(scope.is_whole(), |domain| scope.covers_domain(domain))
 }

@@ -1,5 +1,8 @@
-//! `GET /v1/stats`, `/v1/attention`, `/v1/health` and `/v1/config`. They work without a leader, when
-//! they are needed most.
+//! `GET /v1/stats`, `/v1/attention`, `/v1/health` and `/v1/config`. The node that is asked answers
+//! them itself, because operators need them most when there is no leader.
+//!
+//! A *concern* is a problem that needs an operator's attention. This file also collects the
+//! concerns of the HTTP layer, and gives them to the statistics.
 
 use crate::answer::{Answer, Answered};
 use crate::app::App;
@@ -10,7 +13,8 @@ use leasehold_wire::api;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// `GET /v1/stats`
+/// `GET /v1/stats`: counts of locks, leases and clients, the usage of limits, and latencies. A
+/// caller that may read only some resources gets the counts for those, and no usage or latencies.
 pub(crate) async fn stats(app: &App, request: &Request<'_>) -> Answered {
     request.query()?;
     let mut stats = to_stats(app, &app.node.stats().await?);
@@ -46,7 +50,7 @@ fn to_stats(app: &App, stats: &Stats) -> api::Stats<'static> {
     }
 }
 
-/// `GET /v1/attention`
+/// `GET /v1/attention`: the current concerns of all members.
 pub(crate) async fn attention(app: &App, request: &Request<'_>) -> Answered {
     request.query()?;
     let caller = &request.caller;
@@ -55,7 +59,7 @@ pub(crate) async fn attention(app: &App, request: &Request<'_>) -> Answered {
     Ok(Answer::json(&attention).no_store())
 }
 
-/// `GET /v1/health`
+/// `GET /v1/health`: a report on the recent refusals, and on the locks that have been held longest.
 pub(crate) async fn health_report(app: &App, request: &Request<'_>) -> Answered {
     request.query()?;
     let report = app.statistics.health(&request.caller.read_scope).await;
@@ -71,7 +75,7 @@ pub(crate) fn report_attention(app: &Arc<App>) {
     });
 }
 
-/// Keeps the gauges of concerns and bounds current. It never returns.
+/// Updates the Prometheus gauges of concerns and limits once a second. It never returns.
 pub(crate) async fn export(app: &App) {
     loop {
         app.statistics.export_attention(facts(app));
@@ -79,6 +83,7 @@ pub(crate) async fn export(app: &App) {
     }
 }
 
+/// Collects the concerns and figures that the statistics cannot get from the node.
 fn facts(app: &App) -> ServerFacts {
     let mut facts = ServerFacts::default();
     facts.concerns = app.bounds.concerns();
@@ -90,14 +95,14 @@ fn facts(app: &App) -> ServerFacts {
     facts
 }
 
-/// `GET /v1/config`
+/// `GET /v1/config`: this node's settings, without secrets.
 pub(crate) async fn config(app: &App, request: &Request<'_>) -> Answered {
     request.query()?;
     let settings = (app.list_settings)(&app.node.limits());
     Ok(Answer::json(&api::Config { settings }).no_store())
 }
 
-/// The bounds of the HTTP layer.
+/// The usage of the HTTP layer's own limits.
 fn own_usage(app: &App) -> [Usage; 2] {
     let App { settings, metrics, .. } = app;
     [

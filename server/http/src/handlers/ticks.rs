@@ -1,4 +1,5 @@
-//! `GET /ui/events`: the ticks at which an open page refreshes itself.
+//! `GET /ui/events`: a stream of server-sent events, called *ticks*, on which an open page of the
+//! dashboard refreshes itself. Each tick carries the revision of the node's state.
 
 use crate::answer::{Answer, Answered};
 use crate::app::App;
@@ -8,7 +9,8 @@ use bytes::Bytes;
 use futures_util::stream::{self, StreamExt as _};
 use std::time::Duration;
 
-/// A tick comes without a change too: ages move, and the page takes it as a heartbeat.
+/// The interval between ticks. A tick is sent even if nothing has changed, because the ages that a
+/// page shows keep growing, and because the page takes silence for a broken stream.
 const TICK: Duration = Duration::from_secs(2);
 
 pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
@@ -20,6 +22,8 @@ pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
     let node = app.node.clone();
     let ticks = stream::iter([Duration::ZERO]).chain(stream::repeat(TICK)).then(tokio::time::sleep);
     let events = ticks.map(move |()| {
+        // Moves both permits into the closure, so that they are held for as long as the stream
+        // lives.
         let _counted = (&in_flight, &portion);
         Ok(Bytes::from(format!("data: {}\n\n", node.revision())))
     });

@@ -1,7 +1,9 @@
-//! `GET /v1/watch`: server-sent events, streamed at the reader's pace.
+//! `GET /v1/watch`: streams the changes of locks as server-sent events.
 //!
-//! Nothing is buffered for a slow reader: it continues from the history. A stalled reader is
-//! disconnected, and resumes with its last event id.
+//! The id of each event is its *revision*, the sequence number of the change. Events are produced
+//! at the reader's pace: nothing is buffered for a slow reader, which continues from the history
+//! instead. If the history lacks some of the changes, the reader gets a `gap` event. A reader that
+//! stops reading is disconnected, and can resume with its last event id.
 
 use crate::answer::{Answer, Answered};
 use crate::app::App;
@@ -23,7 +25,7 @@ use std::io;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// An idle stream sends a comment this often. The API promises 15 s.
+/// An idle stream sends a comment this often. The API promises one at least every 15 s.
 const HEARTBEAT: Duration = Duration::from_secs(10);
 
 pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
@@ -83,7 +85,8 @@ fn one_of(field: &'static str) -> Invalid {
     )
 }
 
-/// The header wins over `from`: a browser reconnects with its first URL and the last event id.
+/// The revision after which the stream begins. `Last-Event-ID` wins over the parameter `from`,
+/// because a browser reconnects with its original URL and the id of the last event that it got.
 fn from(request: &Request<'_>) -> Result<Option<u64>, Invalid> {
     let query = request.query()?;
     let header = request.head.headers.get(LAST_EVENT_ID);
@@ -102,12 +105,15 @@ fn revision(field: &'static str, text: &str) -> Result<u64, Invalid> {
     })
 }
 
+/// The state of one open stream.
 struct Streaming {
     events: IntCounter,
     gaps: IntCounter,
     watch: Watch,
     stopping: BoxFuture<'static, ()>,
     begun: bool,
+    /// Counts the stream against the node's limit and the team's quota, and in the gauge of open
+    /// streams.
     _counted: (InFlight, Option<Portion>, GaugeGuard),
 }
 
@@ -120,7 +126,7 @@ impl Streaming {
         })
     }
 
-    /// The next piece, and whether another follows.
+    /// Waits for the next chunk of the body. Returns it, and whether the stream goes on after it.
     async fn chunk(&mut self) -> (String, bool) {
         if !std::mem::replace(&mut self.begun, true) {
             // Send the position first, so that a reader can resume before any event.
@@ -138,7 +144,8 @@ impl Streaming {
                 (format!(": still here\n{}", position_marker(self.watch.position())), true)
             }
             Some(Ok(Ok(next))) => (self.render(&next), true),
-            // The reader resumes on another node.
+            // This node would get no more changes. Ending the stream lets the reader resume on
+            // another node.
             Some(Ok(Err(Failure::NoLeader))) => {
                 (": this node has lost touch with the leader\n\n".to_owned(), false)
             }
@@ -177,7 +184,8 @@ fn write(id: u64, kind: &str, data: &impl serde::Serialize, into: &mut String) {
     writeln!(into, "id: {id}\nevent: {kind}\ndata: {data}\n").expect("a string grows");
 }
 
-/// An id without data is no event, but moves the position from which a reader resumes.
+/// A message with an id and no data. It is no event, but it moves the position from which the
+/// reader resumes.
 fn position_marker(revision: u64) -> String {
     format!("id: {revision}\n\n")
 }

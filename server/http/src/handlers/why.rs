@@ -1,5 +1,9 @@
-//! `GET /v1/lock/why`: why somebody waits for a lock, in fields for programs and in a sentence for
-//! people.
+//! `GET /v1/lock/why`: explains whether a client or a request holds a lock or waits for it, and
+//! what blocks it.
+//!
+//! The node supplies the client's *position*: its grants, its *ticket* (its place in the lock's
+//! queue), the holders and waiters ahead of it, and the limits that apply. This file turns that
+//! into fields for programs, and into a sentence for people.
 
 use crate::answer::{Answer, Answered};
 use crate::app::App;
@@ -32,6 +36,8 @@ pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
     let status = app.node.why(resource, subject, &request.caller.read_scope).await?;
     let mut shape = shape(&status.value);
     request.caller.hide_foreign(shape.cycle.as_mut());
+    // A caller whose credential is limited to some resources does not see the usage of the limits
+    // that the whole cluster shares.
     if !request.caller.scope.is_whole() {
         shape.limits.retain(|it| matches!(&*it.name, "queue_max" | "client_waiters_max"));
     }
@@ -66,6 +72,7 @@ fn shape(status: &WhyStatus) -> api::Why<'_> {
     shape
 }
 
+/// The client id that the query names, or else the owner of the grant or ticket that was found.
 fn client(status: &WhyStatus) -> Option<&str> {
     let client_position = &status.client_position;
     let found = !client_position.grants.is_empty() || client_position.ticket.is_some();
@@ -73,6 +80,8 @@ fn client(status: &WhyStatus) -> Option<&str> {
     status.subject.client.as_ref().or(owner).map(|client| client.as_str())
 }
 
+/// Classifies the position. A ticket is `Detached` while no connected request waits on it. For a
+/// client without a grant or a ticket, the state says what would happen to a new acquire.
 fn state(status: &WhyStatus) -> WhyState {
     let client_position = &status.client_position;
     match (&client_position.ticket, &client_position.refusal) {
@@ -88,6 +97,7 @@ fn state(status: &WhyStatus) -> WhyState {
     }
 }
 
+/// The error code that a new exclusive acquire without a wait would get, if any.
 fn code(refusal: Option<&Refusal>, state: WhyState) -> Option<Code> {
     if state == WhyState::WouldBeRefused {
         return Some(Code::Shed);
@@ -102,13 +112,14 @@ fn usage(usage: &Usage) -> api::Usage<'static> {
     api::Usage { name: setting(usage.bound).into(), used: usage.used, max: usage.max }
 }
 
-/// The limit on the holders of the lock's domain, while they are slow.
+/// The limit on the number of holders in the lock's domain. It exists only while the domain's
+/// holders are slower than its hold target.
 fn holder_limit(status: &WhyStatus) -> Option<api::Usage<'static>> {
     let domain = status.domain_holders?;
     Some(api::Usage { name: "holders".into(), used: domain.holders, max: domain.limit? })
 }
 
-/// The setting behind a bound.
+/// The name of the setting that configures a limit.
 fn setting(bound: Bound) -> &'static str {
     match bound {
         Bound::Queue => "queue_max",
@@ -208,7 +219,8 @@ fn describe_grant(grant: &Grant) -> String {
     }
 }
 
-/// `None` unless permits decide who gets the lock.
+/// Describes how many permits of a semaphore are taken. `None` if the lock is no semaphore, has no
+/// holder, or is held exclusively.
 fn describe_permits(position: &ClientPosition) -> Option<String> {
     let own = position.ticket.as_ref().and_then(|ticket| ticket.permits);
     let permits = position.permits.or(own)?;

@@ -1,4 +1,8 @@
-//! `POST /v1/withdraw`
+//! `POST /v1/withdraw`: undoes an acquire whose outcome the client does not know, for example after
+//! a timeout.
+//!
+//! If the acquire is waiting, it leaves the queue. If it has a grant, the grant ends. If it has not
+//! arrived yet, it will be refused. The response says in which state the acquire was.
 
 use crate::answer::{Answer, Answered};
 use crate::app::App;

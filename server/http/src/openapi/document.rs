@@ -1,4 +1,5 @@
-//! Puts the routes and the types' own schemas together.
+//! Builds the OpenAPI document. Its paths come from the declarations in the route table, and its
+//! schemas come from the types in `leasehold_wire`.
 
 use super::{examples, problems};
 use crate::request::{TIMEOUT, TIMEOUT_MS_MAX, upload::WASM};
@@ -38,10 +39,12 @@ pub(super) fn build<'r>(routes: impl Iterator<Item = &'r Route>) -> Value {
             "description": DESCRIPTION,
             "license": { "name": "MIT OR Apache-2.0", "identifier": "MIT OR Apache-2.0" },
         },
-        // The node that served the document, under whichever name it was reached.
+        // A relative URL stands for the node that served the document, under whichever name it was
+        // reached.
         "servers": [{ "url": "/" }],
         "tags": tags,
-        // The empty entry allows a node without authentication.
+        // The empty entry says that a credential is optional, because a node may run without
+        // authentication.
         "security": [{}, { "bearer": [] }],
         "paths": paths,
         "components": {
@@ -85,7 +88,8 @@ fn operation(route: &Route, tag: &str, problem: &Value, schemas: &mut Schemas) -
     operation
 }
 
-/// Must stay stable: generated clients name their functions after it. Aliases get a suffix.
+/// The route's name in camel case. The copy of a route without `/v1` gets the suffix `AtRoot`.
+/// These ids must not change, because generated clients name their functions after them.
 pub(super) fn operation_id(route: &Route) -> String {
     let mut words = route.name.split('-');
     let mut id = words.next().unwrap_or_default().to_owned();
@@ -100,6 +104,7 @@ pub(super) fn operation_id(route: &Route) -> String {
     id
 }
 
+/// The header `Leasehold-Timeout-Ms`, which all routes accept except the probes and `/metrics`.
 fn timeout() -> Parameter {
     let description = "The caller's remaining timeout, in milliseconds. The node starts no work \
                        for a request that has timed out.";

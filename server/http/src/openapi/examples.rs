@@ -1,6 +1,8 @@
-//! Adds the examples of the main operations to the document.
+//! Adds example requests and responses for the main operations to the OpenAPI document.
 //!
-//! They tell one story in `examples.json`. `tests/suites/e2e/api_examples.rs` plays it on a real node.
+//! The examples are in `examples.json`, and form one sequence of calls. The test
+//! `tests/suites/e2e/api_examples.rs` makes those calls on a real node, so the examples cannot go
+//! out of date unnoticed.
 
 use serde::Deserialize;
 use serde_json::{Map, Value};
@@ -30,7 +32,7 @@ pub(super) fn add_to(document: &mut Value) {
 impl Example {
     fn add_to(&self, operation: &mut Value) {
         set(&mut operation["responses"][self.status.to_string()], &self.response);
-        // The request of a refusal is no example to follow.
+        // A request that is refused must not be shown as the way to call the operation.
         if self.status != 200 {
             return;
         }
@@ -45,6 +47,7 @@ impl Example {
     }
 }
 
+/// Sets the example for every media type of a request body or a response.
 fn set(message: &mut Value, example: &Value) {
     for media in message["content"].as_object_mut().into_iter().flat_map(Map::values_mut) {
         media["example"] = example.clone();

@@ -1,8 +1,9 @@
-//! Rewrites the schemas that are right, but of which OpenAPI Generator makes a broken client.
+//! Works around faults of OpenAPI Generator. Some of our schemas are valid, but the generator makes
+//! broken clients from them. This module rewrites those schemas into forms that it handles.
 
 use serde_json::{Value, json};
 
-/// Takes the document's `components.schemas`.
+/// Rewrites the OpenAPI document's `components.schemas` in place.
 pub(super) fn adapt_schemas(schemas: &mut Value) {
     // Without this, the C# client sends operations that have no `op`.
     schemas["BatchOperation"]["discriminator"] = json!({
@@ -13,7 +14,8 @@ pub(super) fn adapt_schemas(schemas: &mut Value) {
             "release": "#/components/schemas/BatchRelease",
         },
     });
-    // The clients for C# and PHP cannot read an `anyOf`. For this form they use their type for any value.
+    // The C# and PHP clients cannot read an `anyOf`. With `if` and `else`, they use their type for
+    // an arbitrary value.
     schemas["SettingValue"] = json!({
         "description": "The value of one setting of a policy: a boolean, a whole number, a string or \
                         a list of strings.",
@@ -34,11 +36,12 @@ pub(super) fn adapt_schemas(schemas: &mut Value) {
     let fields = all.filter_map(|schema| schema.get_mut("properties")?.as_object_mut()).flatten();
     for (name, field) in fields {
         let Value::Object(field) = field else { continue };
-        // The Go client would not compile.
+        // With an object or an array as a default, the Go client does not compile.
         if field.get("default").is_some_and(|default| default.is_object() || default.is_array()) {
             field.remove("default");
         }
-        // The Ruby client has one variable for the field's value and for its regular expression.
+        // If a field named `pattern` has a regular expression, the Ruby client uses one variable
+        // for both the field's value and the expression.
         if name == "pattern" {
             field.remove("pattern");
         }

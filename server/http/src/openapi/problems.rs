@@ -1,21 +1,24 @@
-//! Which problems a route can answer with.
+//! Lists the errors with which a route can respond, for the OpenAPI document. Most follow from the
+//! kind of the route, and the route's declaration adds the rest.
 
 use crate::router::Route;
 use leasehold_wire::api::Code;
 
+/// An HTTP status with an error code.
 pub(super) type Pair = (u16, Code);
 
-/// From the head of any request.
+/// The errors of every route.
 const HEAD: &[Pair] =
     &[(400, Code::InvalidRequest), (431, Code::HeadersTooLarge), (500, Code::Internal)];
 
-/// From the head of an API request.
+/// The errors from the checks of the headers, which the probes and `/metrics` skip.
 const API: &[Pair] = &[(403, Code::Forbidden), (406, Code::NotAcceptable)];
 
+/// The errors of a route that reads a request body.
 const BODY: &[Pair] =
     &[(408, Code::RequestTimeout), (413, Code::TooLarge), (415, Code::UnsupportedMediaType)];
 
-/// From any call of the node.
+/// The errors of a route that calls the node, which may be unavailable or too slow.
 const NODE: &[Pair] = &[
     (408, Code::RequestTimeout),
     (503, Code::NoLeader),
@@ -24,7 +27,7 @@ const NODE: &[Pair] = &[
     (503, Code::ShuttingDown),
 ];
 
-/// From writes.
+/// The errors of a route that changes something.
 const CHANGE: &[Pair] = &[(503, Code::StorageFull), (503, Code::OutcomeUnknown)];
 
 /// All problems of a route, in the order of status and code, each once.

@@ -1,5 +1,12 @@
-//! Requests on a client's connection. Only these, and the operations of independent batches, count
-//! in the metrics of routes and refusals.
+//! Serves the requests that arrive on a client's connection.
+//!
+//! [`Listener::serve`] finds the route, and passes the request to the *door*, which checks it and
+//! runs its handler or forwards it to the leader. Then it records the outcome, builds the response,
+//! and decides whether the connection stays open.
+//!
+//! Requests are counted in the metrics of routes and in the statistics on refusals only here, on
+//! the node that the client is connected to. So a forwarded request is not counted twice. The
+//! operations of an independent batch are the exception: their handler counts them one by one.
 
 use super::dashboard;
 use crate::answer::{self, Answer, Answered, Content};
@@ -25,11 +32,12 @@ use std::rc::Rc;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-/// One listener on one worker.
+/// The state of one listening address on one worker thread.
 pub(crate) struct Listener {
     app: Arc<App>,
     serves: Serves,
-    /// One for each row of the table, then one for unmatched requests.
+    /// The metrics of each row of the route table, followed by those of requests that match no
+    /// route.
     metrics: Vec<RouteMetrics>,
 }
 
@@ -47,8 +55,8 @@ impl Listener {
         self: Rc<Self>,
         mut request: actix_http::Request,
     ) -> Result<Response<Outgoing>, Infallible> {
-        // The client began sending before this instant, so a validity that it counts from its
-        // sending ends no later than ours.
+        // A grant's validity is counted from this instant. The client began sending earlier, so by
+        // its own count the grant ends no later than by the server's.
         let received = Instant::now();
         let app = &self.app;
         let progress = progress_of(&request);
@@ -126,7 +134,9 @@ impl Listener {
         let answer = answer.correlated(head::correlation_id(head).cloned());
         let mut response = respond(answer, head, progress, charge);
         if problem == Some(Code::NoLeader) || !is_kept || !has_room {
-            // Behind one address for all nodes, only a new connection leads to another.
+            // Closing frees the connection if the team's quota or the node is short of room. After
+            // `no_leader` it helps a client that reaches all nodes through one address, because
+            // only a new connection can lead to another node.
             response.head_mut().set_connection_type(ConnectionType::Close);
         }
         Ok(response)
@@ -154,11 +164,13 @@ struct Exchange<'a> {
     route: Option<&'a Route>,
     is_dashboard: bool,
     trace: TraceId,
-    /// `None` until the request is complete, as is `body`.
+    /// `None` until the door has authenticated the caller and read the whole body.
     caller: Option<Arc<Identity>>,
     body: Option<Bytes>,
+    /// The resources and client ids that the request names, for the record of a refusal.
     asked: &'a OnceLock<Asked>,
-    /// Whom the door has turned away before it read the body.
+    /// The caller of a request that the door refused before it read the body, if that caller is
+    /// known.
     refused_caller: Option<Arc<Identity>>,
     /// When the request was complete. Until then, when its head arrived.
     since: Instant,
@@ -190,7 +202,10 @@ impl Exchange<'_> {
         self.route.is_some_and(Route::is_counted)
     }
 
-    /// Reads the body that the door has left unread, if the refusal may bear the caller's names.
+    /// Identifies the caller of a request that was refused before its body was read, and then reads
+    /// the body. The refusal can then be recorded with the resource and the client id that it
+    /// concerns. The body of an unknown caller is not read, so that it cannot put names into the
+    /// statistics.
     async fn recognize(
         &mut self,
         problem: &Problem<'_>,
@@ -204,7 +219,8 @@ impl Exchange<'_> {
         let bearer = credentials::bearer(headers);
         let is_unavailable =
             matches!(problem.code, Code::NotReady | Code::ShuttingDown | Code::NoLeader);
-        // A surplus connection is refused to save memory.
+        // A surplus connection (one beyond `connections_max`) is refused in order to save memory,
+        // so its body is not read.
         if is_unavailable && !progress.surplus {
             self.refused_caller = self.entitled(bearer, &progress.channel);
         } else if is_denial(problem) {
@@ -212,7 +228,7 @@ impl Exchange<'_> {
         }
         if self.refused_caller.is_some() {
             let size_max = self.app.settings.body_max;
-            // A node that is stopping takes only what has arrived.
+            // A node that is shutting down does not wait, and reads only what has already arrived.
             let timeout =
                 if self.app.bounds.is_draining() { Duration::ZERO } else { SHORT_TIMEOUT };
             self.body = body::read(headers, payload, size_max, timeout).await.ok();
@@ -236,15 +252,17 @@ impl Exchange<'_> {
         self.caller.as_deref().or(self.refused_caller.as_deref())
     }
 
+    /// The error code under which the request is counted, or `None` if it counts as a success.
     fn code_of_failure(&self, answered: &Answered) -> Option<Code> {
         match answered {
             Ok(answer) if answer.status.as_u16() < 400 => None,
-            // A page that shows a refusal of the API has done its job.
+            // A page that shows the API's refusal to its visitor has itself succeeded.
             Ok(answer) if self.is_dashboard && answer.status != 500 => None,
             _ => Some(answer::problem_of(answered).map_or(Code::Internal, |it| it.code)),
         }
     }
 
+    /// The names that the handler has noted, or else those that can be parsed from the body.
     fn asked(&self) -> &Asked {
         self.asked.get_or_init(|| {
             let asked = Asked::read(self.body.as_deref().unwrap_or_default());
@@ -252,7 +270,8 @@ impl Exchange<'_> {
         })
     }
 
-    /// Returns how long the answer must be delayed, so that guessing credentials is slow.
+    /// Records the failure in the statistics. Returns how long the response must be delayed, so
+    /// that guessing credentials is slow.
     fn record_failure(&self, problem: &Problem<'_>) -> Option<Duration> {
         let source = source::of_head(self.head, &self.app.settings.trusted_proxies);
         let asked = self.is_counted().then(|| self.asked());
@@ -278,6 +297,8 @@ impl Exchange<'_> {
     }
 }
 
+/// Converts an answer into actix's response, and marks it `Connection: close` where the connection
+/// cannot be reused.
 fn respond(
     Answer { status, headers, body, .. }: Answer,
     request: &RequestHead,
@@ -286,10 +307,11 @@ fn respond(
 ) -> Response<Outgoing> {
     // HTTP/1.0 has no chunks, so a stream ends with its connection.
     let ends_by_close = request.version < Version::HTTP_11 && matches!(body, Content::Stream(_));
-    // A new connection may show a new certificate.
+    // The client's certificate was refused. Only on a new connection can it show a renewed one.
     let is_outdated = status == 401 && progress.channel.has_certificate();
-    // The connection hides an offer to upgrade only if the head arrives in one piece. After any
-    // other offer, the HTTP layer closes without saying so, and a proxy would reuse the connection.
+    // `connection` hides an offer to upgrade the protocol only if the head arrives in one read.
+    // After an offer that actix sees, actix closes the connection without announcing it, and a
+    // proxy would try to reuse the connection.
     let offers_upgrade = request.connection_type() == ConnectionType::Upgrade;
     let closes = ends_by_close || progress.surplus || is_outdated || offers_upgrade;
     if ends_by_close {

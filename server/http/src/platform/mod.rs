@@ -1,4 +1,6 @@
-//! What differs between systems: two options of TCP sockets.
+//! Selects the implementation of two TCP socket options that only Linux has: a limit on unsent
+//! bytes, and a timeout for unacknowledged data. On other systems both functions do nothing. `--cfg
+//! leasehold_portable` builds that variant on Linux too.
 
 #[cfg(all(target_os = "linux", not(leasehold_portable)))]
 mod linux;

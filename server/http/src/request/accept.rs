@@ -1,4 +1,5 @@
-//! Checks the `Accept` header.
+//! Checks the `Accept` header against the media type of the route's response, and refuses with 406
+//! if the client accepts none that fits.
 
 use crate::router::Gives;
 use actix_web::http::header::{self, HeaderMap};
@@ -9,10 +10,12 @@ const JSON: &str = "application/json";
 const PROBLEM: &str = "application/problem+json";
 
 impl Gives {
+    /// The media ranges of which `Accept` must allow at least one.
     fn ranges(self) -> &'static [&'static str] {
         match self {
             Self::Json => &["*/*", "application/*", JSON, PROBLEM],
-            // JSON is allowed too: a generated client may list only the type of the problems.
+            // JSON is allowed too, because a generated client may list only the media type of the
+            // route's error responses.
             Self::Events => &["*/*", "text/*", "text/event-stream", "application/*", JSON, PROBLEM],
             Self::Html | Self::Dashboard => &["text/html"],
             Self::Text => &["*/*", "text/*", "text/plain", JSON, PROBLEM],
@@ -20,6 +23,7 @@ impl Gives {
         }
     }
 
+    /// The `detail` and the `expected` of the 406.
     fn refusal(self) -> (&'static str, &'static str) {
         match self {
             Self::Json => (
@@ -67,11 +71,13 @@ pub(crate) fn names_html(headers: &HeaderMap) -> bool {
     values.flat_map(|value| value.split(',')).any(|range| fits(range, Gives::Html))
 }
 
+/// Whether one `Accept` header allows the response.
 fn takes(accept: &str, gives: Gives) -> bool {
     let fits = |range: &str| fits(range, gives);
     accept == "*/*" || accept.trim().is_empty() || accept.split(',').any(fits)
 }
 
+/// Whether one entry of an `Accept` header, with its parameters, allows the response.
 fn fits(range: &str, gives: Gives) -> bool {
     let mut parts = range.split(';').map(str::trim);
     let essence = parts.next().unwrap_or_default();
@@ -79,7 +85,7 @@ fn fits(range: &str, gives: Gives) -> bool {
     fits && !parts.any(is_never)
 }
 
-/// A weight of zero: this type is not acceptable.
+/// Whether the parameter is `q=0`, which means that the media type is not acceptable.
 fn is_never(parameter: &str) -> bool {
     let Some((name, weight)) = parameter.split_once('=') else { return false };
     name.trim().eq_ignore_ascii_case("q") && weight.trim().bytes().all(|b| matches!(b, b'0' | b'.'))

@@ -1,7 +1,9 @@
-//! What a request for locks or leases has asked for, as far as the record of its refusal needs it.
+//! Extracts the resources and client ids that a request for locks or leases names, so that the
+//! statistics can record whose request for which lock was refused. Each such pair is a [`Subject`].
 //!
-//! A handler notes it from what it has parsed. Where no handler has got that far, as on a follower,
-//! it is read from the body once the request is refused.
+//! Normally the handler notes the names, because it has parsed the body anyway. If no handler has
+//! got that far, as on a follower that forwards the request, [`Asked::read`] parses the body once
+//! the request has been refused. That parser is lenient, because the body may be invalid.
 
 use crate::router::Route;
 use leasehold_core::row::ELECTION;
@@ -14,16 +16,19 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use std::collections::BTreeMap;
 
+/// What a request has asked for.
 pub(crate) enum Asked {
     One(Subject, WaitKind),
-    /// The operations of a batch, or the leases of a keep-alive.
+    /// One subject for each operation of a batch, or for each lease of a keep-alive.
     Many(Vec<Subject>),
 }
 
-/// What tells that an acquire will be sent again, however long it takes.
+/// The signs that an acquire is one part of a long wait, which its client will repeat until it gets
+/// the lock. Some failures of such an acquire are routine, and are not counted as refusals.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct WaitKind {
     pub(crate) keep_place: bool,
+    /// Whether the acquire is that of a candidate in a leader election.
     pub(crate) is_candidacy: bool,
 }
 
@@ -40,7 +45,8 @@ struct AnyBody<Operation: Default = IgnoredAny> {
     lease_ids: Vec<IgnoredAny>,
 }
 
-/// A field whose mistake must not hide the names beside it.
+/// A field that gets its default if its value is invalid, so that the other fields can still be
+/// read.
 #[derive(Default)]
 struct Lenient<T>(T);
 
@@ -57,14 +63,16 @@ impl Asked {
         Self::One(Subject::new(resource, client), WaitKind::default())
     }
 
-    /// Reads a body that may be invalid. It has at least one subject.
+    /// Parses a body that may be invalid. The result has at least one subject, whose names may be
+    /// absent.
     pub(crate) fn read(body: &[u8]) -> Self {
         let subject = |body: &AnyBody| {
             let operation = body.op.0.unwrap_or(JournalOperation::Other);
             Subject::parse(&body.resource, &body.client_id.0).doing(operation)
         };
         let bytes = without_bom(body);
-        // This only counts the operations, so that too many take no memory.
+        // This first pass only counts the operations, so that a batch with too many takes no
+        // memory.
         let body: AnyBody = serde_json::from_slice(bytes).unwrap_or_default();
         if (1..=Batch::OPERATIONS_MAX).contains(&body.operations.len())
             && let Ok(batch) = serde_json::from_slice::<AnyBody<AnyBody>>(bytes)
@@ -79,7 +87,8 @@ impl Asked {
         Self::One(subject(&body), WaitKind { keep_place: body.keep_place.0, is_candidacy })
     }
 
-    /// Names the operation of a request to this route. Those of a batch have their own.
+    /// Sets the kind of operation from the request's route. The operations of a batch keep their
+    /// own kinds.
     pub(crate) fn on(mut self, route: &Route) -> Self {
         if let Self::One(subject, _) = &mut self {
             subject.operation = Some(match route.name {
@@ -99,8 +108,12 @@ impl Asked {
         }
     }
 
-    /// Classifies a problem. `None` for an ordinary step of a long wait: the end of one part, the end
-    /// that its client has asked for, or a standby that finds no room behind the others.
+    /// Classifies a problem for the statistics. Returns `None` for these routine steps of a long
+    /// wait, which are no refusals:
+    ///
+    /// - One part of a wait with `keep_place` has timed out.
+    /// - The client itself has cancelled the wait.
+    /// - A candidate in a leader election has found the lock's queue full.
     pub(crate) fn refused_by<'a>(&self, problem: &'a Problem<'a>) -> Option<Cause<'a>> {
         let cause = Cause::of(problem);
         let Self::One(_, wait_kind) = self else { return Some(cause) };

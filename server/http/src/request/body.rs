@@ -1,4 +1,5 @@
-//! Reads a body within limits of size and time, and refuses what is not JSON.
+//! Reads a request's body within limits of size and time, and checks that its content type can be
+//! read as JSON.
 
 use actix_web::error::PayloadError;
 use actix_web::http::header::{self, HeaderMap};
@@ -16,8 +17,10 @@ impl<S: Stream<Item = Result<Bytes, PayloadError>> + Unpin> Chunks for S {}
 
 const READ_TYPES: &str = "application/json; charset=utf-8";
 
-/// JSON, and the types that HTTP clients give a body on their own: `curl -d` and PHP a form, `fetch`
-/// text, and aiohttp bytes. The type is no defence against cross-site requests; `browser` is.
+/// The content types that are read as JSON. Apart from JSON itself, they are the defaults of common
+/// HTTP clients: `curl -d` and PHP send the type of a form, `fetch` sends text, and aiohttp sends
+/// bytes. The content type is therefore no defence against cross-site requests. The module
+/// `browser` provides that.
 const TYPES: [&str; 4] = [
     "application/json",
     "application/x-www-form-urlencoded",
@@ -31,7 +34,7 @@ pub(crate) fn check_type(headers: &HeaderMap) -> Result<(), ApiError> {
         return Err(unsupported("Content-Encoding is not supported: send the body uncompressed"));
     }
     let Some(value) = headers.get(header::CONTENT_TYPE) else { return Ok(()) };
-    // The first comparison only spares the usual types the parsing.
+    // The exact comparison is only a fast path, which saves parsing the usual values.
     if TYPES.iter().any(|known| value.as_bytes() == known.as_bytes())
         || value.to_str().is_ok_and(is_json)
     {
@@ -62,7 +65,7 @@ fn unsupported(detail: &'static str) -> ApiError {
     problem.into()
 }
 
-/// The size that the head gives for the body.
+/// The value of `Content-Length`.
 pub(crate) fn announced(headers: &HeaderMap) -> Option<usize> {
     headers.get(header::CONTENT_LENGTH)?.to_str().ok()?.parse().ok()
 }
@@ -78,13 +81,14 @@ pub(crate) async fn read(
     if announced(headers).is_some_and(|size| size > size_max) {
         return Err(too_large(size_max));
     }
-    // Nearly every body is one chunk that is there at the second poll. So the first chunk is not
-    // copied, and the timer starts only when the second poll leaves the body incomplete.
+    // Nearly every body is a single chunk that has arrived by the second poll. To make that case
+    // cheap, the first chunk is not copied, and the timer is created only if the body is still
+    // incomplete after the second poll.
     let (mut first, mut rest) = (Bytes::new(), Vec::new());
     let (mut polled, mut timer) = (false, None);
     std::future::poll_fn(|cx| {
-        // The HTTP/1 connection polls its handler after every chunk that it passes on, so the first
-        // poll needs no waker. One would run the connection a second time for nothing.
+        // Actix polls the handler after every chunk that it passes on, so the first poll needs no
+        // waker. A real waker would only cause a needless second poll of the connection.
         let reading = &mut Context::from_waker(if polled { cx.waker() } else { Waker::noop() });
         while let Poll::Ready(next) = payload.poll_next_unpin(reading) {
             let Some(chunk) = next else { return Poll::Ready(Ok(())) };
@@ -134,9 +138,10 @@ fn broken(cause: &PayloadError) -> ApiError {
     Problem::new(400, Code::InvalidRequest, detail).into()
 }
 
-/// Reads a refused request's small body and drops it.
+/// Reads and drops the small body of a refused request, as far as it has already arrived.
 ///
-/// An unread body closes the connection, and under overload the reconnects would add load.
+/// Actix closes a connection whose request body is left unread. In an overload, the reconnects of
+/// all refused clients would add to the load.
 pub(crate) async fn discard(payload: &mut impl Chunks, headers: &HeaderMap, size_max: usize) {
     if announced(headers).is_none_or(|size| size > size_max) {
         return;

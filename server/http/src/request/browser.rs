@@ -1,8 +1,14 @@
-//! Protects against cross-site requests and DNS rebinding.
+//! Keeps a malicious web page from using its visitor's browser to call a node.
 //!
-//! Browsers name a request's origin; other programs do not and are unaffected. Cross-site reads
-//! need no check, because no CORS header exposes the answer. The host check covers a foreign name
-//! that resolves to this node.
+//! There are two attacks, each with its own check:
+//!
+//! - A page of another site can send a write to the node. [`check_origin`] refuses it by the
+//!   headers in which browsers name a request's origin. Other programs do not send those headers,
+//!   and are unaffected. Cross-site reads need no check: the node sends no CORS headers, so the
+//!   page cannot see the response.
+//! - With DNS rebinding, the attacker points a host name of its own at the node, so that the
+//!   browser takes page and node for the same origin. [`check_host`] refuses a browser's request
+//!   whose `Host` is not one of the node's names.
 
 use actix_web::http::Method;
 use actix_web::http::header::{self, HeaderMap};
@@ -19,8 +25,8 @@ pub(crate) fn check_origin(method: &Method, headers: &HeaderMap) -> Result<(), A
         return Ok(());
     }
     match headers.get(FETCH_SITE).map(header::HeaderValue::as_bytes) {
-        // No page can set this, and it stays true behind a proxy that rewrites `Host`. Browsers
-        // send it only over HTTPS and to localhost, where a name cannot be rebound.
+        // No page can set this header, and it stays correct behind a proxy that rewrites `Host`.
+        // Browsers send it only over HTTPS and to localhost, where a name cannot be rebound.
         Some(b"same-origin") => return Ok(()),
         None | Some(b"none") => {}
         Some(_) => return Err(forbidden("cross-origin browser requests are not allowed")),
@@ -43,7 +49,8 @@ fn is_own(origin: &[u8], headers: &HeaderMap) -> bool {
     }
 }
 
-/// Refuses a request that a browser may have sent to a name that is not known to be this node's.
+/// Refuses a request that may come from a browser, if its `Host` is an unknown name. `own` is the
+/// setting `--hosts`.
 pub(crate) fn check_host(
     method: &Method,
     headers: &HeaderMap,
@@ -56,12 +63,14 @@ pub(crate) fn check_host(
     Err(Problem::new(403, Code::Forbidden, detail).into())
 }
 
-/// The rule rests on headers that a browser sends and a page can neither set nor remove. On a
-/// write that is `Origin`. A read over plain HTTP has no `Origin` and no `Sec-Fetch-*`, but its
-/// `Accept-Encoding` offers `deflate`, unless it asks for a `Range`.
+/// Whether the request may come from a browser.
 ///
-/// A page has some control over the other signs. They count in addition, for old browsers and
-/// for proxies that rewrite `Accept-Encoding`.
+/// The rule relies on headers that a browser sends, and that a page can neither set nor remove. For
+/// a write, that is `Origin`. A read over plain HTTP has neither `Origin` nor `Sec-Fetch-*`, but
+/// either its `Accept-Encoding` offers `deflate`, or it has a `Range`.
+///
+/// A page has some control over the other headers that are tested here. They are additional signs,
+/// for old browsers and for proxies that rewrite `Accept-Encoding`.
 fn may_be_browser(method: &Method, headers: &HeaderMap) -> bool {
     let reads = *method == Method::GET || *method == Method::HEAD;
     headers.keys().any(|name| match name.as_str() {

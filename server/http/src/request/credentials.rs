@@ -1,15 +1,19 @@
-//! Reads what a request shows to prove who sends it.
+//! Reads the headers with which a caller proves its identity: a bearer token, or the cookies of a
+//! browser. The crate `leasehold_access` checks them.
 
 use actix_web::http::header::{AUTHORIZATION, COOKIE, HOST, HeaderMap, HeaderValue, USER_AGENT};
 use leasehold_access::Browser;
 
-/// Another scheme may be for a proxy in front of the node.
+/// The token in `Authorization: Bearer`. Any other scheme is ignored, because it may be meant for a
+/// proxy in front of the node.
 pub(crate) fn bearer(headers: &HeaderMap) -> Option<&str> {
     let (scheme, rest) =
         headers.get(AUTHORIZATION)?.as_bytes().split_at_checked("Bearer ".len())?;
     scheme.eq_ignore_ascii_case(b"Bearer ").then(|| str::from_utf8(rest).unwrap_or_default().trim())
 }
 
+/// Collects what the dashboard's sessions need: the cookies, the host name, and whether a proxy
+/// says that the browser uses HTTPS.
 pub(crate) fn browser(headers: &HeaderMap) -> Browser {
     let cookies: Vec<_> = headers.get_all(COOKIE).map(HeaderValue::as_bytes).collect();
     let is_https =

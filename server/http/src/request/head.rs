@@ -1,4 +1,5 @@
-//! Reads the head of a request, and makes one for a call that has no connection.
+//! Reads individual headers from the *head* of a request (its request line and headers), and builds
+//! a head for a request that did not arrive on an HTTP connection.
 
 use crate::trace_context::TraceContext;
 use actix_http::RequestHead;
@@ -15,7 +16,9 @@ pub(crate) const TIMEOUT_MS: HeaderName = HeaderName::from_static("leasehold-tim
 pub(crate) const TRACE_PARENT: HeaderName = HeaderName::from_static("traceparent");
 pub(crate) const TRACE_STATE: HeaderName = HeaderName::from_static("tracestate");
 
-/// It never drops a header: a change without its `If-Match` would be unconditional.
+/// Builds the head of a request that another node has forwarded, or that a page of the dashboard
+/// makes. An invalid header is an error and is never dropped, because a change that lost its
+/// `If-Match` would be made unconditionally.
 pub(crate) fn of_call(
     method: &str,
     target: &str,
@@ -48,10 +51,11 @@ pub(crate) fn trace_parent(head: &RequestHead) -> Option<TraceContext> {
     TraceContext::parse(head.headers.get(TRACE_PARENT)?.as_bytes())
 }
 
-/// Room for a UUID and a counter.
+/// The maximum length of a correlation id. It has room for a UUID and a counter.
 pub(crate) const CORRELATION_ID_BYTES_MAX: usize = 64;
 
-/// The value that the answer repeats, so that a client can tell that it is the answer to its request.
+/// The request's `Leasehold-Correlation-Id`, unless it is too long. The response echoes it, so that
+/// a client can check that the response belongs to its request.
 pub(crate) fn correlation_id(head: &RequestHead) -> Option<&HeaderValue> {
     head.headers.get(CORRELATION_ID).filter(|id| id.len() <= CORRELATION_ID_BYTES_MAX)
 }
@@ -64,18 +68,19 @@ pub(crate) fn check_size(head: &RequestHead, max: usize) -> Result<(), ApiError>
     Ok(())
 }
 
+/// Whether the request shows signs of having come through a proxy.
 pub(crate) fn is_proxied(head: &RequestHead) -> bool {
     head.headers.iter().any(|(name, value)| match name.as_str() {
         "via" | "forwarded" | "x-forwarded-for" | "x-real-ip" => true,
-        // A bare `proxy_pass` of nginx adds none of those. It sends HTTP/1.0 with
-        // `Connection: close`, which a client of that version has no reason to say.
+        // A plain `proxy_pass` in nginx adds none of those headers. But it sends HTTP/1.0 with
+        // `Connection: close`, which a real HTTP/1.0 client has no reason to send.
         "connection" => head.version == Version::HTTP_10 && value == "close",
         _ => false,
     })
 }
 
-/// The header that is the same thing as `request_id`. Quotes around it are not part of the id,
-/// unless the id in the body has them too.
+/// Reads the header `Idempotency-Key`, which is an alternative to `request_id` in the body. Quotes
+/// around the value are removed, unless the id `in_body` has the same quotes.
 pub(crate) fn idempotency_key<'h>(
     head: &'h RequestHead,
     in_body: Option<&str>,

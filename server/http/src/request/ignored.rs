@@ -1,5 +1,8 @@
-//! Input that has no effect. It is refused where the result would be wrong without it; otherwise
-//! the request is served and its answer carries a `Leasehold-Warning`.
+//! Detects parts of a request that the server would ignore, such as an unsupported header, so that
+//! a client's mistake does not go unnoticed.
+//!
+//! If ignoring the input would give a wrong result, the request is refused. Otherwise the request
+//! is served, and its response has a `Leasehold-Warning` header that names the input.
 
 use crate::request::{browser, head, query};
 use crate::router::{Body, Mark, Route};
@@ -43,7 +46,8 @@ pub(crate) fn in_head(
                 static LOGGED: Once = Once::new();
                 let client = head.peer_addr.map(tracing::field::display);
                 LOGGED.call_once(|| tracing::warn!(client, "{NO_CREDENTIALS} (logged once)"));
-                // First, so that the bound on warnings never drops it.
+                // This warning goes first, so that the limit on the number of warnings never drops
+                // it.
                 warnings.insert(0, NO_CREDENTIALS.to_owned());
             }
             "leasehold-timeout-ms" | "last-event-id" if repeated() => {
@@ -66,13 +70,15 @@ pub(crate) fn in_head(
     }
     warnings.dedup();
     warnings.extend(in_query(route, head::query(head)));
-    // A probe only warns of an unknown host name, and a closed node accepts every name.
+    // The only warning of a probe is about an unknown host name. It does not apply to a node that
+    // requires credentials, because such a node accepts every name.
     if !(route.is_ops() && mode == leasehold_wire::api::AuthMode::Required) {
         warnings.extend(route.warning.and_then(|warning| warning(head, settings)));
     }
     warnings
 }
 
+/// The warning for a header that the route does not use, if the client probably expects an effect.
 fn in_header(route: &Route, header: &HeaderName, headers: &HeaderMap) -> Option<String> {
     let name = header.as_str();
     let why = match name {
@@ -83,7 +89,8 @@ fn in_header(route: &Route, header: &HeaderName, headers: &HeaderMap) -> Option<
         "leasehold-timeout-ms" => return None,
         "idempotency-key" if route.is(Mark::Grants) => "give each acquire a `request_id`",
         "idempotency-key" => "only an acquire and the creation of a credential use this header",
-        // A precondition is read whole, to refuse the form that does not fit.
+        // A route that reads `If-Match` always reads `If-None-Match` too, and refuses it if it does
+        // not apply. So that header is not ignored.
         "if-none-match" if route.reads("if-match") => return None,
         "if-match" | "if-none-match" => {
             "only requests that change a domain or a binding use this header"
@@ -103,6 +110,7 @@ fn in_header(route: &Route, header: &HeaderName, headers: &HeaderMap) -> Option<
     (!route.reads(name)).then(|| format!("the header {name:.64} is ignored: {why}"))
 }
 
+/// The warning for a query string on a POST, a probe or `/metrics`, if the route has no parameters.
 fn in_query(route: &Route, text: &str) -> Option<String> {
     // A route that has parameters refuses unknown ones itself.
     if text.is_empty()
@@ -120,6 +128,7 @@ fn parameter(head: &RequestHead, name: &str) -> Option<String> {
     query::pairs(head::query(head)).find(|pair| pair.0 == name).map(|pair| pair.1)
 }
 
+/// The warning for a list whose `prefix` cannot match any lock in its `domain`.
 pub(crate) fn prefix_outside_domain(head: &RequestHead, _: &Settings) -> Option<String> {
     let (prefix, domain) = (parameter(head, "prefix")?, parameter(head, "domain")?);
     let start = ResourceName::parse(&prefix).ok()?;
@@ -131,6 +140,7 @@ pub(crate) fn prefix_outside_domain(head: &RequestHead, _: &Settings) -> Option<
     })
 }
 
+/// The warning that the API would refuse a browser's request with this `Host`.
 pub(crate) fn unknown_host(head: &RequestHead, settings: &Settings) -> Option<String> {
     browser::unknown_host(&head.headers, &settings.hosts)
 }

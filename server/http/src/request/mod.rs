@@ -1,4 +1,9 @@
-//! A request as handlers see it. The submodules read and check its parts.
+//! The type of a request as handlers see it. The submodules read and check the parts of a request,
+//! such as its headers, query and body.
+//!
+//! A [`Request`] is created only by the *door*, the checks in front of all handlers. So a handler
+//! can rely on a caller whose role permits the route, and on a complete body of limited size. The
+//! body has not been parsed yet.
 
 pub(crate) mod accept;
 pub(crate) mod asked;
@@ -32,7 +37,7 @@ use std::borrow::Cow;
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
-/// A request that has passed the door. Nothing else can make one.
+/// A request that has passed the door. A Clippy rule forbids other code to call [`Request::new`].
 pub(crate) struct Request<'a> {
     pub(crate) route: &'static Route,
     pub(crate) head: &'a RequestHead,
@@ -40,15 +45,18 @@ pub(crate) struct Request<'a> {
     /// The whole body; empty where the route reads none.
     pub(crate) body: Bytes,
     pub(crate) caller: Caller,
+    /// When the request was received, and the client's deadline.
     pub(crate) call: Call,
     pub(crate) trace: TraceContext,
     pub(crate) via: Via,
+    /// Where [`Request::note`] stores the names in the request.
     asked: &'a OnceLock<Asked>,
 }
 
 /// How a request has reached this node, for the request log and for traces.
 #[derive(Clone, Copy)]
 pub(crate) struct Via {
+    /// Whether another node has forwarded the request.
     pub(crate) forwarded: bool,
     pub(crate) is_tls: bool,
 }
@@ -69,7 +77,7 @@ impl<'a> Request<'a> {
         Self { route, head, segments, body, caller, call, trace, via, asked }
     }
 
-    /// An operation of this batch, as a request to its own route.
+    /// Turns one operation of this independent batch into a request to the operation's own route.
     pub(crate) fn part(
         &self,
         route: &'static Route,
@@ -81,7 +89,8 @@ impl<'a> Request<'a> {
         Self { route, body, caller: self.caller.clone(), call, trace, asked, ..*self }
     }
 
-    /// Leaves its names for the origin, which records a refusal.
+    /// Stores the resources and client ids that the request names, so that a refusal can be
+    /// recorded with them without parsing the body again. Only the first call has an effect.
     pub(crate) fn note(&self, asked: Asked) -> &Asked {
         self.asked.get_or_init(|| asked.on(self.route))
     }
@@ -96,7 +105,8 @@ impl<'a> Request<'a> {
         Query::parse(head::query(self.head), &self.route.query)
     }
 
-    /// Parses a body that may be left out. Go writes `null` for a body that is nil.
+    /// Parses a body that may be left out. `null` counts as no body, because Go clients send that
+    /// for a nil value.
     pub(crate) fn body_or_default<T: Shape<'a> + Default>(&'a self) -> Result<T, Invalid> {
         let is_absent = matches!(self.body.trim_ascii(), b"" | b"null");
         if is_absent { Ok(T::default()) } else { leasehold_wire::api::parse(&self.body) }
@@ -107,7 +117,8 @@ impl<'a> Request<'a> {
         self.segments.get(index).map_or("", String::as_str)
     }
 
-    /// Its class. This may read the body, so ask only where requests compete.
+    /// The request's class, which is that of its route, except that a batch without an acquire
+    /// counts as a release. This may parse the body, so call it only where the result matters.
     pub(crate) fn class(&self) -> Class {
         let is_of_holder =
             |batch: Batch<'_>| batch.operations.iter().all(|it| it.op != Verb::Acquire);
@@ -132,6 +143,7 @@ impl<'a> Request<'a> {
     }
 }
 
+/// Whether only the leader can answer the request, so that a follower must forward it.
 pub(crate) fn needs_leader(route: &Route, head: &RequestHead) -> bool {
     match route.answers {
         AnsweredBy::Here => false,
@@ -141,17 +153,18 @@ pub(crate) fn needs_leader(route: &Route, head: &RequestHead) -> bool {
 }
 
 pub(crate) const TIMEOUT: &str = "Leasehold-Timeout-Ms";
-/// Far above the longest wait, which is a minute.
+/// The largest timeout that a client may send: one day. That is far above the longest wait of a
+/// single request, which is a minute.
 pub(crate) const TIMEOUT_MS_MAX: u64 = 86_400_000;
 
-/// Reads the client's deadline, counted from `received`.
+/// Reads the client's deadline from `Leasehold-Timeout-Ms`, which counts from `received`.
 pub(crate) fn call(headers: &HeaderMap, received: Instant) -> Result<Call, Invalid> {
     let Some(value) = headers.get(head::TIMEOUT_MS) else { return Ok(Call::new(received, None)) };
     let ms = value.to_str().ok().filter(|text| text.len() <= 20).and_then(query::digits);
     Ok(Call::new(received, Some(received + timeout(TIMEOUT, ms.unwrap_or(0))?)))
 }
 
-/// Checks a time-out that came in `field`.
+/// Checks the range of a timeout. `field` is the name of its header or field, for the error.
 pub(crate) fn timeout(field: &'static str, ms: u64) -> Result<Duration, Invalid> {
     if (1..=TIMEOUT_MS_MAX).contains(&ms) {
         return Ok(Duration::from_millis(ms));

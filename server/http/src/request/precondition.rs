@@ -1,5 +1,6 @@
-//! `If-Match` and `If-None-Match`. A change of a domain or a binding needs one, so that no update
-//! is lost.
+//! Reads the headers `If-Match` and `If-None-Match`. A change of a domain's settings or of a policy
+//! binding must have one of them, so that two concurrent changes cannot silently overwrite each
+//! other.
 
 use crate::request::query::digits;
 use actix_web::http::header::{self, HeaderMap};
@@ -8,7 +9,9 @@ use leasehold_core::Revision;
 use leasehold_core::command::Expected;
 use leasehold_wire::api::{Code, Invalid, Problem};
 
-/// Reads the precondition. `absent` says, for people, that there is no current version.
+/// Returns the version that the request expects to replace. The caller must still compare it with
+/// the current one. `absent` is the error text for `If-Match: *` when there is no `current`
+/// version.
 pub(crate) fn expected(
     headers: &HeaderMap,
     current: Option<Revision>,
@@ -54,7 +57,8 @@ fn listed(headers: &HeaderMap, current: Option<Revision>) -> Option<Revision> {
     versions.min_by_key(|version| Some(*version) != current)
 }
 
-/// A proxy that compresses an answer marks its tag as weak. It still names the same version.
+/// Parses an entity tag. A weak tag is accepted, because a proxy that compresses a response marks
+/// its tag as weak, although it still names the same version.
 fn version(tag: &str) -> Option<Revision> {
     let tag = tag.strip_prefix("W/").unwrap_or(tag);
     digits(tag.strip_prefix('"')?.strip_suffix('"')?).map(Revision)

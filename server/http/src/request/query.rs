@@ -1,11 +1,12 @@
-//! Strict reading of a query string: unknown, repeated and undecodable parameters are errors.
+//! Parses a query string strictly. An unknown, repeated or undecodable parameter is an error, so
+//! that a misspelt filter does not silently return the wrong list.
 
 use leasehold_convert::from_wire;
 use leasehold_core::{ClientId, Token};
 use leasehold_wire::api::Invalid;
 use std::ops::RangeInclusive;
 
-/// Items of one page.
+/// The range of the parameter `limit`, which is the number of items in one page of a list.
 pub(crate) const LIMIT: RangeInclusive<u64> = 1..=1_000;
 pub(crate) const LIMIT_DEFAULT: u64 = 100;
 
@@ -41,7 +42,7 @@ impl Query {
         self.text(name).ok_or_else(|| Invalid::field(name, "is missing", "a query parameter"))
     }
 
-    /// A whole number within a range.
+    /// Reads a parameter that must be a whole number within `range`.
     pub(crate) fn number(
         &self,
         name: &'static str,
@@ -69,7 +70,8 @@ impl Query {
         self.text("client_id").map(from_wire::client_id).transpose()
     }
 
-    /// One of a few words.
+    /// Reads a parameter that must be one of `words`, and returns the value that goes with the
+    /// word.
     pub(crate) fn choice<T: Copy>(
         &self,
         name: &'static str,
@@ -90,7 +92,8 @@ impl Query {
     }
 }
 
-/// The error for a parameter whose `text` is not as `expected`. It shows a line of it at most.
+/// The error for a parameter whose `text` is not as `expected`. It quotes at most 80 characters of
+/// the text.
 pub(crate) fn wrong_value(
     name: &'static str,
     text: &str,
@@ -119,7 +122,8 @@ pub(crate) fn says_stale(text: &str) -> bool {
     pairs(text).any(|(name, value)| name == "consistency" && value == "stale")
 }
 
-/// Every name with its value, unchecked, and decoded where that is possible.
+/// Lists every name with its value, without any checks. Text that cannot be decoded is left as it
+/// is.
 pub(crate) fn pairs(text: &str) -> impl Iterator<Item = (String, String)> {
     let read = |raw: &str| decode(raw).unwrap_or_else(|| raw.to_owned());
     text.split('&').filter(|pair| !pair.is_empty()).map(move |pair| {

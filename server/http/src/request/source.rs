@@ -1,16 +1,20 @@
-//! The address of a client that comes through proxies.
+//! Finds the address of a request's client. Behind trusted proxies, it is taken from
+//! `X-Forwarded-For`.
 
 use actix_web::http::header::{HeaderMap, X_FORWARDED_FOR};
 use ipnet::IpNet;
 use std::net::SocketAddr;
 
-/// The client of a request on a connection.
+/// The client's address. `None` if the request has no peer address.
 pub(crate) fn of_head(head: &actix_http::RequestHead, proxies: &[IpNet]) -> Option<SocketAddr> {
     head.peer_addr.map(|at| of(at, &head.headers, proxies))
 }
 
-/// Each proxy appends its own peer to `X-Forwarded-For`, and a client can write anything before
-/// that. So the list is read from its end, and only as far as trusted proxies wrote it.
+/// Returns the last address on the request's way that is not a trusted proxy.
+///
+/// Each proxy appends the address of its own peer to `X-Forwarded-For`, and a client can write
+/// anything before that. So the list is read from its end, and only as far as trusted proxies have
+/// written it. Otherwise a client could forge its address.
 fn of(peer: SocketAddr, headers: &HeaderMap, trusted: &[IpNet]) -> SocketAddr {
     let is_trusted =
         |at: SocketAddr| trusted.iter().any(|net| net.contains(&at.ip().to_canonical()));

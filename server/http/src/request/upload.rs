@@ -1,4 +1,7 @@
-//! Reads a policy or a form, within limits of size, time and uploads at once.
+//! Reads a request body that is not JSON: the Wasm file of a policy, or a form of the dashboard.
+//!
+//! Such a body can have many megabytes. So its timeout grows with its size, and only a few files
+//! are in memory at a time.
 
 use super::body::{self, Chunks};
 use crate::bounds::{Bounds, SHORT_TIMEOUT};
@@ -14,17 +17,17 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 pub(crate) const WASM: &str = "application/wasm";
-/// The last is the default of curl.
+/// The content types that are accepted for a policy. The last is the default of curl.
 const TYPES: [&str; 3] = [WASM, "application/octet-stream", "application/x-www-form-urlencoded"];
-/// The bytes of a form, without its file.
+/// The maximum size of a form, not counting its file.
 pub(crate) const FORM_MAX: usize = 256 << 10;
-/// What an upload may take beyond the time-out of any body.
+/// The time that an upload gets for each MiB, in addition to the timeout of any body.
 const TIME_A_MIB: Duration = Duration::from_secs(2);
-/// For how long, and how much, a refused upload is read and dropped.
+/// For how long the rest of a refused upload is read and discarded.
 const DRAIN_MAX: Duration = Duration::from_secs(10);
 const DRAIN_BYTES_MAX: usize = 64 << 20;
 
-/// The whole upload.
+/// Reads the whole body, or refuses it.
 pub(crate) async fn read(
     settings: &Settings,
     bounds: &Bounds,
@@ -35,7 +38,8 @@ pub(crate) async fn read(
     let read = within_limits(settings, bounds, kind, headers, payload).await;
     let cut_off = |error: &ApiError| matches!(error.problem.status, 400 | 408);
     if read.as_ref().is_err_and(|error| !cut_off(error)) {
-        // Many clients send all before they read, and would see a reset instead of the refusal.
+        // Many clients send their whole body before they read the response. If the connection were
+        // closed now, they would see a reset instead of the refusal.
         let _ = timeout(DRAIN_MAX, drain(payload)).await;
     }
     read
@@ -62,7 +66,8 @@ async fn within_limits(
     let in_flight = uploads.take()?;
     match body::read(headers, payload, size_max + fields_max, within).await {
         Err(error) if error.problem.code == Code::TooLarge => {
-            // The size of a form is not that of its file.
+            // The error does not quote the size of a form, because that is not the size of its
+            // file.
             Err(too_large(size.filter(|_| fields_max == 0), size_max))
         }
         read => Ok(in_flight.hold(read?)),

@@ -1,4 +1,9 @@
-//! The routes of credentials and sessions.
+//! Declares the routes of credentials, sessions and the caller's identity.
+//!
+//! The texts in a declaration appear in the OpenAPI document. A route's [`Class`] says how it is
+//! treated under load and at shutdown. The leader answers a route, unless `here()` leaves that to
+//! the node that is asked. `scoped()` admits callers whose credential is limited to some resources,
+//! and obliges the handler to enforce that limit. [`Mark`] explains the other properties.
 
 use super::parameters::{cursor, limit, reason};
 use crate::app::Row;
@@ -9,7 +14,8 @@ use leasehold_wire::api::{self, Code};
 use schemars::SchemaGenerator;
 use serde_json::{Value, json};
 
-/// An id is spelt like the name of a policy. A secret in its place is refused.
+/// The schema of a credential's id, which is spelt like the name of a policy. It excludes `lhs_`,
+/// the prefix of secrets, because a secret in the place of an id is refused.
 fn credential_id() -> Value {
     let mut id = api::schema::policy_name(&mut SchemaGenerator::default()).to_value();
     id["not"] = json!({ "pattern": "^lhs_" });

@@ -1,4 +1,9 @@
-//! The routes of the cluster.
+//! Declares the routes that show and change the cluster: its members, its leader, the grant pause
+//! and the token jump.
+//!
+//! The texts in a declaration appear in the OpenAPI document. A route's [`Class`] says how it is
+//! treated under load and at shutdown. The leader answers a route, unless `here()` leaves that to
+//! the node that is asked. [`Mark`] explains the other properties.
 
 use crate::app::Row;
 use crate::handlers::{cluster, lift_hold};

@@ -1,4 +1,9 @@
-//! The routes of watches and the history of grants.
+//! Declares the routes of the stream of changes, the history of grants, and its retention.
+//!
+//! The texts in a declaration appear in the OpenAPI document. A route's [`Class`] says how it is
+//! treated under load and at shutdown. The leader answers a route, unless `here()` leaves that to
+//! the node that is asked. `scoped()` admits callers whose credential is limited to some resources,
+//! and obliges the handler to enforce that limit. [`Mark`] explains the other properties.
 
 use super::parameters::{
     client_filter, cursor, domain, limit, name_part, prefix, query, resource, text, words,
@@ -130,7 +135,8 @@ pub(super) fn rows() -> Vec<Row> {
     ]
 }
 
-/// No schema can refer to the data of an event, but the document lists their shapes.
+/// The schema of an event stream, which is plain text. OpenAPI cannot describe the data of its
+/// events, so their types are only added to the document's list of schemas.
 fn events(schemas: &mut Schemas) -> Value {
     schemas.answer::<api::Event<'_>>();
     schemas.answer::<api::Gap<'_>>();

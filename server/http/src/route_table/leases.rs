@@ -1,4 +1,9 @@
-//! The routes of leases.
+//! Declares the routes of leases, with which a client renews many locks in one request.
+//!
+//! The texts in a declaration appear in the OpenAPI document. A route's [`Class`] says how it is
+//! treated under load and at shutdown. `scoped()` admits callers whose credential is limited to
+//! some resources, and obliges the handler to enforce that limit. [`Mark`] explains the other
+//! properties.
 
 use super::parameters::{
     client_filter, client_id, consistency, cursor, lease_id, limit, query, reason,

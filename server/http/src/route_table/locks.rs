@@ -1,4 +1,9 @@
-//! The routes of locks.
+//! Declares the routes that acquire, renew, release and inspect locks.
+//!
+//! The texts in a declaration appear in the OpenAPI document. A route's [`Class`] says how it is
+//! treated under load and at shutdown. `scoped()` admits callers whose credential is limited to
+//! some resources, and obliges the handler to enforce that limit. [`Mark`] explains the other
+//! properties.
 
 use super::parameters::{
     client_filter, client_id, consistency, cursor, domain, idempotency_key, limit, name_part,

@@ -1,5 +1,11 @@
-//! Every route, declared once: its line, name, permission and class, its input and output, and its
-//! handler.
+//! The table of all routes. Each [`Row`] declares one route: its method and path, its name, the
+//! permission that it needs, its [`Class`] (how it is treated under load), its input and output,
+//! and its handler.
+//!
+//! The router, the checks in front of the handlers and the OpenAPI document all read this one
+//! table. Each submodule has the routes of a section of that document, and this file adds the
+//! routes of the dashboard. A new route also needs a line in `routes.txt`, which a test compares
+//! with the table.
 
 mod access;
 mod cluster;
@@ -20,6 +26,8 @@ use crate::router::{Body, Class, Gives, Mark, Route, Tag};
 use leasehold_access::Permission;
 use std::sync::LazyLock;
 
+/// The name and description of a section of the OpenAPI document, and the function that declares
+/// its routes.
 type Section = (Tag, fn() -> Vec<Row>);
 
 const SECTIONS: [Section; 10] = [
@@ -35,14 +43,16 @@ const SECTIONS: [Section; 10] = [
     (("Health", "Probes and metrics for load balancers and monitoring."), service::health),
 ];
 
-/// The router searches from the top, so the verbs lead.
+/// All routes. The router searches them in order, so the most frequent ones, which acquire, renew
+/// and release a lock, come first.
 pub(crate) static ROUTES: LazyLock<Vec<Row>> = LazyLock::new(|| {
     let mut table = Vec::new();
     for (tag, rows) in SECTIONS {
         for mut row in rows() {
             row.route.about.tag = Some(tag);
             table.push(row.clone());
-            // The three verbs are also served without `/v1`.
+            // `acquire-lock`, `renew-lock` and `release-lock` are also served without the prefix
+            // `/v1`.
             if row.route.path.ends_with("-lock") {
                 row.route.path = row.route.path.trim_start_matches("/v1");
                 table.push(row);
@@ -53,7 +63,8 @@ pub(crate) static ROUTES: LazyLock<Vec<Row>> = LazyLock::new(|| {
     table
 });
 
-/// A page needs no permission: each of its calls needs that of its own route.
+/// The routes of the dashboard. A page needs no permission of its own, because it gets all its data
+/// from calls of the API, and each call needs the permission of its route.
 fn dashboard() -> [Row; 7] {
     let route = |line, permission, class, gives| Route {
         gives,
@@ -70,7 +81,8 @@ fn dashboard() -> [Row; 7] {
         page("GET /", Class::Read, Gives::Html, Body::None),
         page("GET /ui", Class::Read, Gives::Dashboard, Body::None),
         page("GET /ui/upload", Class::Read, Gives::Dashboard, Body::None),
-        // A stranger must not use up the limit on large forms.
+        // The exception is the upload form. Only a few uploads are read at a time, and a caller
+        // that may not upload must not be able to use up that limit.
         Row { route: Route { permission: Permission::Administer, ..upload.route }, ..upload },
         page("GET /ui/{page:.*}", Class::Read, Gives::Dashboard, Body::None),
         page("POST /ui/{page:.*}", Class::Release, Gives::Dashboard, Body::Form),

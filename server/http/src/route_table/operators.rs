@@ -1,4 +1,10 @@
-//! The routes for operators.
+//! Declares the routes for operators: clients, the settings of domains, forced releases, backups
+//! and the audit log.
+//!
+//! The texts in a declaration appear in the OpenAPI document. A route's [`Class`] says how it is
+//! treated under load and at shutdown. The leader answers a route, unless `here()` leaves that to
+//! the node that is asked. `scoped()` admits callers whose credential is limited to some resources,
+//! and obliges the handler to enforce that limit. [`Mark`] explains the other properties.
 
 use super::parameters::{
     binary, client_filter, consistency, cursor, domain, if_match, if_none_match, limit, name_part,

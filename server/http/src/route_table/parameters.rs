@@ -1,4 +1,5 @@
-//! The parameters that several routes share.
+//! Declarations of the query parameters, path parameters and headers that several routes share.
+//! Their descriptions and schemas appear in the OpenAPI document.
 
 use crate::request::query::{LIMIT, LIMIT_DEFAULT};
 use crate::router::{Parameter, Where};
@@ -102,7 +103,7 @@ pub(super) fn idempotency_key() -> Parameter {
     Parameter::new(Where::Header, "Idempotency-Key", description, schema)
 }
 
-/// The shape of a file.
+/// The schema of a body that is a file.
 pub(super) fn binary(_: &mut Schemas) -> Value {
     json!({ "type": "string", "format": "binary" })
 }
@@ -122,7 +123,8 @@ pub(super) fn if_none_match() -> Parameter {
         Where::Header,
         "If-None-Match",
         "The value `*`, which makes the request fail if the object already exists.",
-        // Not a constant: generators do not take those in headers.
+        // A pattern instead of `const`, because client generators do not support a constant in a
+        // header.
         json!({ "type": "string", "pattern": r"^\*$" }),
     )
 }

@@ -1,4 +1,10 @@
-//! The routes that tell of a period: the journal, latency, refusals, verdicts and admission control.
+//! Declares the routes that report on a period of time: the journal of events, latencies, refusals,
+//! the verdicts of policies, stale holders and admission control.
+//!
+//! The texts in a declaration appear in the OpenAPI document. A route's [`Class`] says how it is
+//! treated under load and at shutdown. The leader answers a route, unless `here()` leaves that to
+//! the node that is asked. `scoped()` admits callers whose credential is limited to some resources,
+//! and obliges the handler to enforce that limit.
 
 use super::parameters::{client_id, domain, limit, name_part, query, resource, text, words};
 use crate::app::Row;
@@ -147,7 +153,7 @@ fn window(max_ms: u64) -> Parameter {
     )
 }
 
-/// The two ways to name a period of the last week.
+/// The parameters that name a period of the last week: either `window_ms`, or `from` and `to`.
 fn period() -> [Parameter; 3] {
     let time = |name, about| query(name, about, json!({ "type": "string", "format": "date-time" }));
     [

@@ -1,4 +1,9 @@
-//! The routes of policies and their bindings.
+//! Declares the routes of policies, and of the bindings that apply them to resources.
+//!
+//! The texts in a declaration appear in the OpenAPI document. A route's [`Class`] says how it is
+//! treated under load and at shutdown. The leader answers a route, unless `here()` leaves that to
+//! the node that is asked. `scoped()` admits callers whose credential is limited to some resources,
+//! and obliges the handler to enforce that limit. [`Mark`] explains the other properties.
 
 use super::parameters::{binary, cursor, if_match, if_none_match, limit, reason};
 use crate::app::Row;
@@ -8,7 +13,7 @@ use leasehold_access::Permission;
 use leasehold_wire::api::{self, Code, schema};
 use schemars::SchemaGenerator;
 
-/// From a route that calls a policy.
+/// The errors of a route that compiles or runs a policy.
 const CALL: [(u16, Code); 2] = [(422, Code::InvalidPolicy), (503, Code::PolicyUnavailable)];
 
 pub(super) fn rows() -> Vec<Row> {
@@ -152,6 +157,7 @@ pub(super) fn rows() -> Vec<Row> {
     ]
 }
 
+/// A route that returns a page of a list.
 fn list(line: &'static str, name: &'static str, summary: &'static str) -> Route {
     Route::new(line, name, Permission::Read, Class::Read)
         .scoped()
@@ -160,7 +166,7 @@ fn list(line: &'static str, name: &'static str, summary: &'static str) -> Route 
         .with([limit(), cursor()])
 }
 
-/// A route with a `{name}`.
+/// A route whose path has the `{name}` of a policy or a binding.
 fn one(line: &'static str, name: &'static str, permission: Permission, class: Class) -> Route {
     let schema = schema::policy_name(&mut SchemaGenerator::default()).to_value();
     Route::new(line, name, permission, class)
@@ -168,6 +174,7 @@ fn one(line: &'static str, name: &'static str, permission: Permission, class: Cl
         .fails([(404, Code::NotFound)])
 }
 
+/// A route on which an admin changes a named policy or binding, with a reason for the audit log.
 fn change(line: &'static str, name: &'static str, class: Class) -> Route {
     one(line, name, Permission::Administer, class)
         .with([reason("The reason, for the audit log.")])

@@ -1,4 +1,10 @@
-//! The routes of health, metrics and the OpenAPI document.
+//! Declares the routes that describe the service itself: statistics, settings, the OpenAPI
+//! document, and the health probes and metrics.
+//!
+//! The texts in a declaration appear in the OpenAPI document. A route's [`Class`] says how it is
+//! treated under load and at shutdown. The leader answers a route, unless `here()` leaves that to
+//! the node that is asked. `scoped()` admits callers whose credential is limited to some resources,
+//! and obliges the handler to enforce that limit. [`Mark`] explains the other properties.
 
 use super::parameters::query;
 use crate::app::Row;
@@ -77,6 +83,7 @@ pub(super) fn rows() -> Vec<Row> {
     ]
 }
 
+/// The probes and `/metrics`, which `--ops-listen` moves to an address of their own.
 pub(super) fn health() -> Vec<Row> {
     let ops = |line, name| Route::new(line, name, Permission::None, Class::Ops).here();
     let probe = |line, name| ops(line, name).gives::<api::Health>().fails([(503, Code::NotReady)]);

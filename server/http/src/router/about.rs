@@ -1,4 +1,7 @@
-//! The input and output of a route. One declaration serves the checks and the OpenAPI document.
+//! The builder methods that declare a route's parameters, request body, response and errors.
+//!
+//! One declaration serves both the checks of a request and the OpenAPI document, so the two cannot
+//! disagree. For example, a handler accepts only the declared query parameters.
 
 use super::{AnsweredBy, Body, Gives, Route};
 use leasehold_wire::api::Code;
@@ -9,7 +12,8 @@ use serde_json::Value;
 /// The name and the description of a group of routes.
 pub(crate) type Tag = (&'static str, &'static str);
 
-/// Makes a schema, and remembers the ones that it refers to.
+/// A function that returns the JSON schema of a body, and registers in [`Schemas`] the other
+/// schemas that this one refers to.
 pub(crate) type Shape = fn(&mut Schemas) -> Value;
 
 #[derive(Debug, Clone)]
@@ -21,6 +25,7 @@ pub(crate) struct Parameter {
     pub(crate) schema: Value,
 }
 
+/// The part of a request that has a parameter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Where {
     Query,
@@ -43,9 +48,11 @@ impl Parameter {
     }
 }
 
+/// What the OpenAPI document says about a route.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct About {
-    /// A route without one is not part of the API.
+    /// The route's group. A route without one, such as a page of the dashboard, is left out of the
+    /// document.
     pub(crate) tag: Option<Tag>,
     pub(crate) summary: &'static str,
     pub(crate) description: &'static str,
@@ -53,11 +60,14 @@ pub(crate) struct About {
     pub(crate) request: Option<Shape>,
     pub(crate) request_optional: bool,
     pub(crate) answer: Option<Shape>,
-    /// Whether a successful answer has `Leasehold-Revision`, unless it is stale.
+    /// Whether a successful response has the header `Leasehold-Revision`. That of a stale read
+    /// never has it.
     pub(crate) revised: bool,
-    /// More headers of a successful answer: name, required, description.
+    /// Further headers of a successful response: the name, whether it is always sent, and the
+    /// description.
     pub(crate) headers: Vec<(&'static str, bool, &'static str)>,
-    /// Problems beyond the common ones.
+    /// The statuses and error codes of this route, beyond those that `openapi::problems` adds to
+    /// all routes of its kind.
     pub(crate) problems: Vec<(u16, Code)>,
 }
 
@@ -67,6 +77,8 @@ impl Route {
         self
     }
 
+    /// Declares parameters. A route with the parameter `consistency` allows stale reads, which any
+    /// node answers from its own state.
     pub(crate) fn with<const N: usize>(mut self, parameters: [Parameter; N]) -> Self {
         self.query
             .extend(parameters.iter().filter(|it| it.place == Where::Query).map(|it| it.name));
@@ -77,6 +89,7 @@ impl Route {
         self
     }
 
+    /// Declares that the request body is a `T` in JSON.
     pub(crate) fn takes<T: JsonSchema + leasehold_wire::api::Shape<'static>>(self) -> Self {
         self.takes_as(Body::Single(T::FIELDS), Schemas::request::<T>)
     }
@@ -97,11 +110,13 @@ impl Route {
         self
     }
 
+    /// Declares that a successful response is a `T` in JSON.
     pub(crate) fn gives<T: JsonSchema>(self) -> Self {
         self.gives_as(Gives::Json, Schemas::answer::<T>)
     }
 
-    /// An answer that is not a single wire type.
+    /// Declares a response that is not a single type of `leasehold_wire`, such as a file or a
+    /// stream.
     pub(crate) fn gives_as(mut self, gives: Gives, shape: Shape) -> Self {
         (self.gives, self.about.answer) = (gives, Some(shape));
         self
@@ -117,6 +132,7 @@ impl Route {
         self
     }
 
+    /// Declares errors with which the route can respond. This affects only the OpenAPI document.
     pub(crate) fn fails<const N: usize>(mut self, problems: [(u16, Code); N]) -> Self {
         self.about.problems.extend(problems);
         self

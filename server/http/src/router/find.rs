@@ -1,7 +1,8 @@
-//! Finds the route of a request.
+//! Finds the route of a request by its method and path, or builds the 404 or 405.
 //!
-//! Actix's router runs a regular expression for each path with a variable. That would be a large
-//! part of the cost of a keep-alive.
+//! It searches the route table in order, with plain string comparisons. Actix's router runs a
+//! regular expression for each path with a variable, which would be a large part of the cost of a
+//! lease's keep-alive. A 404 suggests the most similar route.
 
 use super::{Gives, Route};
 use actix_http::RequestHead;
@@ -10,13 +11,15 @@ use actix_web::http::Method;
 use leasehold_convert::ApiError;
 use std::cmp::Reverse;
 
-/// Which routes an origin may ask for.
+/// Which routes a listener or another source of requests can reach. The *ops* routes are the health
+/// probes and the metrics, which can have an address of their own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Serves {
     Everything,
     OnlyApi,
     OnlyOps,
-    /// What the dashboard and other nodes call. They cannot take an endless stream.
+    /// The routes that the dashboard's pages and other nodes can call. Event streams are excluded,
+    /// because these callers need the whole response at once.
     Calls,
 }
 
@@ -24,7 +27,7 @@ impl Serves {
     fn takes(self, route: &Route) -> bool {
         match self {
             Self::Everything => true,
-            // Clients probe `/livez`, and know only the API's address.
+            // The client libraries probe `/livez`, and know only the API's address.
             Self::OnlyApi => !route.is_ops() || route.path == "/livez",
             Self::OnlyOps => route.is_ops(),
             Self::Calls => !route.is_ops() && !route.is_dashboard() && route.gives != Gives::Events,
@@ -42,7 +45,8 @@ pub(crate) struct Found {
     pub(crate) is_dashboard: bool,
 }
 
-/// A path without variables wins over one with. `HEAD` is answered like `GET`.
+/// Finds the route of a request. A path without variables wins over one with variables, and `HEAD`
+/// matches the route of `GET`.
 pub(crate) fn find<'r>(
     routes: impl Iterator<Item = &'r Route> + Clone,
     serves: Serves,
@@ -51,7 +55,8 @@ pub(crate) fn find<'r>(
 ) -> Found {
     let decoded = head.uri.path().contains('%').then(|| Url::new(head.uri.clone()));
     let path = decoded.as_ref().map_or(head.uri.path(), Url::path);
-    // For a client that does not ask for HTML, such a path does not exist.
+    // The path `/` leads browsers to the dashboard. For a client that does not ask for HTML, it
+    // does not exist.
     let exists =
         |route: &&Route| serves.takes(route) && (route.gives != Gives::Html || wants_html());
     let literal = routes.clone().filter(|route| route.path == path).find(exists);
@@ -79,9 +84,10 @@ pub(crate) fn find<'r>(
     Found { index, segments, is_dashboard: first.is_dashboard() }
 }
 
-/// Names the route that shares the most words with the path, and the reference.
+/// Builds a 404 that names the route which shares the most words with the path, and says where the
+/// API's reference is.
 fn not_found<'r>(routes: impl Iterator<Item = &'r Route> + Clone, path: &str) -> ApiError {
-    /// Longer than any route, and short enough to compare with each.
+    /// Only this much of the path is compared, which limits the work. It is longer than any route.
     const CHARS_MAX: usize = 100;
     let typed = format!("{path:.CHARS_MAX$}").to_ascii_lowercase();
     let current = routes.clone().filter(|route| route.path.starts_with("/v1/") || route.is_ops());
@@ -104,7 +110,8 @@ fn not_found<'r>(routes: impl Iterator<Item = &'r Route> + Clone, path: &str) ->
     error
 }
 
-/// Counts 2 for each word of `ours` that was typed, and 1 for each that was begun or carried on.
+/// Scores how similar the `typed` path is to the route `ours`. Each word of the route scores 2 if
+/// it was typed exactly, and 1 if it is a prefix of a typed word or the other way round.
 fn likeness(ours: &str, typed: &str) -> usize {
     let score = |word: &str, other: &str| match word == other {
         true => 2,
@@ -114,14 +121,15 @@ fn likeness(ours: &str, typed: &str) -> usize {
 }
 
 fn words(path: &str) -> impl Iterator<Item = &str> {
-    /// A shorter word is a version, or matches by chance.
+    /// A shorter word is a version such as `v1`, or would match by chance.
     const LETTERS_MIN: usize = 3;
     let fixed = path.split('/').filter(|segment| !segment.starts_with('{'));
     let words = fixed.flat_map(|segment| segment.split(['-', '_', '.']));
     words.filter(|word| word.len() >= LETTERS_MIN)
 }
 
-/// The variable segments, if the path matches. `{name}` is one segment, and `{name:.*}` the rest.
+/// Returns the variable segments of `path`, if it matches `pattern`. In a pattern, `{name}` matches
+/// one segment, and `{name:.*}` matches the rest of the path.
 fn capture(mut pattern: &str, mut path: &str) -> Option<Vec<String>> {
     let mut segments = Vec::new();
     while let Some((literal, variable)) = pattern.split_once('{') {

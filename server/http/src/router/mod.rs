@@ -1,5 +1,9 @@
-//! The type of a route, and the search for the route of a request. The routes themselves are in
-//! `route_table`.
+//! The type of a [`Route`], and the search for the route of a request. The routes themselves are
+//! declared in `route_table`.
+//!
+//! A route states the properties on which the checks in front of the handlers depend: the
+//! permission that it needs, its [`Class`], which node answers it, and the kinds of its request
+//! body and response. So those checks need not know individual routes.
 
 mod about;
 mod find;
@@ -17,7 +21,8 @@ use leasehold_wire::api::parse::Field;
 pub(crate) struct Route {
     pub(crate) method: Method,
     pub(crate) path: &'static str,
-    /// The label in metrics and OpenAPI, shared by aliases. No behaviour depends on it.
+    /// The label in metrics, and the source of the OpenAPI operation id. The same route with and
+    /// without `/v1` has one name.
     pub(crate) name: &'static str,
     pub(crate) permission: Permission,
     pub(crate) class: Class,
@@ -26,6 +31,7 @@ pub(crate) struct Route {
     pub(crate) gives: Gives,
     /// The query parameters that the handler accepts.
     pub(crate) query: Vec<&'static str>,
+    /// The special properties that the route has.
     pub(crate) marks: Vec<Mark>,
     /// Makes a `Leasehold-Warning` that is specific to this route.
     pub(crate) warning: Option<Warning>,
@@ -34,8 +40,12 @@ pub(crate) struct Route {
 
 type Warning = fn(&RequestHead, &Settings) -> Option<String>;
 
-/// What a request does. `Ops` and `Read` change nothing, so their answers may be dropped, and their
-/// outcome is never unknown. `Release` and `Renew` go first wherever requests compete.
+/// How a request is treated when the node is busy, is shutting down, or loses the leader. Routes
+/// that have nothing to do with locks also have one of these classes.
+///
+/// `Ops` and `Read` change nothing, so their responses may be dropped, and their outcome is never
+/// unknown. `Release` and `Renew` go first wherever requests compete, so that an overload does not
+/// cost holders their locks. `Acquire` is refused while the node shuts down.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Class {
     /// Health and metrics, which may have a listener of their own.
@@ -55,35 +65,42 @@ impl Class {
 /// A property that few routes have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mark {
-    /// Its handler keeps to the caller's scope. Any other route is closed to a caller that has one.
+    /// The handler enforces the caller's scope, which is the set of resources that its credential
+    /// is limited to. A caller with a scope is refused on other routes that need a permission.
     Scoped,
-    /// It can grant a lock.
+    /// The route can grant a lock.
     Grants,
-    /// It builds a large page, of which only a few are built at once.
+    /// The response is a page of a list, or otherwise large. Only a few such responses are built at
+    /// a time, to limit the memory that they take.
     Paged,
-    /// A draining node refuses it, as it does all of the class `Acquire`.
+    /// A node that is shutting down refuses the route, as it does all routes of the class
+    /// `Acquire`.
     NotWhileDraining,
-    /// Without an acquire in its body, it is of the class `Release`.
+    /// The body is a batch. If the batch has no acquire, the request has the class `Release`.
     ClassByContent,
-    /// It is served on a connection beyond `connections_max`.
+    /// The route is served even on a connection beyond `connections_max`.
     OnSurplus,
-    /// It explains why a member that has restarted finds no leader, so it needs none.
+    /// Operators need the route to learn why a node finds no leader. So a restarted member serves
+    /// it before it has caught up with the cluster, using the last credentials that it knows.
     Diagnosis,
-    /// It is served before the node has a cluster, or has found it again.
+    /// The route is served even before the node has joined a cluster, or has reconnected to it.
     BeforeBootstrap,
 }
 
-/// The size limit and the fields of the body.
+/// The kind of a request body, which decides its size limit.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Body {
     /// A body is ignored, with a warning.
     None,
+    /// The JSON of one operation, with these fields. Its limit is `body_max`.
     Single(&'static [Field]),
+    /// The JSON of many operations, with these fields. Its limit is `bulk_body_max`.
     Bulk(&'static [Field]),
     /// The bytes of a policy.
     Wasm,
     /// A form of the dashboard.
     Form,
+    /// A form of the dashboard that uploads a policy.
     FormWithWasm,
 }
 
@@ -95,9 +112,9 @@ pub(crate) enum Gives {
     Events,
     File,
     Text,
-    /// The way to the dashboard, which only browsers see.
+    /// The redirect from `/` to the dashboard. The route exists only for clients that ask for HTML.
     Html,
-    /// A page, an asset or an export, whatever the caller accepts.
+    /// A page, an asset or an export of the dashboard. The `Accept` header is not checked.
     Dashboard,
 }
 
@@ -111,7 +128,8 @@ pub(crate) enum AnsweredBy {
 }
 
 impl Route {
-    /// A route that the leader answers with JSON and a revision. `line` is like `GET /v1/lock`.
+    /// Creates a route from a `line` such as `GET /v1/lock`. By default the leader answers it, with
+    /// JSON and the header `Leasehold-Revision`.
     pub(crate) fn new(
         line: &'static str,
         name: &'static str,
@@ -135,7 +153,7 @@ impl Route {
         }
     }
 
-    /// The node that is asked answers, without a revision.
+    /// Makes the node that receives the request answer it itself, without `Leasehold-Revision`.
     pub(crate) fn here(self) -> Self {
         Self { answers: AnsweredBy::Here, ..self.revised(false) }
     }
@@ -157,7 +175,8 @@ impl Route {
         self.marks.contains(&mark)
     }
 
-    /// Whether it is a client's renewal or release, unless its body says otherwise.
+    /// Whether a request on this route may be a client's renewal or release. For a batch, only the
+    /// body can tell, so the result is true.
     pub(crate) fn may_be_of_holder(&self) -> bool {
         self.permission == Permission::Lock && self.class.goes_first()
             || self.is(Mark::ClassByContent)
@@ -175,7 +194,9 @@ impl Route {
         matches!(self.class, Class::Ops | Class::Read)
     }
 
-    /// Whether telemetry counts its requests. The handler counts those that succeed.
+    /// Whether the statistics count the route's requests, which is so for those that take, renew or
+    /// end locks and leases with a POST. The handler counts a success, and the code that received
+    /// the request counts a refusal.
     pub(crate) fn is_counted(&self) -> bool {
         self.permission == Permission::Lock && self.method == Method::POST
     }
@@ -188,7 +209,7 @@ impl Route {
         !matches!(self.body, Body::None)
     }
 
-    /// Whether the handler reads a header.
+    /// Whether the route declares this request header as a parameter.
     pub(crate) fn reads(&self, header: &str) -> bool {
         let mut headers = self.about.parameters.iter().filter(|it| it.place == Where::Header);
         headers.any(|it| it.name.eq_ignore_ascii_case(header))

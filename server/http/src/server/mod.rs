@@ -1,4 +1,15 @@
-//! Starts the listeners and their workers, and stops them gracefully.
+//! Starts the HTTP listeners and their worker threads, and stops them gracefully.
+//!
+//! The start has three steps. [`Sockets::bind`] binds the addresses, [`Sockets::answer_probes`]
+//! responds to liveness probes while the node reads its data, and [`start`] begins to serve the
+//! API.
+//!
+//! One thread, named `http`, owns actix's workers and runs the watchdog, which detects stuck
+//! threads. Each worker has a single-threaded runtime of its own. If the probes and the metrics
+//! have a separate address, called the *ops* address, that address gets its own worker.
+//!
+//! To stop, the server first *drains*: `/readyz` fails and new acquires are refused, while the
+//! requests in progress finish.
 
 #[cfg(test)]
 mod tests;
@@ -49,7 +60,7 @@ pub enum StartError {
     /// There is no address to listen at.
     #[error("no listen address is configured")]
     NoAddress,
-    /// The metrics are in the registry already.
+    /// The metrics cannot be registered, because the registry already has metrics of those names.
     #[error("cannot register the metrics of the HTTP API")]
     Metrics(#[source] prometheus::Error),
     /// The workers cannot be started.
@@ -57,7 +68,8 @@ pub enum StartError {
     Threads(#[source] io::Error),
 }
 
-/// How long a stop waits, beyond the time to drain, for workers that do not end.
+/// How long a stop waits for the workers after the time to drain has run out and they were told to
+/// abort.
 const FORCED_MAX: Duration = Duration::from_secs(2);
 
 /// The running listeners.
@@ -86,7 +98,8 @@ impl Server {
         self.ops_address
     }
 
-    /// Waits for the first compile of each enforced policy. Call it once the node is a member.
+    /// Waits until each enforced policy has been compiled once. Call it once the node is a member
+    /// of a cluster.
     pub async fn ready(&self) {
         self.app.policy_store.start().await;
     }
@@ -103,8 +116,8 @@ impl Server {
         self.app.watchdog.stuck().is_none()
     }
 
-    /// Waits until a thread or task that serving needs has ended, and names it. Before a stop, that
-    /// is a failure.
+    /// Waits until a thread or task that the server needs has ended, and returns its name. Unless
+    /// the server is being stopped, that is a failure.
     pub async fn broken(&self) -> &'static str {
         self.app.watchdog.ended().await
     }
@@ -114,10 +127,10 @@ impl Server {
         self.app.bounds.drain();
     }
 
-    /// Drains, then ends the workers. Requests that take longer than `drain` are cut.
+    /// Drains, and then ends the workers. Requests that take longer than `drain` are aborted.
     ///
-    /// Waiting acquires end only when the node shuts down. Do that concurrently, or between
-    /// [`Server::drain`] and this call.
+    /// Acquires that wait for a lock end only when the node shuts down. So shut the node down
+    /// concurrently, or between [`Server::drain`] and this call.
     pub async fn stop(mut self, drain: Duration) {
         self.drain();
         let deadline = Instant::now() + drain;
@@ -218,7 +231,7 @@ pub fn start(sockets: Sockets, parts: Parts) -> Result<Server, StartError> {
     Ok(server)
 }
 
-/// Starts the listeners of an application.
+/// Starts the `http` thread, and returns once its workers serve `sockets`.
 pub(crate) fn serve(app: Arc<App>, sockets: Sockets) -> Result<Server, StartError> {
     let addresses = sockets.addresses();
     let ops_address = sockets.ops.as_ref().map(|bound| bound.address);
@@ -270,11 +283,11 @@ fn run(
     let _ = end.send(());
 }
 
-/// Open connections at the address for health and metrics.
+/// The maximum number of open connections at the separate address for probes and metrics.
 const OPS_CONNECTIONS_MAX: usize = 256;
 
-/// The address for health and metrics has its own worker, so that it answers while the workers of
-/// the API are stuck or have all the connections that they may have.
+/// Starts the workers. The address for probes and metrics has a worker of its own, so that it
+/// responds even while the API's workers are stuck or have reached `connections_max`.
 fn build(app: &Arc<App>, listeners: Vec<(TcpListener, Serves)>) -> io::Result<Vec<HttpServer>> {
     let settings = &app.settings;
     let (ops, api): (Vec<_>, Vec<_>) =
@@ -287,6 +300,7 @@ fn build(app: &Arc<App>, listeners: Vec<(TcpListener, Serves)>) -> io::Result<Ve
     Ok(servers)
 }
 
+/// Starts a pool of workers that share `listeners` and one limit on connections.
 fn pool(
     app: &Arc<App>,
     listeners: Vec<(TcpListener, Serves)>,
@@ -295,7 +309,8 @@ fn pool(
 ) -> io::Result<HttpServer> {
     let mut builder = HttpServer::build()
         .workers(workers)
-        // Above all slots: at this limit connections would wait in the kernel, unanswered.
+        // Actix's own limit is set above ours. At its limit, actix stops accepting, so clients
+        // would wait in the kernel's backlog instead of being refused.
         .max_concurrent_connections(
             connections_max.saturating_add(2 * SURPLUS_CONNECTIONS).div_ceil(workers),
         )
@@ -321,7 +336,8 @@ fn pool(
                     counted.bounds.connections_refused.count();
                 }
                 let (app, unreadable) = (Arc::clone(&counted), Arc::clone(&unreadable));
-                // Boxed, or the room for a handshake would stay with every connection.
+                // Boxed, or every connection would keep the memory of the large TLS handshake
+                // future for its whole life.
                 Box::pin(async move {
                     connect(socket, slot, &app, unreadable).await.map_err(DispatchError::Io)
                 })
@@ -335,6 +351,8 @@ fn pool(
     Ok(builder.run())
 }
 
+/// Prepares an accepted socket: sets its options, and makes the TLS handshake. Without a `slot` (a
+/// permit from the limit on connections), the socket is closed at once.
 async fn connect(
     socket: TcpStream,
     slot: Option<OpenConnection>,
@@ -380,12 +398,13 @@ where
 {
     let listener = Listener::new(app, serves);
     HttpService::build()
-        // `Connection` times the idle time and the heads.
+        // Actix's own timeouts for idleness and for the head are turned off, because `Connection`
+        // enforces both.
         .keep_alive(actix_http::KeepAlive::Os)
         .client_request_timeout(Duration::ZERO)
         .client_disconnect_timeout(CLOSE_MAX)
-        // A half-close counts as a hang-up and drops the handler. It is seen at once, because the
-        // read side is always polled.
+        // A half-close counts as a hang-up, and drops the handler. It is noticed at once, because
+        // the read side is always polled.
         .h1_allow_half_closed(false)
         .on_connect_ext(|connection: &Connection, shared| {
             drop(shared.insert(connection.progress()))

@@ -1,4 +1,9 @@
-//! The pages of `leasehold-web`, and the calls of the API that they make.
+//! Connects the dashboard, which is the crate `leasehold-web`, to the server.
+//!
+//! A page has no access to the node's state. It calls the API like any client, through a
+//! [`Visitor`], which stands for the person at the browser. Such a call is a function call, but it
+//! passes the *door*, the checks in front of every handler. So a page can show and do only what its
+//! visitor's credential permits.
 
 use crate::answer::{self, Answer, Answered};
 use crate::app::App;
@@ -16,17 +21,19 @@ use leasehold_web as web;
 use leasehold_wire::api::Time;
 use std::sync::OnceLock;
 
-/// Calls the API with the role and the address of the browser, within the trace of its page.
+/// Makes calls of the API with the identity and the address of a browser, as a part of the page's
+/// trace.
 pub(crate) struct Visitor<'a> {
     app: &'a App,
     caller: Caller,
     trace: TraceContext,
     browser: Browser,
-    /// The last problem that kept the visitor out.
+    /// The last 401 or 403 that the visitor got. If the page then fails, this is recorded as the
+    /// reason.
     denial: parking_lot::Mutex<Option<Denied>>,
 }
 
-/// Answers a browser.
+/// Renders the page that a browser has requested.
 pub(super) fn page<'a>(app: &'a App, request: &Request<'_>) -> LocalBoxFuture<'a, Answered> {
     let Request { route, head, body, caller, trace, .. } = request;
     let asked = web::Request {
@@ -37,14 +44,16 @@ pub(super) fn page<'a>(app: &'a App, request: &Request<'_>) -> LocalBoxFuture<'a
         body: body.clone(),
     };
     let browser = credentials::browser(&head.headers);
-    // A page that refreshes itself shows nobody's presence.
+    // An automatic refresh does not show that anybody is present, so it must not extend the
+    // session.
     let is_refresh = head.headers.contains_key("leasehold-refresh");
     let cookie = if is_refresh { None } else { app.access.use_session(&browser) };
     let visitor = Visitor { browser, ..Visitor::new(app, caller.clone(), *trace) };
     let is_below = route.path.starts_with("/ui/");
     Box::pin(async move {
         if !is_below {
-            // Relative, so that it works below the prefix of a proxy.
+            // The location is relative, so that it also works behind a proxy that adds a path
+            // prefix.
             return Ok(Answer::of_parts(302, &[("location", "ui/")], Bytes::new()));
         }
         let web::Response { status, headers, body } = web::respond(asked, &visitor).await;
@@ -61,7 +70,8 @@ pub(super) fn page<'a>(app: &'a App, request: &Request<'_>) -> LocalBoxFuture<'a
     })
 }
 
-/// Turns the answer with a problem into a page. Its status and other headers stay.
+/// Turns an answer with a problem document into an error page. The status and the headers that the
+/// page does not set stay as they are.
 pub(super) fn show_problem(app: &App, path: &str, mut answer: Answer) -> Answer {
     let Some(problem) = answer.problem.take() else { return answer };
     let page = web::refusal(path, &problem, cluster_name(app), Time(app.node.wall_clock_ms()));
@@ -77,7 +87,9 @@ impl web::Api for Visitor<'_> {
         Box::pin(async move {
             let since = std::time::Instant::now();
             let answered = self.enter(&request).await;
-            // A page also reads what its visitor may not see, and leaves that out.
+            // A page also tries reads that its visitor may not make, and then leaves that part out.
+            // So only the denial of an action, or of the visitor's identity, counts as a denial of
+            // the page.
             let is_own = request.method != "GET" || request.path == "/v1/whoami";
             if is_own
                 && let Some(problem) = answer::problem_of(&answered)
@@ -147,6 +159,7 @@ impl web::SingleSignOn for Visitor<'_> {
 }
 
 impl<'a> Visitor<'a> {
+    /// Converts the result of one step of a single sign-on for the page, and remembers a denial.
     fn step(&self, step: Result<Onward, Denied>) -> web::SignInStep {
         *self.denial.lock() = step.as_ref().err().cloned();
         let Onward { to, cookies, .. } = step?;
@@ -163,6 +176,7 @@ impl<'a> Visitor<'a> {
         }
     }
 
+    /// Makes one call of the API as this visitor.
     pub(super) async fn enter(&self, request: &web::Request) -> Answered {
         let web::Request { method, path, query, headers, body } = request;
         let head: RequestHead = head::of_call(method, &format!("{path}?{query}"), headers)?;

@@ -1,4 +1,9 @@
-//! Requests that other nodes have forwarded.
+//! Serves the requests that other nodes send through the peer port: the requests of their clients,
+//! which they forward to the leader, and a new node's request to join the cluster.
+//!
+//! The other node has already authenticated the client, and sends its principal and role. This
+//! module rebuilds the request, and passes it to the *door*, which makes the same checks of
+//! permissions and limits for every request and then runs the handler.
 
 use super::dashboard::Visitor;
 use crate::answer::Answer;
@@ -18,7 +23,8 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Instant;
 
-/// The node's callback. It is weak, because the application owns the node, which owns this.
+/// The callback that the node calls for such requests. The reference is weak, because the `App`
+/// owns the node, which owns this callback, and a cycle would never be freed.
 pub(crate) struct Peers(pub(crate) Weak<App>);
 
 impl AnswerForwarded for Peers {
@@ -29,6 +35,8 @@ impl AnswerForwarded for Peers {
         }
     }
 
+    /// Serves a node's request to join as a call of `POST /v1/cluster/add` by the service itself.
+    /// That node has proved that it knows the cluster key.
     fn join(&self, from: SocketAddr, body: Bytes) -> BoxFuture<'static, Bytes> {
         let app = self.0.upgrade();
         Box::pin(async move {
@@ -58,11 +66,13 @@ async fn answer(app: Arc<App>, forwarded: Forwarded) -> ForwardedAnswer {
             ApiError::internal("a request that another node forwarded cannot be parsed".to_owned());
         return refuse(error, TraceId::random()).into();
     };
-    // This ignores the transit time between the nodes. That is safe: the client's validity ends
-    // slightly earlier, and its deadline slightly later.
+    // This ignores the transit time between the nodes, so both the receipt and the deadline are
+    // taken to be slightly later than they are. That is safe: by the client's own count, a grant
+    // still ends before it does by the leader's.
     let received = now.checked_sub(*elapsed).unwrap_or(now);
     let call = Call::new(received, remaining.and_then(|remaining| now.checked_add(remaining)));
-    // The followers know a new leader a moment before it serves.
+    // Followers learn of a new leader a moment before that leader is ready to serve, so wait for it
+    // instead of refusing their requests.
     crate::forward::await_election(&*app.forwarder, call).await;
     let found = app.find(Serves::Calls, &head);
     let row = found.index.map(|index| &app.routes[index]);
@@ -90,6 +100,7 @@ async fn answer(app: Arc<App>, forwarded: Forwarded) -> ForwardedAnswer {
     answer.into()
 }
 
+/// Rebuilds the head and the caller of a forwarded request. `None` if either cannot be parsed.
 fn read(app: &App, forwarded: &Forwarded) -> Option<(RequestHead, Caller)> {
     let Forwarded { method, target, headers, principal, role, source, .. } = forwarded;
     let mut head = head::of_call(method, target, headers).ok()?;
