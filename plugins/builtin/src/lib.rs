@@ -1,7 +1,9 @@
-//! The files that the binary carries, so that its users need no compiler and no checkout.
+//! The files that are embedded in the binary: the compiled built-in policies, the WIT interface
+//! that every policy implements, and the templates of `leasehold policy new`. With these, a user
+//! needs no checkout of this repository, and no compiler for the built-in policies.
 //!
-//! `plugins/build --ready` renews the folder `built`. It is in the repository, so that building the
-//! server needs no Wasm toolchain.
+//! `plugins/build --ready` rebuilds the folder `built`. That folder is in the repository, so that
+//! building the server needs no Wasm toolchain.
 
 mod template;
 mod update;
@@ -9,12 +11,14 @@ mod update;
 pub use template::{LANGUAGES, project};
 pub use update::{EARLIER_EDITIONS, replaces, update, update_of};
 
-/// The world of policies.
+/// Version 0.1.0 of the interface that a policy implements, in WIT (the interface language of
+/// WebAssembly components).
 pub const WIT: &str = include_str!("../../wit/policy.wit");
-/// Its version 0.2.0, which builds on it.
+/// Version 0.2.0 of the interface. It includes [`WIT`], and adds further inputs called facts.
 pub const WIT_WITH_FACTS: &str = include_str!("../../wit/0.2.0/policy.wit");
 
-/// What `describe` of each built-in policy answers, as JSON by name. So listing them compiles nothing.
+/// The result of each built-in policy's `describe` function, as a JSON object by policy name. With
+/// this, a node can list the built-in policies without compiling them.
 pub const ABOUT: &str = include_str!("../built/about.json");
 
 /// The example in Rust, compiled. It is not built in: the demo uploads it, as a user would.
@@ -26,7 +30,7 @@ macro_rules! built {
     };
 }
 
-/// The built-in policies, by name.
+/// The name and the Wasm file of each built-in policy.
 pub static ALL: [(&str, &[u8]); 8] = built![
     "allow-list",
     "cel",
@@ -38,7 +42,7 @@ pub static ALL: [(&str, &[u8]); 8] = built![
     "ttl-limits"
 ];
 
-/// The file of a built-in policy.
+/// The Wasm file of the built-in policy with this name, if there is one.
 #[must_use]
 pub fn wasm(name: &str) -> Option<&'static [u8]> {
     ALL.iter().find(|(known, _)| *known == name).map(|(_, bytes)| *bytes)

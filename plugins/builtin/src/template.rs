@@ -1,21 +1,27 @@
-//! New projects: an example, with all that it needs beside it.
+//! Makes the files of a new policy project, for `leasehold policy new`.
+//!
+//! A project is a renamed copy of one of the examples in `plugins/examples`, together with the
+//! language's SDK and the WIT interface, so that it builds outside this repository.
 
 use crate::{WIT, WIT_WITH_FACTS};
 
-/// The languages of [`project`].
+/// The languages that [`project`] has a template for.
 pub const LANGUAGES: [&str; 5] = ["rust", "c", "assemblyscript", "javascript", "python"];
 
-/// Files below `plugins/FROM`, with their paths below `TO`.
+/// Embeds files of the folder `plugins/FROM`. Gives a list with the path of each file in the new
+/// project, which is below `TO`, and its text.
 macro_rules! files {
     ($from:literal => $to:literal: $($file:literal),*) => {
         vec![$((concat!($to, $file), include_str!(concat!("../../", $from, $file)))),*]
     };
 }
 
-/// What the example says of itself. A new policy must not claim that.
+/// The summary that every example has in its description. It is replaced in a new project, where it
+/// would be wrong as soon as the author changes the code.
 const SUMMARY: &str = "Requires a ticket, sheds on a long queue and caps the TTL";
 
-/// The paths and texts of a new project. Its script `build` makes `policy.wasm`.
+/// The path and the text of each file of a new project, or `None` for an unknown language. The
+/// project's script `build` makes `policy.wasm`.
 #[must_use]
 pub fn project(language: &str, name: &str) -> Option<Vec<(&'static str, String)>> {
     let mut files = match language {
@@ -45,7 +51,8 @@ pub fn project(language: &str, name: &str) -> Option<Vec<(&'static str, String)>
     let own = |(path, text): (&'static str, &str)| {
         let text = text.replace(SUMMARY, &format!("The policy {name}"));
         let text = text.replace(&format!("example-{language}"), name);
-        // Its own workspace, also below another one.
+        // Points a Rust project at its own copy of the SDK. The empty `[workspace]` table lets it
+        // build even in a folder below another Cargo workspace.
         (path, text.replace(r#""../../sdk" }"#, "\"sdk\" }\n\n[workspace]"))
     };
     Some(files.into_iter().map(own).collect())

@@ -1,12 +1,18 @@
-//! Notices that a stored policy is a built-in one of an earlier release. No upgrade replaces that,
-//! so that no upgrade changes a rule.
+//! Recognises a stored policy as an older edition of a built-in policy, and tells the operator how
+//! to update it.
+//!
+//! A cluster stores a copy of a built-in policy when the policy is first bound. An upgrade never
+//! replaces that copy, so that it cannot change what a binding allows. An *edition* is the Wasm
+//! file that one release ships under a policy's name. A *version* is the number that the cluster
+//! gives to each file that it stores under that name.
 
 use leasehold_wire::api::{Policy, PolicyAbout, PolicyVersion};
 use sha2::{Digest as _, Sha256};
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-/// The digest and the version number of each built-in policy.
+/// This release's edition of each built-in policy, by name: the SHA-256 of its file, and the parts
+/// of the version number that it gives in its description.
 static OWN: LazyLock<BTreeMap<String, (String, Vec<u64>)>> = LazyLock::new(|| {
     let all: BTreeMap<String, PolicyAbout> = serde_json::from_str(crate::ABOUT).unwrap_or_default();
     let own = |(name, about): (String, PolicyAbout)| {
@@ -16,15 +22,19 @@ static OWN: LazyLock<BTreeMap<String, (String, Vec<u64>)>> = LazyLock::new(|| {
     all.into_iter().filter_map(own).collect()
 });
 
-/// The names and digests of released editions that the present ones only extend: with the same
-/// settings, both read the same inputs and give the same verdicts.
+/// The names and SHA-256 digests of earlier editions that are compatible with this release's: with
+/// the same settings, both editions read the same inputs and give the same verdicts.
 ///
-/// Without its entry, a stored edition would count as an upload and cost each hand-over a second
-/// commit, and a file of bindings that pins it would be refused.
+/// Without its entry here, a stored edition would count as an uploaded policy, whose verdict may
+/// change at any time. Each hand-over of a lock to a waiter would then need a new evaluation and a
+/// second commit. And a cluster that lacks the edition would refuse a file of bindings that names
+/// its digest.
 pub const EARLIER_EDITIONS: [(&str, &str); 1] =
     [("cel", "ecd7279382f13876dc52cba598a24892c4ca12bff7150a1fc812065011df4d66")];
 
-/// Whether the file with the digest `found` is this release's edition, and extends the one with `pinned`.
+/// Whether the file with the digest `found` may be used where a file of bindings asks for the
+/// digest `pinned`. That is so if `found` is this release's edition, and `pinned` is in
+/// [`EARLIER_EDITIONS`].
 #[must_use]
 pub fn replaces(name: &str, found: &str, pinned: &str) -> bool {
     EARLIER_EDITIONS.contains(&(name, pinned)) && OWN.get(name).is_some_and(|(own, _)| own == found)
@@ -34,7 +44,8 @@ fn number(about: &PolicyAbout) -> Vec<u64> {
     about.version.split('.').map_while(|part| part.parse().ok()).collect()
 }
 
-/// How to take this binary's version, if the newest version or a bound one is from an earlier release.
+/// Advice on how to switch to this release's edition, if a binding uses an older edition, or if the
+/// newest stored version is an older edition and this release's is not stored yet.
 #[must_use]
 pub fn update(policy: &Policy) -> Option<String> {
     let has_own = own_version(policy).is_some();
@@ -43,7 +54,8 @@ pub fn update(policy: &Policy) -> Option<String> {
     bound.chain(newest).find_map(|version| update_of(policy, version.version))
 }
 
-/// How to take this binary's version in the place of this one, if it is from an earlier release.
+/// Advice on how to switch from `version` to this release's edition, if `version` is an older
+/// edition.
 #[must_use]
 pub fn update_of(policy: &Policy, version: u64) -> Option<String> {
     let name = &policy.name;
@@ -66,7 +78,7 @@ pub fn update_of(policy: &Policy, version: u64) -> Option<String> {
     })
 }
 
-/// The stored version that equals this binary's file.
+/// The number of the stored version whose file is this release's edition, if there is one.
 fn own_version(policy: &Policy) -> Option<u64> {
     let (sha256, _) = OWN.get(&policy.name)?;
     policy.versions.iter().find(|it| it.sha256 == *sha256).map(|it| it.version)

@@ -1,10 +1,16 @@
-// What a policy in AssemblyScript is written with, and the exports of leasehold:policy@0.2.0.
+// The SDK for a Leasehold policy in AssemblyScript. It has the types and functions that policy.ts
+// uses, and implements the exports of the interface leasehold:policy@0.2.0 (see wit/).
 //
-// It reads and writes the types of the interface at the offsets of the canonical ABI. Nothing is
-// freed: the instance ends with the call. What a call logs becomes its notes, and a `throw` or a
-// failed `assert` becomes a failure with its file and line. All numbers are i64, so that they mix.
+// The host (the server that runs the policy) passes values in memory, laid out by the canonical ABI
+// of WebAssembly components. Classes such as `Request` are views that read fields at those fixed
+// offsets from an address `at`. Nothing is freed, because the memory is discarded after each call.
+// All numbers are i64, so that an author can combine them without casts.
+//
+// What a call logs becomes the notes of its verdict, which operators can read. A `throw` or a
+// failed `assert` becomes a failure of the policy, with its file and line. A "binding" applies a
+// policy, with values for its settings, to some locks.
 
-// The canonical ABI.
+// Reading and writing values in the layout of the canonical ABI.
 
 // The sizes of records, in bytes.
 const TEXT_BYTES = 8;
@@ -19,7 +25,8 @@ const ABOUT_BYTES = 32;
 const PREPARED_BYTES = 20;
 const OUTCOME_BYTES = 56;
 
-// The arguments of an evaluation arrive as one record, which begins with the request.
+// The arguments of an evaluation arrive as one record, which begins with the request. These are the
+// offsets of the other arguments. In version 0.2.0, the facts come before the settings.
 const LOAD_AT = 80;
 const SETTINGS_AT = 136;
 const FACTS_AT = 136;
@@ -33,7 +40,7 @@ const ENDINGS: StaticArray<string> = [
   "released", "expired", "forced", "revoked", "passed-on", "restored",
 ];
 
-/** The host calls this to place the arguments. Blocks are aligned to 16 bytes. */
+/** The host calls this to allocate memory for the arguments. Blocks are aligned to 16 bytes. */
 export function cabi_realloc(old: usize, oldSize: usize, _align: usize, size: usize): usize {
   return oldSize == 0 ? heap.alloc(size) : heap.realloc(old, size);
 }
@@ -64,7 +71,7 @@ function readTexts(list: usize): string[] {
   return texts;
 }
 
-/** A value that an i64 has no room for becomes the largest i64, and not a negative one. */
+/** Reads a u64. A value above the largest i64 is clamped, so that it does not turn negative. */
 function readU64(at: usize): i64 {
   return i64(min(load<u64>(at), u64(i64.MAX_VALUE)));
 }
@@ -75,7 +82,7 @@ function writeList(at: usize, items: usize, count: i32): void {
 }
 
 function utf8(text: string): ArrayBuffer {
-  // The host refuses half a surrogate pair.
+  // Replace a lone surrogate, because the host refuses invalid UTF-8.
   return String.UTF8.encode(text, false, String.UTF8.ErrorMode.REPLACE);
 }
 
@@ -92,9 +99,9 @@ function writeTexts(at: usize, texts: string[]): void {
   writeList(at, items, texts.length);
 }
 
-// What a policy is told.
+// The inputs of a policy.
 
-/** The entries that the client has attached. It reads like a Map. */
+/** The metadata that the client has attached to its request, with the read methods of a Map. */
 export class Metadata {
   constructor(private list: usize) {}
 
@@ -132,7 +139,7 @@ export class Metadata {
   }
 }
 
-/** The request that is judged. wit/policy.wit explains the fields. */
+/** The request to decide. wit/policy.wit explains the fields. */
 export class Request {
   constructor(private at: usize) {}
 
@@ -192,19 +199,19 @@ export class Previous {
   get time(): Date { return new Date(this.endedMs); }
 }
 
-/** What a policy learns beyond the request and the load. */
+/** Further inputs. A policy gets some of them only if it lists them in `POLICY.needs`. */
 export class Facts {
-  /** `at` is 0 on a node that has no facts to give. */
+  /** `at` is 0 if the node is too old to supply facts. */
   constructor(private at: usize, private needs: string[]) {}
 
-  /** The locks that the caller declares it holds. It needs "holding". */
+  /** The locks that the caller declares it holds. List "holding" in `needs` to read it. */
   get holding(): string[] { return readTexts(this.declared("holding")); }
-  /** In a renewal, how long ago the lock was granted. It needs "held". */
+  /** In a renewal, how long ago the lock was granted. List "held" in `needs` to read it. */
   get heldMs(): i64 { return readU64(this.declared("held") + 40); }
   /** How long the request has been in the queue. */
   get waitedMs(): i64 { return readU64(this.given() + 32); }
 
-  /** The newest grant of this resource that has ended. It needs "previous". */
+  /** The newest grant of this resource that has ended. List "previous" in `needs` to read it. */
   get previous(): Previous | null {
     const at = this.declared("previous");
     return load<bool>(at, 8) ? new Previous(at + 16) : null;
@@ -217,7 +224,8 @@ export class Facts {
   }
 
   private declared(need: string): usize {
-    // The server leaves out what is not declared, which would look like "there is none".
+    // The server leaves out a fact that is not declared, and the policy would mistake that for an
+    // empty value.
     if (!this.needs.includes(need)) {
       throw new Error(`this fact is not declared; write needs: ["${need}"] in POLICY`);
     }
@@ -239,9 +247,9 @@ export class Facts {
  * default, a binding must give it.
  */
 export abstract class Key {
-  /** Where the value is, as a variant of the interface. First the default, if any; else 0. */
+  /** The address of the value: the binding's if it gives one, else the default's, else 0. */
   at: usize = 0;
-  /** Whether the binding's value has taken the place of the default. */
+  /** Whether the binding's settings have been applied, so that the value may be read. */
   isBound: bool = false;
 
   constructor(readonly name: string, readonly help: string, readonly kind: Kind) {}
@@ -259,7 +267,7 @@ export abstract class Key {
     return new Problem(this.name, message);
   }
 
-  /** Makes room for the default, and returns the place of its payload. */
+  /** Allocates the default value, and returns the address at which to write its content. */
   protected newDefault(): usize {
     this.at = zeroed(VALUE_BYTES);
     store<u8>(this.at, this.kind);
@@ -267,7 +275,8 @@ export abstract class Key {
   }
 
   protected payload(): usize {
-    // The default would be a wrong value here.
+    // Before the settings are applied, this would return the default even if the binding overrides
+    // it.
     if (!this.isBound) {
       throw new Error(`read ${this.name} inside evaluate or check, and list it in POLICY.settings`);
     }
@@ -391,7 +400,7 @@ export class Verdict {
   }
 }
 
-/** Stands for a field that is left out. Any other negative number is a mistake. */
+/** Marks a field of `Changes` that is not set. Any other negative number is an error. */
 const UNCHANGED = i64.MIN_VALUE;
 
 export class Changes {
@@ -405,7 +414,7 @@ export function allow(): Verdict {
   return new Verdict(Decision.Allow);
 }
 
-/** Refuses the request. The client gets the code (64 bytes) and the reason (512 bytes). */
+/** Refuses the request. The client gets up to 64 bytes of the code and 512 of the reason. */
 export function deny(code: string, reason: string): Verdict {
   const verdict = new Verdict(Decision.Deny);
   writeText(verdict.at + 8, code);
@@ -457,23 +466,24 @@ export class Policy {
   version!: string;
   summary!: string;
   settings: Key[] = [];
-  /** Out of "holding", "previous" and "held". */
+  /** The optional facts that `evaluate` reads: any of "holding", "previous" and "held". */
   needs: string[] = [];
   evaluate!: (request: Request, load: Load, facts: Facts) => Verdict;
-  /** Runs before settings are bound, once their types and ranges are right. */
+  /** Further validation of a binding's settings. Runs only if their types and ranges are right. */
   check: () => Problem[] = () => [];
 }
 
-// Notes and failures. `./build` puts these in the place of the functions that need a host.
+// Notes and failures. A policy may import nothing, so `./build` replaces AssemblyScript's
+// `console`, `trace` and `abort` with the functions below.
 
 // The server keeps this many notes, of this size, and this much of a failure's text.
 const NOTES = 8;
 const NOTE_BYTES = 256;
 const FAILURE_BYTES = 512;
 
-// After a trap, the host searches the first 2 MiB for these words and reads on up to a zero byte.
-// They are numbers in the code, so they are not in memory before. In bytes: FF "panic:" FF and
-// FF "notes:" FF.
+// After a trap, the host searches the first 2 MiB of memory for these marks, and reads the text
+// after each up to a zero byte. They are numbers and not strings, so that they appear in memory
+// only when a failure writes them. Their bytes are FF "panic:" FF and FF "notes:" FF.
 const PANIC_MARK: u64 = 0xff3a63696e6170ff;
 const NOTES_MARK: u64 = 0xff3a7365746f6eff;
 const MARK_BYTES = 8;
@@ -483,7 +493,7 @@ const NOTES_RECORD = memory.data(MARK_BYTES + NOTES * (NOTE_BYTES + 1), MARK_BYT
 const printed: string[] = [];
 let linesPrinted = 0;
 
-/** `FILE:LINE` of the author's statement that runs. transform.mjs keeps it up to date. */
+/** `FILE:LINE` of the author's current statement. transform.mjs adds the code that sets it. */
 @global export let __place = "";
 
 function print(text: string): void {
@@ -507,7 +517,7 @@ function notes(): string[] {
   return printed;
 }
 
-/** The whole characters that fit, without a zero byte, at which the host would stop. */
+/** Cuts a text to `room` bytes. Zero bytes become spaces, because the host stops reading at one. */
 function truncated(text: string, room: i32): string {
   const bytes = Uint8Array.wrap(utf8(text.substring(0, room).replaceAll("\0", " ")));
   let end = min(bytes.length, room);
@@ -552,14 +562,14 @@ export function onAbort(
   unreachable();
 }
 
-/** The record is all zeros before, so the text ends with one. */
+/** Writes a mark and a text. The record starts as all zeros, so a zero byte ends the text. */
 function writeRecord(record: usize, mark: u64, text: string): void {
   const bytes = utf8(text);
   store<u64>(record, mark);
   memory.copy(record + MARK_BYTES, changetype<usize>(bytes), bytes.byteLength);
 }
 
-// The exports. `./build` gives each the author's policy.
+// The exports. `./build` generates an entry file that calls each with the author's `POLICY`.
 
 export function describePolicy(policy: Policy): usize {
   checkDeclaration(policy);
@@ -586,7 +596,7 @@ export function describePolicy(policy: Policy): usize {
   return about;
 }
 
-/** What the compiler cannot check. Each upload calls `describe`, so no such policy gets far. */
+/** Checks `needs` and the defaults. Each upload calls `describe`, so a mistake refuses it. */
 function checkDeclaration(policy: Policy): void {
   for (let i = 0; i < policy.needs.length; i++) {
     const need = policy.needs[i];
@@ -602,7 +612,7 @@ function checkDeclaration(policy: Policy): void {
   }
 }
 
-/** Gives each key its value, and returns the names that no key has. */
+/** Points each key at the binding's value for it, and returns the names of unknown settings. */
 function bind(keys: Key[], settings: usize, count: i32): string[] {
   const unknown = new Array<string>();
   for (let i = 0; i < count; i++) {
@@ -630,7 +640,7 @@ function keyNamed(keys: Key[], name: string): Key | null {
   return null;
 }
 
-/** Unknown, missing and wrong settings, or else what the policy itself finds. */
+/** Reports unknown, missing and wrong settings. If there are none, runs the policy's `check`. */
 function problemsOf(policy: Policy, settings: usize, count: i32): Problem[] {
   const keys = policy.settings;
   const names = keys.map<string>((key) => key.name);

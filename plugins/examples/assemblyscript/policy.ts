@@ -1,4 +1,7 @@
 // Requires a ticket, sheds on a long queue and caps the TTL.
+//
+// This is a Leasehold policy: the server calls `evaluate` for each request for a lock. To shed a
+// request is to tell its client to retry later.
 
 import { Facts, Int, Load, Policy, Request, Verdict, adjust, allow, deny, shed } from "./leasehold";
 
@@ -16,7 +19,7 @@ function evaluate(request: Request, load: Load, facts: Facts): Verdict {
   if (load.queueDepth >= MAX_DEPTH.value) {
     return shed(1_000, "the queue is full");
   }
-  // A cap: it leaves a shorter TTL alone, and it also limits renewals.
+  // This is an upper limit: a shorter TTL stays as it is, and renewals cannot exceed it.
   return adjust({ ttlMs: MAX_TTL.value });
 }
 
@@ -25,7 +28,7 @@ export const POLICY: Policy = {
   version: "0.1.0",
   summary: "Requires a ticket, sheds on a long queue and caps the TTL",
   settings: [MAX_TTL, MAX_DEPTH],
-  // The facts that the rule reads, out of "holding", "previous" and "held".
+  // The optional inputs that `evaluate` reads from `facts`: "holding", "previous" or "held".
   needs: [],
   evaluate,
 };

@@ -1,7 +1,15 @@
-// What `./build` adds to the compiler: it refuses the clock and randomness, makes each statement
-// note its line for a failure, and gives one export a name that AssemblyScript cannot spell.
+// A plugin for the AssemblyScript compiler, which `./build` uses to compile a policy. It does three
+// things:
+//
+// - It refuses calls of the clock and of random numbers, which a policy does not have.
+// - It makes each of the author's statements store its place (`FILE:LINE`) in a global variable.
+//   Wasm code cannot inspect its stack, so this is how a failure inside a library can name the
+//   author's line. A function restores its caller's place when it returns.
+// - It renames the export `evaluateWithFacts` to `evaluate-with-facts`, which is no valid
+//   identifier.
 
-// By its path, because `./build` installs the compiler where no import of a package looks.
+// The compiler is imported by its path, because `./build` installs it below target/, where Node.js
+// does not look for packages.
 const COMPILER = "./target/node_modules/assemblyscript/dist/assemblyscript.js";
 const { CommonFlags, Node, NodeKind, SourceKind, Token } = await import(COMPILER);
 
@@ -23,7 +31,8 @@ const REFUSED = new Map([
   ["crypto.getRandomValues", NO_RANDOMNESS],
 ]);
 
-// The imports behind those, which show a use that has no line in the author's files.
+// The Wasm imports behind those functions. They reveal a call from a library, which the search of
+// the author's files does not find.
 const REFUSED_IMPORTS = new Map([
   ["~lib/bindings/dom/Date.now", NO_CLOCK],
   ["~lib/bindings/dom/performance.now", NO_CLOCK],
@@ -31,14 +40,15 @@ const REFUSED_IMPORTS = new Map([
   ["~lib/bindings/dom/crypto.getRandomValuesN", NO_RANDOMNESS],
 ]);
 
-// leasehold.ts reads this variable when a library fails, because Wasm code cannot see its stack.
+// The global variable with the current place. leasehold.ts reads it when a library fails.
 const PLACE = "__place";
+// The local variables that are added to a function: its caller's place, and its return value.
 const CALLERS_PLACE = "__callersPlace";
 const RESULT = "__result";
 
 /** @type {(message: string) => never} */
 function fail(message) {
-  // A thrown error would be shown as a crash of the compiler.
+  // Exit instead of throwing, because a thrown error would be shown as a crash of the compiler.
   console.error(message);
   process.exit(1);
 }
@@ -96,7 +106,8 @@ function notePlace(statement) {
 }
 
 /**
- * A `return` that hands the place back, since the caller's statement goes on afterwards.
+ * Rewrites a `return` so that it restores the caller's place, whose statement continues afterwards.
+ * The return value is computed first, so that a failure in it still names this line.
  * @type {(statement: Syntax, type: Syntax) => Syntax}
  */
 function returning(statement, type) {

@@ -1,5 +1,9 @@
-// The types of leasehold:policy@0.1.0, as the canonical ABI lays them out on wasm32, and the
-// allocator. Include it in one source file. It needs no C library.
+// The SDK for a Leasehold policy in C. Include it in exactly one source file. It needs no C
+// library.
+//
+// The structs match the types of wit/policy.wit (leasehold:policy@0.1.0), which explains their
+// fields. Their layout follows the canonical ABI of WebAssembly components on wasm32, so the host
+// (the server that runs the policy) reads and writes them directly. Do not reorder any field.
 #pragma once
 
 #include <stddef.h>
@@ -9,7 +13,7 @@
 #define LIST(type) struct { const type *items; size_t count; }
 #define TEXT(literal) {literal, sizeof literal - 1}
 
-// UTF-8, without a final zero.
+// A string in UTF-8, without a terminating zero.
 typedef struct { const char *bytes; size_t length; } Text;
 typedef LIST(Text) Texts;
 
@@ -51,7 +55,8 @@ typedef struct {
     uint64_t p50_us, p99_us, raft_lag;
 } Load;
 
-// The arguments of `evaluate` are more than 16 values, so they arrive in memory.
+// The arguments of `evaluate`. The canonical ABI passes more than 16 values as one struct in
+// memory.
 typedef struct { Request request; Load load; LIST(Setting) settings; } Input;
 
 typedef struct {
@@ -88,7 +93,8 @@ static inline bool text_equal(Text a, Text b) {
 #define QUOTED(word) #word
 
 [[noreturn]] static inline void panic_at(const char *text) {
-    // The host looks for this mark after a trap.
+    // A policy cannot call the host. So after a trap, the host searches the memory for the mark,
+    // the bytes FF "panic:" FF, and reads the text after it.
     static volatile struct { uint64_t mark; char text[512]; } record;
     for (size_t i = 0; text[i] && i < sizeof record.text; i++) record.text[i] = text[i];
     record.mark = 0xff3a63696e6170ff;
@@ -110,7 +116,7 @@ static void *allocate(size_t size, size_t align) {
     return (void *)start;
 }
 
-// The host calls this to place the arguments.
+// The host calls this to allocate memory for the arguments of a call.
 EXPORT("cabi_realloc") void *cabi_realloc(void *old, size_t old_size, size_t align, size_t size) {
     if (old_size > 0 && size <= old_size) return old;
     void *block = allocate(size, align);

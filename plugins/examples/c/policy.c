@@ -1,4 +1,9 @@
 // Requires a ticket, sheds on a long queue and caps the TTL.
+//
+// This is a Leasehold policy. The server calls `describe` to learn its settings, `check` to
+// validate their values, and `evaluate` for each request for a lock. To shed a request is to tell
+// its client to retry later. Each call starts with fresh memory, so static variables can hold the
+// results.
 
 #include "leasehold.h"
 
@@ -48,6 +53,7 @@ const Problems *check(const Setting *settings, size_t count) {
     return &problems;
 }
 
+// The value of a setting, or its default.
 static uint64_t limit(const Input *input, size_t key) {
     for (size_t i = 0; i < input->settings.count; i++) {
         const Setting *setting = &input->settings.items[i];
@@ -74,7 +80,7 @@ const Outcome *evaluate(const Input *input) {
     } else if (input->load.queue_depth >= limit(input, MAX_DEPTH)) {
         outcome = (Outcome){.decision = SHED, .shed = {1000, TEXT("the queue is full")}};
     } else {
-        // A cap: it leaves a shorter TTL alone, and it also limits renewals.
+        // This is an upper limit: a shorter TTL stays as it is, and renewals cannot exceed it.
         outcome = (Outcome){.decision = ADJUST, .adjust.ttl_ms = {true, limit(input, MAX_TTL)}};
     }
     return &outcome;

@@ -1,12 +1,17 @@
-// What a policy in JavaScript is written with, and the exports of leasehold:policy@0.2.0.
+// The SDK for a Leasehold policy in JavaScript. It has the functions that policy.js uses, and
+// implements the exports of the interface leasehold:policy@0.2.0 (see wit/).
 //
-// `./build` runs the top level of policy.js once and takes a snapshot of the engine. Each call
-// starts from that snapshot, without a clock, randomness or time zones. What a call logs becomes its
-// notes, and an exception becomes a failure with its file and line.
+// `./build` runs the top level of policy.js once, and takes a snapshot of the JavaScript engine.
+// Each call starts from that snapshot, and has no clock, randomness or time zones. This file makes
+// their functions throw, so that a policy cannot use a wrong value by accident.
+//
+// What a call logs becomes the notes of its verdict, which operators can read. An exception becomes
+// a failure of the policy, with its file and line. A "binding" applies a policy, with values for
+// its settings, to some locks.
 
 /// <reference lib="es2024.string" />
 
-// What a policy is told. Reading a field that does not exist throws.
+// The inputs of a policy. Reading a field that does not exist throws, to catch misspelt names.
 
 /**
  * @typedef {object} Request
@@ -22,7 +27,7 @@
  * @property {number} priority
  * @property {Record<string, string | undefined>} metadata An absent entry is `undefined`.
  * @property {number} receivedMs The server's clock, in milliseconds since 1970-01-01 UTC.
- * @property {Date} time The same moment.
+ * @property {Date} time `receivedMs` as a Date.
  */
 
 /**
@@ -42,14 +47,14 @@
  * @typedef {object} Previous A grant that has ended.
  * @property {"released" | "expired" | "forced" | "revoked" | "passed-on" | "restored"} how
  * @property {number} endedMs
- * @property {Date} time The same moment.
+ * @property {Date} time `endedMs` as a Date.
  */
 
 /**
- * @typedef {object} Facts
- * @property {string[]} holding The locks that the caller declares it holds. It needs "holding".
- * @property {Previous | undefined} previous The newest grant that has ended. It needs "previous".
- * @property {number} heldMs In a renewal, how long ago the lock was granted. It needs "held".
+ * @typedef {object} Facts Further inputs. Three of them must be listed in the policy's `needs`.
+ * @property {string[]} holding The locks that the caller declares it holds (need: "holding").
+ * @property {Previous | undefined} previous The newest grant that has ended (need: "previous").
+ * @property {number} heldMs In a renewal, how long ago the lock was granted (need: "held").
  * @property {number} waitedMs How long the request has been in the queue.
  * @property {number | undefined} permits The limit of a semaphore.
  */
@@ -57,7 +62,8 @@
 /** @typedef {"holding" | "previous" | "held"} Need */
 
 /**
- * A value of the generated bindings: a variant is `{ tag, val }`, and 64 bits are a BigInt.
+ * A value as the build tool passes it to and from the server. A variant is `{ tag, val }`, and a
+ * 64-bit number is a BigInt.
  * @typedef {any} Wit
  */
 
@@ -67,7 +73,8 @@ const NEEDS = ["holding", "previous", "held"];
 const U8_MAX = 2 ** 8 - 1;
 const U32_MAX = 2 ** 32 - 1;
 
-// `JSON.stringify` and promises ask every object for these.
+// `JSON.stringify` and promises look for these fields on every object, so reading them must not
+// throw.
 const PROBED = ["toJSON", "then"];
 
 /**
@@ -101,7 +108,8 @@ const PREVIOUS = refusingUnknown("facts.previous");
 const SETTINGS = refusingUnknown("settings");
 
 /**
- * Frozen, because an assignment such as `request.ttlMs = 5` would change nothing.
+ * Gives `fields` a prototype from `refusingUnknown`, and freezes it. An assignment such as
+ * `request.ttlMs = 5` then throws, instead of silently having no effect on the request.
  * @type {<T extends object>(prototype: object, fields: T) => T}
  */
 function strict(prototype, fields) {
@@ -159,7 +167,8 @@ function loadOf(given) {
 function factsOf(given, needs) {
   /** @type {(need?: Need) => Wit} */
   function read(need) {
-    // The server leaves out what is not declared, which would look like "there is none".
+    // The server leaves out a fact that is not declared, and the policy would mistake that for an
+    // empty value.
     if (need !== undefined && !needs.includes(need)) {
       throw new Error(`this fact is not declared; write needs: ["${need}"] in policy({...})`);
     }
@@ -190,7 +199,7 @@ function factsOf(given, needs) {
       return read().permits;
     },
   };
-  // For `console.log(facts)`, which would otherwise read those that are not declared.
+  // Without this, `console.log(facts)` would read the undeclared facts, and throw.
   const toJSON = () => ({
     holding: needs.includes("holding") ? facts.holding : undefined,
     previous: needs.includes("previous") ? facts.previous : undefined,
@@ -202,7 +211,7 @@ function factsOf(given, needs) {
   return strict(FACTS, facts);
 }
 
-// Settings. One without a default must be given by each binding.
+// Settings. Every binding must give a value for a setting that has no default.
 
 /**
  * @template T
@@ -326,7 +335,7 @@ export function allow() {
 }
 
 /**
- * Refuses the request. The client gets the code (64 bytes) and the reason (512 bytes).
+ * Refuses the request. The client gets up to 64 bytes of the code and 512 of the reason.
  * @type {(code: string, reason: string) => Verdict}
  */
 export function deny(code, reason) {
@@ -340,7 +349,8 @@ export function deny(code, reason) {
  */
 export function adjust(changes) {
   checkFields("adjust()", changes, ["ttlMs", "waitMs", "priority"]);
-  // A field that is `undefined` is refused too: it is most often a misspelt name.
+  // A field that is present but `undefined` is refused, because that value usually comes from a
+  // misspelt name.
   const val = {};
   if ("ttlMs" in changes) {
     val.ttlMs = BigInt(checkedWhole("ttlMs", changes.ttlMs, Number.MAX_SAFE_INTEGER));
@@ -419,8 +429,8 @@ function checkFields(what, object, known) {
  * @property {{[Name in keyof S]: Key<S[Name]>}} [settings]
  * @property {Need[]} [needs]
  * @property {(request: Request, load: Load, facts: Facts, settings: S) => Verdict} evaluate
- * @property {(settings: S) => {key: string, message: string}[]} [check] Runs before settings are
- *   bound, once their types and ranges are right.
+ * @property {(settings: S) => {key: string, message: string}[]} [check] Further validation of a
+ *   binding's settings. Runs only if their types and ranges are right.
  */
 
 /**
@@ -470,10 +480,12 @@ const EXCEPTION = {
   val: { code: "leasehold:exception", reason: "the policy failed" },
 };
 
-// The end of a line of a stack: `name@FILE:LINE:COLUMN`, or `at name (FILE:LINE:COLUMN)` in Node.js.
+// Matches the end of a line of a stack trace: `name@FILE:LINE:COLUMN`, or in Node.js
+// `at name (FILE:LINE:COLUMN)`.
 const FRAME = /(?:@|\(|at )([^()]+):(\d+):\d+\)?$/;
 
-// The author's files are beside this one. Installed packages and the build's own files are not theirs.
+// A failure names a line of the author's code. The author's files are in this file's folder, except
+// for installed packages and the files that the build generates.
 const LIBRARY = framesOf(new Error())[0].file;
 const PROJECT = LIBRARY.slice(0, LIBRARY.lastIndexOf("/") + 1);
 const NOT_THE_AUTHORS = /^(\/|target\/|leasehold\.js$)|node_modules\//;
@@ -519,13 +531,13 @@ function print(...values) {
 /** @type {(line: string) => string} */
 function note(line) {
   const whole = line.toWellFormed();
-  // It stops before a character that does not fit.
+  // `encodeInto` stops before a character that does not fit, so none is cut in half.
   const { read } = new TextEncoder().encodeInto(whole, new Uint8Array(NOTE_BYTES));
   return whole.slice(0, read);
 }
 
 /**
- * What was printed since the last time, in at most `room` notes.
+ * Removes the lines that have been printed so far, and returns them as at most `room` notes.
  * @type {(room: number) => string[]}
  */
 function takeNotes(room) {
@@ -560,8 +572,8 @@ function placeOf(error) {
 }
 
 /**
- * `FILE:LINE: Type: message`. A wrong result is found after the author's function has returned, so
- * it gets the line of `policy(`.
+ * Formats an exception as `FILE:LINE: Type: message`. An invalid return value is detected only
+ * after the author's function has returned, so that error gets the line of `policy(`.
  * @type {(thrown: unknown, declared: Declared) => string}
  */
 function explain(thrown, declared) {
@@ -602,7 +614,7 @@ function refuse(what, why) {
 }
 
 /**
- * Makes those of the methods throw that the engine has.
+ * Replaces each of the `methods` that `owner` has with a function that throws.
  * @type {(owner: any, prefix: string, methods: string[], why: string) => void}
  */
 function guard(owner, prefix, methods, why) {
@@ -654,7 +666,7 @@ function guardDates() {
   EngineDate.prototype.constructor = globalThis.Date;
 }
 
-// On import, so that the guards are in place before the top level of policy.js runs.
+// This runs on import, so that the guards are in place before the top level of policy.js runs.
 guardDates();
 guardGlobal("performance", NO_CLOCK);
 guardGlobal("Intl", NO_ZONES);
@@ -674,7 +686,7 @@ function decisionOf(verdict) {
     return verdict.decision;
   }
   if (verdict instanceof Promise) {
-    // Its own failure, if any, must not end the call before the answer is read.
+    // If the promise is rejected, that must not end the call before the error below is reported.
     verdict.catch(() => {});
     throw new TypeError("evaluate returned a promise; a policy cannot be async");
   }
@@ -683,7 +695,7 @@ function decisionOf(verdict) {
 }
 
 /**
- * Unknown, missing and wrong settings, or else what the policy itself finds.
+ * Reports unknown, missing and wrong settings. If there are none, runs the policy's `check`.
  * @type {(declared: Declared, given: Wit[]) => {key: string, message: string}[]}
  */
 function problemsOf(declared, given) {
@@ -720,14 +732,14 @@ function helpOf(name, { kind, help, default: value }) {
 }
 
 /**
- * The functions of the world. `./build` calls it with the default export of policy.js.
+ * Makes the functions that the server calls. `./build` passes the default export of policy.js.
  * @type {(declared: Declared) => Record<string, (...values: Wit[]) => Wit>}
  */
 export function exportsOf(declared) {
   if (declared?.place === undefined) {
     throw new TypeError("policy.js:1: the policy is missing; write export default policy({...})");
   }
-  // What the top level has printed is no note of a call.
+  // Discard what the top level has printed, or it would appear in the notes of every call.
   printed.length = 0;
 
   function describe() {

@@ -1,4 +1,7 @@
 // Requires a ticket, sheds on a long queue and caps the TTL.
+//
+// This is a Leasehold policy: the server calls `evaluate` for each request for a lock. To shed a
+// request is to tell its client to retry later.
 
 import { adjust, allow, deny, int, policy, shed } from "./leasehold.js";
 
@@ -10,7 +13,7 @@ export default policy({
     max_ttl_ms: int("The longest TTL.", { min: 1, default: 30_000 }),
     max_queue_depth: int("Shed once this many wait.", { default: 100 }),
   },
-  // The facts that the rule reads, out of "holding", "previous" and "held".
+  // The optional inputs that `evaluate` reads from `facts`: "holding", "previous" or "held".
   needs: [],
 
   evaluate(request, load, facts, settings) {
@@ -23,7 +26,7 @@ export default policy({
     if (load.queueDepth >= settings.max_queue_depth) {
       return shed(1_000, "the queue is full");
     }
-    // A cap: it leaves a shorter TTL alone, and it also limits renewals.
+    // This is an upper limit: a shorter TTL stays as it is, and renewals cannot exceed it.
     return adjust({ ttlMs: settings.max_ttl_ms });
   },
 });

@@ -1,8 +1,15 @@
-"""What a policy in Python is written with, and the exports of leasehold:policy@0.2.0.
+"""The SDK for a Leasehold policy in Python.
 
-`./build` runs the top level of policy.py once and takes a snapshot of the interpreter. Each call
-starts from that snapshot, without a clock, randomness or files. What a call prints or logs becomes
-its notes, and an exception becomes a failure with its file and line.
+It has the types and functions that policy.py uses, and implements the exports of the
+interface leasehold:policy@0.2.0 (see wit/).
+
+`./build` runs the top level of policy.py once, and takes a snapshot of the interpreter.
+Each call starts from that snapshot, and has no clock, randomness or files. This module
+replaces their functions with "guards", which raise an error that says what to do.
+
+What a call prints or logs becomes the notes of its verdict, which operators can read.
+An exception becomes a failure of the policy, with its file and line. A "binding"
+applies a policy, with values for its settings, to some locks.
 """
 
 import codecs
@@ -36,11 +43,11 @@ _U64_MAX = 2**64 - 1
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
-# What a policy is told.
+# The inputs of a policy.
 
 
 class Request(NamedTuple):
-    """The request that is judged."""
+    """The request to decide."""
 
     operation: str  # "acquire" or "renew"
     resource_name: str
@@ -84,7 +91,7 @@ class Previous(NamedTuple):
 
 
 class Facts:
-    """What a policy learns beyond the request and the load."""
+    """Further inputs. A policy gets some of them only if it lists them in `needs`."""
 
     __slots__ = ("_given", "_needs")
 
@@ -97,7 +104,8 @@ class Facts:
         return repr({name: getattr(self, name) for name in [*declared, "waited_ms", "permits"]})
 
     def _read(self, need: Need | None = None) -> wit_facts.Facts:
-        # The server leaves out what is not declared, which would look like "there is none".
+        # The server leaves out a fact that is not declared, and the policy would
+        # mistake that for an empty value.
         if need is not None and need not in self._needs:
             raise RuntimeError(f'this fact is not declared; write needs=["{need}"] in Policy(...)')
         if self._given is None:
@@ -106,12 +114,12 @@ class Facts:
 
     @property
     def holding(self) -> list[str]:
-        """The locks that the caller declares it holds. It needs "holding"."""
+        """The locks that the caller declares it holds. Requires "holding" in `needs`."""
         return self._read("holding").holding
 
     @property
     def previous(self) -> Previous | None:
-        """The newest grant of this resource that has ended. It needs "previous"."""
+        """The resource's last ended grant. Requires "previous" in `needs`."""
         grant = self._read("previous").previous
         if grant is None:
             return None
@@ -119,7 +127,7 @@ class Facts:
 
     @property
     def held_ms(self) -> int:
-        """In a renewal, how long ago the lock was granted. It needs "held"."""
+        """In a renewal, the time since the grant. Requires "held" in `needs`."""
         return self._read("held").held_ms
 
     @property
@@ -255,7 +263,7 @@ def allow() -> Verdict:
 
 
 def deny(code: str, reason: str) -> Verdict:
-    """Refuses the request. The client gets the code (64 bytes) and the reason (512 bytes)."""
+    """Refuses the request. The code is cut to 64 bytes, and the reason to 512."""
     denial = wit.Denial(_text("code", code), _text("reason", reason))
     return Verdict(wit.Decision_Deny(denial))
 
@@ -294,7 +302,7 @@ def _whole(name: str, value: object, largest: int) -> int:
 def _text(name: str, value: object) -> str:
     if not isinstance(value, str):
         raise TypeError(f"{name} is {value!r}; write a str")
-    # The bindings trap on half a surrogate pair.
+    # Replace a lone surrogate, which would trap when the text is passed to the server.
     return value.encode(errors="replace").decode()
 
 
@@ -308,7 +316,7 @@ class Policy:
     evaluate: Callable[[Request, Load, Facts, Settings], Verdict]
     settings: Sequence[Key[Any]] = ()
     needs: Sequence[Need] = ()
-    # Runs before settings are bound, once their types and ranges are right.
+    # Further validation of the settings. Runs only if their types and ranges are right.
     check: Callable[[Settings], Iterable[Problem]] | None = None
 
     def __post_init__(self) -> None:
@@ -331,7 +339,8 @@ _NOTE_BYTES = 256
 # The server turns a denial with this code into a failure, whose text is the last note.
 _EXCEPTION = wit.Decision_Deny(wit.Denial("leasehold:exception", "the policy failed"))
 
-# The author's files are beside this one. Installed packages are below target/.
+# A failure names a line of the author's code. The author's files are in this file's
+# folder, except for the installed packages below target/.
 _PROJECT = os.path.join(os.path.dirname(__file__), "")
 _NOT_THE_AUTHORS = (__file__, _PROJECT + "target/")
 
@@ -343,7 +352,7 @@ def _note(line: str) -> str:
 
 
 def _take_notes(room: int) -> list[str]:
-    """What was printed since the last time, in at most `room` notes."""
+    """Removes what has been printed so far, and returns it as at most `room` notes."""
     lines = [line for line in _printed.getvalue().splitlines() if line]
     _printed.seek(0)
     _printed.truncate()
@@ -358,9 +367,10 @@ def _is_authors(path: str) -> bool:
 
 
 def _explain(error: BaseException, function: object = None) -> str:
-    """`FILE:LINE: Type: message`, with the innermost line of the author's code.
+    """Formats an error as `FILE:LINE: Type: message`, at the author's innermost line.
 
-    A wrong result is found after `function` has returned, so it gets that function's first line.
+    An invalid return value is detected only after `function` has returned, so that
+    error gets the function's first line.
     """
     places: list[tuple[str, int | None]] = []
     if code := getattr(function, "__code__", None):
@@ -382,7 +392,8 @@ def _explain(error: BaseException, function: object = None) -> str:
     return text.removeprefix(_PROJECT)
 
 
-# The sandbox. Without these guards, a call would trap with no message, or see the build's values.
+# The guards. Without them, a call that uses the clock, randomness or a file would trap
+# with no message, or would silently get a value from the time of the build.
 
 _NO_CLOCK = "a policy has no clock; use request.time or request.received_ms"
 _NO_RANDOMNESS = "a policy has no randomness; use random.Random(request.received_ms), or a hash"
@@ -394,7 +405,7 @@ _NO_FILES = "a policy has no files while it runs; read them at the top of the fi
 
 _CLOCKS = ("time", "monotonic", "perf_counter", "process_time", "thread_time", "clock_gettime")
 
-# What reaches the file system, by module. The import system uses `_io`.
+# The functions that use the file system, by module. The import system uses `_io`.
 _FILE_FUNCTIONS = (
     (sys.modules["builtins"], ("open",)),
     (sys.modules["_io"], ("open", "open_code", "FileIO")),
@@ -402,7 +413,8 @@ _FILE_FUNCTIONS = (
     (os, ("open", "stat", "lstat", "access", "listdir", "scandir")),
 )
 
-# The standard library imports these only when it needs them, which is too late for the snapshot.
+# The standard library imports these modules on first use. A call cannot import from
+# files, so they are imported before the snapshot is taken.
 _IMPORTED_LATE = (
     "_strptime",
     "copy",
@@ -435,7 +447,10 @@ class _Call:
 
 
 def _is_import_of_a_library() -> bool:
-    """Whether a module that is not the author's runs its top level. Many note the time there."""
+    """Whether the caller is the top level of a library that the build is importing.
+
+    Many libraries read the clock there, so the guards must allow it.
+    """
     frame: FrameType | None = sys._getframe()
     while frame is not None and not _is_authors(frame.f_code.co_filename):
         if frame.f_code.co_name == "<module>":
@@ -447,7 +462,7 @@ def _is_import_of_a_library() -> bool:
 def _guard(
     owner: Any, name: str, why: str, is_refused: Callable[..., bool] = lambda *_, **__: True
 ) -> None:
-    """Makes a function of a module or class raise, for the arguments that `is_refused` names."""
+    """Makes the function `owner.name` raise whenever `is_refused(*args)` is true."""
     original = vars(owner).get(name)
     if original is None:
         return
@@ -459,7 +474,8 @@ def _guard(
         return original(*args, **named)
 
     if owner in (date, datetime):
-        # These types refuse setattr, and a subclass would miss the values that C code makes.
+        # These types refuse setattr, so change the dict behind their `__dict__`.
+        # A subclass would not cover the instances that C code creates.
         attributes = gc.get_referents(vars(owner))[0]
         attributes[name] = classmethod(guarded) if is_class_method else guarded
     else:
@@ -514,7 +530,8 @@ class _NoImports:
 
 
 def _refuse_file(*_: object, **__: object) -> NoReturn:
-    # An OSError, because `traceback` and `warnings` then go on without the source line.
+    # Raise an OSError, which `traceback` and `warnings` tolerate when they try to read
+    # a source line.
     raise OSError(_NO_FILES)
 
 
@@ -530,7 +547,11 @@ def _refuse_encoding(name: str) -> None:
 
 
 def _begin_call(received_ms: int = 0) -> None:
-    """Takes the files away. The build tool still needs them after it has imported the policy."""
+    """Notes the request's time, and blocks access to files.
+
+    Files cannot be blocked earlier, because the build tool still needs them after it
+    has imported the policy.
+    """
     _Call.received_ms = received_ms
     if _Call.has_begun:
         return
@@ -548,7 +569,7 @@ def _capture_output() -> None:
     sys.stdout = _printed
     sys.stderr = _printed
     logging.getLogger().setLevel(logging.DEBUG)
-    # Each log record reads the clock. It gets the time of the request.
+    # Each log record reads the clock, so give `logging` the time of the request.
     logging.Formatter.converter = time.gmtime
     vars(logging)["time"] = SimpleNamespace(
         time=lambda: _Call.received_ms / 1_000,
@@ -647,7 +668,7 @@ def _decision(verdict: object) -> wit.Decision:
 
 
 def _problems(policy: Policy, given: list[wit.Setting]) -> list[Problem]:
-    """Unknown, missing and wrong settings, or else what the policy itself finds."""
+    """Reports unknown, missing and wrong settings, or else runs the policy's check."""
     names = [key.name for key in policy.settings]
     advice = f"use {', '.join(names)}" if names else "this policy has none"
     unknown = [setting.key for setting in given if setting.key not in names]
@@ -671,7 +692,7 @@ def _problems(policy: Policy, given: list[wit.Setting]) -> list[Problem]:
 
 
 def load_policy() -> type[WitWorld]:
-    """Imports policy.py behind the guards, and returns the exports. `./build` calls it."""
+    """Installs the guards, imports policy.py and returns the exports, for `./build`."""
     for name in _IMPORTED_LATE:
         importlib.import_module(name)
     codecs.register(_refuse_encoding)
@@ -686,9 +707,9 @@ def load_policy() -> type[WitWorld]:
     except BaseException as error:
         print(_explain(error), file=sys.__stderr__, flush=True)
         raise SystemExit(1) from None
-    # After the import, so that the author's own configuration wins.
+    # This comes after the import, so that the author's own logging configuration wins.
     logging.basicConfig(format="%(levelname)s: %(message)s")
-    # What the top level has printed is no note of a call.
+    # Discard what the top level has printed, or it would be a note of every call.
     _take_notes(_NOTES)
     WitWorld.policy = policy
     return WitWorld

@@ -1,4 +1,8 @@
-"""Requires a ticket, sheds on a long queue and caps the TTL."""
+"""Requires a ticket, sheds on a long queue and caps the TTL.
+
+This is a Leasehold policy: the server calls `evaluate` for each request for a lock.
+To shed a request is to tell its client to retry later.
+"""
 
 from leasehold import (
     Facts,
@@ -25,7 +29,7 @@ def evaluate(request: Request, load: Load, facts: Facts, settings: Settings) -> 
         return deny("missing_ticket", "add a ticket to the metadata")
     if load.queue_depth >= settings[MAX_DEPTH]:
         return shed(1_000, "the queue is full")
-    # A cap: it leaves a shorter TTL alone, and it also limits renewals.
+    # This is an upper limit: a shorter TTL stays, and renewals cannot exceed it.
     return adjust(ttl_ms=settings[MAX_TTL])
 
 
@@ -34,7 +38,7 @@ POLICY = Policy(
     version="0.1.0",
     summary="Requires a ticket, sheds on a long queue and caps the TTL",
     settings=[MAX_TTL, MAX_DEPTH],
-    # The facts that the rule reads, out of "holding", "previous" and "held".
+    # The optional inputs to read from `facts`: "holding", "previous" or "held".
     needs=[],
     evaluate=evaluate,
 )

@@ -1,19 +1,26 @@
-//! Runs Wasm policies, and decides which of them evaluate a request.
+//! Stores and runs policies: WebAssembly programs that allow, deny or adjust requests for locks.
+//!
+//! Each uploaded file of a policy is a numbered *version*. A *binding* applies one version, with
+//! settings, to the locks that match a pattern, and each change of a binding makes a new
+//! *revision*. A binding is enforced, off, or in *shadow mode*, in which its verdicts are only
+//! counted.
 //!
 //! | module | holds |
 //! | --- | --- |
 //! | `engine` | [`Policies`]: what one node has compiled, quarantined and recorded |
 //! | `catalog` | [`Catalog`]: the replicated versions and bindings, and pure rules that change them |
 //! | [`sandbox`] | one policy, compiled and called within its limits |
-//! | `platform` | the start and the limits of the compiler, on Linux and elsewhere |
+//! | `platform` | how the compiler's process is started and limited, on Linux and elsewhere |
 //!
 //! Invariants:
 //!
-//! - An acquire passes an enforced binding only by its verdict, or by the failure mode `open`,
-//!   which the grant then names. A version that is still compiling has not failed.
-//! - No single caller can stop a binding for others.
-//! - A shadow binding changes no answer.
-//! - A failure never blocks a renewal.
+//! - An acquire passes an enforced binding only if the policy allows it, or if the policy fails and
+//!   the binding has `on_failure = open`. The grant then records `failed_open`. A policy that is
+//!   still compiling has not failed, so it lets no acquire pass.
+//! - A single caller cannot get a binding quarantined (not run for a while) for other callers.
+//! - A binding in shadow mode never changes a response.
+//! - A failing policy never blocks a renewal, unless the renewal asks for a longer TTL after the
+//!   lock's bindings have changed.
 //! - The number of a version or of a revision is never used twice under one name.
 
 mod catalog;

@@ -1,13 +1,15 @@
-//! The problems that several rules answer with.
+//! Builds the error responses that the catalog and the engine share. Each is a `Problem`: the JSON
+//! body of an API error, with its HTTP status.
 
 use leasehold_wire::api::{Code, Invalid, Problem};
 
-/// The answer to a request that is refused.
+/// The error response to a refused request. It is boxed because a `Problem` is large.
 pub type Refusal = Box<Problem<'static>>;
 
-/// When to ask again after a policy gave no answer.
+/// The retry delay that a client is told when a policy is unavailable.
 pub(crate) const RETRY_MS: u64 = 1000;
 
+/// A 400 error about one field of the request. `allowed` describes the field's valid values.
 pub(crate) fn invalid(field: &'static str, problem: &str, allowed: &'static str) -> Refusal {
     let mut problem =
         Problem::new(400, Code::InvalidRequest, format!("`{field}` {problem}")).with_field(field);
@@ -15,6 +17,7 @@ pub(crate) fn invalid(field: &'static str, problem: &str, allowed: &'static str)
     Box::new(problem)
 }
 
+/// Converts a validation error of the wire types to a 400 error.
 pub(crate) fn wrong(wrong: Invalid) -> Refusal {
     let mut problem = Problem::new(400, Code::InvalidRequest, wrong.to_string());
     problem.field = wrong.field;
@@ -39,7 +42,7 @@ pub(crate) fn unavailable(detail: String) -> Refusal {
     Box::new(problem.with_retry_after_ms(RETRY_MS))
 }
 
-/// Refuses a change that would make `count` of something, if that is above `max`.
+/// Refuses a change with 409 if it would result in `count` of `what`, and that is above `max`.
 pub(crate) fn at_most(count: usize, max: usize, what: &str, advice: &str) -> Result<(), Refusal> {
     if count <= max {
         return Ok(());
@@ -51,7 +54,8 @@ pub(crate) fn at_most(count: usize, max: usize, what: &str, advice: &str) -> Res
     Err(refusal)
 }
 
-/// A client's text for a message: quoted, cut and without control characters.
+/// Makes a client's text safe for a message: puts it in backticks, cuts it after 80 characters, and
+/// replaces control characters.
 pub(crate) fn quoted(text: &str) -> String {
     let shown: String = text.chars().take(80).collect();
     let more = if shown.len() < text.len() { "..." } else { "" };

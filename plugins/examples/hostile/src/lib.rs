@@ -1,4 +1,5 @@
-//! Misbehaves on purpose, to test the sandbox and the failure modes.
+//! A policy that misbehaves on purpose, to test the sandbox and the handling of failures. The
+//! setting `does` chooses how.
 
 use std::hint::black_box;
 
@@ -32,12 +33,16 @@ impl Policy for Hostile {
             "grow" => loop {
                 black_box(Vec::<u8>::with_capacity(1 << 20)).leak();
             },
-            // Above the limit of an answer, but quick enough to reach no other limit first.
+            // The reason is larger than a result may be, but cheap enough to reach no other limit
+            // first.
             "flood" => Outcome::deny("flood", "a".repeat(128 << 10)),
+            // Control characters, which the host must remove.
             "control" => Outcome::deny("a\r\nb", "\x1b[2J<b>\0").note("one\ntwo"),
+            // Tries to lengthen the TTL and the wait, which a policy may only shorten.
             "loosen" => {
                 Outcome::adjust(Changes { ttl_ms: forever, wait_ms: forever, priority: None })
             }
+            // A realistic bug: this panics if the ticket is shorter than four bytes.
             "slice" => Outcome::allow().note(&request.metadata("ticket").unwrap_or("none")[..4]),
             _ => panic!("as asked"),
         }

@@ -1,4 +1,17 @@
-//! Reading, changing, rolling back and deleting bindings.
+//! Reads, changes, rolls back and deletes bindings, and enforces the limits on their number.
+//!
+//! A *binding* applies a version of a policy to the locks that match a pattern. Each change makes a
+//! new *revision*, and the last few revisions are kept for rollbacks. The methods here only compute
+//! the writes of a change; the caller commits them.
+//!
+//! A binding has the *rank* of whoever changed it last: an admin, an operator without a scope, or a
+//! *team* (operators whose credentials have the same scope). Nobody can change a binding whose rank
+//! is above their own. The limits apply to *pools* of ranks, so that teams cannot use up the room
+//! that admins and operators need.
+//!
+//! One limit bounds the *chain* of a resource: the bindings that match it, all of which run for
+//! each acquire. No list of all resources exists, so [`check_chain`] works on the patterns instead,
+//! and searches for a set of bindings that all overlap each other.
 
 use super::stored::{BINDING, OF_OPERATOR, TEAM};
 use super::{Author, Catalog, Change, LARGE, ParsedBinding, Rank, STANDARD, Writes, key, set};
@@ -12,23 +25,27 @@ use std::sync::Arc;
 
 /// How many revisions of a binding are kept, the current one included.
 const REVISIONS_MAX: usize = 10;
-/// How many bindings of one mode may match a resource, besides those of [`Rank::Operator`].
+/// The most bindings of admins and teams that may match one resource, in each of the modes
+/// `enforce` and `shadow`. Operators without a scope have a pool of their own.
 const CHAIN_MAX: usize = 16;
 /// How many bindings of teams one domain may have, so that one team leaves room for the others.
 const TEAM_DOMAIN_MAX: usize = 32;
-/// How many pairs of patterns are compared to prove that.
+/// The most pairs of patterns that one search for overlapping bindings compares. The search can
+/// take exponential time, so beyond this number the new binding is refused.
 const COMPARISONS_MAX: usize = 4 << 20;
 
 /// Bindings that count against the limits together.
 struct Pool {
     ranks: &'static [Rank],
+    /// What the pool's bindings are called in an error message.
     whose: &'static str,
     /// The pool gets each limit divided by this.
     divisor: usize,
 }
 
-/// Teams leave half of the room to admins. Operators without a scope have room of their own, so
-/// that a freeze fits whatever else is bound.
+/// Admins and teams share the full limits, but teams may use only half of them. Operators without a
+/// scope have a pool of their own, so that they can add an emergency binding, such as a deployment
+/// freeze, however many bindings the others have made.
 const POOLS: [Pool; 3] = [
     Pool { ranks: &[Rank::Admin, Rank::Team], whose: "bindings", divisor: 1 },
     TEAMS,
@@ -43,30 +60,35 @@ impl Catalog {
         self.bindings.values().map(|bound| &bound.binding)
     }
 
+    /// All bindings in their parsed form, by name.
     pub(crate) fn bound(&self) -> impl Iterator<Item = &Arc<ParsedBinding>> {
         self.bindings.values()
     }
 
-    /// One binding.
+    /// The binding with this name, or a 404 error.
     pub fn binding(&self, name: &str) -> Result<&Binding, Refusal> {
         let missing = || not_found(format!("there is no binding {}", quoted(name)));
         self.bindings.get(name).map(|bound| &bound.binding).ok_or_else(missing)
     }
 
-    /// Whether this revision was of a deleted binding, whose name another binding has now.
+    /// Whether `revision` belonged to a deleted binding that had the same name as an existing one.
+    /// The existing binding must not show the verdicts of such a revision.
     #[must_use]
     pub fn is_of_namesake(&self, name: &str, revision: u64) -> bool {
         let Some(bound) = self.bindings.get(name) else { return false };
         let Binding { current, earlier, .. } = &bound.binding;
-        // Only so many deleted names are remembered, so the kept revisions decide while they can.
+        // If the binding still has all its revisions, any lower number is a deleted binding's.
+        // Prefer this test, because `retired` remembers only a limited number of names.
         if earlier.len() + 1 < REVISIONS_MAX {
             return revision < earlier.last().unwrap_or(current).revision;
         }
         self.retired.known_last(&format!("{BINDING}{name}")).is_some_and(|last| revision <= last)
     }
 
-    /// Makes the next revision of a binding, with the author's rank. The policy is not asked about
-    /// the settings here.
+    /// Creates a binding or its next revision, with the author's rank. If the binding uses a
+    /// built-in policy that is not stored yet, the change stores that policy too.
+    ///
+    /// This does not run the policy. The caller must let the policy check the settings.
     pub fn bind(
         &self,
         name: &str,
@@ -173,7 +195,9 @@ impl Catalog {
         )
     }
 
-    /// The prefixes of the locks whose enforced bindings these writes change.
+    /// The name prefixes of the locks whose enforced bindings `writes` would add, change or remove.
+    /// Each prefix is a pattern up to its first `*`. Verdicts that were given earlier for those
+    /// locks are then out of date.
     #[must_use]
     pub fn rebound_by(&self, writes: &Writes) -> Vec<Arc<str>> {
         let mut prefixes = Vec::new();
@@ -191,7 +215,8 @@ impl Catalog {
         prefixes
     }
 
-    /// The rank of the current revision, also if that revision was stored without one.
+    /// The rank of a binding's current revision. It is read from the key `team/NAME`, because a
+    /// revision that release 0.7.0 stored does not contain its rank.
     #[must_use]
     pub fn rank(&self, name: &str) -> Rank {
         match self.entries.get(format!("{TEAM}{name}").as_str()) {
@@ -201,7 +226,9 @@ impl Catalog {
         }
     }
 
-    /// The write that gives a binding its rank, if the author may change it.
+    /// The write that stores `rank` under the key `team/NAME`, or no write if the rank stays the
+    /// same. An admin's rank is stored by deleting the key. Fails if the existing binding outranks
+    /// the author.
     fn mark(&self, name: &str, author: &Author, rank: Rank) -> Result<Writes, Refusal> {
         let before = self.rank(name);
         if author.rank < before && self.bindings.contains_key(name) {
@@ -216,7 +243,9 @@ impl Catalog {
         Ok((rank != before).then_some(write).into_iter().collect())
     }
 
-    /// The limits that all teams share and that `new` adds to, each with the patterns that it counts now.
+    /// The limits that all teams share and that `new` would use more of. Each comes with the
+    /// patterns of the other bindings that count against it, from which the caller works out how
+    /// much of the limit one team has used.
     #[must_use]
     pub fn limits_of_teams(&self, new: &Binding) -> Vec<(usize, Vec<&str>)> {
         let before = self.binding(&new.name).ok();
@@ -239,7 +268,7 @@ impl Catalog {
         version.is_ok_and(|version| version.tier == Tier::Large)
     }
 
-    /// The bindings of a pool, but for the one with this name.
+    /// The bindings of a pool, except for the binding `name`.
     fn others_in(&self, pool: &Pool, name: &str) -> Vec<&ParsedBinding> {
         let counts = |b: &&ParsedBinding| {
             b.binding.name != name && pool.ranks.contains(&self.rank(&b.binding.name))
@@ -247,6 +276,7 @@ impl Catalog {
         self.bound().map(Arc::as_ref).filter(counts).collect()
     }
 
+    /// Refuses the revision `new` if it would exceed a limit of any pool that `rank` belongs to.
     fn check_pools(
         &self,
         name: &str,
@@ -259,6 +289,7 @@ impl Catalog {
         for pool in POOLS.iter().filter(|pool| pool.ranks.contains(&rank)) {
             let others = self.others_in(pool, name);
             self.check_count(&others, new, pool.whose, |max| max / pool.divisor)?;
+            // A binding that keeps its pool, its pattern and its mode makes no chain longer.
             let has_its_place = same_reach && pool.ranks.contains(&self.rank(name));
             if new.mode != BindingMode::Off && !has_its_place {
                 check_chain(&others, pattern, new.mode, pool.whose, CHAIN_MAX / pool.divisor)?;
@@ -277,6 +308,8 @@ impl Catalog {
         )
     }
 
+    /// Checks the number of bindings in a pool, and the number that use large policies. `room`
+    /// converts a full limit to the pool's share.
     fn check_count(
         &self,
         others: &[&ParsedBinding],
@@ -310,7 +343,11 @@ fn outranked(name: &str, by: Rank) -> Refusal {
     Box::new(problem.with_reason(reason))
 }
 
-/// Bounds the chain here, so that no binding is ever skipped when a request is evaluated.
+/// Refuses `pattern` if it overlaps `max` other bindings of the same mode that all overlap each
+/// other, because one resource could then match more than `max` bindings.
+///
+/// The limit is enforced when a binding is made, so that the evaluation of a request never has to
+/// skip a binding.
 fn check_chain(
     others: &[&ParsedBinding],
     pattern: &Pattern,
@@ -327,7 +364,8 @@ fn check_chain(
     at_most(max + 1, max, &what, &format!("narrow the pattern, or switch off one of {names}"))
 }
 
-/// Finds `count` bindings of which each two match a common resource.
+/// Searches by backtracking for `count` bindings in which every pair overlaps, that is, matches a
+/// common resource. Returns their names, or `None` if there is no such set.
 fn overlapping<'a>(
     among: &[&'a ParsedBinding],
     count: usize,
@@ -357,10 +395,11 @@ fn overlapping<'a>(
     Ok(None)
 }
 
-/// At most so many bindings overlap each other. Without this bound, the search would try every
-/// subset of the wide patterns.
+/// An upper bound on the size of a set of bindings in which every pair overlaps. Without this
+/// bound, [`overlapping`] would try every subset of the wide patterns.
 ///
-/// It is a greedy colouring: no two bindings of a group overlap, so each group gives at most one.
+/// It sorts the patterns greedily into groups in which no two overlap, as in graph colouring. The
+/// set can have at most one binding of each group.
 fn overlap_bound(among: &[&ParsedBinding], comparisons: &mut usize) -> usize {
     let mut groups: Vec<Vec<&Pattern>> = Vec::new();
     for bound in among {
@@ -376,7 +415,7 @@ fn overlap_bound(among: &[&ParsedBinding], comparisons: &mut usize) -> usize {
     groups.len()
 }
 
-/// Newest first.
+/// The kept revisions of a binding, newest first.
 pub(super) fn revisions(binding: &Binding) -> impl Iterator<Item = &BindingRevision> {
     std::iter::once(&binding.current).chain(&binding.earlier)
 }

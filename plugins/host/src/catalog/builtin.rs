@@ -1,7 +1,9 @@
-//! The built-in policies of this release.
+//! Makes the built-in policies of this release available before the cluster has stored them.
 //!
-//! One is offered while no policy of its name is stored. Its first binding stores it like an upload,
-//! so a later release changes no binding.
+//! A built-in policy is *offered* while no policy of its name is stored: it is listed, and can be
+//! tested and bound. Its first binding stores the Wasm file in the catalog like an upload. From
+//! then on the cluster uses that copy, so an upgrade of the binary does not change what the binding
+//! does.
 
 use super::Catalog;
 use super::stored::{POLICY, StoredVersion};
@@ -11,6 +13,8 @@ use leasehold_wire::api::{Policy, PolicyAbout, Tier, Time};
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
+/// The description and the Wasm file of each built-in policy, by name. The version number is a
+/// placeholder, which [`Catalog::offered`] replaces.
 static BUILTIN: LazyLock<BTreeMap<&str, (StoredVersion, &[u8])>> = LazyLock::new(|| {
     let mut about: BTreeMap<String, PolicyAbout> =
         serde_json::from_str(leasehold_builtin_policies::ABOUT).expect("a test reads it");
@@ -29,7 +33,8 @@ static BUILTIN: LazyLock<BTreeMap<&str, (StoredVersion, &[u8])>> = LazyLock::new
     all.collect()
 });
 
-/// The name of the built-in policy whose file has this digest.
+/// The name of the built-in policy whose file has this digest, in this release or in a compatible
+/// earlier one.
 pub(crate) fn builtin_name(sha256: &str) -> Option<&'static str> {
     let present = BUILTIN.iter().map(|(name, (version, _))| (*name, version.sha256.as_str()));
     present.chain(EARLIER_EDITIONS).find(|(_, digest)| *digest == sha256).map(|(name, _)| name)
@@ -47,7 +52,9 @@ impl Catalog {
         Some(Policy { name: name.to_owned(), versions, ready: true })
     }
 
-    /// A built-in policy with its file, under the number that it will get.
+    /// The built-in policy `name` and its file, with the version number that it would get if it
+    /// were stored now. `None` if a policy of that name is stored, or if `asked` is another version
+    /// number.
     pub(crate) fn offered(
         &self,
         name: &str,

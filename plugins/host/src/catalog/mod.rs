@@ -1,7 +1,14 @@
-//! The replicated versions and bindings, and pure rules from a request to the writes that it needs.
+//! Parses the catalog, and computes the writes that change it.
 //!
-//! Policies, bindings and Wasm are stored in chunks, and a change takes effect with its last write.
-//! Every node compiles what the catalog holds. Native code is never replicated.
+//! The *catalog* is a map from keys to bytes that Raft replicates. This module handles its
+//! policies, each with its numbered *versions* (uploaded Wasm files), and its *bindings*, each of
+//! which applies one version to the locks that match a pattern. `stored` lists the keys. Only Wasm
+//! is replicated, never native code, so every node compiles the policies itself.
+//!
+//! Nothing here writes. A method such as [`Catalog::bind`] checks a request against one state of
+//! the map, and returns a [`Change`] that the caller proposes as Raft commands. A Wasm file can be
+//! too large for one value, so it is stored in chunks, by one command each. Only the last command
+//! of a change makes it visible, so an interrupted upload leaves nothing but unused chunks.
 
 mod bindings;
 mod builtin;
@@ -28,18 +35,22 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 use stored::{BINDING, POLICY, RETIRED, Retired, StoredPolicy, WASM};
 
-/// How many deletions of chunks fit into one command.
+/// The most chunks that one Raft command deletes.
 const DELETIONS_MAX: usize = 1024;
 
-/// The keys that one command sets or deletes.
+/// The writes of one Raft command. Each is a key with its new value, or with `None` to delete it.
 pub type Writes = Vec<(Arc<str>, Option<Arc<[u8]>>)>;
 
-/// What a rule wants written. Each command must be conditional on the catalog's version.
+/// The Raft commands that carry out one change of the catalog.
+///
+/// The change was checked against one version of the catalog, so the caller must make each command
+/// conditional on the catalog's version.
 #[derive(Debug)]
 pub struct Change<T> {
-    /// The answer, once all is written.
+    /// The response for the caller, once all commands are committed.
     pub value: T,
-    /// The commands that come first. They have no visible effect, so a change may stop among them.
+    /// The commands that come first, which store new chunks and delete unused chunks. They have no
+    /// visible effect, so it is safe to abandon the change after any of them.
     pub prepare: Vec<Writes>,
     /// The command that makes the change. Empty if there is nothing to do.
     pub commit: Writes,
@@ -48,22 +59,24 @@ pub struct Change<T> {
 /// Who makes a change, and when.
 #[derive(Debug, Clone)]
 pub struct Author {
-    /// The principal.
+    /// The author's principal.
     pub name: String,
-    /// It decides which bindings the author can change, and how many it can make.
+    /// Whether the author is an admin, an operator without a scope, or a member of a team. The rank
+    /// decides which bindings the author can change, and how many it can create.
     pub rank: Rank,
     /// Milliseconds since 1970.
     pub now_ms: u64,
 }
 
-/// A binding, with its current revision ready for use.
+/// A binding, with the patterns and the settings of its current revision parsed for evaluation.
 #[derive(Debug)]
 pub(crate) struct ParsedBinding {
     pub binding: Binding,
     pub pattern: Pattern,
     pub except: Vec<Pattern>,
     pub settings: Prepared,
-    /// Gives its groups numbers of their own.
+    /// Computes the group numbers of [`Grouping::group`]. Its random key keeps the groups of
+    /// different bindings apart, even if the groups have the same name.
     hasher: RandomState,
 }
 
@@ -85,6 +98,9 @@ impl ParsedBinding {
     }
 }
 
+/// Says which locks count together in `client_held` and `client_queued`, the counts that a quota
+/// policy reads. The binding's `count_by` chooses that. The default, `Service`, needs no groups,
+/// because it uses the node's own counts for each client.
 impl Grouping for ParsedBinding {
     fn group(&self, lock: Names<'_>) -> Option<u64> {
         let name = match self.binding.current.count_by {
@@ -105,13 +121,15 @@ pub struct Catalog {
     entries: BTreeMap<Arc<str>, Arc<[u8]>>,
     policies: BTreeMap<String, Arc<StoredPolicy>>,
     bindings: BTreeMap<String, Arc<ParsedBinding>>,
+    /// The last version or revision numbers of deleted policies and bindings.
     retired: Retired,
-    /// A key whose value makes no sense to this release.
+    /// A key whose value this release cannot parse, or a binding whose policy version is missing.
     unreadable: Option<String>,
 }
 
 impl Catalog {
-    /// Parses the replicated map. Keys of other kinds are left alone.
+    /// Parses the replicated map. Keys that belong to other modules, such as credentials, are kept
+    /// but not parsed.
     pub fn read<'a>(
         version: u64,
         entries: impl IntoIterator<Item = (&'a Arc<str>, &'a Arc<[u8]>)>,
@@ -119,7 +137,9 @@ impl Catalog {
         Self::default().reread(version, entries)
     }
 
-    /// As [`Self::read`], but parses only the values that this catalog does not share.
+    /// Parses a later state of the replicated map. A value that is still the same allocation as in
+    /// this catalog is not parsed again, so an unchanged binding keeps its prepared settings and
+    /// its group numbers.
     pub fn reread<'a>(
         &self,
         version: u64,
@@ -139,6 +159,8 @@ impl Catalog {
         next
     }
 
+    /// Adds one entry, and reuses its parsed form from `old` if it is unchanged. Returns `None` if
+    /// the value cannot be parsed.
     fn add(&mut self, key: &Arc<str>, bytes: &Arc<[u8]>, old: &Self) -> Option<()> {
         let same = old.entries.get(key).is_some_and(|old| Arc::ptr_eq(old, bytes));
         self.entries.insert(Arc::clone(key), Arc::clone(bytes));
@@ -155,13 +177,15 @@ impl Catalog {
         Some(())
     }
 
-    /// The version of the replicated map.
+    /// The version of the whole replicated map, which rises with each command that changes the map.
     #[must_use]
     pub fn version(&self) -> u64 {
         self.version
     }
 
-    /// An unreadable value may be an enforced binding, so it stops all acquires and changes.
+    /// Fails if an entry is unreadable. That entry may be an enforced binding, and ignoring it
+    /// would grant locks that it forbids. So all acquires and all changes of policies and bindings
+    /// are refused.
     pub(crate) fn readable(&self) -> Result<(), Refusal> {
         let Some(key) = &self.unreadable else { return Ok(()) };
         Err(unavailable(format!(
@@ -170,7 +194,7 @@ impl Catalog {
         )))
     }
 
-    /// The catalog after one command.
+    /// The catalog that results from applying `writes`, for use without a cluster.
     pub(crate) fn after(&self, writes: Writes) -> Self {
         let mut entries = self.entries.clone();
         for (key, value) in writes {
@@ -187,9 +211,11 @@ impl Catalog {
         Ok(Change { value, prepare: Vec::new(), commit })
     }
 
-    /// Deletes the chunks that belong neither to a version nor to the `new` one.
+    /// The commands that delete all chunks that belong neither to a stored version nor to `new`.
+    /// Such chunks are left by an interrupted upload.
     ///
-    /// Only changes of versions do so. An upload lets other changes go first, and then goes on.
+    /// Only an upload or the deletion of a version calls this. An upload lets changes of bindings
+    /// go first between its chunks, so those changes must not delete the chunks written so far.
     fn sweep(&self, new: Option<&StoredVersion>) -> Vec<Writes> {
         let versions = self.versions().map(|(_, version)| version).chain(new);
         let used: BTreeSet<_> = versions.flat_map(StoredVersion::chunk_keys).collect();
@@ -199,7 +225,8 @@ impl Catalog {
         deletions.chunks(DELETIONS_MAX).map(Vec::from).collect()
     }
 
-    /// Deletes a key and remembers its last number.
+    /// The writes that delete `key` and remember its last version or revision number, so that the
+    /// number is not used again.
     fn retire(&self, key: &str, last: u64) -> Writes {
         let mut writes = set(RETIRED, &self.retired.with(key, last));
         writes.push((key.into(), None));
@@ -211,6 +238,7 @@ fn set(key: &str, value: &impl serde::Serialize) -> Writes {
     vec![(key.into(), Some(json(value).into()))]
 }
 
+/// The key of a policy or a binding, where `kind` is the key's prefix. Refuses an invalid name.
 fn key(kind: &str, name: &str) -> Result<String, Refusal> {
     if !is_name(name) {
         return Err(invalid("name", &format!("cannot be {}", quoted(name)), NAME_ALLOWED));
@@ -218,15 +246,18 @@ fn key(kind: &str, name: &str) -> Result<String, Refusal> {
     Ok(format!("{kind}{name}"))
 }
 
-/// How much the catalog holds of one tier. Large ones also count towards the standard numbers,
-/// except for bytes.
+/// The most that the catalog may hold for one tier (size class) of policies. A large policy, whose
+/// file is above 1 MiB, counts towards both [`LARGE`] and [`STANDARD`], except that its bytes count
+/// only towards `LARGE`.
 struct TierLimits {
     policies: usize,
+    /// The most versions of one policy.
     versions: usize,
-    /// The newest versions of a policy, which are not pruned. The rest of `versions` is for those that
-    /// revisions name.
+    /// How many of a policy's newest versions an upload keeps. An older version stays only if a
+    /// revision of a binding refers to it.
     versions_kept: usize,
     bindings: usize,
+    /// The total size of the distinct Wasm files.
     bytes: usize,
 }
 

@@ -1,11 +1,12 @@
-//! The keys and values of the catalog. This is a stored format: a golden test pins it.
+//! The keys and values under which the catalog, a replicated map, stores policies and bindings.
+//! Later releases must be able to read them, so a test compares this format with `golden.txt`.
 //!
 //! | key | value |
 //! | --- | --- |
 //! | `policy/NAME` | [`StoredPolicy`] as JSON |
 //! | `binding/NAME` | [`leasehold_wire::api::Binding`] as JSON |
 //! | `team/NAME` | the binding's present rank: empty for a team, [`OF_OPERATOR`], or absent for an admin |
-//! | `wasm/SHA256/N` | chunk N of an upload, from 0 |
+//! | `wasm/SHA256/N` | chunk N, counted from 0, of the Wasm file with this digest |
 //! | `retired` | [`Retired`] as JSON |
 
 use leasehold_wire::api::{PolicyAbout, Tier, Time};
@@ -19,21 +20,24 @@ pub(super) const TEAM: &str = "team/";
 pub(super) const WASM: &str = "wasm/";
 pub(super) const RETIRED: &str = "retired";
 
-/// Marks the binding of an operator without a scope.
+/// The value of `team/NAME` for a binding that an operator without a scope has changed last.
 pub(super) const OF_OPERATOR: &[u8] = b"operator";
 
-/// The largest value that the replicated map takes.
+/// The size of a chunk of a Wasm file. It is the largest value that the replicated map takes.
 pub(super) const CHUNK_BYTES: usize = 128 << 10;
+/// The most deleted names that [`Retired`] remembers one by one.
 const RETIRED_MAX: usize = 512;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct StoredPolicy {
-    /// The highest number given out. That version may be deleted.
+    /// The highest version number that this policy has had. That version may have been deleted.
     pub last: u64,
-    /// In the order of their last uploads.
+    /// The versions in the order of their last uploads. A file that is uploaded again keeps its
+    /// number but moves to the end, so the numbers need not ascend.
     pub versions: Vec<StoredVersion>,
 }
 
+/// The description of one uploaded Wasm file. The file itself is under [`Self::chunk_keys`].
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct StoredVersion {
     pub version: u64,
@@ -51,24 +55,30 @@ impl StoredVersion {
     }
 }
 
-/// The last numbers of deleted policies and bindings, so that a name that returns counts on.
+/// The last version numbers of deleted policies, and the last revision numbers of deleted bindings.
+/// If a name is used again, its numbers continue from there, so that a number never stands for two
+/// different things.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(super) struct Retired {
-    /// No key that was dropped from `keys` had a higher number.
+    /// When `keys` is full, its lowest numbers are evicted, and this is the highest evicted number.
     floor: u64,
     keys: BTreeMap<String, u64>,
 }
 
 impl Retired {
+    /// A number that is at least as high as every number that `key` had before it was deleted.
     pub(super) fn last(&self, key: &str) -> u64 {
         self.known_last(key).unwrap_or(self.floor)
     }
 
-    /// Unlike the floor, this number is never above a number that is still in use under the key.
+    /// The exact last number that `key` had when it was deleted, if that is still remembered.
+    /// Unlike [`Self::last`], it never falls back to `floor`, which may have risen above the
+    /// numbers of a newer policy or binding with this key.
     pub(super) fn known_last(&self, key: &str) -> Option<u64> {
         self.keys.get(key).copied()
     }
 
+    /// A copy that also remembers `last` for `key`.
     pub(super) fn with(&self, key: &str, last: u64) -> Self {
         let Self { mut floor, mut keys } = self.clone();
         keys.insert(key.to_owned(), last);

@@ -1,4 +1,12 @@
-//! Reading, uploading and deleting the versions of policies.
+//! Reads, uploads and deletes the versions of policies.
+//!
+//! A *version* is one Wasm file of a policy, with a number that is never used again under that
+//! policy's name. The file is stored in chunks under its SHA-256, so versions with the same bytes
+//! share their chunks. An upload also *prunes* (deletes) the policy's oldest versions, unless a
+//! binding could still be rolled back to them. A version's *tier* is its size class, standard or
+//! large, and each tier has its own limits.
+//!
+//! The methods here only compute the writes of a change; the caller commits them.
 
 use super::bindings::revisions;
 use super::stored::{CHUNK_BYTES, POLICY, StoredPolicy, StoredVersion, json};
@@ -9,26 +17,29 @@ use leasehold_wire::api::{Policy, PolicyAbout, PolicyVersion, Tier, Time};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The keys of so many large files fit into one command, beside the list of versions.
+/// The most versions that one upload prunes. One Raft command must have room for the deletions of
+/// all their chunks and for the new list of versions, even if the files are large.
 const PRUNED_MAX: usize = 2;
-/// The versions of all kept revisions of a binding, and a new one, must fit into one value.
+/// The limit on a version's description, as JSON. The descriptions of all versions of a policy
+/// share one catalog value, which must have room for a different version in each kept revision of a
+/// binding, and for a new upload.
 const ABOUT_BYTES_MAX: usize = 11 << 10;
-/// The bindings that a refusal names.
+/// The most bindings that are named in the error about deleting a version that is in use.
 const USERS_NAMED_MAX: usize = 8;
 
 impl Catalog {
-    /// All policies, by name.
+    /// All stored policies, by name.
     pub fn policies(&self) -> impl ExactSizeIterator<Item = Policy> {
         self.policies.iter().map(|(name, stored)| self.show_policy(name, stored))
     }
 
-    /// One policy, stored or ready, without its states on the nodes.
+    /// A stored or built-in policy. The result does not say whether the nodes have compiled it.
     pub fn policy(&self, name: &str) -> Result<Policy, Refusal> {
         let stored = || Ok(self.show_policy(name, self.stored_policy(name)?));
         self.builtin_policy(name).map_or_else(stored, Ok)
     }
 
-    /// The bytes of a version, stored or ready.
+    /// The Wasm file of a stored or built-in version.
     pub fn file(&self, name: &str, version: u64) -> Result<Vec<u8>, Refusal> {
         match self.offered(name, Some(version)) {
             Some((_, file)) => Ok(file.to_vec()),
@@ -36,7 +47,7 @@ impl Catalog {
         }
     }
 
-    /// One version of a policy, or its newest.
+    /// The stored version with this number, or the newest version if `version` is `None`.
     pub fn policy_version(
         &self,
         name: &str,
@@ -45,8 +56,9 @@ impl Catalog {
         Ok(self.show_version(name, self.stored_version(name, version)?))
     }
 
-    /// Makes bytes that the sandbox has accepted the newest version. Bytes that the policy has keep
-    /// their number.
+    /// Stores `bytes` as the policy's newest version. The sandbox must have accepted them already.
+    /// If the policy has a version with the same bytes, that version becomes the newest and keeps
+    /// its number.
     pub fn upload(
         &self,
         name: &str,
@@ -98,8 +110,8 @@ impl Catalog {
         Ok(change)
     }
 
-    /// The versions that make way for a new one of this tier: those beyond the newest few, unless a kept
-    /// revision of a binding names them.
+    /// The numbers of the versions that an upload of this tier would delete: those that are older
+    /// than the newest few of the tier, and that no kept revision of a binding refers to.
     #[must_use]
     pub fn pruned_for(&self, name: &str, tier: Tier) -> Vec<u64> {
         let Some(policy) = self.policies.get(name) else { return Vec::new() };
@@ -119,6 +131,8 @@ impl Catalog {
         }
     }
 
+    /// Refuses the version `new` if the catalog would exceed a limit even without the `pruned`
+    /// versions.
     fn check_room(&self, name: &str, new: &StoredVersion, pruned: &[u64]) -> Result<(), Refusal> {
         let about = json(&new.about).len();
         if about > ABOUT_BYTES_MAX {
@@ -144,7 +158,8 @@ impl Catalog {
         at_most(sizes.values().sum(), max, &format!("bytes of {} policies", new.tier), advice)
     }
 
-    /// Deletes a version that no binding uses, in any mode. A policy ends with its last version.
+    /// Deletes a version, unless the current revision of a binding uses it, even a binding that is
+    /// off. Deleting a policy's only version deletes the policy.
     pub fn delete_version(&self, name: &str, version: u64) -> Result<Change<()>, Refusal> {
         let gone = self.stored_version(name, Some(version))?;
         let mut all = self.users(name, version);
@@ -203,11 +218,12 @@ impl Catalog {
         self.policies.get(name).map(Arc::as_ref).ok_or_else(missing)
     }
 
-    /// How many versions have these bytes.
+    /// How many versions, of any policy, have the same file as `of`. The count includes `of`.
     fn copies(&self, of: &StoredVersion) -> usize {
         self.versions().filter(|(_, version)| version.sha256 == of.sha256).count()
     }
 
+    /// The names of the bindings whose current revision uses this version.
     fn users(&self, name: &str, version: u64) -> impl Iterator<Item = &str> {
         self.bindings()
             .filter(move |b| b.current.version == version && b.current.policy == name)
@@ -219,6 +235,7 @@ impl Catalog {
         Policy { name: name.to_owned(), versions: versions.collect(), ready: false }
     }
 
+    /// Converts a stored version to its form in the API.
     pub(super) fn show_version(&self, name: &str, stored: &StoredVersion) -> PolicyVersion {
         PolicyVersion {
             version: stored.version,

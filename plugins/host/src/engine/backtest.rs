@@ -1,4 +1,13 @@
-//! Puts the recorded requests to a version, and says what that may have missed. It blocks.
+//! Runs a back-test: evaluates the requests that this node has recorded with a candidate policy,
+//! and reports which verdicts would change.
+//!
+//! The candidate is a [`Trial`]: a policy version with settings and a pattern. A [`Record`] holds a
+//! request's input and one *step* for each binding that matched it, with that binding's verdict at
+//! the time. The back-test compares the candidate's verdict with one of those steps.
+//!
+//! A report without changes must not look like proof if requests were missed. So the report lists
+//! its *gaps*: requests that were evicted or that another leader recorded, inputs that were not
+//! recorded, and requests that were skipped for lack of time.
 
 use super::question::{settle, terms};
 use super::recording::{Record, Redaction, Step, StepOutcome, hide_words};
@@ -15,17 +24,23 @@ use leasehold_wire::api::{
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
-/// How long a back-test goes on calling.
+/// After this time, a back-test skips requests that are similar to one that it has tested.
 const TIME_FOR_ALL: Duration = Duration::from_secs(2);
-/// It goes on longer for requests unlike any before, so that a busy client cannot use up their time.
+/// After this time, a back-test skips all requests. The extra time goes to unusual requests, which
+/// a busy client's many similar requests would otherwise crowd out.
 const TIME_FOR_RARE: Duration = Duration::from_secs(3);
-/// How many of the changed requests it shows.
+/// The most requests with a changed verdict that a report lists.
 const CHANGES_MAX: usize = 50;
 
 impl Trial {
-    /// Puts the recorded requests to it, newest first. Compares its answers with those of
-    /// the named binding, or else of a binding of the same policy, an enforced one first. Where
-    /// there was none, the request counts as allowed.
+    /// Evaluates the recorded requests, newest first. Blocks the thread.
+    ///
+    /// Each verdict is compared with that of the binding that the trial names. If it names none, a
+    /// binding of the same policy is used, preferably an enforced one. A request that no such
+    /// binding evaluated counts as having been allowed.
+    ///
+    /// `survey` has the other members' reports on what they have recorded. `may_see` tells whether
+    /// a lock is within the scope of the back-test's caller.
     pub fn backtest(
         &self,
         survey: &Survey,
@@ -41,7 +56,8 @@ impl Trial {
         }
         let is_tested = |resource: &str| self.matches(resource) && may_see(resource);
 
-        // The copy comes first, so that what is evicted meanwhile counts as a gap.
+        // Copy the records before looking for gaps. In the other order, a record that is evicted in
+        // between would be missing without being reported.
         let records = snapshot.recording.records(is_tested);
         let oldest = snapshot.recording.oldest();
         let not_recorded = gaps_of_recording(snapshot, oldest, survey);
@@ -72,7 +88,8 @@ impl Trial {
             found.has_renewal |= !is_acquire;
 
             if !record.gathered.covers(self.reads) {
-                // A verdict on zeros would look like a true one.
+                // The missing figures of the load are zero, and a verdict on them would be
+                // misleading.
                 found.without_load += 1;
                 continue;
             }
@@ -100,18 +117,24 @@ impl Trial {
     }
 }
 
+/// The report so far, and the counts from which its gaps are derived.
 #[derive(Default)]
 struct Findings {
     report: Backtested,
     refused: RefusalList,
+    /// The number of requests for which the lock's previous grant was not looked up.
     without_previous: u64,
+    /// The number of requests whose list of held locks is incomplete.
     without_holding: u64,
-    /// These lack a part that the policy may read.
+    /// The number of requests that were skipped because they lack a part of the load that the
+    /// policy may read.
     without_load: u64,
     has_renewal: bool,
 }
 
 impl Findings {
+    /// The gaps among the recorded requests. `starts_renewals` says that the candidate evaluates
+    /// renewals, but no binding that it replaces does.
     fn gaps(&self, needs: Needs, starts_renewals: bool) -> Vec<CoverageGap> {
         let Backtested { recorded, evaluated, .. } = self.report;
         if recorded == 0 {
@@ -157,7 +180,8 @@ impl Findings {
     }
 }
 
-/// The requests since the first stored policy that this node's recording lacks.
+/// The gaps for requests that this node's recording lacks altogether. Recording begins when the
+/// first policy is stored, so earlier requests are no gap.
 fn gaps_of_recording(
     snapshot: &Snapshot,
     oldest: Option<Time>,
@@ -180,7 +204,10 @@ fn gaps_of_recording(
     gaps
 }
 
-/// A policy could quote or probe a name that the caller of the back-test may not see.
+/// Removes the locks that the back-test's caller may not see from the request's `holding` list.
+/// Otherwise the caller could learn their names with a policy that quotes or tests them. If the
+/// list is incomplete, the recorded reasons and notes are removed too, because they may quote such
+/// a name.
 fn hide_foreign_locks(record: &mut Record, may_see: impl Fn(&str) -> bool) {
     let declared = record.facts.holding.len();
     record.facts.holding.retain(|name| may_see(name));
@@ -194,11 +221,12 @@ fn hide_foreign_locks(record: &mut Record, may_see: impl Fn(&str) -> bool) {
     }
 }
 
-/// Finds the step to compare with, and makes the input what it was at that step.
+/// Finds the step to compare with, and restores the priority and the lock counts that the step's
+/// binding saw.
 fn rewind(record: &mut Record, binding: Option<&str>, policy: &str) -> Option<Step> {
     let steps = record.steps.drain(..).filter(|step| match binding {
         Some(binding) => step.binding.name == binding,
-        // Two bindings of `cel` have no rule in common.
+        // Two bindings of `cel` usually have unrelated rules, so comparing them would mean nothing.
         None => &*step.binding.policy == policy && policy != "cel",
     });
     let step = steps.min_by_key(|step| !step.binding.enforced)?;
@@ -207,7 +235,8 @@ fn rewind(record: &mut Record, binding: Option<&str>, policy: &str) -> Option<St
     Some(step)
 }
 
-/// The record is redacted already.
+/// Adds the request to the refusal list if the policy denied it, shed it or failed. The recording
+/// has redacted `input` already.
 fn name_refused(
     refused: &mut RefusalList,
     input: &PolicyInput,
@@ -221,6 +250,8 @@ fn name_refused(
     refused.add(Redaction::default().refused(input, said));
 }
 
+/// Counts the old and the new verdict, and lists the request if they differ. `before` is `None` if
+/// the old policy failed.
 fn compare(
     report: &mut Backtested,
     record: Record,
@@ -234,7 +265,7 @@ fn compare(
     report.redacted += u64::from(record.redacted);
     report.before.count(before.as_ref().map(|outcome| outcome.verdict));
     report.after.count(after.as_ref().map(|outcome| outcome.verdict));
-    // Other words for people are no change.
+    // A different reason or different notes do not count as a change.
     let effect =
         |of: &PolicyOutcome| (of.verdict, of.code.clone(), of.retry_after_ms, terms(of, &request));
     if before.as_ref().map(effect) == after.as_ref().map(effect) {

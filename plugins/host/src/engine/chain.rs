@@ -1,8 +1,15 @@
-//! Evaluates one request by the bindings that match it.
+//! Evaluates one request with its *chain*: the bindings that match its resource.
 //!
-//! Bindings run by role, order and name. After a refusal only shadow bindings still run. Every
-//! policy sees the TTL and wait that were asked for, and the priority that enforced bindings before
-//! it have set.
+//! Each binding in a chain is a [`Link`]. The links run by rank, role, order and name. The first
+//! enforced binding that refuses the request decides it, and the later enforced bindings are
+//! skipped. Bindings in shadow mode, whose verdicts are only counted, run in any case.
+//!
+//! If no binding refuses, the adjustments are combined into [`Terms`]. Every policy sees the TTL
+//! and the wait that the client asked for, and the priority that the enforced bindings before it
+//! have set. Finally, the request and its verdicts are recorded for back-tests.
+//!
+//! The other methods of [`Chain`] tell the caller beforehand what the chain needs, so that the
+//! caller can skip costly work such as looking up the lock's previous grant.
 
 use super::last_verdicts::LastVerdicts;
 use super::link::{Link, Ruling};
@@ -16,22 +23,23 @@ use leasehold_wire::api::{PolicyOperation, PolicyOutcome, Tier};
 use std::sync::Arc;
 use std::time::Instant;
 
-/// The terms on which a request may go on. Of several adjustments the lowest counts.
+/// The combined adjustments under which the enforced bindings allow a request. If several bindings
+/// adjust the same value, the lowest wins.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Terms {
     /// The longest TTL that the grant may ever have. It may be above the one that was asked for.
     pub ttl_cap_ms: Option<u64>,
-    /// Who set it.
+    /// The policy that has set `ttl_cap_ms`.
     pub ttl_by: Option<Ruling>,
     /// A wait that is shorter than the one that was asked for.
     pub wait_ms: Option<u64>,
-    /// Who set it.
+    /// The policy that has set `wait_ms`.
     pub wait_by: Option<Ruling>,
     /// How long the request has waited before, in earlier parts of a long wait.
     pub waited_ms: u64,
     /// The priority in the queue.
     pub priority: Option<u8>,
-    /// One for each enforced binding, in order.
+    /// The verdict of each enforced binding, in the order in which they ran.
     pub verdicts: Vec<Ruling>,
 }
 
@@ -56,11 +64,14 @@ impl Terms {
 #[derive(Debug, Clone)]
 pub struct Chain {
     snapshot: Arc<Snapshot>,
+    /// The positions of the chain's bindings in `snapshot.links`, in ascending order.
     indexes: Vec<usize>,
     renewal: bool,
 }
 
 impl Chain {
+    /// Returns `None` if there is nothing to do. An acquire that matches no binding still gets an
+    /// empty chain if it must be recorded, or must be refused because the catalog is unreadable.
     pub(super) fn find(
         snapshot: Arc<Snapshot>,
         resource: &str,
@@ -72,19 +83,21 @@ impl Chain {
         (recorded || !chain.is_empty()).then_some(chain)
     }
 
-    /// Whether the request is only recorded.
+    /// Whether nothing can refuse the request, so that evaluating it only records it.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.indexes.is_empty() && self.readable().is_ok()
     }
 
-    /// Whether the answer can depend on the counts of the client.
+    /// Whether an enforced policy may read how many locks the client holds and waits for.
     #[must_use]
     pub fn enforces_counts(&self) -> bool {
         self.links().any(|link| link.enforced() && link.reads.counts)
     }
 
-    /// The parts of the load that the policies or the recording want of a request at this time.
+    /// The parts of the load that the caller must gather for this request. These are the parts that
+    /// its policies read, or all parts if the recording wants them for later back-tests. A call may
+    /// use up some of the recording's allowance for this second.
     #[must_use]
     pub fn wanted_load(&self, now_ms: u64) -> LoadParts {
         let read = self.links().map(|link| link.reads).fold(LoadParts::NONE, LoadParts::union);
@@ -93,27 +106,30 @@ impl Chain {
         if records_all { LoadParts::ALL } else { read }
     }
 
-    /// Whether an enforced binding has changed after this version of the catalog.
+    /// Whether an enforced binding of this chain is newer than this version of the catalog. Also
+    /// true if the catalog is unreadable.
     #[must_use]
     pub fn changed_since(&self, version: u64) -> bool {
         self.links().any(|link| link.enforced() && link.since > version) || self.readable().is_err()
     }
 
-    /// Whether an enforced verdict holds only for the moment, so that a waiter needs a new one at its turn.
+    /// Whether an enforced verdict can change while the request waits. The waiter must then be
+    /// evaluated again at its turn, when the lock becomes available to it.
     #[must_use]
     pub fn varies(&self) -> bool {
         self.links().any(|link| link.enforced() && link.varies())
     }
 
-    /// Only the enforced bindings.
+    /// Drops the bindings that are in shadow mode.
     #[must_use]
     pub fn enforced(mut self) -> Self {
         self.indexes.retain(|&index| self.snapshot.links[index].enforced());
         self
     }
 
-    /// Only the shadow bindings that would evaluate a waiter again if they were enforced, or `None`
-    /// without any. The waiter has arrived under this version of the catalog.
+    /// Keeps only the shadow bindings that would evaluate a waiter again at its turn if they were
+    /// enforced. `version` is the catalog's version when the waiter arrived. Returns `None` if no
+    /// binding is left.
     #[must_use]
     pub fn shadows_of_turn(mut self, version: u64) -> Option<Self> {
         let would_ask = |link: &Link| !link.enforced() && (link.varies() || link.since > version);
@@ -121,7 +137,7 @@ impl Chain {
         (!self.indexes.is_empty()).then_some(self)
     }
 
-    /// Only the bindings that can limit the TTL.
+    /// Keeps only the bindings that can take part in limiting the TTL.
     #[must_use]
     pub fn limiting_ttl(mut self) -> Self {
         self.indexes.retain(|&index| self.snapshot.links[index].nature.limits_ttl);
@@ -140,31 +156,33 @@ impl Chain {
         self.links().any(|link| link.enforced())
     }
 
-    /// Whether a policy may read the previous grant.
+    /// Whether any policy of the chain may read the lock's previous grant.
     #[must_use]
     pub fn needs_previous(&self) -> bool {
         self.links().any(|link| link.needs_previous())
     }
 
-    /// Whether the answer can depend on the previous grant.
+    /// Whether an enforced policy may read the lock's previous grant.
     #[must_use]
     pub fn enforces_previous(&self) -> bool {
         self.links().any(|link| link.enforced() && link.needs_previous())
     }
 
-    /// The bindings that count locks in their own way, and whether each is enforced.
+    /// The bindings that count locks in groups of their own (`count_by`), each with whether it is
+    /// enforced. [`Question::counts`] must have one entry for each, in this order.
     pub fn groupings(&self) -> impl Iterator<Item = (Arc<dyn Grouping>, bool)> {
         let counting = self.links().filter(|link| !link.rule().count_by.is_service());
         counting.map(|link| (Arc::clone(&link.bound) as Arc<dyn Grouping>, link.enforced()))
     }
 
-    /// Whether [`Self::evaluate`] calls a large policy, and so needs a thread of its own.
+    /// Whether the chain has a large policy, such as one with an embedded interpreter. Such a
+    /// policy is slow, so [`Self::evaluate`] must then run on a thread that may block.
     #[must_use]
     pub fn is_large(&self) -> bool {
         self.links().any(|link| link.module.tier == Tier::Large)
     }
 
-    /// Whether the answer can depend on a large policy. Only then is a thread worth waiting for.
+    /// Whether a large policy is enforced. Only then does the response depend on a large policy.
     #[must_use]
     pub fn enforces_large(&self) -> bool {
         self.links().any(|link| link.enforced() && link.module.tier == Tier::Large)
@@ -186,20 +204,23 @@ impl Chain {
         }
     }
 
-    /// Asks the policies and records the request.
+    /// Runs the policies and records the request. Returns the terms, or the error for the client.
     pub fn evaluate(&self, question: impl Into<Question>, now: Instant) -> Result<Terms, Refusal> {
         self.run(question.into(), Tier::Large, now)
     }
 
-    /// As [`Self::evaluate`], when no thread is free: large policies give no answer, the others run.
+    /// Like [`Self::evaluate`], for when no thread for large policies is free. Each large policy
+    /// fails as busy without being run, and the other policies run as usual.
     pub fn busy(&self, question: impl Into<Question>, now: Instant) -> Result<Terms, Refusal> {
         self.run(question.into(), Tier::Standard, now)
     }
 
+    /// Evaluates the chain. Policies above the tier `up_to` fail as busy.
     fn run(&self, mut question: Question, up_to: Tier, mut now: Instant) -> Result<Terms, Refusal> {
         self.readable()?;
         let (recording, occasion) = (&self.snapshot.recording, question.occasion);
         let records = recording.is_on() && !occasion.is_later();
+        // A failing policy must not cost a holder its lock, or a TTL that it was already allowed.
         let passes_failures = self.renewal || question.is_within_earlier_cap();
         let can_come_back = question.can_come_back();
         let mut steps = Vec::with_capacity(if records { self.indexes.len() } else { 0 });
@@ -208,6 +229,8 @@ impl Chain {
         let mut result = Ok(Terms::default());
         for link in self.links() {
             let (enforced, priority) = (link.enforced(), question.input.request.priority);
+            // A binding with its own `count_by` sees the counts of its group. The others see the
+            // client's counts in the whole service.
             let own = if link.rule().count_by.is_service() { None } else { of_groups.next() };
             let (counts, load) = (own.unwrap_or(of_service), &mut question.input.load);
             (load.client_held, load.client_queued) = counts;
@@ -221,6 +244,9 @@ impl Chain {
                 answer
             };
             let is_final = |attempt: &LastVerdicts| attempt.is_final(link);
+            // A shadow binding runs unless it has already refused this attempt. An enforced binding
+            // runs unless an earlier one has refused, or the question is only for shadow bindings
+            // (`LongerTtl`).
             let said = match &mut result {
                 _ if !enforced && question.attempt.as_ref().is_some_and(is_final) => {
                     StepOutcome::NotAsked
@@ -256,6 +282,8 @@ impl Chain {
         result
     }
 
+    /// Fails for an acquire if the catalog has an unreadable entry, which may be an enforced
+    /// binding. Renewals pass, so that holders keep their locks.
     fn readable(&self) -> Result<(), Refusal> {
         if self.renewal { Ok(()) } else { self.snapshot.catalog.readable() }
     }

@@ -1,6 +1,9 @@
-//! Compiles in the background, on threads that live only while there is work.
+//! Compiles the stored policies in the background, and retries those that fail.
 //!
-//! Each tier has its own queue, so that a small policy never waits for a large one.
+//! Each tier (standard or large policies) has its own queue and thread, so that a small policy
+//! never waits for a large one, which can take a minute. A thread exits when everything in its
+//! queue is compiled. The queues hold weak references, so a policy that has been deleted is
+//! skipped.
 
 use super::module::Module;
 use crate::sandbox::{self, Policy, Rejection, Sandbox};
@@ -11,7 +14,7 @@ use prometheus::{Histogram, IntCounter, IntGauge, Registry};
 use std::sync::{Arc, Weak};
 use std::time::Instant;
 
-/// The sandbox, with metrics.
+/// Compiles policies in the sandbox, and updates the metrics of compiling.
 #[derive(Debug, Clone)]
 pub(super) struct Loader {
     sandbox: Sandbox,
@@ -48,7 +51,7 @@ impl Loader {
 
 #[derive(Debug, Default)]
 struct Queue {
-    /// The most urgent first.
+    /// The policies to compile, the most urgent first.
     modules: Vec<Weak<Module>>,
     has_thread: bool,
 }
@@ -60,6 +63,7 @@ pub(super) struct Compiler {
     large: SharedQueue,
 }
 
+/// A queue, and the condition variable that wakes its thread when the queue is replaced.
 type SharedQueue = Arc<(Mutex<Queue>, Condvar)>;
 
 impl Compiler {
@@ -85,7 +89,7 @@ impl Compiler {
         Ok(Self { loader, standard: Arc::default(), large: Arc::default() })
     }
 
-    /// Replaces the queues.
+    /// Replaces the contents of both queues with `modules`, and starts their threads if necessary.
     pub(super) fn start(&self, modules: Vec<Weak<Module>>) {
         let is_large =
             |module: &Weak<Module>| module.upgrade().is_some_and(|it| it.tier == Tier::Large);
@@ -118,19 +122,22 @@ impl Compiler {
 }
 
 impl Drop for Compiler {
+    /// Empties the queues, so that the threads exit.
     fn drop(&mut self) {
         self.start(Vec::new());
     }
 }
 
+/// The loop of a queue's thread. Compiles each module when it is due, and sleeps while only retries
+/// are left that are not due yet.
 fn work(queue: &Mutex<Queue>, changed: &Condvar, loader: &Loader) {
     let mut queue = queue.lock();
     loop {
         let now = Instant::now();
         let modules = queue.modules.iter().filter_map(Weak::upgrade);
         let left = modules.filter_map(|module| Some((module.due_in(now)?, module)));
-        // First attempts go first: slow failures that are due again could keep them waiting for
-        // ever.
+        // Among the modules that are due, one that was never tried goes first. Otherwise modules
+        // that fail slowly, and are due again each time, could keep it waiting for ever.
         let next = left.min_by_key(|(pause, module)| (*pause, !module.is_compiling()));
         let Some((pause, module)) = next else { break };
         if pause.is_zero() {

@@ -1,4 +1,6 @@
-//! Writes denials and failures to the log, at a bounded rate. The journal counts them all.
+//! Logs the requests that a policy has denied or failed on, with a rate limit so that a flood of
+//! denials does not flood the log. The next line that is written says how many were left out. The
+//! journal (the node's statistics) counts all of them.
 
 use leasehold_wire::api::{BindingRevision, RefusedRequest};
 use parking_lot::Mutex;
@@ -6,9 +8,12 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+/// The window of the rate limits.
 const PERIOD: Duration = Duration::from_secs(10);
-/// The lines of one period. A flood under one binding leaves room for the others.
+/// The most lines for one binding in a period. It is below `LINES_MAX`, so that one binding's
+/// denials leave room for those of the others.
 const LINES_OF_BINDING_MAX: usize = 10;
+/// The most lines for all bindings together in a period.
 const LINES_MAX: usize = 100;
 
 #[derive(Debug, Default)]
@@ -19,12 +24,13 @@ struct Period {
     began: Option<Instant>,
     lines: usize,
     lines_of_binding: HashMap<Arc<str>, usize>,
-    /// The denials since the last line.
+    /// The number of denials that were left out since the last line.
     not_logged: u64,
 }
 
 impl Period {
-    /// If there is room for a line, returns how many denials have found none since the last.
+    /// Returns `None` if the denial must be left out. Otherwise returns how many denials were left
+    /// out since the last line.
     fn admit(&mut self, binding: &Arc<str>, now: Instant) -> Option<u64> {
         if self.began.is_none_or(|began| now.saturating_duration_since(began) >= PERIOD) {
             *self = Self { began: Some(now), not_logged: self.not_logged, ..Self::default() };
@@ -41,7 +47,8 @@ impl Period {
 }
 
 impl DenialLog {
-    /// The request is redacted already.
+    /// Logs one denial or failure, if the rate limits allow. The caller must have redacted
+    /// `denied`.
     pub(super) fn write(
         &self,
         binding: &Arc<str>,

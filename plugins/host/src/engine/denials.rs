@@ -1,14 +1,19 @@
-//! The inputs of a revision's recent denials, from which its author can make a test.
+//! Keeps the full inputs of the requests that one revision of a binding has recently denied or
+//! failed on, so that `leasehold policy case` can turn a wrong denial into a test case.
+//!
+//! The list is small. When it is full, it evicts from the largest group of similar denials (see
+//! [`Likeness`]), so that a busy client does not push out the denial of a rare job.
 
 use super::likeness::{Likeness, hash};
 use crate::catalog::json;
 use leasehold_wire::api::DeniedRequest;
 
 const DENIALS_MAX: usize = 20;
-/// Two lists of this size fit into a report to the leader, beside the refusal lists.
+/// The limit on the list's size as JSON. A member's report to the leader has the lists of two
+/// revisions and their refusal lists, and all must fit into one message.
 const BYTES_MAX: usize = 24 << 10;
 
-/// Oldest first.
+/// The recent denials, oldest first.
 #[derive(Debug, Default)]
 pub(super) struct Denials(Vec<StoredDenial>);
 
@@ -20,8 +25,11 @@ pub(super) struct StoredDenial {
 }
 
 impl StoredDenial {
-    /// Gives it its id. That leaves out what changes between the attempts of one request, and the held
-    /// locks, which a reader could guess from it.
+    /// Sets the denial's id, which is a hash of the request.
+    ///
+    /// The hash leaves out what changes between retries, such as the time and the load, so that a
+    /// retry replaces the earlier entry. It also leaves out the locks that the caller holds,
+    /// because a reader who may not see their names could test guesses against the id.
     pub(super) fn new(mut denial: DeniedRequest) -> Self {
         let request = &denial.request;
         let code = denial.outcome.as_ref().map(|outcome| &outcome.code);
@@ -52,7 +60,7 @@ impl Denials {
         self.0.len() < DENIALS_MAX && bytes + new.bytes <= BYTES_MAX
     }
 
-    /// So a busy client does not push out a rare job.
+    /// Evicts the oldest denial of the largest group of similar denials.
     fn drop_oldest_of_commonest(&mut self) {
         let alike =
             |one: &StoredDenial| self.0.iter().filter(|it| it.likeness == one.likeness).count();

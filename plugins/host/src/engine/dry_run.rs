@@ -1,4 +1,8 @@
-//! Calls of a policy that have no effect: no record, metric or quarantine. Most of them block.
+//! Runs a policy outside any real request: to check the settings of a new binding, and to test it
+//! on a made-up request.
+//!
+//! These calls are not recorded, do not appear in the metrics of evaluations, and cannot get a
+//! binding quarantined. The methods that run a policy block the thread.
 
 use super::Policies;
 use crate::catalog::prepare;
@@ -15,8 +19,11 @@ impl Policies {
     /// How long a test or a new binding waits for a version that is still compiling.
     pub const COMPILE_WAIT: Duration = Duration::from_secs(3);
 
-    /// Whether the policy must be asked about a new revision. A binding can always step back to
-    /// `shadow` or `off`, also while its policy is broken.
+    /// Whether the policy must check the settings of a new revision.
+    ///
+    /// No check is needed to switch a binding off, or for shadow mode with a version and settings
+    /// that are already running. So an operator can stop enforcing a binding even while its policy
+    /// is broken.
     #[must_use]
     pub fn must_check(&self, new: &BindingRevision) -> bool {
         let running = self.catalog().bindings().any(|Binding { current: old, .. }| {
@@ -30,14 +37,16 @@ impl Policies {
         !steps_back
     }
 
-    /// Waits for the first compilation of a stored version. It does not block.
+    /// Waits until the first attempt to compile a stored version has ended, without blocking the
+    /// thread.
     pub async fn version_compiled(&self, name: &str, version: u64) {
         if let Ok(module) = self.snapshot().module(name, version) {
             module.compiled().await;
         }
     }
 
-    /// Asks the policy about the settings of a new revision. It waits for no stored version.
+    /// Lets the policy check the settings of a new revision. Fails at once if the stored version is
+    /// still compiling, so await [`Self::version_compiled`] first.
     pub fn check_settings(&self, new: &BindingRevision) -> Result<(), Refusal> {
         if !self.must_check(new) {
             return Ok(());
@@ -47,7 +56,9 @@ impl Policies {
         check_renewals(&new.policy, new.version, needs, new.on_renew)
     }
 
-    /// What a binding covers. `held` counts the held locks and the waiters that match.
+    /// Counts the recorded requests, held locks and waiters that a binding matches, or returns
+    /// `None` for an unknown binding. `held` gets a filter for resource names, and must return the
+    /// numbers of held locks and of waiters that pass it.
     pub fn matches(
         &self,
         name: &str,
@@ -60,7 +71,7 @@ impl Policies {
         Some(BindingMatches { requests: snapshot.recording.count(matches) as u64, locks, waiters })
     }
 
-    /// Puts one request to a version.
+    /// Evaluates one made-up request with a version of a policy.
     pub fn test(
         &self,
         name: &str,
@@ -82,7 +93,9 @@ impl Policies {
         })
     }
 
-    /// A compiled version, settings that it accepts, and the facts that it needs with them.
+    /// Gets the compiled code of a version, waiting up to `timeout`, and lets the policy check
+    /// `settings`. Returns the code, the prepared settings, and the optional inputs that the policy
+    /// needs with them.
     pub(super) fn checked(
         &self,
         name: &str,
@@ -107,7 +120,8 @@ impl Policies {
             Err(why) => Err(unavailable(format!("{title} cannot be evaluated: {why}"))),
         };
         accepted.map_err(|mut refusal| {
-            // The settings may be right for the version that `policy test` has run.
+            // The cluster may have stored an older edition of a built-in policy, which refuses
+            // settings that this release's edition accepts in `policy test`. Say how to update.
             if refusal.code == Code::InvalidPolicy
                 && let Ok(policy) = snapshot.catalog.policy(name)
                 && let Some(advice) = leasehold_builtin_policies::update_of(&policy, version)
@@ -119,7 +133,8 @@ impl Policies {
     }
 }
 
-/// Refuses a limit on the hold time that no renewal would ever be checked against.
+/// Refuses settings that read how long a lock has been held, unless the binding evaluates renewals.
+/// Only a renewal has that input, so a limit on the hold time would silently do nothing.
 pub(super) fn check_renewals(
     policy: &str,
     version: u64,
@@ -136,6 +151,7 @@ pub(super) fn check_renewals(
     Err(attributed(refusal, policy, version))
 }
 
+/// Calls the policy's `check` and `prepare` functions. `title` names the policy in an error.
 fn accept(policy: &Policy, settings: &Prepared, title: &str) -> Result<Needs, Refusal> {
     let failed = |verb: &str, failure: Failure| match failure.kind {
         FailureKind::Busy => unavailable(format!("{title} cannot be evaluated: {failure}")),
@@ -150,6 +166,7 @@ fn accept(policy: &Policy, settings: &Prepared, title: &str) -> Result<Needs, Re
     policy.needs(settings).map_err(|failure| failed("prepare", failure))
 }
 
+/// Adds the policy's name and version to an error.
 fn attributed(mut refusal: Refusal, policy: &str, version: u64) -> Refusal {
     refusal.policy = Some(policy.to_owned().into());
     refusal.version = Some(version.to_string().into());

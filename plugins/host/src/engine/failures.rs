@@ -1,18 +1,26 @@
-//! The recent requests on which a binding gave no verdict.
+//! Counts the recent requests on which a binding's policy failed, and decides when that becomes a
+//! *concern*: a problem that `leasehold attention` shows to the operator.
+//!
+//! The counts cover one *spell*: a series of failures without a long gap between any two.
 
 use std::time::{Duration, Instant};
 
-/// A spell of failures is over after this time without one. The alert has the same window.
+/// A spell ends after this time without a failure. The Prometheus alert `LeaseholdPolicyFailing`
+/// uses the same window.
 const OVER_AFTER: Duration = Duration::from_secs(300);
-/// Twice can be a stall of the machine. It is no share, since other callers' requests would hide that.
+/// This many failures in a spell raise the concern. One or two can be caused by a stall of the
+/// machine. The threshold is a count and not a percentage, because the successful requests of other
+/// callers would hide a policy that always fails for one caller.
 const FAILED_MIN: u64 = 3;
 
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Failures {
     pub failed: u64,
+    /// How many of the failed requests were allowed without a verdict.
     pub let_through: u64,
-    /// How many requests the binding had before the first of them.
+    /// How many requests the binding had evaluated before the spell began.
     pub requests_before: u64,
+    /// The time of the latest failure.
     last: Option<Instant>,
 }
 
@@ -26,7 +34,8 @@ impl Failures {
         self.last = Some(now);
     }
 
-    /// One request that passed unchecked is enough, because its client will not complain.
+    /// Whether the current spell needs an operator's attention. A single request that was let
+    /// through unchecked is enough, because its client sees no error and will not report it.
     pub(super) fn is_concern(&self, now: Instant) -> bool {
         !self.is_over(now) && (self.failed >= FAILED_MIN || self.let_through > 0)
     }

@@ -1,10 +1,15 @@
-//! Counts each attempt once for each binding, however often the attempt is evaluated.
+//! Counts one verdict for each binding and each *attempt* (one request of a client), however often
+//! the attempt is evaluated.
 //!
-//! A waiter is evaluated on arrival and at its turn, and an acquire again if its verdict is outdated.
-//! The last verdict counts, when the attempt ends. There are two exceptions:
+//! A waiter is evaluated when it arrives and again when the lock becomes available to it. An
+//! acquire is also evaluated again if its verdict is outdated before the commit. Counting each
+//! evaluation would inflate the statistics, so only the last verdict counts, when the attempt ends.
+//! There are two exceptions:
 //!
-//! - An `allow` does not replace an `adjust` of the same revision, whose terms still hold.
-//! - A shadow binding's refusal counts at once and is final, because enforcing would end the attempt.
+//! - An `allow` does not replace an `adjust` of the same revision, because the adjustment still
+//!   applies.
+//! - A refusal by a binding in shadow mode counts at once and is final, because the attempt would
+//!   have ended there if the binding were enforced.
 
 use super::link::Link;
 use leasehold_wire::api::Verdict;
@@ -15,15 +20,18 @@ use std::sync::Arc;
 #[derive(Debug, Clone, Default)]
 pub struct LastVerdicts(Arc<Mutex<Vec<Last>>>);
 
+/// The latest verdict of one binding on the attempt.
 #[derive(Debug)]
 struct Last {
     link: Arc<Link>,
     /// `None` for a failure.
     verdict: Option<Verdict>,
+    /// Whether the verdict has been counted or discarded, so that it must not be counted again.
     is_settled: bool,
 }
 
 impl LastVerdicts {
+    /// Remembers a binding's latest verdict. `None` stands for a failure of the policy.
     pub(super) fn note(&self, link: &Arc<Link>, verdict: Option<Verdict>) {
         let mut all = self.0.lock();
         let index = all.iter().position(|last| last.link.name == link.name).unwrap_or_else(|| {
@@ -51,13 +59,15 @@ impl LastVerdicts {
         self.0.lock().iter().any(|last| last.is_settled && Arc::ptr_eq(&last.link, link))
     }
 
-    /// Counts nothing more, because the attempt goes on as another request.
+    /// Drops the verdicts that are not counted yet. Call it if the attempt will be repeated as
+    /// another request, which counts its own verdicts.
     pub fn discard(&self) {
         self.0.lock().iter_mut().for_each(|last| last.is_settled = true);
     }
 }
 
 impl Last {
+    /// Counts the verdict, unless that has been done.
     fn settle(&mut self) {
         if !std::mem::replace(&mut self.is_settled, true) {
             self.link.count(self.verdict);

@@ -1,12 +1,19 @@
-//! Tells requests that are more of the same from rare ones, so that a bounded list keeps the rare.
+//! Measures how similar requests are, so that a list of limited size can evict the common requests
+//! and keep the rare ones.
 //!
-//! Each `exec` has a new client id, and each order a new lock. So names are compared by their form.
+//! Exact names would make almost every request look unique: each `leasehold exec` has a new client
+//! id, and each order may have its own lock. So client ids, domains and lock names are compared by
+//! their *form*, which ignores words that look generated: `web/4711` and `web/4712` have the same
+//! form.
+//!
+//! A request's [`Likeness`] consists of five hashes, its *traits*. A request is as common as the
+//! sum of how often each of its traits occurs in the list.
 
 use leasehold_util::name_form::hash_form;
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-/// Hashes of what a request can have in common with others.
+/// The traits of a request. Requests with an equal `Likeness` count as similar.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct Likeness {
     principal: u64,
@@ -17,7 +24,8 @@ pub(super) struct Likeness {
 }
 
 impl Likeness {
-    /// Requests are alike only if their `detail` is equal too.
+    /// `detail` is a hash of whatever else distinguishes requests in the caller's list, such as the
+    /// code of a denial.
     pub(super) fn new(principal: &str, client_id: &str, resource: &str, detail: u64) -> Self {
         let domain = resource.split_once('/').map_or("", |(domain, _)| domain);
         Self {
@@ -29,7 +37,8 @@ impl Likeness {
         }
     }
 
-    /// Each trait includes the principal, so that nobody can make another's requests look common.
+    /// The five traits, each with its position as a tag. Each includes the principal, so that
+    /// nobody can get another principal's requests evicted by sending similar ones.
     fn traits(self) -> impl Iterator<Item = (usize, (u64, u64))> {
         let parts = [self.principal, self.client, self.domain, self.lock, self.detail];
         parts.map(|part| (self.principal, part)).into_iter().enumerate()
@@ -48,7 +57,8 @@ impl TraitCounts {
         Self(counts)
     }
 
-    /// It is highest for the request that the list can best do without.
+    /// How often this request's traits occur in the list, in total. The request with the highest
+    /// result is the best one to evict.
     pub(super) fn commonness(&self, likeness: Likeness) -> usize {
         likeness.traits().filter_map(|one| self.0.get(&one)).sum()
     }

@@ -1,4 +1,17 @@
-//! One binding in a chain: it asks its policy, and says what the answer means for the request.
+//! Runs one binding's policy on a request, and turns the result into a response.
+//!
+//! A [`Link`] is one revision of a binding as it runs on this node: one element of a *chain*, the
+//! bindings that match a request. It works in two steps:
+//!
+//! - [`Link::ask`] calls the policy, and updates the metrics, the log and the lists of refused
+//!   requests. This step is the same in shadow mode, so shadow mode shows what enforcing would do.
+//! - Only for an enforced binding, [`Link::answered`] then converts a verdict into a [`Ruling`]
+//!   that lets the request pass, or into an error for the client. If the policy gave no verdict,
+//!   [`Link::unanswered`] applies the binding's `on_failure` instead.
+//!
+//! A request can list the locks that its caller holds (`holding`), and a policy can quote those
+//! names in its reason, its notes or a panic. Whoever reads the binding or the grant may not be
+//! allowed to see those locks, so such texts are hidden before they are stored.
 
 use super::denials::StoredDenial;
 use super::load_parts::LoadParts;
@@ -22,12 +35,12 @@ use std::time::Instant;
 
 const BUSY: Cause = Cause::Call(FailureKind::Busy);
 
-/// How a request passed an enforced binding.
+/// The record that an enforced binding has let a request pass. The grant keeps it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Ruling {
     /// The name of the policy.
     pub policy: Arc<str>,
-    /// Its version.
+    /// The policy's version number, as text.
     pub version: Arc<str>,
     /// `allow`, `adjust` or `failed_open`.
     pub verdict: Arc<str>,
@@ -35,16 +48,19 @@ pub struct Ruling {
     pub notes: Vec<String>,
 }
 
+/// Why a policy gave no verdict.
 #[derive(Debug)]
 pub(super) struct NoAnswer {
     cause: Cause,
-    /// For the client.
+    /// The explanation that the client gets.
     message: String,
-    /// The panic or exception. It is for operators, if they may learn more.
+    /// The policy's own panic or exception message. It may quote the request, so only operators see
+    /// it.
     own_cause: Option<String>,
-    /// `None` if the same request would fail again.
+    /// The delay after which the client should retry. `None` if the same request would fail again.
     retry_ms: Option<u64>,
-    /// The policy has not failed, so its failure mode does not apply.
+    /// Whether the policy is still compiling. That is not a failure, so `on_failure` does not
+    /// apply.
     compiling: bool,
 }
 
@@ -54,21 +70,28 @@ impl NoAnswer {
     }
 }
 
+/// One revision of a binding, with its code and its statistics on this node.
 #[derive(Debug)]
 pub(super) struct Link {
     pub name: Arc<str>,
     pub policy: Arc<str>,
     pub bound: Arc<ParsedBinding>,
+    /// What the recording of requests stores about this binding.
     pub recorded: Arc<RecordedBinding>,
     pub module: Arc<Module>,
+    /// The parts of the load that the policy may read.
     pub reads: LoadParts,
+    /// What the policy's verdict can depend on.
     pub nature: Nature,
+    /// Stops calls of the policy for a while if they keep using up their CPU time.
     pub quarantine: Quarantine,
+    /// The verdicts so far, and the refused requests.
     pub tally: Arc<Tally>,
-    /// The version of the catalog with which it came to this node.
+    /// The version of the catalog in which this node first saw this revision.
     pub since: u64,
     series: Series,
     reports: Arc<Reports>,
+    /// This and the next two rulings are built once, so that a request only has to clone one.
     allow: Ruling,
     adjust: Ruling,
     failed_open: Ruling,
@@ -114,6 +137,7 @@ impl Link {
         }
     }
 
+    /// The binding's revision that this link runs.
     pub(super) fn rule(&self) -> &BindingRevision {
         &self.bound.binding.current
     }
@@ -122,12 +146,14 @@ impl Link {
         self.rule().mode == BindingMode::Enforce
     }
 
-    /// Whether its verdict holds only for the moment.
+    /// Whether a waiter must be evaluated again when the lock becomes available to it: the verdict
+    /// can change over time, and the binding has not opted out with `on_turn = false`.
     pub(super) fn varies(&self) -> bool {
         self.nature.varies && self.rule().on_turn
     }
 
-    /// Counts the last verdict on an attempt, or the lack of one.
+    /// Counts a request's final verdict in the metrics, the tally and the journal. `None` stands
+    /// for a failure.
     pub(super) fn count(&self, verdict: Option<Verdict>) {
         self.series.count(verdict);
         self.tally.count(verdict);
@@ -136,9 +162,11 @@ impl Link {
         }
     }
 
-    /// Asks the policy, and notes whom it refuses. One above the tier `up_to` counts as busy.
+    /// Calls the policy, and notes a refusal or a failure for operators. A policy above the tier
+    /// `up_to` is not called, and fails as busy.
     ///
-    /// `clock` moves to the end of the call, which is where the next one of the chain begins.
+    /// `clock` must be the current time. It is advanced to the end of the call, so that the next
+    /// link of the chain need not read the clock again.
     pub(super) fn ask(
         &self,
         question: &Question,
@@ -151,7 +179,9 @@ impl Link {
         let mut answer = self.call(question, up_to, redaction, clock);
         let sheds = answer.as_ref().is_ok_and(|it| it.outcome.verdict == Verdict::Shed);
         if sheds && matches!(question.occasion, Occasion::Turn | Occasion::Raise) {
-            // The policy may have stopped before it came to its denial or its cap.
+            // A waiter at its turn or a holder that raises its TTL has been admitted already. The
+            // policy may have shed it before reaching a denial or a TTL cap, so ask again as if the
+            // node were idle.
             answer = self.call(&question.when_idle(), up_to, redaction, clock);
         }
         let answer = answer.inspect_err(|no| {
@@ -170,7 +200,8 @@ impl Link {
             if is_passed && let Some(failure) = &mut said.failure {
                 *failure += " (let through)";
             }
-            // The other causes have lines or concerns of their own.
+            // Report only failures of the policy's own code. A quarantine, a blocked caller and a
+            // failed compile are logged where they begin, and overload is not the policy's fault.
             if matches!(no.cause, Cause::Call(_)) && no.cause != BUSY {
                 self.report(question, &said, recording, now);
             }
@@ -178,11 +209,14 @@ impl Link {
         })?;
         let mut outcome = settle(answer.outcome, &question.input.request, question.needs_ttl_ms);
         let is_waiter = question.occasion.is_waiter();
+        // A request that is already in the queue, or that stays within the TTL cap of its grant, is
+        // not shed. It passes with the cap that it has.
         if outcome.verdict == Verdict::Shed && (is_waiter || question.is_within_earlier_cap()) {
             outcome = PolicyOutcome { ttl_ms: question.earlier_cap_ms, ..PolicyOutcome::default() };
         }
         self.series.fuel.inc_by(answer.fuel);
-        // A pause denies everybody, and is no cause for concern.
+        // A pause (a denial with a retry time) is meant to deny everybody, so it must not raise the
+        // concern that the binding denies nearly all requests.
         let is_pause = outcome.retry_after_ms.is_some();
         self.tally.note_denial(outcome.verdict == Verdict::Deny && !is_pause, now);
         if matches!(outcome.verdict, Verdict::Deny | Verdict::Shed) {
@@ -195,14 +229,16 @@ impl Link {
             }
             self.tally.add_refused(row);
         }
-        // Notes stay with the grant, and the scope of its readers may have no other lock.
+        // The notes are stored with the grant and may quote the held locks, which a reader of the
+        // grant may not be allowed to see.
         if !outcome.notes.is_empty() && !self.holding_seen(question).is_empty() {
             outcome.notes = vec![REDACTED.to_owned()];
         }
         Ok(outcome)
     }
 
-    /// Logs a denial or a failure, and keeps its input, unless the operator wants no request recorded.
+    /// Logs a denial or a failure. Also keeps the request's input for `policy case`, unless the
+    /// recording of requests is switched off.
     fn report(
         &self,
         question: &Question,
@@ -234,16 +270,20 @@ impl Link {
         if self.bound.settings.reveals_holding() { &question.facts.holding } else { &[] }
     }
 
-    /// Whoever may read a binding may read all that its pattern matches, but perhaps no more.
+    /// Whether the policy was told of a held lock outside the binding's pattern. A reader of the
+    /// binding may see all locks that match the pattern, but perhaps not that lock.
     fn saw_foreign_lock(&self, question: &Question) -> bool {
         self.holding_seen(question).iter().any(|name| !self.bound.pattern.matches(name))
     }
 
-    /// Whether the policy may read the previous grant. One that is not compiled may be by its call.
+    /// Whether the policy may read the lock's previous grant. True for a policy that is not
+    /// compiled yet, because it may become ready before it is called.
     pub(super) fn needs_previous(&self) -> bool {
         self.module.policy().is_none_or(|it| it.may_need_previous(&self.bound.settings))
     }
 
+    /// Runs the policy once, unless it is not compiled, has no thread, is quarantined, or has
+    /// blocked this caller.
     fn call(
         &self,
         question: &Question,
@@ -253,7 +293,9 @@ impl Link {
     ) -> Result<Evaluation, NoAnswer> {
         let now = *clock;
         let Some(policy) = self.module.policy() else {
-            // Also true if the code has just become ready, unlike `is_compiling`.
+            // The code may have become ready since the line above. `is_compiling` would then be
+            // false, and `on_failure = open` would let the request pass although nothing has
+            // failed.
             let compiling = self.module.failure().is_none();
             let no = NoAnswer::new(Cause::NotReady, self.module.why_not_ready());
             return Err(NoAnswer { compiling, ..no });
@@ -296,6 +338,8 @@ impl Link {
             .map_err(|failure| self.failed(question, failure, redaction, now))
     }
 
+    /// Describes a failed call. If the call used up its CPU time or fuel, it also counts towards
+    /// blocking the caller or quarantining the binding.
     fn failed(
         &self,
         question: &Question,
@@ -337,7 +381,10 @@ impl Link {
         }
     }
 
-    /// What an answer means if the binding is enforced.
+    /// Converts the verdict of an enforced binding into a ruling, or into the client's error.
+    ///
+    /// `can_come_back` says whether the client can usefully retry later. If not, a pause becomes an
+    /// ordinary denial.
     pub(super) fn answered(
         &self,
         outcome: &PolicyOutcome,
@@ -351,6 +398,7 @@ impl Link {
         Err(self.attributed(match outcome.verdict {
             Verdict::Allow => return Ok(noted(&self.allow)),
             Verdict::Adjust => return Ok(noted(&self.adjust)),
+            // `settle` makes such a denial when a request cannot be shortened to the TTL cap.
             Verdict::Deny if let Some(cap_ms) = outcome.ttl_ms => {
                 let detail =
                     format!("{} allows a TTL of at most {cap_ms} ms for this grant", self.title());
@@ -378,12 +426,14 @@ impl Link {
         }))
     }
 
-    /// What the lack of an answer means if the binding is enforced.
+    /// Applies an enforced binding's `on_failure` after its policy gave no verdict. If `renewal` is
+    /// set, the request always passes, so that a broken policy does not cost holders their locks.
     pub(super) fn unanswered(&self, no: &NoAnswer, renewal: bool) -> Result<Ruling, Refusal> {
         let on_failure = match self.rule().on_failure {
             _ if renewal => OnFailure::Open,
             _ if no.compiling => OnFailure::Closed,
-            // Otherwise a caller could pass the rule for good by making it fail.
+            // Otherwise a caller could make the policy fail until it is blocked, and then pass
+            // unchecked.
             OnFailure::Open if no.cause == Cause::Blocked => OnFailure::Closed,
             chosen => chosen,
         };
@@ -408,6 +458,7 @@ impl Link {
         )
     }
 
+    /// Adds the binding, the policy and its version to an error.
     fn attributed(&self, mut problem: Problem<'static>) -> Refusal {
         problem.binding = Some(self.name.to_string().into());
         problem.policy = Some(self.rule().policy.clone().into());

@@ -1,4 +1,9 @@
-//! The parts of the load that a policy reads. The others are not gathered for it.
+//! Works out which parts of the load a policy reads, so that the leader need not gather the others
+//! for each request.
+//!
+//! The *load* is the input that tells a policy how busy the client, the lock and the node are. What
+//! a built-in policy reads is listed here, so the list must change when such a policy does: a part
+//! that is not gathered reads as zero. An uploaded policy is assumed to read everything.
 
 use crate::catalog::builtin_name;
 use leasehold_wire::api::policy::{SettingValue, Settings};
@@ -7,9 +12,9 @@ use leasehold_wire::api::policy::{SettingValue, Settings};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LoadParts {
-    /// The grants and the waiters of the client, or of its group.
+    /// The numbers of locks that the client holds and waits for, or those of its `count_by` group.
     pub counts: bool,
-    /// The queue and the holders of the resource, and the figures of the node.
+    /// The lock's queue depth and holders, and the node's requests in flight, latency and Raft lag.
     pub pressure: bool,
 }
 
@@ -25,9 +30,10 @@ impl LoadParts {
     const COUNTS: Self = Self { counts: true, pressure: false };
     const PRESSURE: Self = Self { counts: false, pressure: true };
 
-    /// What the module with this digest may read. Only of a built-in policy is that known.
+    /// The parts that the policy file with this digest may read with these settings.
     ///
-    /// `ttl-limits` reads the holders in the export of version 0.1.0, which this host never calls for it.
+    /// `ttl-limits` reads the holders only in its export for interface version 0.1.0, which this
+    /// host never calls for it.
     pub(crate) fn read_by(sha256: &str, settings: &Settings) -> Self {
         match builtin_name(sha256) {
             Some(
@@ -40,7 +46,9 @@ impl LoadParts {
         }
     }
 
-    /// A rule can reach the load only by its name. Any use that is not plainly of a count reads all.
+    /// The parts that the CEL expressions in one setting may read. An expression can reach the load
+    /// only through the word `load`, so a text search is enough. `load.client_` reads the counts,
+    /// and any other occurrence is assumed to read everything.
     fn named_in(setting: &SettingValue) -> Self {
         let rules = match setting {
             SettingValue::Text(rule) => std::slice::from_ref(rule),

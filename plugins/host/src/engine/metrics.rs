@@ -1,20 +1,29 @@
-//! The metrics of calls. Labels come from the catalog, never from a policy's own text.
+//! The Prometheus metrics of policy evaluations.
+//!
+//! Labels come from the catalog and from fixed lists, never from a policy's output, so a policy
+//! cannot create series. The series of a deleted version or binding are removed.
 
 use crate::sandbox::FailureKind;
 use leasehold_util::declare_metrics;
 use leasehold_wire::api::{BindingMode, BindingRevision, Verdict};
 use prometheus::{Histogram, HistogramVec, IntCounter, IntCounterVec};
 
+/// The histogram buckets for the duration of one call.
 const SECONDS: [f64; 13] =
     [2e-6, 5e-6, 10e-6, 15e-6, 20e-6, 30e-6, 50e-6, 100e-6, 300e-6, 1e-3, 3e-3, 10e-3, 30e-3];
+/// The `verdict` label of a request on which the policy gave no verdict.
 const FAILED: &str = "failed";
 
 /// Why a policy gave no answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Cause {
+    /// The call failed, or the node was too busy to make it.
     Call(FailureKind),
+    /// The policy is still compiling, or did not compile.
     NotReady,
+    /// The binding is not run for a while, because too many calls used up their CPU time or fuel.
     Quarantined,
+    /// The binding is not run for this caller for a while, because of the caller's own such calls.
     Blocked,
 }
 
@@ -58,12 +67,13 @@ declare_metrics! {
     }
 }
 
-/// The series of one binding, looked up once.
+/// The series that one binding updates. They are looked up once, and not for each request.
 #[derive(Debug)]
 pub(super) struct Series {
     pub seconds: Histogram,
     pub fuel: IntCounter,
-    /// In the order of [`verdict_words`]: the counter of the version, and that of the binding.
+    /// For each verdict, in the order of [`verdict_words`], the counter of the policy version and
+    /// the counter of the binding.
     verdicts: Vec<[IntCounter; 2]>,
     causes: [(Cause, IntCounter); Cause::ALL.len()],
 }
@@ -99,7 +109,8 @@ impl Metrics {
         }
     }
 
-    /// Removes the series of a deleted version. One that was never bound has none.
+    /// Removes the series of a deleted version. A version that was never bound has no series, so
+    /// errors are ignored.
     pub(super) fn forget(&self, policy: &str, version: u64) {
         let version = &*version.to_string();
         let _ = self.seconds.remove_label_values(&[policy, version]);

@@ -1,4 +1,11 @@
-//! What one node does with the catalog: it compiles, evaluates, quarantines and records.
+//! Runs the policies on one node: compiles them, evaluates requests, and keeps what operators need
+//! to see of the results.
+//!
+//! The *catalog* is the replicated store of policies and bindings. Whenever it changes,
+//! [`Policies::sync`] builds an immutable [`Snapshot`] of it and swaps that in. A request takes the
+//! current snapshot, finds its [`Chain`] (the bindings that match its resource), and evaluates it.
+//! So a request sees one state of the catalog throughout, and does not wait while the next snapshot
+//! is built. Background threads compile the policies that a new snapshot needs.
 
 mod backtest;
 mod chain;
@@ -56,30 +63,33 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-/// How many compiled uploads and built-in policies are kept until the catalog has them.
+/// The most compiled policies that are cached before the catalog has stored them.
 const UPLOADS_MAX: usize = 8;
 
-/// What an operator chooses.
+/// The node's settings for the recording of requests, on which back-tests run.
 #[derive(Debug, Clone, Default)]
 pub struct Options {
     /// How many requests are kept for back-tests.
     pub record: usize,
-    /// What is left out of them.
+    /// The fields of a request that are hidden in the recording, the lists of denials and the log.
     pub redact: Redaction,
 }
 
-/// The policies of one node.
+/// One node's compiled policies and bindings. It is the entry point for evaluating requests.
 #[derive(Debug)]
 pub struct Policies {
-    /// Locked for writing only to swap the pointer.
+    /// The snapshot that new requests use. It is locked for writing only to swap the pointer.
     current: Arc<RwLock<Arc<Snapshot>>>,
-    /// The version of the catalog. It rises after the swap.
+    /// The version of the catalog in `current`. It is set after the swap, so whoever reads a
+    /// version here then gets a snapshot that is at least as new.
     version: AtomicU64,
-    /// False while there is no policy.
+    /// False while the catalog has no policy and is readable. Requests then skip the lock on
+    /// `current`.
     active: AtomicBool,
-    /// Held while a snapshot is made.
+    /// Held while a snapshot is built, so that an older catalog cannot replace a newer one.
     syncing: Mutex<()>,
-    /// By SHA-256, newest first.
+    /// Compiled policies that the catalog does not have yet, with their SHA-256, newest first. An
+    /// upload is compiled to check it, and this cache saves compiling it again once it is stored.
     uploads: Mutex<VecDeque<(String, Arc<Policy>)>>,
     compiler: Compiler,
     metrics: Metrics,
@@ -147,7 +157,8 @@ impl Policies {
         self.version.store(version, Ordering::Release);
     }
 
-    /// Checks and compiles an upload, which is then ready as soon as the catalog has it. Blocks.
+    /// Checks and compiles an upload, and caches the code so that the policy can run as soon as the
+    /// catalog has stored it. Blocks the thread.
     pub fn load(&self, bytes: &[u8]) -> Result<Arc<Policy>, Rejection> {
         let sha256 = sandbox::sha256(bytes);
         if let Some(known) = self.snapshot().modules.get(&sha256).and_then(|m| m.policy()) {
@@ -163,13 +174,13 @@ impl Policies {
         Ok(policy)
     }
 
-    /// Whether the catalog holds any policy.
+    /// Whether requests must be evaluated: the catalog has a policy, or has an unreadable entry.
     #[must_use]
     pub fn is_active(&self) -> bool {
         self.active.load(Ordering::Acquire)
     }
 
-    /// Whether any binding asks for renewals.
+    /// Whether any binding that is not off has `on_renew`.
     #[must_use]
     pub fn evaluates_renewals(&self) -> bool {
         self.is_active() && self.current.read().evaluates_renewals

@@ -1,4 +1,9 @@
-//! The code of one upload on this node: compiling, ready, or failed and tried again.
+//! Tracks whether this node has compiled one stored Wasm file, and lets requests wait for that.
+//!
+//! A [`Module`] is *compiling* until its first attempt ends. It is then either *ready* for good, or
+//! *failed*. A failed module is tried again with exponential backoff, because the cause may be this
+//! machine, such as a lack of memory. Requests wait only for the first attempt. The attempts are
+//! made by the threads in `compiler.rs`.
 
 use crate::catalog::StoredVersion;
 use crate::sandbox::{self, Policy};
@@ -9,10 +14,11 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 
-/// The pause after a failure doubles from the first to the longest.
+/// The delay before the first retry. It doubles after each failure, up to `LONGEST_PAUSE`.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const LONGEST_PAUSE: Duration = Duration::from_secs(300);
 
+/// The latest failed attempt, and the delay until the next attempt.
 #[derive(Debug)]
 struct Failed {
     message: String,
@@ -25,11 +31,13 @@ pub(super) struct Module {
     pub tier: Tier,
     pub bytes: usize,
     pub sha256: String,
+    /// The Wasm file, in the pieces in which the catalog stores it.
     chunks: Vec<Arc<[u8]>>,
     policy: OnceLock<Arc<Policy>>,
     failed: Mutex<Option<Failed>>,
-    /// Both are told of the end of an attempt.
+    /// Wakes the threads in [`Self::wait`] when an attempt ends.
     threads: Condvar,
+    /// Wakes the async tasks in [`Self::compiled`] when an attempt ends.
     tasks: Notify,
 }
 
@@ -71,6 +79,7 @@ impl Module {
 
     /// Waits for the end of the first attempt.
     pub(super) async fn compiled(&self) {
+        // Register before the check, so that an attempt that ends in between is not missed.
         let ended = self.tasks.notified();
         if self.is_compiling() {
             ended.await;
@@ -90,8 +99,8 @@ impl Module {
         self.policy().is_none().then(|| due.saturating_duration_since(now))
     }
 
-    /// Makes one attempt. It ends also if `load` panics, because requests and readiness wait for
-    /// it.
+    /// Makes one attempt to compile, with `load`. A panic counts as a failure, because otherwise
+    /// the attempt would never end, and requests and the node's readiness wait for it.
     pub(super) fn attempt(&self, load: impl FnOnce(&[u8]) -> Result<Arc<Policy>, String>) {
         let loaded = catch_unwind(AssertUnwindSafe(|| load(&self.source()?)));
         match loaded.unwrap_or_else(|_| Err("the WebAssembly sandbox panicked".to_owned())) {
@@ -100,7 +109,7 @@ impl Module {
         }
     }
 
-    /// The bytes as they were uploaded.
+    /// Joins the chunks into the uploaded file, and verifies its checksum.
     fn source(&self) -> Result<Vec<u8>, String> {
         let intact =
             Some(self.chunks.concat()).filter(|bytes| sandbox::sha256(bytes) == self.sha256);

@@ -1,15 +1,21 @@
-//! What a policy's denial or TTL cap can depend on. Only of a built-in policy is that known.
+//! Classifies what a policy's denial or TTL cap can depend on, without running the policy.
+//!
+//! The leader uses this [`Nature`] to skip work, such as evaluating a waiter a second time when the
+//! lock becomes available to it. A wrong `false` would let a request escape a rule, while a wrong
+//! `true` only costs time. So only built-in policies are classified, by the digest of their file,
+//! and an uploaded policy gets `true` for everything.
 
 use crate::catalog::builtin_name;
 use leasehold_wire::api::policy::{SettingValue, Settings};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Nature {
-    /// The same request can be denied or capped differently later.
+    /// The policy can deny or cap the same request differently later, because it reads the time,
+    /// the load or the lock's history.
     pub varies: bool,
-    /// It can take part in limiting the TTL.
+    /// The policy can take part in limiting the TTL, so it must see a renewal that raises the TTL.
     pub limits_ttl: bool,
-    /// It can read the previous grant.
+    /// The policy can read how and when the lock's previous grant ended.
     pub reads_previous: bool,
 }
 
@@ -20,7 +26,8 @@ impl Nature {
             Some("allow-list" | "required-metadata" | "load-shedding") => {
                 Self { varies: false, limits_ttl: false, reads_previous: false }
             }
-            // A later policy may cap by the priority.
+            // `priority-class` sets no cap itself, but a later policy may cap by the priority that
+            // it sets.
             Some("ttl-limits" | "priority-class") => {
                 Self { varies: false, limits_ttl: true, reads_previous: false }
             }
@@ -32,7 +39,9 @@ impl Nature {
         }
     }
 
-    /// A rule can reach a variable only by its name. The same word in a string counts too, which is safe.
+    /// Classifies a binding of `cel` by the words in its expressions. An expression can read a
+    /// variable only by naming it. The same word in a string literal is counted too, which errs on
+    /// the safe side.
     fn of_rules(settings: &Settings) -> Self {
         let expressions = ["rules", "not_before", "max_ttl"].into_iter().flat_map(|key| {
             match settings.get(key) {

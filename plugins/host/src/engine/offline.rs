@@ -1,4 +1,8 @@
-//! Bindings without a node. They pass the same rules, and a request passes the same chain.
+//! Evaluates requests against a file of bindings without a node, for `leasehold policy test`.
+//!
+//! It applies each upload and binding to a catalog in memory, and evaluates with the same code as a
+//! node. So the test refuses the bindings that a node would refuse, and runs them in the same
+//! order.
 
 use super::{Chain, Options, Policies, Question, Terms};
 use crate::catalog::{Author, Change, Rank};
@@ -15,28 +19,30 @@ pub struct Offline {
     policies: Policies,
 }
 
-/// What the bindings make of one request.
+/// The result of evaluating one request with all bindings that match it.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Judged {
-    /// The sum of the enforced verdicts, or why an enforced policy gave none.
+    /// The combined verdict of the enforced bindings, or the error message if one of them failed.
     pub outcome: Result<PolicyOutcome, String>,
     /// The binding that has refused the request, or has failed.
     pub binding: Option<String>,
     /// The bindings that match the request and decide nothing, because they are in shadow mode.
     pub in_shadow: Vec<String>,
-    /// Those of them that would have refused the request, or have failed.
+    /// The bindings of `in_shadow` that would have refused the request, or whose policy failed.
     pub refused_in_shadow: Vec<String>,
-    /// The verdict is `adjust` only for a cap that the request is within. A node calls that `allow`.
+    /// Whether the verdict is `adjust` only because of a TTL cap that the request is within. A node
+    /// reports that as `allow`.
     pub is_only_capped: bool,
     /// No binding matches the request.
     pub is_unbound: bool,
 }
 
+/// The author of all offline changes.
 const ADMIN: Author = Author { name: String::new(), rank: Rank::Admin, now_ms: 0 };
 
 impl Offline {
-    /// Without any policy.
+    /// Starts with an empty catalog.
     pub fn new(sandbox: Sandbox) -> prometheus::Result<Self> {
         Ok(Self { policies: Policies::new(sandbox, Options::default(), &Registry::new())? })
     }
@@ -47,7 +53,7 @@ impl Offline {
         Ok(self.apply(self.policies.catalog().upload(name, file, policy.about(), &ADMIN)?))
     }
 
-    /// Refuses what a node would refuse.
+    /// Creates or changes a binding, with the same checks as on a node.
     pub fn bind(&self, name: &str, wanted: SetBinding) -> Result<(), Refusal> {
         let change = self.policies.catalog().bind(name, wanted, &ADMIN)?;
         self.policies.check_settings(&change.value.current)?;
@@ -60,7 +66,8 @@ impl Offline {
         value
     }
 
-    /// No request has an effect on the next.
+    /// Evaluates one request. It starts with empty counts and no quarantine, so the result does not
+    /// depend on earlier requests.
     #[must_use]
     pub fn judge(&self, question: Question) -> Judged {
         let snapshot = Arc::new(self.policies.snapshot().afresh(&self.policies.metrics));
@@ -68,6 +75,7 @@ impl Offline {
         let chain = Chain::find(Arc::clone(&snapshot), &request.resource, request.operation);
         let terms = chain.map_or(Ok(Terms::default()), |it| it.evaluate(question, Instant::now()));
 
+        // The tallies were empty, so they show what each binding did with this request.
         let asked = snapshot.links.iter().filter(|link| link.tally.verdicts().total() > 0);
         let is_unbound = asked.clone().count() == 0;
         let shadows = asked.filter(|link| !link.enforced());
@@ -89,9 +97,11 @@ impl Offline {
     }
 }
 
+/// The outcome of a refused request, from the binding's refusal list (`row`) and from the error
+/// that a client would get (`told`).
 fn refusal(row: RefusedRequest, told: Option<Refusal>) -> Result<PolicyOutcome, String> {
     let mut outcome = row.outcome.ok_or(row.failure.unwrap_or_default())?;
-    // The row hides words that the client is told.
+    // The row omits a reason that may quote a held lock, but the client does get that reason.
     if let Some(told) = told.filter(|_told| outcome.verdict == Verdict::Deny) {
         outcome.reason = told.reason.map(Into::into).or(outcome.reason);
     }
@@ -102,7 +112,8 @@ fn is_adjusted(terms: &Terms) -> bool {
     terms.verdicts.iter().any(|it| *it.verdict == *Verdict::Adjust.as_str())
 }
 
-/// A cap is an adjustment, as in the test of a single policy.
+/// Converts the combined terms into one outcome. Any TTL cap gives `adjust`, as it does when a
+/// single policy is tested.
 fn sum(terms: Terms) -> PolicyOutcome {
     let is_adjusted = is_adjusted(&terms) || terms.ttl_cap_ms.is_some();
     PolicyOutcome {

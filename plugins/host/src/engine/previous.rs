@@ -1,4 +1,9 @@
-//! Which bindings read the previous grant, so that the history can keep it for them.
+//! Finds the bindings whose policy reads the input `previous`: how and when a lock's last grant
+//! ended.
+//!
+//! That input comes from the node's history of grants, in which busy locks push out older records.
+//! So the history has a *reserve*, which keeps the last grant of each lock that such a binding
+//! covers.
 
 use super::Policies;
 use super::nature::Nature;
@@ -13,8 +18,9 @@ use std::sync::Arc;
 pub struct ReadsPrevious(Arc<ParsedBinding>);
 
 impl ReadsPrevious {
-    /// Finds them without running a policy, so it takes every uploaded policy for one. A binding that
-    /// is off counts too, because it needs its records as soon as it is on again.
+    /// Finds all such bindings without running a policy, so every binding of an uploaded policy is
+    /// included. A binding that is off is included too, because it needs the records as soon as it
+    /// is switched on again.
     #[must_use]
     pub fn all_in(catalog: &Catalog) -> Vec<Self> {
         let may_read = |bound: &&Arc<ParsedBinding>| {
@@ -39,7 +45,8 @@ impl ReadsPrevious {
 }
 
 impl Policies {
-    /// As [`ReadsPrevious::all_in`], without those whose policy says that it does not read it. Blocks.
+    /// Like [`ReadsPrevious::all_in`], but asks each compiled policy, and leaves out those that do
+    /// not need `previous` with their settings. Blocks the thread.
     #[must_use]
     pub fn reading_previous(&self, catalog: &Catalog) -> Vec<ReadsPrevious> {
         let snapshot = self.snapshot();
@@ -53,7 +60,8 @@ impl Policies {
         bindings
     }
 
-    /// The concern about a binding for which the history has dropped a previous grant.
+    /// The warning for operators that the reserve was too small for this binding, and has evicted a
+    /// lock's last grant. `None` if the binding is not running or does not read `previous`.
     #[must_use]
     pub fn previous_dropped(&self, binding: &str) -> Option<Concern<'static>> {
         let snapshot = self.snapshot();

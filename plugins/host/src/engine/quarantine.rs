@@ -43,6 +43,8 @@ pub(super) struct Caller {
     pub renewal: bool,
 }
 
+/// Which protection keeps a policy from running: a block of one caller, or a quarantine of the
+/// whole binding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stop {
     Blocked,
@@ -55,6 +57,7 @@ pub(super) struct Stopped {
     pub last_failure: String,
 }
 
+/// The recent failures of one caller, and its latest block.
 #[derive(Debug, Default)]
 struct Record {
     failures: Vec<Instant>,
@@ -159,6 +162,7 @@ impl Quarantine {
         })
     }
 
+    /// The binding's quarantine, if it has one now.
     pub(super) fn stopped(&self, now: Instant) -> Option<Stopped> {
         lasting(self.state.lock().quarantine.as_ref(), now)
     }

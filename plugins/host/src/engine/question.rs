@@ -1,4 +1,9 @@
-//! A request as the engine needs it: what a policy sees, and what decides the effect of its answer.
+//! Defines a [`Question`]: one evaluation of a request, with the policies' input and the context
+//! that decides what their verdicts mean.
+//!
+//! The same request can be evaluated several times, for example when it arrives and again while it
+//! waits. The [`Occasion`] says which evaluation this is. A *cap* is an upper limit that a policy
+//! sets on a grant's TTL, and a *raise* is a renewal that asks for a longer TTL.
 
 use super::last_verdicts::LastVerdicts;
 use super::load_parts::LoadParts;
@@ -8,25 +13,29 @@ use leasehold_wire::api::{
 };
 use std::net::{IpAddr, Ipv6Addr};
 
-/// The `code` of a denial that follows from a cap.
+/// The denial code for a request whose TTL is above the cap and cannot be shortened.
 pub(super) const TTL_ABOVE_CAP: &str = "ttl_above_cap";
 
 /// Why a request is evaluated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Occasion {
-    /// It has arrived.
+    /// An acquire or a renewal has just arrived.
     #[default]
     Arrival,
-    /// It is in a queue already. So it is not shed, and not recorded again.
+    /// The request is already in the lock's queue. It cannot be shed, and is not recorded again.
     Waiting,
-    /// As [`Self::Waiting`], because a binding has changed.
+    /// A waiter is evaluated again because an enforced binding has changed. It is treated like
+    /// [`Self::Waiting`].
     Review,
-    /// As [`Self::Waiting`], while the lock is reserved for it.
+    /// The lock has become available to a waiter, and is reserved for it. It is treated like
+    /// [`Self::Waiting`].
     Turn,
-    /// A holder asks for a longer TTL. That is put to the enforced bindings as an acquire with that TTL.
+    /// A renewal asks for a longer TTL. The enforced bindings evaluate it as if it were an acquire
+    /// with that TTL.
     Raise,
-    /// A renewal asks for a longer TTL. The acquire is put to the shadow bindings again, which finds
-    /// the cap that they would have set.
+    /// A renewal asks for a longer TTL, and the bindings in shadow mode evaluate the original
+    /// acquire again. A grant does not store their caps, so this is how they find out whether they
+    /// would have refused the renewal.
     LongerTtl,
 }
 
@@ -35,36 +44,44 @@ impl Occasion {
         matches!(self, Self::Waiting | Self::Review | Self::Turn)
     }
 
-    /// Whether the request has its ticket or its grant already, and the enforced bindings are asked again.
+    /// Whether this is a further evaluation of a request that is already queued or granted. Such an
+    /// evaluation is not recorded for back-tests. [`Self::LongerTtl`] is not one of them.
     pub(super) fn is_later(self) -> bool {
         !matches!(self, Self::Arrival | Self::LongerTtl)
     }
 }
 
-/// One request for a chain.
+/// One evaluation of a request by the bindings that match it.
 #[derive(Debug, Clone, Default)]
 pub struct Question {
-    /// What the policies see.
+    /// The request and the load, which every policy sees.
     pub input: PolicyInput,
-    /// What policies of version 0.2.0 see too.
+    /// The further inputs for policies that implement version 0.2.0 of the interface.
     pub facts: PolicyFacts,
-    /// Whether the previous grant was looked up.
+    /// Whether the lock's previous grant was looked up. If not, `facts.previous` is `None` even if
+    /// there is such a grant.
     pub knows_previous: bool,
     /// The parts of the load that were gathered. The others are zero.
     pub gathered: LoadParts,
-    /// Why it is evaluated.
+    /// Why the request is evaluated.
     pub occasion: Occasion,
-    /// How far `received_ms` was set back, for [`Occasion::LongerTtl`].
+    /// For [`Occasion::LongerTtl`], the input's `received_ms` is set back to the time of the grant.
+    /// This is the difference to the real time, which records and lists show.
     pub backdated_ms: u64,
-    /// Where it came from. An anonymous caller is blocked by that.
+    /// The client's IP address. It identifies an anonymous caller that must be blocked because its
+    /// requests keep making a policy fail.
     pub address: Option<IpAddr>,
-    /// A TTL that cannot be shortened, as that of a lease. A lower cap refuses the request.
+    /// The TTL, if it cannot be shortened, as for an acquire on an existing lease or for a raise. A
+    /// lower cap then denies the request.
     pub needs_ttl_ms: Option<u64>,
-    /// The cap that a waiter or a holder has already. It stands in for a policy that now sheds or fails.
+    /// The cap that a waiter or a holder was given earlier. It stays in force if a policy now sheds
+    /// the request or fails, and the request passes anyway.
     pub earlier_cap_ms: Option<u64>,
-    /// The grants and waiters of its group, for each of [`super::Chain::groupings`].
+    /// For each binding of [`super::Chain::groupings`], the numbers of held and of queued locks in
+    /// the request's group.
     pub counts: Vec<(u32, u32)>,
-    /// The attempt that it belongs to. Without one, its verdicts are counted at once.
+    /// Collects the verdicts of all evaluations of this request, so that only the last is counted.
+    /// With `None`, the verdicts are counted at once.
     pub attempt: Option<LastVerdicts>,
 }
 
@@ -75,13 +92,13 @@ impl From<PolicyInput> for Question {
 }
 
 impl Question {
-    /// The same as one of the evaluations of this attempt.
+    /// Makes this question one of the evaluations whose verdicts `verdicts` collects.
     #[must_use]
     pub fn in_attempt(self, verdicts: &LastVerdicts) -> Self {
         Self { attempt: Some(verdicts.clone()), ..self }
     }
 
-    /// The same on a node without any other work.
+    /// A copy of this question in which the node has no load.
     pub(super) fn when_idle(&self) -> Self {
         let mut idle = self.clone();
         let load = &mut idle.input.load;
@@ -105,22 +122,27 @@ impl Question {
         }
     }
 
-    /// Whether it asks for a lock that it could also take later. A holder cannot wait for its renewal.
+    /// Whether the client can usefully retry after a pause. That holds for an acquire, but a holder
+    /// cannot postpone its renewal.
     pub(super) fn can_come_back(&self) -> bool {
         self.input.request.operation == PolicyOperation::Acquire && self.occasion != Occasion::Raise
     }
 
-    /// Whether it is a raise that the same bindings have allowed in advance, by their cap.
+    /// Whether this is a raise that stays within the grant's cap, under unchanged bindings. Those
+    /// bindings have then allowed the TTL in advance.
     pub(super) fn is_within_earlier_cap(&self) -> bool {
         self.occasion == Occasion::Raise && self.earlier_cap_ms.is_some()
     }
 
+    /// The identity against which a policy's failures are counted: the principal, or else the
+    /// address.
     pub(super) fn caller(&self) -> Caller {
         let request = &self.input.request;
         let name = match self.address.map(|address| address.to_canonical()) {
             _ if !request.principal.is_empty() => format!("the principal {}", request.principal),
             Some(IpAddr::V4(address)) => format!("the address {address}"),
-            // One host can use all addresses of its network.
+            // One host can use all addresses of its /64 network, and so could evade a block of one
+            // address.
             Some(IpAddr::V6(address)) => {
                 format!("the network {}/64", Ipv6Addr::from_bits(address.to_bits() >> 64 << 64))
             }
@@ -130,7 +152,7 @@ impl Question {
     }
 }
 
-/// The TTL, wait and priority that an outcome leaves a request with.
+/// The TTL, the wait and the priority that the request has after the outcome's adjustments.
 pub(super) fn terms(outcome: &PolicyOutcome, request: &PolicyRequest) -> (u64, u64, u8) {
     (
         request.ttl_ms.min(outcome.ttl_ms.unwrap_or(u64::MAX)),
@@ -139,10 +161,11 @@ pub(super) fn terms(outcome: &PolicyOutcome, request: &PolicyRequest) -> (u64, u
     )
 }
 
-/// What an outcome means for the client, so that shadow mode counts what enforcing would do.
+/// Rewrites a policy's outcome into its real effect on the request, so that shadow mode and
+/// back-tests count what enforcing would do.
 ///
-/// A cap that the request cannot meet denies it. An adjustment that changes nothing counts as `allow`;
-/// its TTL still caps later renewals.
+/// If the cap is below `needs_ttl_ms`, the outcome becomes a denial. An adjustment that changes
+/// nothing becomes `allow`, but keeps its cap, which still limits later renewals.
 pub(super) fn settle(
     mut outcome: PolicyOutcome,
     request: &PolicyRequest,

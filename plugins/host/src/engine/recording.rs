@@ -1,7 +1,13 @@
-//! The most recent requests with their verdicts, in this node's memory.
+//! Records the most recent requests and their verdicts in this node's memory, for back-tests: runs
+//! of a candidate policy on past requests.
 //!
-//! A busy client turns the ring over in seconds. So of the requests that leave it, the last of each
-//! likeness stays as a sample.
+//! The records are in a ring buffer. A busy client can overwrite the whole ring in seconds, and
+//! would then hide a job that runs once a month. So an evicted record is kept as a *sample*: one
+//! for each group of similar requests (see [`Likeness`]). When there are too many samples, the
+//! commonest are dropped.
+//!
+//! This file also has [`Redaction`], which hides the fields of a request that the operator does not
+//! want stored or logged.
 
 use super::likeness::{Likeness, TraitCounts, hash};
 use super::load_parts::LoadParts;
@@ -18,15 +24,18 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 pub(super) const REDACTED: &str = "[redacted]";
-/// The samples add a tenth to a ring of the default size.
+/// The most samples. It is a tenth of the ring's default size.
 const SAMPLES_MAX: usize = 1_000;
-/// How many names of `holding` a record keeps. All of them could take a hundred times its size.
+/// The most names that a record keeps of the request's list of held locks. A full list could be a
+/// hundred times as large as the rest of the record.
 pub(super) const HOLDING_MAX: usize = 16;
-/// So many requests of each second get their whole load, even if no binding reads it. More would
-/// cost a busy node time for records that soon leave the ring.
+/// For this many requests a second, all figures of the load are gathered even if no binding reads
+/// them, so that a back-test can use them. Doing so for more would slow a busy node, for records
+/// that are soon evicted.
 const WHOLE_LOADS_PER_SECOND: u32 = 1_000;
 
-/// What is not recorded: `none`, or a list of `client`, `principal`, `metadata`, `metadata.KEY`.
+/// The fields of a request that are replaced with `[redacted]` before it is stored or logged. Its
+/// text form is `none`, or a list of `client`, `principal`, `metadata` and `metadata.KEY`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Redaction(Vec<String>);
 
@@ -57,7 +66,11 @@ impl fmt::Display for Redaction {
 }
 
 impl Redaction {
-    /// Names a request that a policy refused, or failed on with a message and perhaps its own cause.
+    /// Builds the redacted row of the refusal list for one request.
+    ///
+    /// `said` is the policy's outcome, or for a failure, the sandbox's message and the policy's own
+    /// panic message. If a field was redacted, all texts that the policy wrote are left out,
+    /// because they may quote that field.
     pub(super) fn refused(
         &self,
         input: &PolicyInput,
@@ -83,14 +96,14 @@ impl Redaction {
         }
     }
 
-    /// A request as the log and the refusal list may show it.
+    /// A redacted copy of the question, for log lines and error messages.
     pub(super) fn shown(&self, question: &Question) -> Question {
         let mut shown = question.clone();
         self.apply(&mut shown.input);
         shown
     }
 
-    /// Returns whether it hid anything.
+    /// Redacts the input in place. Returns whether any field was hidden.
     pub(super) fn apply(&self, PolicyInput { request, load }: &mut PolicyInput) -> bool {
         let mut hidden = false;
         let mut hide = |text: &mut String| {
@@ -119,18 +132,21 @@ impl Redaction {
     }
 }
 
-/// A policy may quote what was hidden.
+/// Removes the reason and the notes from an outcome, because the policy may have quoted a hidden
+/// value in them.
 pub(super) fn hide_words(outcome: &mut PolicyOutcome) {
     (outcome.reason, outcome.notes) = (None, Vec::new());
 }
 
+/// What one binding did with a recorded request.
 #[derive(Debug, Clone)]
 pub(super) enum StepOutcome {
-    /// The default outcome, which most bindings give to most requests.
+    /// A plain `allow` without notes. It is the commonest outcome, and this variant needs no
+    /// allocation.
     Allow,
     Answer(Box<PolicyOutcome>),
     Failed,
-    /// An earlier binding had refused the request.
+    /// The policy was not run, usually because an earlier binding had refused the request.
     NotAsked,
 }
 
@@ -140,7 +156,7 @@ impl From<PolicyOutcome> for StepOutcome {
     }
 }
 
-/// What all steps of one revision of a binding have in common.
+/// What a record needs to know about a binding. All steps of one revision share one copy.
 #[derive(Debug)]
 pub(super) struct RecordedBinding {
     pub name: String,
@@ -149,22 +165,26 @@ pub(super) struct RecordedBinding {
     pub count_by: CountBy,
 }
 
-/// What one binding said. Keep it small: each of the records has up to 16 steps.
+/// One binding's part in a recorded request. Keep this type small, because each of thousands of
+/// records has one step for each binding that matched.
 #[derive(Debug, Clone)]
 pub(super) struct Step {
     pub binding: Arc<RecordedBinding>,
     /// The priority that the request had at this step.
     pub priority: u8,
-    /// The `client_held` and `client_queued` that it was told.
+    /// The `client_held` and `client_queued` that this binding's policy saw.
     pub counts: (u32, u32),
     pub said: StepOutcome,
 }
 
+/// One recorded request, with the input that the policies saw and the verdict of each binding.
 #[derive(Debug, Clone)]
 pub(super) struct Record {
-    /// When it was evaluated. The time in its input can be from before the recording began.
+    /// When the request was evaluated. The time in `input` can be earlier, because a renewal that
+    /// raises its TTL is evaluated with the time of its grant.
     at: Time,
     pub input: PolicyInput,
+    /// The request's TTL, if a policy's cap could not have shortened it.
     pub needs_ttl_ms: Option<u64>,
     pub steps: Vec<Step>,
     pub redacted: bool,
@@ -178,7 +198,9 @@ pub(super) struct Record {
 }
 
 impl Record {
-    /// The keys of the metadata count, so that a request without a ticket is unlike those with one.
+    /// The group of similar requests that this record belongs to. It depends on the operation and
+    /// on the keys of the metadata, so that a request that lacks a key such as `ticket` gets a
+    /// sample of its own.
     pub(super) fn likeness(&self) -> Likeness {
         let request = &self.input.request;
         let keys = request.metadata.0.iter().map(|(key, _)| hash(key));
@@ -187,18 +209,21 @@ impl Record {
     }
 }
 
-/// A ring with a lock for each slot, so that requests do not wait for each other.
+/// The ring buffer and the samples. Each slot of the ring has its own mutex, so that concurrent
+/// requests rarely wait for each other.
 #[derive(Debug, Default)]
 pub(super) struct Recording {
     capacity: usize,
     pub redaction: Redaction,
+    /// How many records were ever added. Record number N goes into slot N modulo `capacity`.
     added: AtomicUsize,
+    /// Allocated at the first use, so that a node without policies spends no memory on it.
     slots: OnceLock<Vec<Mutex<Option<Record>>>>,
     samples: Mutex<HashMap<Likeness, Record>>,
     whole_loads: Mutex<WholeLoads>,
 }
 
-/// How many requests have got their whole load in one second of the wall clock.
+/// Counts the requests of the current second, for [`WHOLE_LOADS_PER_SECOND`].
 #[derive(Debug, Default)]
 struct WholeLoads {
     second: u64,
@@ -214,7 +239,7 @@ impl Recording {
         self.capacity > 0
     }
 
-    /// Whether the whole load of one more request is worth gathering.
+    /// Counts a request, and returns whether it is within [`WHOLE_LOADS_PER_SECOND`].
     pub(super) fn takes_load(&self, now_ms: u64) -> bool {
         let second = now_ms / 1_000;
         let mut taken = self.whole_loads.lock();
@@ -272,8 +297,8 @@ impl Recording {
         drop(replaced);
     }
 
-    /// Copies of the records of resources that `matches`, newest first. They are copied at once,
-    /// since the ring may turn over while a back-test runs.
+    /// Copies the records and samples whose resource `matches`, newest first. A back-test needs
+    /// copies, because the ring may be overwritten while it runs.
     pub(super) fn records(&self, matches: impl Fn(&str) -> bool) -> Vec<Record> {
         let mut records = Vec::new();
         self.visit(matches, |record| records.push(record.clone()));
@@ -289,7 +314,8 @@ impl Recording {
         count
     }
 
-    /// The samples come last, so that a record that leaves the ring meanwhile is not missed.
+    /// Calls `each` for the records and samples whose resource `matches`. The samples come last, so
+    /// that a record that moves from the ring to the samples meanwhile is not missed.
     fn visit(&self, matches: impl Fn(&str) -> bool, mut each: impl FnMut(&Record)) {
         let is_match = |record: &&Record| matches(&record.input.request.resource);
         for number in self.numbers() {
@@ -304,7 +330,7 @@ impl Recording {
 
     /// When the oldest request in the ring came.
     pub(super) fn oldest(&self) -> Option<Time> {
-        // The first slot may just have been overwritten.
+        // Take the minimum, because a new record may just have overwritten the first slot.
         self.numbers().filter_map(|number| self.received(number)).min()
     }
 
@@ -329,7 +355,8 @@ impl Recording {
     }
 }
 
-/// Dropping many at once keeps the cost for each request small.
+/// Drops the commoner half of the samples, and among equally common samples the older. Ranking
+/// needs a sort, so dropping many at once keeps the cost for each request small.
 fn keep_rarer_half(samples: &mut HashMap<Likeness, Record>) {
     let counts = TraitCounts::of(samples.keys().copied());
     let mut all: Vec<_> = samples.iter().map(|(key, record)| (*key, record.at)).collect();

@@ -1,4 +1,15 @@
-//! Whom a binding or a back-test refuses: one row for each caller and reason.
+//! The refusal list, which shows an operator whom a binding or a back-test has refused.
+//!
+//! The list has one row for each combination of principal, client id and reason. A row has a count
+//! and the details of its latest request. The list is small, and must still show a rare job when a
+//! busy application is refused all the time. Two rules achieve that:
+//!
+//! - Rows that are *alike* are merged once there are too many of them. Rows are alike if they have
+//!   the same principal and reason, and their client ids and lock names differ only in generated
+//!   parts such as numbers (see [`Likeness`]). The merged row is *shared* by many clients, and has
+//!   a client id such as `web1/*`.
+//! - If the list is still too long, the row that has most in common with the other rows is evicted,
+//!   and its requests are only counted.
 
 use super::likeness::{Likeness, TraitCounts, hash};
 use super::recording::REDACTED;
@@ -6,22 +17,25 @@ use leasehold_util::name_form::{ANY, common_name};
 use leasehold_wire::api::RefusedRequest;
 use std::cmp::Reverse;
 
-/// So many rows with full notes fit into a report to the leader.
+/// The most rows. Members send their lists to the leader, and this many rows with notes of full
+/// length fit into one message.
 const ROWS_MAX: usize = 50;
-/// A few numbered workers are worth naming. More of them share a row.
+/// Up to this many rows that are alike stay separate, so that a few numbered workers are listed by
+/// name. One more merges them all.
 const ALIKE_MAX: usize = 5;
 
 #[derive(Debug, Default)]
 pub(super) struct RefusalList {
     rows: Vec<Row>,
-    /// The refused requests that are in no row.
+    /// The number of refused requests whose rows were evicted.
     pub more: u64,
 }
 
 #[derive(Debug)]
 struct Row {
     refused: RefusedRequest,
-    /// A hash of the verdict and its code. The words are left out, since they may quote the request.
+    /// A hash of the verdict and its code. The reason's text is left out, because it may quote the
+    /// request, and each request would then get its own row.
     reason: u64,
     likeness: Likeness,
 }
@@ -39,18 +53,22 @@ impl Row {
         (self.reason, &self.refused.principal, &self.refused.client_id)
     }
 
-    /// Whether the row can stand for many clients. Then only the locks tell their jobs apart.
+    /// Whether the row can stand for many clients, because its client id has a wildcard or is
+    /// redacted. An equal client id then does not mean the same job, so such rows are merged only
+    /// if their lock names are alike too.
     fn is_shared(&self) -> bool {
         self.refused.client_id.contains(ANY) || self.refused.client_id == REDACTED
     }
 
+    /// Merges a request or another row into this row.
     fn absorb(&mut self, other: RefusedRequest) {
         let own = &mut self.refused;
         own.count += other.count;
         if own.client_id != other.client_id {
             own.client_id = common_name(&own.client_id, &other.client_id);
         }
-        // The first failure stays, since later ones may only say that the caller is blocked.
+        // Show the latest request, but keep the first `failure` text. Later failures may only say
+        // that the caller is blocked, and would hide the original cause.
         if other.at >= own.at {
             own.at = other.at;
             own.resource = other.resource;
@@ -60,7 +78,8 @@ impl Row {
 }
 
 impl RefusalList {
-    /// Adds a request or another node's row, whatever its age.
+    /// Adds one request, or a row of another node's list. It may be older than the rows in this
+    /// list.
     pub(super) fn add(&mut self, refused: RefusedRequest) {
         let new = Row::new(refused);
         if !new.is_shared()
@@ -77,6 +96,8 @@ impl RefusalList {
         }
     }
 
+    /// Merges all rows with this likeness into one, if there are too many or one of them is already
+    /// shared.
     fn join_alike(&mut self, likeness: Likeness) {
         let alike = || self.rows.iter().filter(|row| row.likeness == likeness);
         if alike().count() <= ALIKE_MAX && !alike().any(Row::is_shared) {
@@ -90,7 +111,11 @@ impl RefusalList {
         self.rows.extend(joined);
     }
 
-    /// Of equal rows the last one goes, so that a stream does not replace those before it.
+    /// Evicts the row that has most in common with the others, and among those the row with the
+    /// fewest requests.
+    ///
+    /// In a tie, the row that was added last is evicted. Otherwise a stream of new clients would
+    /// push out all rows that were there before it.
     fn drop_commonest(&mut self) {
         let counts = TraitCounts::of(self.rows.iter().map(|row| row.likeness));
         let rank = |row: &Row| (counts.commonness(row.likeness), Reverse(row.refused.count));
@@ -100,7 +125,7 @@ impl RefusalList {
         }
     }
 
-    /// Newest first.
+    /// The rows, with the most recently refused first.
     pub(super) fn rows(&self) -> Vec<RefusedRequest> {
         let mut rows: Vec<_> = self.rows.iter().rev().map(|row| row.refused.clone()).collect();
         rows.sort_by_key(|row| Reverse(row.at));

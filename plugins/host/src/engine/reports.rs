@@ -1,17 +1,19 @@
-//! Where the bindings of all catalogs report to.
+//! The two destinations that all bindings of a node report to: the log of denials, and the journal,
+//! which keeps the counts of verdicts for the dashboard. They outlive each change of the bindings.
 
 use super::denial_log::DenialLog;
 use leasehold_wire::api::Verdict;
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
-/// Takes a binding's name, its revision, whether that is in shadow mode, and its last verdict on an
-/// attempt. A failure is `None`.
+/// A callback that counts one request's final verdict. Its arguments are the binding's name, its
+/// revision, whether it is in shadow mode, and the verdict, which is `None` if the policy failed.
 pub type VerdictCounter = dyn Fn(&Arc<str>, u64, bool, Option<Verdict>) + Send + Sync;
 
 #[derive(Default)]
 pub(super) struct Reports {
     pub log: DenialLog,
+    /// Set by `Policies::count_verdicts_with`. Until then, verdicts do not reach the journal.
     pub journal: OnceLock<Box<VerdictCounter>>,
 }
 

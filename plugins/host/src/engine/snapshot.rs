@@ -1,4 +1,11 @@
-//! One catalog, arranged for evaluation. Compiled code and quarantines pass from one to the next.
+//! One state of the catalog (the replicated policies and bindings), arranged for evaluating
+//! requests.
+//!
+//! A [`Snapshot`] has a [`Module`] with the compiled code of each Wasm file, a [`Link`] for each
+//! binding that is not off, and an index from resource names to links. Each change of the catalog
+//! builds a new snapshot from the old one. Unchanged files and revisions keep their modules and
+//! links, so a change of one binding does not recompile the others, reset their counts or end their
+//! quarantines.
 
 use super::link::Link;
 use super::metrics::Metrics;
@@ -19,16 +26,21 @@ pub(super) struct Snapshot {
     pub modules: BTreeMap<String, Arc<Module>>,
     /// The bindings that are not off, in the order in which they run.
     pub links: Vec<Arc<Link>>,
+    /// Whether any link has `on_renew`.
     pub evaluates_renewals: bool,
-    /// Whether a version is not built in. A back-test of it may need the whole load of any request.
+    /// Whether any stored version is not a built-in policy. Such a policy may read any part of the
+    /// load, so all parts are then recorded for its back-tests.
     pub has_upload: bool,
     pub recording: Arc<Recording>,
-    /// By binding, the last of its earlier revisions that has refused anybody on this node.
+    /// By binding name, the number and the tally of the latest earlier revision that refused a
+    /// request on this node. With this, an operator can still see whom a revision refused after
+    /// rolling it back.
     pub earlier: BTreeMap<String, (u64, Arc<Tally>)>,
     pub reports: Arc<Reports>,
-    /// Indexes into `links`, for patterns with a fixed first segment.
+    /// The indexes of the links whose pattern has no wildcard before its first slash, by that first
+    /// segment.
     by_segment: BTreeMap<String, Vec<usize>>,
-    /// The other indexes.
+    /// The indexes of the other links, which must be tried for every resource.
     anywhere: Vec<usize>,
 }
 
@@ -37,6 +49,8 @@ impl Snapshot {
         Self { recording: Arc::new(recording), ..Self::default() }
     }
 
+    /// Builds the snapshot for a newer catalog, and removes the metrics of what the catalog no
+    /// longer has.
     pub(super) fn next(&self, catalog: Catalog, metrics: &Metrics) -> Self {
         for (name, old) in self.catalog.versions() {
             if catalog.stored_version(name, Some(old.version)).is_err() {
@@ -74,13 +88,13 @@ impl Snapshot {
         next
     }
 
-    /// The same catalog and code, without any counts or quarantine.
+    /// A snapshot with the same catalog and compiled code, but with empty counts and no quarantine.
     pub(super) fn afresh(&self, metrics: &Metrics) -> Self {
         let unlinked = Self { modules: self.modules.clone(), ..Self::default() };
         unlinked.next(Catalog::clone(&self.catalog), metrics)
     }
 
-    /// What [`Self::earlier`] becomes with the next catalog.
+    /// Computes [`Self::earlier`] for the catalog `next`.
     fn earlier_in(&self, next: &Catalog) -> BTreeMap<String, (u64, Arc<Tally>)> {
         let known =
             self.earlier.iter().map(|(name, (revision, tally))| (&**name, *revision, tally));
@@ -96,6 +110,8 @@ impl Snapshot {
         earlier
     }
 
+    /// Makes the links in the order in which they run, and reuses those of `old` whose revision is
+    /// unchanged.
     fn link(&self, old: &[Arc<Link>], metrics: &Metrics) -> Vec<Arc<Link>> {
         let old: BTreeMap<_, _> = old.iter().map(|l| ((&*l.name, l.rule().revision), l)).collect();
         let mut links = Vec::new();
@@ -114,8 +130,9 @@ impl Snapshot {
                 )),
             });
         }
-        // Higher ranks run first, so that no policy sees a priority that a lower rank has set. The
-        // sort is stable, so ties stay in the order of their names.
+        // Higher ranks (admin, then operator, then team) run first, so that a team's binding cannot
+        // influence an admin's by setting the priority. The sort is stable, so ties stay in the
+        // order of their names.
         links.sort_by_cached_key(|link| {
             (std::cmp::Reverse(self.catalog.rank(&link.name)), link.rule().role, link.rule().order)
         });
@@ -142,7 +159,8 @@ impl Snapshot {
         found
     }
 
-    /// What is left to compile: enforced, then shadow, then unbound versions; small ones first.
+    /// The modules that are not compiled yet, the most urgent first: those of enforced bindings,
+    /// then those of shadow bindings, then the rest. Within each group, small files come first.
     pub(super) fn uncompiled(&self) -> Vec<Weak<Module>> {
         let bound = self.links.iter().map(|link| (u8::from(!link.enforced()), &link.module));
         let all = bound.chain(self.modules.values().map(|module| (2, module)));

@@ -1,4 +1,13 @@
-//! Whether this node can run each version: for its peers, for `attention`, and as a metric.
+//! Reports whether this node can run each policy: a version is compiling, ready, failed to compile,
+//! or quarantined (not run for a while because it kept using up its CPU time).
+//!
+//! The states have four uses:
+//!
+//! - A *report* goes to the leader, which shows each version's state on each node in the API.
+//! - An *offer* is the report with which a node says what it could run as the leader. A leader that
+//!   cannot run an enforced policy looks in the offers for a node that can take over.
+//! - A *concern* is a problem that `leasehold attention` shows to the operator.
+//! - The gauge `leasehold_policy_state` exports the states to Prometheus.
 
 use super::Policies;
 use super::link::Link;
@@ -17,14 +26,18 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Instant;
 
-/// The details of one report, so that a full catalog stays within what a peer takes.
+/// The limit on all explanatory texts of one report. Further texts are dropped, so that the report
+/// of a full catalog still fits into a message between nodes.
 const DETAIL_BYTES_MAX: usize = 16 << 10;
+/// The most concerns about bindings that are listed.
 const CONCERNS_MAX: usize = 32;
 
-/// State and detail, by policy and version. Peers exchange it as JSON.
+/// The state of each version with an optional explanation, by policy name and version number. Nodes
+/// exchange this as JSON.
 type States = BTreeMap<String, BTreeMap<u64, (PolicyState, Option<String>)>>;
 
-/// Why a node cannot evaluate, by enforced binding. `None` stands for the whole catalog.
+/// The enforced bindings that a node cannot run, by name, each with the reason. The key `None`
+/// means that the node cannot run any.
 pub type Lacks = BTreeMap<Option<Arc<str>>, String>;
 
 fn states(snapshot: &Snapshot, now: Instant) -> States {
@@ -33,7 +46,8 @@ fn states(snapshot: &Snapshot, now: Instant) -> States {
         let state = compile_state(&snapshot.modules[&version.sha256]);
         states.entry(name.to_owned()).or_default().insert(version.version, state);
     }
-    // Backwards, so that the detail of an enforced binding remains.
+    // Several bindings can share a version, and the last insert wins. So go backwards, to show the
+    // quarantine of an enforced binding rather than that of a shadow binding.
     for link in enforced_first(snapshot).rev() {
         if let Some(detail) = quarantine(link, now) {
             let versions = states.entry(link.rule().policy.clone()).or_default();
@@ -56,6 +70,7 @@ fn enforced_first(snapshot: &Snapshot) -> impl DoubleEndedIterator<Item = &Arc<L
     links(true).chain(links(false))
 }
 
+/// A description of the binding's quarantine, if it has one now.
 fn quarantine(link: &Link, now: Instant) -> Option<String> {
     let stopped = link.quarantine.stopped(now)?;
     let seconds = stopped.until.duration_since(now).as_millis().div_ceil(1000);
@@ -67,6 +82,8 @@ fn quarantine(link: &Link, now: Instant) -> Option<String> {
     ))
 }
 
+/// The concern about callers that the binding has blocked, because their requests kept using up the
+/// policy's CPU time.
 fn blocked(link: &Link, now: Instant) -> Option<Concern<'static>> {
     let held = link.quarantine.blocked(now);
     let (first, stopped) = held.first()?;
@@ -83,6 +100,7 @@ fn blocked(link: &Link, now: Instant) -> Option<Concern<'static>> {
     ))
 }
 
+/// The concern about an enforced binding whose policy has recently failed on requests.
 fn fails(link: &Link, now: Instant) -> Option<Concern<'static>> {
     let failures = link.tally.failures();
     // A binding that does not run at all has a concern of its own.
@@ -91,7 +109,8 @@ fn fails(link: &Link, now: Instant) -> Option<Concern<'static>> {
         return None;
     }
     let requests = link.tally.verdicts().total().saturating_sub(failures.requests_before);
-    // A failure is noted before its attempt is counted.
+    // A failure is noted at once, but its request is counted only when it ends. Without this, the
+    // message could report more failures than requests.
     let requests = requests.max(failures.failed);
     let effect = match failures.let_through {
         0 => "refused them".to_owned(),
@@ -105,19 +124,21 @@ fn fails(link: &Link, now: Instant) -> Option<Concern<'static>> {
     Some(about(link, Concern::new(Severity::Warning, "policy_failing", message, failed, 0)))
 }
 
+/// The concern about an enforced binding that has denied nearly all recent requests.
 fn denies_all(link: &Link, now: Instant) -> Option<Concern<'static>> {
     let (denied, of) = link.tally.mostly_denied(now).filter(|_| link.enforced())?;
     let message = format!("{} denied {denied} of its last {of} requests", link.title());
     Some(about(link, Concern::new(Severity::Warning, "policy_denies", message, denied, of)))
 }
 
+/// Adds the binding's name to a concern, and the command that shows more.
 pub(super) fn about(link: &Link, concern: Concern<'static>) -> Concern<'static> {
     let about = About { binding: Some(link.name.to_string()), ..About::default() };
     concern.about(about).see(format!("leasehold policy show {}", link.name))
 }
 
 impl Policies {
-    /// The states of all versions on this node, for [`add_states`].
+    /// The states of all versions on this node as JSON, which the leader passes to [`add_states`].
     #[must_use]
     pub fn report(&self, now: Instant) -> Vec<u8> {
         let mut states = states(&self.snapshot(), now);
@@ -129,7 +150,8 @@ impl Policies {
         json(&states)
     }
 
-    /// Names the enforced versions whose first compile has yet to end.
+    /// Describes the enforced policies whose first compile has not ended, if any. The text
+    /// continues a sentence that begins with "waiting for".
     #[must_use]
     pub fn compiling(&self) -> Option<String> {
         let snapshot = self.snapshot();
@@ -141,7 +163,9 @@ impl Policies {
         })
     }
 
-    /// Waits for [`Self::compiling`]. It may never end if the catalog changes meanwhile.
+    /// Waits until the first compile of each enforced policy has ended. If the catalog changes
+    /// meanwhile, a deleted policy may never be compiled, so the caller must also watch the
+    /// catalog.
     pub async fn compiled(&self) {
         let snapshot = self.snapshot();
         for link in snapshot.enforced() {
@@ -149,8 +173,8 @@ impl Policies {
         }
     }
 
-    /// What this node could run as the leader: its [`Self::report`], or one without any version if
-    /// it is not `ready` or cannot read the catalog.
+    /// Says what this node could run as the leader. This is its [`Self::report`], or an empty
+    /// report if the node is not `ready` or cannot read the catalog.
     #[must_use]
     pub fn offer(&self, ready: bool) -> Vec<u8> {
         match ready && self.catalog().readable().is_ok() {
@@ -159,8 +183,9 @@ impl Policies {
         }
     }
 
-    /// What a node with this offer lacks to evaluate acquires. A quarantine is no lack: the same
-    /// requests would start it on any node.
+    /// The enforced bindings that the node with this offer could not run, or `None` if the offer
+    /// cannot be parsed. A quarantine does not count, because the same requests would start it on
+    /// any leader.
     #[must_use]
     pub fn lacks(&self, offer: &[u8]) -> Option<Lacks> {
         let (snapshot, states) = (self.snapshot(), serde_json::from_slice::<States>(offer).ok()?);
@@ -186,8 +211,9 @@ impl Policies {
         Some(lacks)
     }
 
-    /// How the current revision of a binding runs on this node, without counts and rows. `None` if it
-    /// is off.
+    /// The state and the latency of a binding's current revision on this node. The verdict counts
+    /// and the refusal list are left empty for the caller to fill in. `None` if that revision is
+    /// not running.
     #[must_use]
     pub fn activity(&self, binding: &Binding, now: Instant) -> Option<BindingActivity> {
         let snapshot = self.snapshot();
@@ -207,7 +233,9 @@ impl Policies {
         })
     }
 
-    /// The bindings that do not work on this node, enforced ones first.
+    /// The concerns about this node's policies: first an unreadable catalog, then bindings that do
+    /// not run at all, then bindings that fail or deny often. In each group, enforced bindings come
+    /// first.
     #[must_use]
     pub fn concerns(&self, now: Instant) -> Vec<Concern<'static>> {
         let snapshot = self.snapshot();
@@ -282,9 +310,11 @@ pub fn add_states(policy: &mut Policy, reports: &[(u64, Option<Vec<u8>>)]) {
     }
 }
 
-/// Reads the states at each scrape, so the gauge is never behind.
+/// The collector of `leasehold_policy_state`. It computes the states at each scrape, so the gauge
+/// is never out of date.
 struct StateGauge {
     current: Weak<RwLock<Arc<Snapshot>>>,
+    /// An empty gauge that only supplies the metric's description.
     described: IntGaugeVec,
 }
 

@@ -1,5 +1,12 @@
-//! Whom all members have refused, and what they have recorded. Each does so only while it leads, and
-//! in memory.
+//! Collects from all members of the cluster whom a binding has refused, and when they have recorded
+//! requests.
+//!
+//! Only the leader evaluates policies, and it keeps its refusal lists and recorded requests in its
+//! own memory. After a change of leader, that data is spread over several nodes. So the leader
+//! sends an [`Inquiry`] to each member, and merges their reports in a [`Survey`].
+//!
+//! A member that is unreachable, has restarted or was removed cannot report everything. Each such
+//! case becomes a *gap*: a remark that tells the operator that the results may be incomplete.
 
 use super::Policies;
 use super::refused::RefusalList;
@@ -22,24 +29,27 @@ pub enum Inquiry {
     Recording,
 }
 
+/// One member's answer to an [`Inquiry`].
 #[derive(Debug, Serialize, Deserialize)]
 struct Report {
+    /// When the member's process started. It has no data from before that time.
     started: Time,
     last_recorded: Option<Time>,
     bindings: BTreeMap<String, Counted>,
     /// The last earlier revision that has refused anybody, of the binding that was asked for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     earlier: Option<Counted>,
-    /// Of both these revisions.
+    /// The full inputs of the recent denials by the current and by the `earlier` revision.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     denials: Vec<DeniedRequest>,
 }
 
+/// What one member has counted for one revision of a binding.
 #[derive(Debug, Serialize, Deserialize)]
 struct Counted {
     revision: u64,
     verdicts: VerdictCounts,
-    /// The rows, and the number of requests that are in none.
+    /// The rows of the refusal list, and the number of requests whose rows were evicted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     refused: Option<(Vec<RefusedRequest>, u64)>,
 }
@@ -49,13 +59,14 @@ struct Counted {
 pub struct Survey {
     leader: u64,
     reports: BTreeMap<u64, Report>,
-    /// One for each member without a report.
+    /// A gap for each member that sent no readable report.
     unheard: Vec<CoverageGap>,
     last_removed: Option<(u64, Time)>,
 }
 
 impl Survey {
-    /// `last_removed` is the member that last left the cluster, and when.
+    /// Parses each member's answer, which is `None` if the member did not respond. `last_removed`
+    /// is the member that last left the cluster, and when.
     #[must_use]
     pub fn new(
         leader: u64,
@@ -74,7 +85,8 @@ impl Survey {
         survey
     }
 
-    /// Adds to a binding whom its current revision, and the last before it, have refused.
+    /// Fills in the binding's refusal list and recent denials from all reports. It does so for the
+    /// current revision, and for the latest earlier revision that refused a request.
     pub fn add_refused(&self, binding: &mut Binding) {
         let earlier = self.reports.values().filter_map(|report| report.earlier.as_ref());
         let revisions = earlier.clone().map(|part| part.revision);
@@ -94,7 +106,8 @@ impl Survey {
         let parts = self.reports.values().filter_map(|report| report.bindings.get(&binding.name));
         let (_, refused) = sum(parts, binding.current.revision);
         activity.refused = refused.rows();
-        // The counts outlive a restart, and the rows do not.
+        // The verdict counts come from the journal and survive a restart, but the rows do not. So
+        // the counts tell how many refused requests are missing from the list.
         let listed = activity.refused.iter().map(|row| row.count).sum();
         let unlisted = activity.verdicts.refused().saturating_sub(listed);
         let coverage = binding.coverage.get_or_insert_default();
@@ -104,7 +117,8 @@ impl Survey {
         }
     }
 
-    /// The members that cannot account for all the time from `start` on.
+    /// A gap for each member that may have lost data from after `start`, because it is unreachable,
+    /// has restarted or was removed.
     pub(super) fn gaps(&self, start: Time) -> Vec<CoverageGap> {
         let mut gaps = self.unheard.clone();
         for (node, _) in self.reports.iter().filter(|(_, report)| report.started > start) {
@@ -120,7 +134,8 @@ impl Survey {
         gaps
     }
 
-    /// The other members that have recorded requests from `start` on.
+    /// A gap for each other member that has recorded requests since `start`. A back-test reads only
+    /// the leader's recording, so it misses those requests.
     pub(super) fn other_recordings(&self, start: Time) -> impl Iterator<Item = CoverageGap> {
         self.reports.iter().filter_map(move |(node, report)| {
             report.last_recorded.filter(|at| *at >= start && *node != self.leader)?;
@@ -144,7 +159,7 @@ fn gap(code: &str, node: u64, what: &str) -> CoverageGap {
 }
 
 impl Policies {
-    /// This node's part of a [`Survey`].
+    /// This node's report for an inquiry, as JSON. `started` is when this process started.
     #[must_use]
     pub fn answer(&self, inquiry: &Inquiry, started: Time) -> Vec<u8> {
         let snapshot = self.snapshot();
@@ -179,7 +194,7 @@ impl Policies {
     }
 }
 
-/// What the members have counted for one revision.
+/// Adds up the members' verdict counts and refusal lists for one revision.
 fn sum<'a>(
     parts: impl Iterator<Item = &'a Counted>,
     revision: u64,

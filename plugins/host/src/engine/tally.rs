@@ -1,4 +1,6 @@
-//! What one revision of a binding has done on this node since its start.
+//! The statistics of one revision of a binding on this node: its verdicts, the duration of its
+//! calls, and the requests that it has refused or failed on. They are only in memory, so a restart
+//! clears them.
 
 use super::denials::Denials;
 use super::failures::Failures;
@@ -8,16 +10,20 @@ use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-/// Buckets for each doubling of the time, so a percentile is at most 9 % too high.
+/// The number of histogram buckets for each doubling of the duration. With 8, a percentile is at
+/// most 9 % too high.
 const STEPS: f64 = 8.0;
-/// The last one takes calls of a second or more.
+/// Enough buckets for 20 doublings from 1 µs. The last bucket takes all calls of about a second or
+/// more.
 const BUCKETS: usize = 161;
 
 #[derive(Debug)]
 pub(super) struct Tally {
     verdicts: Mutex<VerdictCounts>,
+    /// A histogram of the calls' durations, with logarithmic buckets.
     times: [AtomicU64; BUCKETS],
     refused: Mutex<RefusalList>,
+    /// The full inputs of recent denials, from which an operator can make test cases.
     pub inputs: Mutex<Denials>,
     /// One bit for each of the last 64 verdicts, set for a denial.
     denials: AtomicU64,
@@ -39,12 +45,13 @@ impl Tally {
         }
     }
 
-    /// Counts a verdict, or the lack of one.
+    /// Counts a request's final verdict. `None` stands for a failure of the policy.
     pub(super) fn count(&self, verdict: Option<Verdict>) {
         self.verdicts.lock().count(verdict);
     }
 
-    /// Notes a failure that [`Self::count`] has yet to count.
+    /// Notes a failure when it happens. [`Self::count`] counts its request later, when the request
+    /// ends.
     pub(super) fn note_failure(&self, is_let_through: bool, now: Instant) {
         let requests_before = self.verdicts().total();
         self.failures.lock().count(is_let_through, requests_before, now);
@@ -54,16 +61,19 @@ impl Tally {
         *self.failures.lock()
     }
 
+    /// Shifts one verdict into the bits of `denials`.
     pub(super) fn note_denial(&self, denied: bool, now: Instant) {
-        // Two threads may lose a bit between them, which a share can bear.
+        // The load and the store are not one atomic step, so two threads can lose a bit. That is
+        // harmless, because the bits only estimate a proportion.
         self.denials.store(self.denials.load(Relaxed) << 1 | u64::from(denied), Relaxed);
         if denied {
             *self.last_denial.lock() = Some(now);
         }
     }
 
-    /// The denials among the last verdicts, and their number, if those are at least 20, nine of ten
-    /// are denials, and the last is under five minutes old.
+    /// Detects a binding that denies nearly everything. Returns the number of denials and of
+    /// verdicts among the last 64, if there are at least 20 verdicts, at least 90 % of them are
+    /// denials, and the latest denial is less than five minutes old.
     pub(super) fn mostly_denied(&self, now: Instant) -> Option<(u64, u64)> {
         let is_recent =
             now.saturating_duration_since((*self.last_denial.lock())?) < Duration::from_secs(300);
@@ -76,7 +86,7 @@ impl Tally {
         self.refused.lock().add(refused);
     }
 
-    /// The rows, and the number of refused requests that are in none.
+    /// The rows of the refusal list, and the number of requests whose rows were evicted.
     pub(super) fn refused(&self) -> (Vec<RefusedRequest>, u64) {
         let refused = self.refused.lock();
         (refused.rows(), refused.more)
@@ -95,6 +105,7 @@ impl Tally {
         *self.verdicts.lock()
     }
 
+    /// The 99th percentile of the calls' durations, or `None` before the first call.
     pub(super) fn p99_us(&self) -> Option<u64> {
         let counts = self.times.each_ref().map(|count| count.load(Relaxed));
         let (slowest, mut seen) = (counts.iter().sum::<u64>() / 100, 0);

@@ -1,4 +1,8 @@
-//! A version with settings and a pattern, to which requests are put without any effect.
+//! Sets up a [`Trial`]: a candidate binding that a back-test tries out. It has a policy version,
+//! settings and a pattern, but is not stored and affects no request.
+//!
+//! `backtest.rs` runs a trial on the recorded requests. [`Trial::affects`] runs it on a current
+//! holder or waiter.
 
 use super::Policies;
 use super::dry_run::check_renewals;
@@ -13,29 +17,31 @@ use leasehold_wire::api::pattern::Pattern;
 use leasehold_wire::api::{Affected, Backtest, PolicyOutcome, Verdict};
 use std::sync::Arc;
 
-/// What a back-test tries.
+/// A candidate binding for a back-test.
 #[derive(Debug)]
 pub struct Trial {
-    /// The facts that it reads.
+    /// The optional inputs (facts) that the policy reads with these settings.
     pub needs: Needs,
-    /// The parts of the load that it reads.
+    /// The parts of the load that the policy may read.
     pub reads: LoadParts,
+    /// The name of the policy.
     pub(super) name: String,
     pub(super) policy: Arc<Policy>,
     pub(super) settings: Prepared,
-    /// The binding whose place it would take.
+    /// The existing binding that the candidate would replace, if the back-test names one.
     pub(super) bound: Option<Arc<ParsedBinding>>,
     pub(super) snapshot: Arc<Snapshot>,
     /// Whether it evaluates renewals. `None` if neither the caller nor a binding says so.
     pub(super) on_renew: Option<bool>,
     pattern: Pattern,
-    /// `None` for the exceptions of the binding.
+    /// The patterns that are excluded from `pattern`. With `None`, those of `bound` apply.
     except: Option<Vec<Pattern>>,
 }
 
 impl Policies {
-    /// Takes from the named binding what `asked` leaves out, and refuses what a binding could not
-    /// say. It blocks.
+    /// Builds the trial of a policy version. If `asked` names a binding, that binding supplies
+    /// whatever `asked` leaves out. Refuses patterns and settings that a real binding could not
+    /// have. Blocks the thread.
     pub fn trial(&self, name: &str, version: u64, asked: Backtest) -> Result<Trial, Refusal> {
         let snapshot = self.snapshot();
         let binding = asked.binding.as_deref();
@@ -73,7 +79,7 @@ impl Policies {
 }
 
 impl Trial {
-    /// Whether it would apply to this lock.
+    /// Whether the candidate would apply to this lock.
     #[must_use]
     pub fn matches(&self, resource: &str) -> bool {
         let is_excepted = match &self.except {
@@ -83,21 +89,25 @@ impl Trial {
         !is_excepted && self.pattern.matches(resource)
     }
 
-    /// How its binding counts locks, unless that is by client in the whole service.
+    /// How the replaced binding groups locks for its counts (`count_by`). `None` for the default,
+    /// which counts each client's locks in the whole service.
     #[must_use]
     pub fn grouping(&self) -> Option<Arc<dyn Grouping>> {
         let bound = self.bound.clone().filter(|it| !it.binding.current.count_by.is_service())?;
         Some(bound)
     }
 
-    /// Whether it would evaluate renewals.
+    /// Whether the candidate would evaluate renewals. If nobody has specified that, it does if the
+    /// policy reads how long a lock has been held.
     #[must_use]
     pub fn evaluates_renewals(&self) -> bool {
         self.on_renew.unwrap_or(self.needs.held)
     }
 
-    /// Describes a holder or a waiter that it denies, caps or fails on. Neither of them can be shed.
-    /// The error means that the node was too busy for the call.
+    /// Evaluates a current holder or waiter, and describes it if the policy would deny it, cap its
+    /// TTL or fail on it. A `shed` verdict is ignored, because holders and waiters cannot be shed.
+    ///
+    /// Fails only if the node was too busy to run the policy.
     pub fn affects(&self, question: &Question) -> Result<Option<Affected>, Failure> {
         let Question { input, facts, needs_ttl_ms, .. } = question;
         let said = match self.policy.evaluate(input, facts, &self.settings) {

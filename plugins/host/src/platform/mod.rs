@@ -1,4 +1,8 @@
-//! What differs between systems: how the compile child is started and confined.
+//! Starts and limits the *compile child*, in the way that each operating system allows.
+//!
+//! The compile child is a second process of this same executable, which parses and compiles one
+//! untrusted policy. The cfg flag `leasehold_portable` selects the code for other systems on Linux
+//! too.
 
 #[cfg(all(target_os = "linux", not(leasehold_portable)))]
 mod linux;
@@ -17,7 +21,8 @@ pub(crate) use portable::{
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::io;
 
-/// Sets a limit of this process. A lower hard limit that it has inherited stays.
+/// Sets a resource limit of this process. If the inherited hard limit is lower, it stays, because
+/// an unprivileged process cannot raise it.
 pub(crate) fn set_limit(resource: Resource, soft: u64, hard: u64) -> io::Result<()> {
     let hard = hard.min(getrlimit(resource).maximum.unwrap_or(u64::MAX));
     let limit = Rlimit { current: Some(soft.min(hard)), maximum: Some(hard) };

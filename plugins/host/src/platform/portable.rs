@@ -1,4 +1,9 @@
-//! Other systems limit the time of the compile child, but not its memory. `serve` warns of that.
+//! Starts and limits the *compile child*, the process that compiles one untrusted policy, on
+//! systems other than Linux.
+//!
+//! Without `/proc`, the child is started by the executable's path, after a check that an upgrade
+//! has not replaced the file. The child's CPU time is limited, but its memory is not, and
+//! `leasehold serve` warns of that.
 
 use super::set_limit;
 use rustix::process::Resource;
@@ -9,6 +14,7 @@ use std::process::{Command, Stdio};
 use std::sync::LazyLock;
 use std::time::SystemTime;
 
+/// The executable's file as it was when [`keep_program`] was first called.
 static RUNNING: LazyLock<io::Result<Program>> =
     LazyLock::new(|| Program::at(&std::env::current_exe()?));
 
@@ -27,7 +33,8 @@ impl Program {
         Ok(Self { path, bytes: file.len(), modified: file.modified()? })
     }
 
-    /// Refuses another build, because the parent runs the native code that the child makes.
+    /// A command that starts this program. Fails if the file has been replaced, because the parent
+    /// runs the native code that the child produces, so both must be the same build.
     fn command(&self) -> io::Result<Command> {
         if Self::at(&self.path)? != *self {
             let path = self.path.display();
@@ -41,12 +48,13 @@ impl Program {
     }
 }
 
-/// Call it early, while the program's path still leads to the program.
+/// Remembers the executable's path, size and modification time. Call it early, before an upgrade
+/// can replace the file.
 pub(crate) fn keep_program() {
     LazyLock::force(&RUNNING);
 }
 
-/// Starts the running program once more, unless its file has been replaced.
+/// A command that starts the running program again. Fails if its file has been replaced.
 pub(crate) fn own_program() -> io::Result<Command> {
     match &*RUNNING {
         Ok(program) => program.command(),
@@ -61,12 +69,14 @@ pub(crate) fn own_file() -> io::Result<std::fs::File> {
     std::fs::File::open(own_program()?.get_program())
 }
 
-/// There is no signal for that. An orphan ends at its CPU limit, or when it uses its socket.
+/// Does nothing, because these systems have no signal for a parent's death. An orphaned child ends
+/// at its CPU limit, or when it next uses its socket.
 pub(crate) fn die_with_parent() -> io::Result<()> {
     Ok(())
 }
 
-/// A limit would have to start from what is mapped already, which takes `/proc` to find out.
+/// Does nothing. The limit would have to be added to the memory that is already mapped, and finding
+/// that out needs `/proc`.
 pub(crate) fn limit_memory(_bytes: u64) -> io::Result<()> {
     Ok(())
 }

@@ -1,11 +1,16 @@
-//! Keeps the compiled code of large policies between runs of the program.
+//! Caches the compiled code of large policies on disk, because compiling one can take a minute at
+//! each start of a node.
 //!
-//! That code runs outside of the sandbox, so whatever is in doubt is compiled again:
+//! A cached file is native code that this process will run, so whoever could forge one could escape
+//! the sandbox. In any doubt, the policy is compiled again:
 //!
-//! - The directory and each file must be this user's alone. They are checked after they are opened.
-//! - The key covers the upload, this executable, the limits, the CPU, and the directory's own inode.
-//!   So a copy of the directory, as from a backup, a repository or another node, is of no use.
-//! - A file ends with a checksum of its key and its code, which is tested on the bytes in memory.
+//! - The directory and each file must belong to this user, and be closed to all others. That is
+//!   checked on the open descriptor, so that nobody can swap the file after the check.
+//! - A file's name is its *key*: a hash of the Wasm file, this executable, the limits, the CPU, and
+//!   the directory's own inode. So the files in a copy of the directory, as from a backup, a
+//!   repository or another node, are never used.
+//! - A file ends with a checksum of its key and its code, which is verified after the code has been
+//!   read into memory.
 
 use super::limits::Limits;
 use super::runtime;
@@ -21,7 +26,8 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::time::SystemTime;
 
-/// Files are deleted only in here, whichever directory the user has named.
+/// The cache uses only this subdirectory, so that eviction never deletes other files in the
+/// directory that the user has named.
 const SUBDIRECTORY: &str = "compiled-policies";
 const CHECKSUM_BYTES: usize = 32;
 /// The permissions of the group and of others.
@@ -43,10 +49,10 @@ impl Verified {
     }
 }
 
-/// The place of one upload's code.
+/// The cache entry for one Wasm file. The entry's file may not exist yet.
 pub(super) struct Slot {
     dir: File,
-    /// It is the name of the file too.
+    /// The entry's key, which is also the name of its file.
     key: String,
     max_bytes: u64,
     code_bytes_max: usize,
@@ -56,7 +62,8 @@ impl Cache {
     /// Room for about eight policies with an interpreter.
     pub const MAX_BYTES: u64 = 512 << 20;
 
-    /// The least recently used code makes room for new code.
+    /// A cache below `dir`. When it would exceed `max_bytes`, the least recently used code is
+    /// evicted.
     #[must_use]
     pub fn new(dir: &Path, max_bytes: u64) -> Self {
         Self { dir: dir.join(SUBDIRECTORY), max_bytes }
@@ -65,7 +72,8 @@ impl Cache {
     /// The directory that systemd, XDG or the home directory gives this user for caches.
     #[must_use]
     pub fn usual_dir() -> Option<PathBuf> {
-        // A relative path could lead into a project.
+        // Ignore a relative path. It depends on the working directory, which may be a project with
+        // files from somebody else.
         let dir = |name| std::env::var_os(name).map(PathBuf::from).filter(|it| it.is_absolute());
         let of_user = || dir("XDG_CACHE_HOME").or_else(|| Some(dir("HOME")?.join(".cache")));
         dir("CACHE_DIRECTORY").or_else(|| Some(of_user()?.join("leasehold")))
@@ -94,6 +102,7 @@ impl Cache {
         Ok(File::from(fs::open(&self.dir, flags, Mode::empty())?))
     }
 
+    /// Opens the directory, after creating it or making it private if necessary.
     fn open(&self) -> io::Result<File> {
         DirBuilder::new().recursive(true).mode(0o700).create(&self.dir)?;
         let dir = self.open_as_it_is()?;
@@ -101,7 +110,8 @@ impl Cache {
         if !is_own(&about) {
             return Err(io::Error::other("it belongs to another user"));
         }
-        // Kubernetes opens a volume to its group at each mount. Another user may have written then.
+        // Kubernetes makes a volume accessible to its group at each mount, so this is no error. But
+        // another user may have written files meanwhile, so delete them all.
         if !is_private(&about) {
             delete_down_to(&dir, 0)?;
             fs::fchmod(&dir, Mode::RWXU)?;
@@ -117,8 +127,9 @@ impl std::fmt::Display for Cache {
 }
 
 impl Slot {
+    /// The cached code, or `None` if the file is missing or fails any check.
     pub(super) fn read(&self) -> Option<Verified> {
-        // Without `NONBLOCK`, a pipe of that name would never open.
+        // Without `NONBLOCK`, opening a named pipe with this name would block for ever.
         let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
         let file = File::from(fs::openat(&self.dir, &self.key, flags, Mode::empty()).ok()?);
         file.metadata().ok().filter(|about| about.is_file() && is_private(about))?;
@@ -128,12 +139,13 @@ impl Slot {
         if checksum != self.checksum(&code) {
             return None;
         }
-        // It decides only what is deleted first.
+        // Mark the file as recently used. A failure only affects the order of eviction.
         let _ = file.set_modified(SystemTime::now());
         Some(Verified(code))
     }
 
-    /// Nothing is synced, because the checksum finds what a power cut has damaged.
+    /// Evicts old files to make room, writes the code to a temporary file, and renames that.
+    /// Nothing is synced, because the checksum detects a file that a power cut has damaged.
     pub(super) fn write(&self, code: &[u8]) -> io::Result<()> {
         let bytes = (code.len() + CHECKSUM_BYTES) as u64;
         let room_of_others = self.max_bytes.checked_sub(bytes).ok_or_else(|| {
@@ -176,7 +188,8 @@ fn build() -> io::Result<&'static [u8; CHECKSUM_BYTES]> {
     Ok(DIGEST.get_or_init(|| digest.0.finalize().into()))
 }
 
-/// Feeds SHA-256, since wasmtime describes its CPU and settings only as a `Hash`.
+/// Adapts SHA-256 to `Hasher` and `io::Write`. Wasmtime exposes its CPU features and settings only
+/// as a value that implements `Hash`.
 struct Key(Sha256);
 
 impl Hasher for Key {
@@ -203,7 +216,7 @@ impl io::Write for Key {
 struct CacheFile {
     name: CString,
     bytes: u64,
-    /// Seconds and nanoseconds, whose types differ between systems.
+    /// The modification time in seconds and nanoseconds. `i128` fits the types of all systems.
     used: (i128, i128),
 }
 
@@ -221,7 +234,7 @@ fn files(dir: &File) -> io::Result<Vec<CacheFile>> {
     Ok(files)
 }
 
-/// Keeps the most recently used files that fit.
+/// Deletes the least recently used files until the rest take at most `max_bytes`.
 fn delete_down_to(dir: &File, max_bytes: u64) -> io::Result<()> {
     let mut files = files(dir)?;
     files.sort_by_key(|file| std::cmp::Reverse(file.used));

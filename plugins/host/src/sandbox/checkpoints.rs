@@ -1,15 +1,21 @@
-//! Makes functions check their budget when they return. This runs in the child.
+//! Rewrites a policy's code so that its time and fuel limits are also checked when functions
+//! return. This runs in the child process that compiles the policy.
 //!
-//! Wasmtime checks time and fuel where a function or a loop begins. A guest that recurses deeply
-//! and works on the way back would pass no check for seconds. So every function that calls
-//! another gets an empty loop before each of its exits.
+//! Wasmtime checks those limits only where a function or a loop begins. A policy that recurses
+//! deeply and does its work on the way back could run for seconds without passing a check. So in
+//! every function that calls another, an empty loop is inserted before each exit that can follow a
+//! call.
 
 use super::sections::{self, push_sized};
 use wasmparser::{BinaryReader, FunctionBody, Operator, Parser, Result};
 
+/// The instructions `loop` (without a result) and `end`.
 const EMPTY_LOOP: [u8; 3] = [0x03, 0x40, 0x0b];
+/// The id of a component's section that holds a core module.
 const NESTED_MODULE: u8 = 1;
+/// The id of a component's section that holds another component.
 const NESTED_COMPONENT: u8 = 4;
+/// The id of a core module's section that holds the function bodies.
 const CODE: u8 = 10;
 
 /// Rewrites a valid component or module. Wasmtime validates the result again.
@@ -32,6 +38,7 @@ fn code(section: &[u8]) -> Result<Vec<u8>> {
     Ok(out)
 }
 
+/// Inserts the checks into one function body. A branch to the outermost level is an exit too.
 fn function(body: &[u8]) -> Result<Vec<u8>> {
     let mut operators = FunctionBody::new(BinaryReader::new(body, 0)).get_operators_reader()?;
     let (mut out, mut copied, mut depth, mut called) = (Vec::new(), 0, 0, false);
@@ -52,7 +59,8 @@ fn function(body: &[u8]) -> Result<Vec<u8>> {
             }
             _ => {}
         }
-        // From a call, only a loop leads back to an earlier exit, and that loop checks.
+        // An exit before the first call needs no check. Only a loop can lead from a call back to
+        // that exit, and the loop has its own check.
         if exits && called {
             out.extend(&body[copied..at]);
             out.extend(EMPTY_LOOP);

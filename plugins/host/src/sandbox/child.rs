@@ -1,7 +1,14 @@
-//! The process that parses and compiles one upload. It never runs guest code.
+//! The child process that checks and compiles one uploaded policy. It never runs the policy's code.
 //!
-//! Its standard input is a socket. The child sends one byte. The parent sends [`Limits`] and the
-//! upload. The child sends `Result<usize, Rejection>` and an artifact of that length.
+//! The child limits its own memory and CPU time before it reads the upload, so a file that makes
+//! the compiler misbehave cannot harm the node. `compile.rs` has the parent's side.
+//!
+//! The child's standard input is a socket, over which the two exchange these messages:
+//!
+//! - The child sends one byte to say that it is ready.
+//! - The parent sends the [`Limits`] and the upload, and closes its sending side.
+//! - The child sends a `Result<usize, Rejection>`, and on success that many bytes of native code,
+//!   the *artifact*.
 
 use super::errors::{Problem, Rejection, Step};
 use super::limits::Limits;
@@ -30,8 +37,9 @@ fn serve() -> Result<(), Box<dyn Error>> {
         |_| "this command is internal: to check a policy, run `leasehold policy check FILE`",
     )?;
     platform::die_with_parent()?;
-    // Work comes only in reply to this byte, so from a parent that outlived the line above.
-    // The parent's id would not tell: a node in a container is process 1.
+    // If the parent died before the line above, no signal will come. But the parent sends work only
+    // in reply to this byte, so an orphan gets none. The usual test for a parent id of 1 would not
+    // work, because a node in a container is process 1 itself.
     parent.write_all(&[0])?;
     let (limits, _) = postcard::from_io::<Limits, _>((&mut parent, &mut []))?;
     confine(&limits)?;
@@ -45,7 +53,8 @@ fn serve() -> Result<(), Box<dyn Error>> {
 fn confine(limits: &Limits) -> io::Result<()> {
     platform::limit_memory(limits.compile_bytes as u64)?;
     let seconds = limits.compile_cpu_seconds;
-    // The soft CPU limit comes first, because its signal tells the parent the cause.
+    // The soft limit is lower, so that the child dies of SIGXCPU, which tells the parent the cause.
+    // The hard limit would send SIGKILL.
     platform::set_limit(Resource::Cpu, seconds, seconds + 1)?;
     platform::forbid_core_dumps()
 }

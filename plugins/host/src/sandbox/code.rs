@@ -1,4 +1,13 @@
-//! The linked code of a policy, and the instances in which its calls run.
+//! Links a policy's compiled code, and runs each call in an instance with limits on time, fuel and
+//! memory.
+//!
+//! An evaluation takes the fastest of three paths that the policy allows:
+//!
+//! - A built-in policy runs in an instance that is reset and reused ([`Reused`]).
+//! - An upload that is a single core module runs in a new instance of that module ([`Direct`]).
+//! - Any other upload runs in a new instance of its WebAssembly component.
+//!
+//! The rarer calls, such as `describe` and `check`, always use a new instance of the component.
 
 use super::compile::Artifact;
 use super::direct::{Direct, MODULE_EXPORT, Reused};
@@ -18,15 +27,18 @@ use wasmtime::{Store, component::Linker};
 
 pub(super) struct Code {
     pub(super) runtime: Arc<Runtime>,
+    /// The component, ready to be instantiated for the exports of interface version 0.1.0.
     linked: world::PolicyPre<Meter>,
     /// The further exports of a policy of version 0.2.0.
     pub(super) additions: Option<AdditionsPre<Meter>>,
+    /// The policy's core module, if it can be called without the component.
     pub(super) direct: Option<Direct>,
-    /// The instances of a built-in policy.
+    /// The reusable instances, if this is a built-in policy.
     pub(super) reused: Option<Reused>,
 }
 
 impl Code {
+    /// Loads and links compiled code. A panic in wasmtime becomes a rejection of the upload.
     pub(super) fn link(runtime: Arc<Runtime>, artifact: &Artifact) -> Result<Self, Rejection> {
         catch_unwind(AssertUnwindSafe(|| Self::link_unguarded(runtime, artifact))).unwrap_or_else(
             |_| Err(unlinkable("the WebAssembly linker failed on the policy".to_owned())),
@@ -35,7 +47,7 @@ impl Code {
 
     fn link_unguarded(runtime: Arc<Runtime>, artifact: &Artifact) -> Result<Self, Rejection> {
         let component = artifact.load(&runtime.engine).map_err(|error| unloadable(&error))?;
-        // Work that is done once must not count against a call.
+        // Do this now. Otherwise it would count against the time limit of the first call.
         component.initialize_copy_on_write_image().map_err(|error| unloadable(&error))?;
         let closed = Linker::new(&runtime.engine).instantiate_pre(&component);
         let closed = closed.map_err(|error| unlinkable(format!("{NO_IMPORTS}: {error}")))?;
@@ -51,7 +63,9 @@ impl Code {
         Ok(Self { runtime, linked, additions, direct: None, reused: None })
     }
 
-    /// Only an instance hands out its core module, so this runs the start function.
+    /// Sets up the faster paths, if the policy allows them. A component's core module can only be
+    /// obtained from an instance, so this runs the policy's start function, and can fail like a
+    /// call.
     pub(super) fn link_directly(&mut self) -> Result<(), Failure> {
         self.direct = self.run(self.runtime.limits.setup, |store| {
             let instance = self.linked.instance_pre().instantiate(&mut *store)?;
@@ -112,8 +126,11 @@ impl Code {
         self.guard(budget, || meter::run(&mut meter::store(&self.runtime, budget), &work))
     }
 
-    /// Even CPU time jumps when a hypervisor takes the core. So a call that a clock has ended is run
-    /// once more, which is safe because calls have no effects.
+    /// Runs one call, and converts any error or panic into a [`Failure`].
+    ///
+    /// A call that hits a time limit is tried once more, because the machine may be to blame: even
+    /// a thread's CPU time jumps when a hypervisor takes the core away. The retry is safe because
+    /// calls have no side effects.
     fn guard<T>(
         &self,
         budget: Budget,
@@ -140,7 +157,8 @@ fn unlinkable(message: String) -> Rejection {
     Rejection::new(Step::Link, message)
 }
 
-/// What the kernel refuses is no fault of the upload.
+/// Describes an error in loading the native code. If a system call failed, the upload is not at
+/// fault, so the rejection is marked as transient.
 fn unloadable(error: &wasmtime::Error) -> Rejection {
     let refused = error.downcast_ref::<Errno>().map(|errno| errno.kind());
     let advice = match refused.or_else(|| error.downcast_ref().map(io::Error::kind)) {

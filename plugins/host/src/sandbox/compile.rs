@@ -1,4 +1,9 @@
-//! Starts the compile child, waits for it, and loads the native code that it made.
+//! Compiles an upload in a child process, and loads the native code that the child returns.
+//!
+//! The child is this same executable, started with a special argument; `child.rs` describes the
+//! messages. The child limits its own CPU time and memory, and the parent kills it at a deadline.
+//! If the child dies without a reply, its exit status and its standard error tell whether the
+//! upload exceeded a limit or the machine is to blame.
 
 use super::cache::Verified;
 use super::errors::{Problem, Rejection, Step};
@@ -21,21 +26,24 @@ const ARGUMENTS: &[&str] = &[super::child::COMPILE_COMMAND];
 #[cfg(test)]
 const ARGUMENTS: &[&str] = &["--ignored", "--nocapture", "sandbox::testing::compile_child"];
 
-/// The program may not start without this variable.
+/// The only environment variable that the child inherits. Without it, the child may not find its
+/// shared libraries.
 const LIBRARIES: &str = "LD_LIBRARY_PATH";
 
 static OTHER_ARGUMENTS: OnceLock<&[&str]> = OnceLock::new();
 
-/// Names the arguments that lead this program to [`super::compile_main`]. It is for the tests of other
-/// crates, whose `main` is not their own.
+/// Sets the arguments with which this program must be started to reach [`super::compile_main`]. It
+/// is for the tests of other crates, whose `main` belongs to the test harness.
 pub fn start_compiler_with(arguments: &'static [&'static str]) {
     OTHER_ARGUMENTS.get_or_init(|| arguments);
 }
 
-/// The complete output of a child that succeeded.
+/// The native code of a policy, as a child process has produced it. Loading other bytes would be
+/// unsound, so only the two sources below may create this type.
 pub(super) enum Artifact {
-    /// Only [`in_child`] makes one.
+    /// Code that [`in_child`] has just received.
     New(Vec<u8>),
+    /// Code from the cache on disk that has passed its checksum.
     Cached(Verified),
 }
 
@@ -53,9 +61,10 @@ impl Artifact {
 
     #[expect(unsafe_code)]
     pub(super) fn load(&self, engine: &Engine) -> wasmtime::Result<Component> {
-        // SAFETY: The bytes must be unchanged output of `precompile_component`. This same
-        // executable made them. It has sent them through a socket without a name, or kept them where
-        // no other user can write. Then these very bytes in memory have passed their checksum.
+        // SAFETY: The bytes must be the unchanged output of `precompile_component`. A child process
+        // of this same executable made them. They either came through an unnamed socket, or were
+        // cached where no other user can write and have passed their checksum after being read into
+        // memory.
         unsafe { Component::deserialize(engine, self.code()) }
     }
 }
@@ -66,7 +75,8 @@ pub(super) fn in_child(upload: &[u8], limits: &Limits) -> Result<Artifact, Rejec
     })
 }
 
-/// On Linux, the child dies with the calling thread.
+/// Starts the child, and returns it with the parent's end of its socket. On Linux, the child is
+/// killed if the calling thread ends.
 pub(super) fn spawn() -> io::Result<(Child, UnixStream)> {
     let (ours, theirs) = UnixStream::pair()?;
     let child = platform::own_program()?
@@ -94,7 +104,7 @@ fn run(upload: &[u8], limits: &Limits) -> io::Result<Result<Artifact, Rejection>
         }
         reply
     });
-    // Process 1 reaps every child in another thread, so the status may be gone.
+    // If this program is process 1, another thread reaps all children, so the status may be gone.
     let status = child.wait().ok();
     let Ok(reply) = reply? else {
         let problem = stopped("ms", limits.compile_wall.as_millis() as u64);
@@ -106,7 +116,7 @@ fn run(upload: &[u8], limits: &Limits) -> io::Result<Result<Artifact, Rejection>
     }))
 }
 
-/// `None` if the child died before its reply was complete.
+/// Parses the child's reply. Returns `None` if the child died before the reply was complete.
 fn decode(mut reply: Vec<u8>) -> Option<Result<Artifact, Rejection>> {
     match postcard::take_from_bytes::<Result<usize, Rejection>>(&reply).ok()? {
         (Ok(length), rest) if length == rest.len() => {
@@ -117,7 +127,8 @@ fn decode(mut reply: Vec<u8>) -> Option<Result<Artifact, Rejection>> {
     }
 }
 
-/// Returns when the child has ended. The child bounds the size of its reply.
+/// Sends the limits and the upload, and reads until the child closes the socket. The read needs no
+/// limit, because the child checks the size of the compiled code.
 fn exchange(mut child: UnixStream, upload: &[u8], limits: &Limits) -> io::Result<Vec<u8>> {
     child.read_exact(&mut [0])?;
     child.write_all(&postcard::to_stdvec(limits).map_err(io::Error::other)?)?;
@@ -133,6 +144,9 @@ fn stopped(unit: &str, limit: u64) -> Problem {
     Problem { message, limit: Some(limit), measured: None }
 }
 
+/// Explains why the child ended without a reply. `said` is its standard error, and `ran` is how
+/// long it ran. Without an exit status, a silent child that ran long enough is assumed to have hit
+/// its CPU limit.
 fn cause_of_death(
     status: Option<ExitStatus>,
     said: &str,

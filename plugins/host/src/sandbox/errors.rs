@@ -1,8 +1,12 @@
-//! Why an upload is rejected or a call fails, in text that is safe to show.
+//! The errors of the sandbox: a [`Rejection`] of an upload, and a [`Failure`] of one call.
+//!
+//! Their messages can contain text from an untrusted policy, and end up in logs and terminals. So
+//! such text is cut to a maximum length, and its control characters are replaced.
 
 use serde::{Deserialize, Serialize};
 use std::fmt::{self, Display};
 
+/// The longest message, in bytes.
 pub(super) const MESSAGE_BYTES: usize = 512;
 
 /// A stage of loading a policy.
@@ -18,7 +22,7 @@ pub enum Step {
     Component,
     /// It compiles within the limits.
     Compile,
-    /// It imports nothing and exports the policy world.
+    /// It imports nothing, and exports the functions of the policy interface.
     Link,
     /// It starts and describes itself.
     Describe,
@@ -42,15 +46,16 @@ impl Step {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("{message}")]
 pub struct Problem {
-    /// One line, which also names the numbers below.
+    /// A description in one line, which includes the limit and the measured value.
     pub message: String,
-    /// The limit that was passed.
+    /// The limit that was exceeded, if any.
     pub limit: Option<u64>,
-    /// The value that passed it. Unknown for work that was stopped at the limit.
+    /// The value that exceeded the limit. It is unknown for work that was stopped at the limit.
     pub measured: Option<u64>,
 }
 
 impl Problem {
+    /// A problem if `measured` exceeds `limit`. `what` names the unit, as in "bytes of data".
     pub(super) fn above(what: &str, measured: usize, limit: usize) -> Option<Self> {
         (measured > limit).then(|| Self {
             message: format!("{measured} {what}; the limit is {limit}"),
@@ -71,9 +76,9 @@ impl From<String> for Problem {
 pub struct Rejection {
     /// The step that failed.
     pub step: Step,
-    /// All that this step found.
+    /// All problems that this step found.
     pub problems: Vec<Problem>,
-    /// The machine is the cause: the same upload may load later.
+    /// Whether the machine is the cause, so that the same upload may load later.
     pub transient: bool,
 }
 
@@ -99,7 +104,7 @@ impl Display for Rejection {
 pub enum FailureKind {
     /// The policy panicked or ran an instruction that traps.
     Trap,
-    /// It used up its CPU time or its fuel.
+    /// It used up its CPU time or its fuel, which is its budget of instructions.
     Cpu,
     /// It asked for too much memory or too large a table.
     Memory,
@@ -107,7 +112,7 @@ pub enum FailureKind {
     Stack,
     /// Its answer is malformed or too large.
     BadValue,
-    /// The node had no slot or no CPU for the call. The policy is not to blame.
+    /// The node had no free instance or no CPU for the call. The policy is not to blame.
     Busy,
 }
 
@@ -130,7 +135,8 @@ pub struct Failure {
     pub kind: FailureKind,
     /// One line, with the limit and the measured value where they are known.
     pub message: String,
-    /// They are for the author and the operator, not the client.
+    /// The policy's own report of the failure. It is shown to the policy's author and to operators,
+    /// but not to the client.
     pub last_words: Option<Box<LastWords>>,
 }
 
@@ -140,7 +146,7 @@ pub struct Failure {
 pub struct LastWords {
     /// One line with the place and the text of its panic or exception.
     pub cause: String,
-    /// What it had printed before.
+    /// The lines that the policy had printed before it failed.
     pub notes: Vec<String>,
 }
 
@@ -162,7 +168,8 @@ impl Display for Failure {
     }
 }
 
-/// Cuts a guest's text, and blanks what could break a line, steer a terminal or reorder text.
+/// Cuts a policy's text to `bytes`, and replaces with spaces the characters that could break a
+/// line, control a terminal or reverse the direction of text.
 pub(super) fn clean(mut text: String, bytes: usize) -> String {
     let steers =
         |c: char| c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');

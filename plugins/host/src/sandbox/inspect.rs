@@ -1,6 +1,12 @@
-//! Checks an upload before the compiler sees it. This runs in the child.
+//! Validates an upload and checks its size in several respects, before the compiler sees it. This
+//! runs in the child process that compiles the upload.
 //!
-//! These limits give quick refusals with good messages. The child's own limits are the real bound.
+//! These checks refuse an oversized policy quickly and with a precise message. The real protection
+//! is the limit on the child's CPU time and memory.
+//!
+//! An upload is a WebAssembly *component*, which has a typed interface, or a plain *core module*. A
+//! core module is wrapped in a component here, which also checks its exports against the policy
+//! interface (the WIT *world*).
 
 use super::direct::MODULE_EXPORT;
 use super::errors::{Problem, Rejection, Step};
@@ -16,7 +22,7 @@ use wit_component::{ComponentEncoder, StringEncoding, embed_component_metadata};
 
 pub(super) const NO_IMPORTS: &str =
     "a policy must not have WebAssembly imports, so build the policy without WASI";
-/// The export by which a policy of version 0.2.0 is known.
+/// A policy that has this export implements version 0.2.0 of the interface.
 pub(super) const EVALUATE_WITH_FACTS: &str = "evaluate-with-facts";
 
 /// Returns the upload as a valid component.
@@ -50,7 +56,11 @@ pub(super) fn inspect(upload: &[u8], limits: &Limits) -> Result<Vec<u8>, Rejecti
     Ok(component)
 }
 
-/// Lets the host call the module directly, unless the component does more than pass UTF-8 to it.
+/// Makes the component export its core module, so that the host can call that module directly,
+/// which is faster.
+///
+/// Nothing is added if the component has further instances or uses UTF-16 strings, because a direct
+/// call instantiates only one module and passes UTF-8.
 fn export_module(component: &mut Vec<u8>) -> wasmparser::Result<()> {
     const EXPORT_SECTION: u8 = 11;
     const ONE_PLAIN_NAME: [u8; 2] = [1, 0];
@@ -59,6 +69,7 @@ fn export_module(component: &mut Vec<u8>) -> wasmparser::Result<()> {
     if found.instances != 1 || found.has_utf16 {
         return Ok(());
     }
+    // Append an export section with one entry, in the binary format of components.
     let mut section = ONE_PLAIN_NAME.to_vec();
     push_sized(&mut section, MODULE_EXPORT.as_bytes());
     section.extend(FIRST_CORE_MODULE_WITHOUT_TYPE);
@@ -67,6 +78,7 @@ fn export_module(component: &mut Vec<u8>) -> wasmparser::Result<()> {
     Ok(())
 }
 
+/// Wraps a core module in a component.
 fn wrap(mut module: Vec<u8>, found: Found) -> Result<Vec<u8>, String> {
     if let Some(import) = found.import {
         return Err(format!("{NO_IMPORTS}: the module imports `{import}`"));
@@ -84,7 +96,8 @@ fn wrap(mut module: Vec<u8>, found: Found) -> Result<Vec<u8>, String> {
     })
 }
 
-/// A compiler for C or AssemblyScript knows no component types, so its module is taken to be of ours.
+/// Adds the policy interface to a module as a custom section. Compilers for C or AssemblyScript do
+/// not write that section, so such a module is assumed to implement our interface.
 fn add_world(module: &mut Vec<u8>, takes_facts: bool) -> Result<(), String> {
     let mut resolve = wit_parser::Resolve::default();
     let mut package = resolve.push_str("policy.wit", leasehold_builtin_policies::WIT);
@@ -97,7 +110,8 @@ fn add_world(module: &mut Vec<u8>, takes_facts: bool) -> Result<(), String> {
     added.map_err(|error| format!("{error:#}"))
 }
 
-/// Totals and maxima over all modules of an upload.
+/// What a pass over an upload has found. Each number is a total or a maximum over all of its
+/// modules.
 #[derive(Default)]
 struct Found {
     functions: usize,
@@ -112,7 +126,9 @@ struct Found {
     segment_elements: usize,
     instances: usize,
     resources: usize,
+    /// The name of an import, if there is any.
     import: Option<String>,
+    /// Whether a custom section already describes the module's interface.
     component_type: bool,
     takes_facts: bool,
     has_utf16: bool,
@@ -210,7 +226,8 @@ impl Found {
             ("elements in one table", self.table_elements, limits.table_elements),
             ("elements in segments", self.segment_elements, limits.tables * limits.table_elements),
             ("core instances", self.instances, limits.instances),
-            // Their handles would live in the host's memory, outside the guest's limit.
+            // A resource's handles would live in the host's memory, outside the policy's memory
+            // limit.
             ("constructors of component resources", self.resources, 0),
         ];
         rows.iter().filter_map(|&(what, found, limit)| Problem::above(what, found, limit)).collect()

@@ -1,22 +1,29 @@
-//! How a policy tells why it has failed, although it can call no function.
+//! Recovers a policy's *last words*: the message of its panic or exception, and the lines that it
+//! printed before.
 //!
-//! | its language | says it |
-//! | --- | --- |
-//! | is compiled | in its memory, after a mark, before it traps |
-//! | has exceptions | in the last note of a denial with a reserved code |
+//! A policy has no imports, so it cannot call the host to report an error. The SDKs use one of two
+//! conventions instead:
+//!
+//! - Rust, C and AssemblyScript write the text into their own memory, after a marker of eight
+//!   bytes, and then trap. The host searches the memory for that marker.
+//! - Python and JavaScript catch the exception, and return a denial with a reserved code. Its last
+//!   note describes the exception.
 
 use super::errors::{Failure, FailureKind, LastWords, MESSAGE_BYTES, clean};
 use super::values::{self, NOTE_BYTES, NOTES, wit};
 
 /// The code of the denial with which a policy reports an exception.
 const EXCEPTION_CODE: &str = "leasehold:exception";
-/// UTF-8 has no byte 0xFF, so no request can plant a mark.
+/// The marker before a panic's text. UTF-8 never has the byte 0xFF, so a client cannot forge a
+/// marker through a string in its request.
 const PANIC_MARK: &[u8; 8] = b"\xffpanic:\xff";
+/// The marker before the lines that the policy has printed.
 const NOTES_MARK: &[u8; 8] = b"\xffnotes:\xff";
-/// The SDKs keep the texts in their static data, which is near the start.
+/// How much of the memory is searched. The SDKs keep the texts in their static data, which is near
+/// the start.
 const SEARCHED_BYTES: usize = 2 << 20;
 
-/// Of a policy that has trapped.
+/// Searches the memory of a policy that has trapped for its last words.
 pub(super) fn in_memory(memory: &[u8]) -> Option<Box<LastWords>> {
     let panic = clean(text_after(PANIC_MARK, memory, MESSAGE_BYTES)?, MESSAGE_BYTES);
     let printed = text_after(NOTES_MARK, memory, NOTES * (NOTE_BYTES + 1)).unwrap_or_default();
@@ -32,7 +39,7 @@ fn text_after(mark: &[u8; 8], memory: &[u8], bytes_max: usize) -> Option<String>
     Some(String::from_utf8_lossy(&Vec::from_iter(bytes)).into_owned())
 }
 
-/// The outcome, unless it reports an exception.
+/// Returns the outcome unchanged, or a failure if the outcome reports an exception.
 pub(super) fn unless_exception(mut outcome: wit::Outcome) -> Result<wit::Outcome, Failure> {
     if !matches!(&outcome.decision, wit::Decision::Deny(denial) if denial.code == EXCEPTION_CODE) {
         return Ok(outcome);

@@ -1,4 +1,7 @@
-//! The limits of the two tiers, and of the built-in policies.
+//! The limits on a policy's size, on compiling it, and on each call.
+//!
+//! There are three sets: one for each [`Tier`], which the size of the file selects, and a variant
+//! of the standard limits for the built-in policies.
 
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -45,11 +48,12 @@ impl Tier {
 /// How long one call may run, the start of its instance included.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Budget {
-    /// CPU time of the calling thread, from the first tick on.
+    /// The CPU time of the calling thread. It is measured from the first periodic check during the
+    /// call, so that a short call never reads a clock.
     pub cpu: Duration,
     /// Elapsed time. Only a call that is starved of CPU reaches it.
     pub wall: Duration,
-    /// About one unit for each instruction.
+    /// The fuel, of which each WebAssembly instruction uses about one unit.
     pub fuel: u64,
 }
 
@@ -72,31 +76,41 @@ pub struct Limits {
     pub upload_bytes: usize,
     /// All linear memories together.
     pub memory_bytes: usize,
-    /// For `evaluate`.
+    /// The budget for evaluating one request.
     pub evaluate: Budget,
-    /// For `describe` and `check`.
+    /// The budget for a call of `describe`, `check` or `prepare`.
     pub setup: Budget,
-    /// Calls that can run at once.
+    /// How many instances can exist at once, of all policies with these limits together.
     pub slots: usize,
     pub(super) tier: Tier,
-    /// Whether an instance is reset after a call, and takes the next one.
+    /// Whether an instance is reset after a call and reused for the next call.
     pub(super) reuses_instances: bool,
     pub(super) functions: usize,
+    /// The size of one function's code.
     pub(super) body_bytes: usize,
+    /// The local variables of one function.
     pub(super) locals: usize,
+    /// The targets of one `br_table` instruction.
     pub(super) branch_targets: usize,
+    /// The size of all data sections.
     pub(super) data_bytes: usize,
     pub(super) memories: usize,
     pub(super) tables: usize,
     pub(super) table_elements: usize,
+    /// The core instances within one component.
     pub(super) instances: usize,
     pub(super) compile_cpu_seconds: u64,
+    /// The elapsed time after which the compiler's process is killed.
     pub(super) compile_wall: Duration,
+    /// The memory of the compiler's process.
     pub(super) compile_bytes: usize,
+    /// The size of the compiled native code.
     pub(super) artifact_bytes: usize,
-    /// Memory of a slot that is cleared between calls and not returned to the kernel.
+    /// How much of an instance's memory is zeroed for the next call instead of being returned to
+    /// the kernel.
     pub(super) resident_bytes: usize,
     pub(super) stack_bytes: usize,
+    /// The size of the value that one call returns.
     pub(super) result_bytes: usize,
 }
 
@@ -118,7 +132,8 @@ const STANDARD: Limits = Limits {
     table_elements: 2_000,
     instances: 8,
     compile_cpu_seconds: 5,
-    // CPU time is the limit. This only ends a compiler that hangs, and must spare one on a busy machine.
+    // CPU time is the real limit. This deadline only ends a compiler that hangs, so it is long
+    // enough for a compiler that is merely slow on a busy machine.
     compile_wall: Duration::from_secs(60),
     compile_bytes: 512 * MIB,
     artifact_bytes: 8 * MIB,
@@ -127,7 +142,8 @@ const STANDARD: Limits = Limits {
     result_bytes: 64 * KIB,
 };
 
-/// The instances that one built-in policy keeps between calls. Further threads share them.
+/// The most idle instances that one built-in policy keeps. If there are more threads, they share
+/// them.
 pub(super) const IDLE_INSTANCES_MAX: usize = 16;
 
 /// The standard limits, with a pool that also has room for the idle instances.
@@ -154,9 +170,9 @@ const LARGE: Limits = Limits {
     tables: 40,
     table_elements: 60_000,
     instances: 60,
-    // An interpreter takes about 50 s at 2 GHz.
+    // Compiling a policy that embeds an interpreter takes about 50 s at 2 GHz.
     compile_cpu_seconds: 120,
-    // The clients wait for three minutes.
+    // Clients wait three minutes for an upload, so they still get the error.
     compile_wall: Duration::from_secs(170),
     compile_bytes: 2048 * MIB,
     artifact_bytes: 128 * MIB,

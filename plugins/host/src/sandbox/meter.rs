@@ -1,7 +1,11 @@
-//! Holds one call to its time, fuel and memory, and names what ended it.
+//! Enforces the limits of one call of a policy, and translates wasmtime's errors into failures.
 //!
-//! Fuel is the limit that authors rely on, since it is the same on every machine. The clocks are a
-//! backstop for what fuel does not see, such as page faults.
+//! *Fuel* is wasmtime's count of executed instructions. It is the limit that authors rely on,
+//! because it is the same on every machine. CPU time and elapsed time are a backstop for work that
+//! uses no fuel, such as page faults. They are checked at each *tick*: every few milliseconds, a
+//! background thread advances wasmtime's epoch, which makes a running policy call [`Meter::tick`].
+//!
+//! A wasmtime *store* owns the instances of a call. Each store has a [`Meter`] as its data.
 
 use super::errors::FailureKind::{self, BadValue, Busy, Cpu, Memory, Stack};
 use super::errors::{Failure, LastWords, Problem};
@@ -15,6 +19,7 @@ use wasmtime::{
     WasmCoreDump,
 };
 
+/// The limits of a call, and what it has used so far.
 pub(super) struct Meter {
     pub(super) memory_bytes: usize,
     memory_limit: usize,
@@ -23,7 +28,7 @@ pub(super) struct Meter {
     /// The time and the thread's CPU time at the first tick. Most calls end before it, and so make
     /// no system call.
     first_tick: Option<(Instant, Duration)>,
-    /// Whether a clock has ended the call.
+    /// Whether the call has exceeded its CPU time or its elapsed time.
     timed_out: bool,
 }
 
@@ -31,7 +36,7 @@ pub(super) struct Meter {
 pub(super) struct Stopped {
     pub(super) error: Error,
     pub(super) last_words: Option<Box<LastWords>>,
-    /// Whether a clock has ended the call.
+    /// Whether the call has exceeded a time limit, and so deserves a retry.
     pub(super) timed_out: bool,
 }
 
@@ -57,6 +62,7 @@ pub(super) fn store(runtime: &Runtime, budget: Budget) -> Store<Meter> {
     };
     let mut store = Store::new(&runtime.engine, meter);
     store.limiter(|meter| meter);
+    // This limits the bytes that wasmtime copies out of the policy's memory for a result.
     store.set_hostcall_fuel(runtime.limits.result_bytes);
     store.epoch_deadline_callback(|mut store| {
         store.data_mut().tick()?;
@@ -65,7 +71,8 @@ pub(super) fn store(runtime: &Runtime, budget: Budget) -> Store<Meter> {
     store
 }
 
-/// Runs `work` on this thread with the whole budget of the store. That covers start functions too.
+/// Refills the store's fuel, restarts its time limits, and runs `work` on this thread. If `work`
+/// creates an instance, the policy's start function counts against the same budget.
 pub(super) fn run<T>(
     store: &mut Store<Meter>,
     work: impl FnOnce(&mut Store<Meter>) -> Result<T>,
@@ -86,6 +93,8 @@ pub(super) fn fuel_used(store: &Store<Meter>) -> Result<u64> {
 }
 
 impl Meter {
+    /// Checks the time limits. Too much CPU time is the policy's fault. Too much elapsed time
+    /// without that means that the machine is busy.
     fn tick(&mut self) -> Result<(), Failure> {
         let Some((began, cpu_before)) = self.first_tick else {
             self.first_tick = Some((Instant::now(), thread_cpu()));
@@ -106,6 +115,7 @@ impl Meter {
     }
 }
 
+/// Allows a memory or a table to grow to `wanted`, or ends the call if that is above `limit`.
 fn grant(what: &str, wanted: usize, limit: usize) -> Result<bool> {
     match Problem::above(what, wanted, limit) {
         Some(problem) => Err(Memory.with(format!("the policy asked for {problem}")).into()),
@@ -113,7 +123,8 @@ fn grant(what: &str, wanted: usize, limit: usize) -> Result<bool> {
     }
 }
 
-/// Growth that is refused ends the call, so a guest cannot spend its time on retries.
+/// Limits the growth of memories and tables. A refusal ends the call, so that a policy cannot spend
+/// its time on retries.
 impl ResourceLimiter for Meter {
     fn memory_growing(&mut self, from: usize, to: usize, _: Option<usize>) -> Result<bool> {
         self.memory_bytes = self.memory_bytes.saturating_add(to.saturating_sub(from));
@@ -133,6 +144,8 @@ impl ResourceLimiter for Meter {
     }
 }
 
+/// The panic message that the policy has left in its memory, if it trapped at `unreachable`, as a
+/// panic does.
 fn after_panic(error: &Error, store: &Store<Meter>) -> Option<Box<LastWords>> {
     error.downcast_ref::<Trap>().filter(|trap| **trap == Trap::UnreachableCodeReached)?;
     last_words::in_memory(error.downcast_ref::<WasmCoreDump>()?.memories().first()?.data(store))
@@ -143,6 +156,7 @@ pub(super) fn too_large(result_bytes: usize) -> Failure {
         .with(format!("the policy returned too large an answer; the limit is {result_bytes} bytes"))
 }
 
+/// Classifies the error that ended a call, and words it for the policy's author.
 pub(super) fn explain(error: &Error, limits: &Limits, Budget { fuel, .. }: Budget) -> Failure {
     let Limits { slots, stack_bytes, result_bytes, .. } = limits;
     if let Some(failure) = error.downcast_ref::<Failure>() {
@@ -151,7 +165,7 @@ pub(super) fn explain(error: &Error, limits: &Limits, Budget { fuel, .. }: Budge
     if error.is::<PoolConcurrencyLimitError>() {
         return Busy.with(format!("all {slots} sandbox slots for running policies are in use"));
     }
-    // Without the core dump, which is the outermost context of an error.
+    // After a trap, the outermost context of the error is a core dump. Leave it out of the message.
     let causes = error.chain().skip(usize::from(error.is::<WasmCoreDump>()));
     let text = causes.map(ToString::to_string).collect::<Vec<_>>().join(": ");
     match error.downcast_ref::<Trap>() {

@@ -1,17 +1,23 @@
-//! Turns untrusted bytes into a policy that can be called within fixed limits.
+//! Turns an untrusted WebAssembly file, the *upload*, into a [`Policy`] that can be called within
+//! fixed limits. Only this module uses wasmtime.
 //!
-//! A child process parses and compiles an upload, so a parser or compiler that loops, grows or
-//! panics ends only that child. No other module names wasmtime.
+//! **Compiling.** A child process parses and compiles the upload, so a parser or compiler that
+//! loops, allocates without end or panics takes down only that child. The parent then loads the
+//! child's native code, which is the only `unsafe` code of the service. The limits depend on the
+//! upload's [`Tier`], which is its size class.
 //!
-//! No call can see anything of an earlier one. An upload gets a new instance for each call. The
-//! instance of a built-in policy is reset instead (`direct::reuse`).
+//! **Calling.** A policy has no imports, so it can reach no file, network or clock. Its work is
+//! limited by *fuel*, of which each instruction uses about one unit, and by time as a backstop. A
+//! call that times out is retried once, so that load on the machine does not make a policy fail. An
+//! upload that is a single core module is called without its component wrapper, which is faster
+//! (`direct`).
 //!
-//! Loading the child's output is the only `unsafe` code of the service. An instance has no imports, and
-//! fuel is its limit. A call that times out is retried once, so that load on the machine makes no
-//! policy fail. An upload that is one core module is called without its component (`direct`).
+//! **Isolation.** No call can see anything of an earlier one. An upload gets a new instance for
+//! each call. The instance of a built-in policy is reset instead (`direct::reuse`).
 //!
-//! Version 0.2.0 of the interface only adds exports to version 0.1.0.
-//! What its `prepare` returns stays in each node's memory, so that is no stored format.
+//! **Interface versions.** Version 0.2.0 of the policy interface only adds exports to version
+//! 0.1.0. The result of its `prepare` export stays in each node's memory, so a policy can change
+//! that format freely.
 
 mod cache;
 mod checkpoints;
@@ -50,17 +56,18 @@ use runtime::Runtime;
 use sha2::{Digest, Sha256};
 use std::sync::Arc;
 
-/// The runtime of each set of limits, from its first policy on.
+/// The wasmtime engine for each set of limits. Each is started when its first policy is loaded.
 static RUNTIMES: Mutex<Vec<Arc<Runtime>>> = Mutex::new(Vec::new());
-/// One upload of each tier is compiled at a time, which bounds the memory of the children. A built-in
-/// policy is known to be small and waits for nobody, because a freeze may need it.
+/// One mutex for each tier, so that only one upload of a tier is compiled at a time. That bounds
+/// the memory of the child processes. A built-in policy takes no mutex: it is known to be small,
+/// and an operator may need it urgently, for example to freeze deployments.
 static COMPILERS: [Mutex<()>; 2] = [const { Mutex::new(()) }; 2];
 
 /// Multiplies the compiler's CPU time, because a development build compiles about three times slower.
 /// The limit on elapsed time stays, so that an upload still gets its answer while the client waits.
 const BUILD_CPU_FACTOR: u32 = if cfg!(debug_assertions) { 3 } else { 1 };
 
-/// Loads policies. It costs nothing before the first one.
+/// Loads policies. It starts no thread and reserves no memory until the first policy is loaded.
 #[derive(Debug, Clone)]
 pub struct Sandbox {
     large: bool,
@@ -68,20 +75,21 @@ pub struct Sandbox {
 }
 
 impl Sandbox {
-    /// `large` admits the large tier too.
+    /// Makes a sandbox without a cache. With `large`, it also accepts files of [`Tier::Large`].
     #[must_use]
     pub fn new(large: bool) -> Self {
         crate::platform::keep_program();
         Self { large, cache: None }
     }
 
-    /// Keeps the code of large policies. The others compile in a moment.
+    /// Caches the compiled code of large policies on disk. Standard policies compile too quickly to
+    /// need that.
     #[must_use]
     pub fn with_cache(self, cache: Option<Cache>) -> Self {
         Self { cache, ..self }
     }
 
-    /// The size of the kept code.
+    /// The size of the cache on disk.
     #[must_use]
     pub fn cache_bytes(&self) -> u64 {
         self.cache.as_ref().map_or(0, Cache::bytes)
@@ -93,17 +101,19 @@ impl Sandbox {
         if self.large { Tier::Large } else { Tier::Standard }.limits().upload_bytes
     }
 
-    /// Takes a component, or a core module with the exports of the world, through every [`Step`].
+    /// Checks, compiles and links an upload, in the stages that [`Step`] lists. The upload is a
+    /// component, or a core module with the exports of the policy interface.
     ///
-    /// Blocks, also while another upload of its tier is compiled. The running program must answer
-    /// [`COMPILE_COMMAND`] with [`compile_main`].
+    /// Blocks the thread, also while another upload of its tier is compiled. When the running
+    /// program is started with the argument [`COMPILE_COMMAND`], it must call [`compile_main`].
     pub fn load(&self, upload: &[u8]) -> Result<Policy, Rejection> {
         self.load_within(upload, 1)
     }
 
-    /// The same for a policy that the cluster has accepted, perhaps on a faster or less busy machine.
+    /// Like [`Self::load`], but with more time to compile, for a policy that the cluster has
+    /// already stored. The node that accepted it may have been faster or less busy than this one.
     pub(crate) fn load_stored(&self, upload: &[u8]) -> Result<Policy, Rejection> {
-        /// The processors of two members rarely differ by more.
+        /// The speeds of two members' processors rarely differ by more than this factor.
         const TIME_FACTOR: u32 = 4;
         self.load_within(upload, TIME_FACTOR)
     }
@@ -125,7 +135,7 @@ impl Sandbox {
         }
         let is_built_in = *limits == limits::BUILT_IN;
         let _compiler = (!is_built_in).then(|| COMPILERS[limits.tier as usize].lock());
-        // The thread before this one may have compiled the same upload.
+        // Check the cache again: the thread that held the mutex may have compiled the same upload.
         if let Some(policy) = kept() {
             return Ok(policy);
         }
@@ -143,6 +153,7 @@ impl Sandbox {
         Ok(policy)
     }
 
+    /// The upload's entry in the cache, if it is a large policy and the cache is usable.
     fn slot(&self, upload: &[u8], limits: &Limits) -> Option<Slot> {
         let cache = self.cache.as_ref().filter(|_cache| limits.tier == Tier::Large)?;
         cache.slot(upload, limits).inspect_err(|error| self.warn_of_cache(error)).ok()

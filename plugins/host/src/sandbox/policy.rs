@@ -1,4 +1,10 @@
-//! A compiled policy and its calls.
+//! A compiled policy, with a method for each function that it exports.
+//!
+//! Every policy exports `describe`, `check` (which validates a binding's settings) and `evaluate`.
+//! A policy of interface version 0.2.0 also exports `prepare`, which turns the settings into data
+//! for later evaluations, and names the *facts* (optional inputs, such as the lock's previous
+//! grant) that the policy needs. `prepare` is called at the first use, and its result is cached in
+//! the binding's [`Prepared`] settings.
 
 use super::code::Code;
 use super::compile::Artifact;
@@ -21,19 +27,21 @@ pub struct Policy {
     is_from_cache: bool,
 }
 
-/// An answer and its cost.
+/// The result of evaluating one request, and what that cost.
 #[derive(Debug, Clone)]
 pub struct Evaluation {
-    /// The answer, with its texts cleaned and cut.
+    /// The policy's answer, with its texts cut to length and free of control characters.
     pub outcome: PolicyOutcome,
-    /// The fuel used. The same input always uses the same.
+    /// The fuel used, about one unit for each instruction. The same input always uses the same
+    /// amount.
     pub fuel: u64,
-    /// The size that its memory reached.
+    /// The size that the policy's memory reached.
     pub memory_bytes: usize,
 }
 
 impl Evaluation {
-    /// Of the call that has just ended in this store.
+    /// Builds the result of the call that has just ended in `store`. Fails if the outcome reports
+    /// an exception.
     pub(super) fn of(outcome: wit::Outcome, store: &Store<Meter>) -> wasmtime::Result<Self> {
         Ok(Self {
             outcome: values::outcome(last_words::unless_exception(outcome)?),
@@ -84,7 +92,7 @@ impl Policy {
         self.artifact_bytes
     }
 
-    /// Whether the compiled code was kept from an earlier compilation.
+    /// Whether the compiled code came from the cache on disk.
     #[must_use]
     pub fn is_from_cache(&self) -> bool {
         self.is_from_cache
@@ -97,14 +105,15 @@ impl Policy {
         })
     }
 
-    /// The facts that it reads with these settings. It may call `prepare`.
+    /// The facts that the policy reads with these settings. Calls `prepare` if it has not run yet.
     pub fn needs(&self, settings: &Prepared) -> Result<Needs, Failure> {
         let Some(prepared) = self.prepare(settings)? else { return Ok(Needs::default()) };
         let facts_wit::Needs { holding, previous, held } = prepared.needs;
         Ok(Needs { holding, previous, held })
     }
 
-    /// Whether it may read the previous grant. It calls nothing, so it is true until `prepare` has run.
+    /// Whether the policy may read the lock's previous grant. This never calls the policy, so for a
+    /// policy of version 0.2.0 it is true until `prepare` has run.
     #[must_use]
     pub fn may_need_previous(&self, settings: &Prepared) -> bool {
         match settings.answer.get() {
@@ -149,7 +158,7 @@ impl Policy {
             Ok(prepared)
         });
         match answer {
-            // These can be the machine's fault, so the next call tries again.
+            // A busy or slow machine can cause these failures, so do not cache them.
             Err(failure) if matches!(failure.kind, FailureKind::Busy | FailureKind::Cpu) => {
                 Err(failure)
             }

@@ -1,4 +1,8 @@
-//! The engine for one set of limits, with its pool of instances.
+//! Configures and starts a wasmtime engine. All policies with the same limits share one
+//! [`Runtime`].
+//!
+//! A runtime has a pool with a fixed number of *slots*, each with the memory for one instance. The
+//! pool is reserved at the start, so that creating an instance for each call is cheap.
 
 use super::errors::{Rejection, Step};
 use super::limits::{Limits, Tier};
@@ -6,7 +10,8 @@ use super::ticker::Ticker;
 use wasmparser::WasmFeatures;
 use wasmtime::{Config, Enabled, Engine, PoolingAllocationConfig, WasmBacktraceDetails};
 
-/// What LLVM emits. A feature that a later wasmtime switches on stays off.
+/// The WebAssembly features that a policy may use, which cover what LLVM emits. They are listed
+/// explicitly, so that a feature that a later wasmtime enables by default stays off.
 pub(super) const FEATURES: WasmFeatures = WasmFeatures::WASM2
     .difference(WasmFeatures::GC_TYPES)
     .union(WasmFeatures::EXTENDED_CONST)
@@ -39,7 +44,8 @@ impl Runtime {
     }
 }
 
-/// What the compile child and its parent must agree on.
+/// The engine's settings. The child process that compiles a policy must use the same settings as
+/// the parent that runs it.
 pub(super) fn config(limits: &Limits) -> Config {
     let mut config = Config::new();
     config
@@ -50,14 +56,17 @@ pub(super) fn config(limits: &Limits) -> Config {
         .max_wasm_stack(limits.stack_bytes)
         .cranelift_nan_canonicalization(true)
         .wasm_backtrace_max_frames(None)
-        // The only way to the memory of a component, where a panic leaves its text.
+        // A panicking policy leaves its message in its memory, and a core dump is the only way to
+        // reach the memory of a component.
         .coredump_on_trap(true)
         .wasm_backtrace_details(WasmBacktraceDetails::Disable)
         .generate_address_map(false)
         .native_unwind_info(false)
         .memory_may_move(false);
-    // The few large slots keep wasmtime's 4 GiB of address space, which saves compiling bounds
-    // checks. Small data is copied as fast as it is mapped, and then takes no file descriptor.
+    // Large policies have few slots, so each keeps wasmtime's default of 4 GiB of address space,
+    // with which no bounds checks need to be compiled. Standard policies reserve only their memory
+    // limit. Their initial data is so small that copying it is as fast as mapping it, and a copy
+    // needs no file descriptor.
     if limits.tier == Tier::Standard {
         config
             .memory_reservation(limits.memory_bytes as u64)
@@ -84,7 +93,8 @@ fn pool(limits: &Limits) -> PoolingAllocationConfig {
         .table_elements(limits.table_elements)
         .linear_memory_keep_resident(limits.resident_bytes)
         .table_keep_resident(64 << 10)
-        // The scan skips a page that is swapped out, so the next call in the slot could read it.
+        // With this scan, wasmtime would clear only the pages that it finds dirty. The scan skips a
+        // page that is swapped out, so the next call in the slot could read that page's data.
         .pagemap_scan(Enabled::No);
     pool
 }

@@ -1,4 +1,5 @@
-//! Rewrites the sections of a WebAssembly binary.
+//! Helpers for rewriting a WebAssembly module or component. After its header, such a file is a
+//! series of sections, each with an id byte, a length and its content.
 
 use wasmparser::{BinaryReader, Result};
 

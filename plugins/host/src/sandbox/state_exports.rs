@@ -1,10 +1,14 @@
-//! Exports the globals and tables of a built-in policy, so that the host can reach them. This runs
-//! in the child.
+//! Rewrites a built-in policy so that it exports all its globals and tables. This runs in the child
+//! process that compiles the policy.
+//!
+//! The host reuses the instances of built-in policies, and must reset their globals between calls
+//! (`direct/reuse.rs`). But it can reach only what a module exports. The tables are not reset, and
+//! are exported so that tests can check that they do not change.
 
 use super::sections::{self, push_number, push_sized};
 use wasmparser::{BinaryReader, Result};
 
-/// The start of each name that is added.
+/// The prefix of the name of each added export.
 pub(super) const PREFIX: &str = "leasehold-state-";
 
 const TABLE_SECTION: u8 = 4;
@@ -13,7 +17,9 @@ const EXPORT_SECTION: u8 = 7;
 const TABLE_EXPORT: u8 = 1;
 const GLOBAL_EXPORT: u8 = 3;
 
-/// Rewrites a core module without imports. Its tables and globals come before its exports.
+/// Adds the exports to a core module. The module must have no imports, which would shift the
+/// indexes. One pass is enough, because the table and global sections come before the export
+/// section.
 pub(super) fn insert(module: &[u8]) -> Result<Vec<u8>> {
     // The kind and the index of each table and global.
     let mut state = Vec::new();
@@ -28,7 +34,7 @@ pub(super) fn insert(module: &[u8]) -> Result<Vec<u8>> {
     })
 }
 
-/// A section begins with the number of its items.
+/// The indexes of a section's items. A section begins with the number of its items.
 fn indexes(section: &[u8]) -> Result<std::ops::Range<usize>> {
     Ok(0..BinaryReader::new(section, 0).read_var_u32()? as usize)
 }

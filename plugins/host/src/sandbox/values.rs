@@ -1,4 +1,8 @@
-//! Converts between the wire shapes and the types of the WIT world, and bounds what a guest says.
+//! Converts between the API's types and the types that wasmtime generates from the policy interface
+//! in `plugins/wit`.
+//!
+//! A policy's output is untrusted. So on the way back, each text is cut to a limit and loses its
+//! control characters, and each list and delay is limited too.
 
 use super::errors::{Failure, MESSAGE_BYTES, Problem, clean};
 use leasehold_wire::api::policy::{
@@ -11,11 +15,12 @@ use std::sync::OnceLock;
 pub(super) use additions::leasehold::policy0_2_0::facts as facts_wit;
 pub(super) use world::leasehold::policy::types as wit;
 
+/// The generated bindings for version 0.1.0 of the interface.
 pub(super) mod world {
     wasmtime::component::bindgen!({ path: "../wit/policy.wit", world: "policy" });
 }
 
-/// What version 0.2.0 adds.
+/// The generated bindings for the exports that version 0.2.0 adds.
 pub(super) mod additions {
     wasmtime::component::bindgen!({
         path: ["../wit/policy.wit", "../wit/0.2.0"],
@@ -24,21 +29,31 @@ pub(super) mod additions {
     });
 }
 
-/// The data of `prepare` is copied for every call.
+/// The limit on the data that `prepare` returns. That data is copied into the instance for every
+/// evaluation.
 pub(super) const DATA_BYTES: usize = 48 << 10;
+/// The limit on a short text, such as a denial's code or a setting's key.
 const NAME_BYTES: usize = 64;
+/// The most notes that are kept of one verdict.
 pub(super) const NOTES: usize = 8;
 pub(super) const NOTE_BYTES: usize = 256;
-/// A client that obeys a longer pause would be gone for good.
+/// The longest retry delay that a policy can give a client: one hour. A client that obeyed an
+/// unlimited delay might never come back.
 const RETRY_MS_MAX: u32 = 3_600_000;
-/// The code of a denial that holds only for a time. A policy appends `:` and the milliseconds.
+/// The code of a *pause*: a denial that holds only for a time. A policy appends `:` and that time
+/// in milliseconds.
 const NOT_YET_CODE: &str = "leasehold:not_yet";
+/// The most settings of one binding.
 const SETTINGS: usize = 32;
 const SETTINGS_BYTES: usize = 4 << 10;
-/// The descriptions of all versions of a policy share one catalog entry.
+/// The limit on a policy's description as JSON. The descriptions of all its versions must fit into
+/// one catalog entry.
 const ABOUT_BYTES: usize = 8 << 10;
 
-/// Settings that are within their limits, in the form that a call takes. Use them with one policy only.
+/// A binding's settings, checked against the size limits and converted for calls of the policy.
+///
+/// A value caches the result of the policy's `prepare` function, so it must be used with only one
+/// policy.
 #[derive(Debug, Clone, Default)]
 pub struct Prepared {
     pub(super) given: Vec<wit::Setting>,
@@ -46,7 +61,7 @@ pub struct Prepared {
     pub(super) answer: OnceLock<Result<facts_wit::Prepared, Failure>>,
 }
 
-/// The facts that a policy reads with some settings.
+/// The *facts* (optional inputs) that a policy reads with a binding's settings.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Needs {
@@ -84,7 +99,8 @@ impl Prepared {
         Ok(Self { given: settings.collect(), answer: OnceLock::new() })
     }
 
-    /// Whether calls with these settings get `holding`. It is false until `prepare` has run.
+    /// Whether the policy gets the names of the locks that the caller holds, with these settings.
+    /// It is false until `prepare` has run.
     pub(crate) fn reveals_holding(&self) -> bool {
         matches!(self.answer.get(), Some(Ok(prepared)) if prepared.needs.holding)
     }
@@ -140,7 +156,8 @@ pub(super) fn load(load: &PolicyLoad) -> wit::Load {
     }
 }
 
-/// Leaves out what the policy does not need, so that its input does not depend on other bindings.
+/// Converts the facts, and leaves out those that the policy has not asked for. Otherwise its input
+/// would depend on which facts other bindings happen to need.
 pub(super) fn facts(facts: &PolicyFacts, needs: facts_wit::Needs) -> facts_wit::Facts {
     let previous = facts.previous.filter(|_| needs.previous).map(|previous| {
         facts_wit::PreviousGrant { how: ended_how(previous.how), ended_ms: previous.ended_ms }
@@ -156,7 +173,7 @@ pub(super) fn facts(facts: &PolicyFacts, needs: facts_wit::Needs) -> facts_wit::
 
 fn ended_how(how: EndedHow) -> facts_wit::EndedHow {
     match how {
-        // Only waits are cancelled.
+        // `Cancelled` cannot occur here, because only a wait can be cancelled, and never a grant.
         EndedHow::Released | EndedHow::Cancelled => facts_wit::EndedHow::Released,
         EndedHow::Expired => facts_wit::EndedHow::Expired,
         EndedHow::Forced => facts_wit::EndedHow::Forced,
@@ -201,6 +218,8 @@ pub(super) fn outcome(wit::Outcome { decision, notes }: wit::Outcome) -> PolicyO
     }
 }
 
+/// The milliseconds in a denial code such as `leasehold:not_yet:5000`, or `None` for any other
+/// code.
 fn pause_in(code: &str) -> Option<u32> {
     let ms: u64 = code.strip_prefix(NOT_YET_CODE)?.strip_prefix(':')?.parse().ok()?;
     Some(ms.min(RETRY_MS_MAX.into()) as u32)

@@ -1,20 +1,28 @@
-//! Reads an `outcome` from the guest's memory. The guest chooses every address and length.
+//! Decodes a policy's result, the `outcome` record of `plugins/wit/policy.wit`, from the policy's
+//! memory.
+//!
+//! The offsets follow the canonical ABI, which defines how WebAssembly components lay out values.
+//! The record has the decision (a tag byte, and the fields of that case) and then the list of
+//! notes. The policy is untrusted and chooses every address and length, so each read is checked
+//! against the memory's bounds, and the total size is limited.
 
 use crate::sandbox::meter::too_large;
 use crate::sandbox::values::wit;
 use wasmtime::{Result, format_err};
 
-/// An outcome has 64-bit fields.
+/// The alignment of an outcome, which has 64-bit fields.
 const ALIGNMENT: usize = 8;
-/// Where the fields of the decision's case begin.
+/// The offset of the decision's fields, after its padded tag.
 const CASE_FIELDS: usize = 8;
-/// The notes follow the longest case, which is `adjust`.
+/// The offset of the notes. They follow the decision's longest case, which is `adjust`.
 const NOTES: usize = 48;
-/// A string is an address and a length.
+/// The size of a string field, which is an address and a length.
 const STRING_BYTES: usize = 8;
-/// An `option<u64>` is a padded flag and the number.
+/// The size of an `option<u64>`, which is a padded flag and the number.
 const OPTION_BYTES: usize = 16;
 
+/// Decodes the outcome at the address `at`. Fails if its strings and notes take more than
+/// `bytes_max`.
 pub(super) fn read(memory: &[u8], at: usize, bytes_max: usize) -> Result<wit::Outcome> {
     if !at.is_multiple_of(ALIGNMENT) {
         return Err(format_err!("the pointer to the policy's result is not aligned"));
@@ -55,7 +63,8 @@ impl<'a> Reader<'a> {
         })
     }
 
-    /// The flag is padded to the size of the number.
+    /// Reads an optional number of `SIZE` bytes. The flag before the number is padded to the same
+    /// size.
     fn option<const SIZE: usize>(&self, at: usize) -> Result<Option<[u8; SIZE]>> {
         match self.number(at)? {
             [0] => Ok(None),
@@ -83,7 +92,7 @@ impl<'a> Reader<'a> {
         Ok(str::from_utf8(bytes)?.to_owned())
     }
 
-    /// The address and the length.
+    /// Reads the address and the length of a list or a string.
     fn list(&self, at: usize) -> Result<(usize, usize)> {
         let address = u32::from_le_bytes(self.number(at)?);
         let length = u32::from_le_bytes(self.number(at + size_of::<u32>())?);
@@ -101,7 +110,8 @@ impl<'a> Reader<'a> {
         })
     }
 
-    /// Many strings can name the same bytes, so the size of the memory is no bound.
+    /// Counts copied bytes against the limit. The size of the policy's memory does not bound the
+    /// result, because many strings can point to the same bytes.
     fn charge(&mut self, bytes: usize) -> Result<()> {
         self.bytes_read += bytes;
         if self.bytes_read > self.bytes_max {

@@ -1,4 +1,10 @@
-//! Writes the arguments of a call into the guest's memory. The order of the fields is that of `plugins/wit`.
+//! Encodes the arguments of an evaluation for a policy's memory, without wasmtime's generated
+//! bindings.
+//!
+//! The layout follows the canonical ABI, which defines how WebAssembly components pass values: each
+//! number is little-endian and aligned to its size, and a string or a list is an address and a
+//! length that point to a separate block. The order of the fields and the numbers of the cases must
+//! match the interface in `plugins/wit`.
 
 use crate::sandbox::values::{Input, facts_wit, wit};
 use leasehold_wire::api::Mode;
@@ -12,7 +18,7 @@ const POINTER: usize = 4;
 /// Room for the arguments of either version.
 const ARGUMENTS_BYTES: usize = 256;
 
-/// The bytes of records in a row. Each number is aligned to its size.
+/// A buffer for consecutive fields of records. It pads each number to its alignment.
 #[derive(Default)]
 struct Fields(Vec<u8>);
 
@@ -39,16 +45,18 @@ impl Fields {
     }
 }
 
-/// Where the values go.
+/// Allocates blocks in the memory of the guest, which is the running policy.
 pub(super) trait Heap {
-    /// Returns the address that the bytes get in the guest's memory.
+    /// Stores the bytes in a block with this alignment, and returns the block's address in the
+    /// guest's memory.
     fn place(&mut self, bytes: &[u8], alignment: usize) -> Result<u32>;
 }
 
 pub(super) struct Writer<'a>(pub(super) &'a mut dyn Heap);
 
 impl Writer<'_> {
-    /// Returns their address: they are too many to be passed one by one.
+    /// Writes all arguments as one record, and returns its address. The canonical ABI passes
+    /// arguments in this way if they are more than 16 values.
     pub(super) fn arguments(&mut self, input: Input<'_>) -> Result<u32> {
         let mut out = Fields(Vec::with_capacity(ARGUMENTS_BYTES));
         self.request(&mut out, &input.asked.request)?;
@@ -138,6 +146,8 @@ impl Writer<'_> {
         self.list(out, texts, POINTER, |writer, out, text| writer.bytes(out, text.as_bytes()))
     }
 
+    /// Writes the items into a block of their own, and appends that block's address and the number
+    /// of items to `out`.
     fn list<T>(
         &mut self,
         out: &mut Fields,

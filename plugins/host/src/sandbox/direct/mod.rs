@@ -1,9 +1,12 @@
-//! Evaluates a request in an instance of a policy's core module, without the component around it.
+//! Evaluates a request by calling a policy's core module directly, which is faster than calling its
+//! component.
 //!
-//! The component's instance and its type checks are about half of what a call costs. An upload that
-//! is one core module needs neither: its types were checked when it was loaded. So this module does
-//! the canonical ABI itself, for the one export that is called for every request. The store and its
-//! limits are the same as for a component.
+//! A *core module* is plain WebAssembly, and a *component* wraps core modules in a typed interface.
+//! Instantiating the component and checking its types is about half of the cost of a call. An
+//! upload that is a single core module needs neither, because its types were checked when it was
+//! loaded. So for the one export that runs on every request, this module encodes the arguments and
+//! decodes the result itself, by the rules of the component model's canonical ABI. The limits on
+//! fuel, time and memory are the same as for a component.
 
 mod answer;
 mod arguments;
@@ -19,9 +22,11 @@ use wasmtime::{
     format_err,
 };
 
-/// The name under which a component exports the core module that it was made of.
+/// The name under which a component exports its core module. `inspect.rs` adds this export when the
+/// upload is compiled.
 pub(super) const MODULE_EXPORT: &str = "leasehold-core-module";
 
+/// A policy's core module, ready to be instantiated, with its exports looked up in advance.
 #[derive(Clone)]
 pub(super) struct Direct {
     linked: InstancePre<Meter>,
@@ -30,7 +35,7 @@ pub(super) struct Direct {
     evaluate: ModuleExport,
 }
 
-/// An instance, with the exports that an evaluation uses.
+/// A running instance of the policy, with the exports that an evaluation uses.
 struct Guest {
     instance: Instance,
     memory: Memory,
@@ -39,7 +44,8 @@ struct Guest {
 }
 
 impl Direct {
-    /// `None` if the module's exports have other names than the usual ones.
+    /// Looks up the module's memory, its allocator and the function named `evaluate`. Returns
+    /// `None` if one is missing, and the policy is then called as a component.
     pub(super) fn link(module: &Module, evaluate: &str) -> Option<Self> {
         Some(Self {
             linked: Linker::new(module.engine()).instantiate_pre(module).ok()?,
@@ -92,7 +98,8 @@ impl Guest {
         Ok(address)
     }
 
-    /// The function that would free the answer is not called, since the instance ends or is reset.
+    /// Calls the policy with the address of its arguments, and decodes the result. The export that
+    /// would free the result is not called, because the instance is dropped or reset afterwards.
     fn evaluate(
         &self,
         store: &mut Store<Meter>,
@@ -104,7 +111,8 @@ impl Guest {
     }
 }
 
-/// Each value gets a block of its own, because the guest may free it with any allocator.
+/// Allocates a separate block for each string and list. An uploaded policy may free each of them,
+/// with an allocator that we know nothing about.
 struct OwnBlocks<'a> {
     guest: &'a Guest,
     store: &'a mut Store<Meter>,

@@ -1,12 +1,16 @@
-//! Keeps an instance of a built-in policy for each thread, and resets it after each call.
+//! Saves creating an instance for each call of a built-in policy: each thread keeps one instance,
+//! and resets it after each call.
 //!
-//! All teams share these instances, so a call must leave no trace. The reset does not rely on what the
-//! guest is meant to write: it restores the whole memory and every mutable global. An instance whose
-//! call has failed or has grown the memory is dropped.
+//! The requests of all tenants share these instances, so a call must leave no trace. The reset
+//! makes no assumption about what the policy writes: it restores the whole memory and every mutable
+//! global. An instance whose call has failed or has grown the memory is dropped.
 //!
-//! Tables and segments need no reset, because no built-in policy has an instruction that changes them.
-//! A test checks that, and it is one reason why an upload never comes here. The other is the allocator:
-//! that of the built-in policies lets all arguments share one block.
+//! Uploaded policies never take this path, for two reasons:
+//!
+//! - Tables and segments are not reset. That is safe only because no built-in policy has an
+//!   instruction that changes them, which a test checks.
+//! - All arguments are copied into one block, although the policy frees each string separately. The
+//!   bump allocator of the built-in policies tolerates that, and other allocators would not.
 
 use super::arguments::{Heap, WIDE, Writer};
 use super::{Direct, Guest};
@@ -24,31 +28,35 @@ use wasmtime::{Global, Mutability, Result, Store, Val, ensure};
 /// Room for the arguments of an ordinary request.
 const BLOCK_BYTES: usize = 1 << 10;
 
+/// The reusable instances of one built-in policy.
 pub(in crate::sandbox) struct Reused {
     direct: Direct,
     image: Image,
-    /// The address of the first block that a new instance allocates.
+    /// The address of the first block that a new or reset instance allocates. Because it is always
+    /// the same, the pointers within the arguments can be computed before the block is allocated.
     first_block: u32,
-    /// By the number of a thread, so that an instance stays in the caches of one core.
+    /// The idle instances, indexed by a number of the thread, so that an instance tends to stay in
+    /// one core's caches.
     idle: [Mutex<Option<Box<ReusableInstance>>>; IDLE_INSTANCES_MAX],
 }
 
 /// The memory of a new instance. Most of it is zeros, which are written faster than they are copied.
 struct Image {
     bytes: Box<[u8]>,
-    /// All bytes outside of it are zero.
+    /// The range of `bytes` outside of which all bytes are zero.
     data: Range<usize>,
 }
 
 struct ReusableInstance {
     store: Store<Meter>,
     guest: Guest,
-    /// The mutable globals, with their first values.
+    /// The mutable globals, with their initial values.
     globals: Vec<(Global, Val)>,
 }
 
 impl Reused {
-    /// Learns from a new instance in this store.
+    /// Creates one instance in `store`, to copy its initial memory and to learn the address of its
+    /// first allocation.
     pub(in crate::sandbox) fn new(direct: &Direct, store: &mut Store<Meter>) -> Result<Self> {
         let guest = direct.instantiate(store)?;
         let image = Image::of(guest.memory.data(&*store));
@@ -81,6 +89,7 @@ impl Reused {
         Ok(evaluation)
     }
 
+    /// This thread's slot in `idle`. If there are more threads than slots, several share one.
     fn own_place(&self) -> &Mutex<Option<Box<ReusableInstance>>> {
         static THREADS: AtomicUsize = AtomicUsize::new(0);
         thread_local!(static THREAD: usize = THREADS.fetch_add(1, Ordering::Relaxed));
@@ -117,7 +126,8 @@ impl Image {
     }
 }
 
-/// All arguments of a call, laid out for the address that they will get.
+/// A buffer with all arguments of a call, whose pointers assume that it will be copied to
+/// `address`.
 struct Block {
     address: u32,
     bytes: Vec<u8>,
