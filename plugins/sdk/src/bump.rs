@@ -1,7 +1,8 @@
-//! An allocator for an instance that lives for one call.
+//! A bump allocator, for a policy whose memory lasts for only one call.
 //!
-//! The default allocator starts with `memory.grow`, which doubles the cost of a call. This one
-//! starts in the pages that the module already has, and frees only the newest block.
+//! Rust's default allocator begins with `memory.grow`, which doubles the cost of a call. This
+//! allocator hands out consecutive blocks, starting in the pages that the module already has. It
+//! reuses memory only when the newest block is freed.
 
 use std::alloc::Layout;
 use std::ops::Range;
@@ -23,7 +24,8 @@ mod global {
     const PAGE: usize = 65_536;
 
     unsafe extern "C" {
-        /// The linker puts it after the stack and the data.
+        /// The first free address. The linker places this symbol after the stack and the static
+        /// data.
         static mut __heap_base: u8;
     }
 
@@ -34,7 +36,7 @@ mod global {
     #[global_allocator]
     static BUMP: Bump = Bump { next: AtomicPtr::new(&raw mut __heap_base) };
 
-    // SAFETY: a guest has one thread, every live block lies below `next`, and the memory is grown
+    // SAFETY: a policy has one thread, every live block lies below `next`, and the memory is grown
     // to cover a block before the block is returned.
     unsafe impl GlobalAlloc for Bump {
         unsafe fn alloc(&self, layout: Layout) -> *mut u8 {

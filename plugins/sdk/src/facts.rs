@@ -1,4 +1,8 @@
-//! Version 0.2.0 of the interface: further facts, and work that is done once for a binding.
+//! Support for version 0.2.0 of the policy interface, which adds two things to [`Policy`].
+//!
+//! [`Facts`] are further inputs, such as the locks that the caller holds and the lock's previous
+//! grant. And [`PolicyWithFacts::prepare`] lets a policy process its settings once, instead of for
+//! every request. A *binding* applies a policy, with settings, to some locks.
 
 use crate::{Load, Outcome, Policy, Request, Settings};
 
@@ -17,40 +21,47 @@ pub mod bindings {
 pub use bindings::leasehold::policy0_2_0::facts::{EndedHow, Facts, Needs, PreviousGrant};
 
 impl Facts {
-    /// The facts of a new request for a lock without a past.
+    /// The facts of a request that has just arrived, for a lock that has never been held.
     pub const NONE: Self =
         Self { holding: Vec::new(), previous: None, waited_ms: 0, held_ms: 0, permits: None };
 }
 
 impl Needs {
-    /// Only `waited_ms` and `permits`, which cost nothing.
+    /// Asks for no optional fact. The policy still gets `waited_ms` and `permits`, which cost the
+    /// node nothing.
     pub const NONE: Self = Self { holding: false, previous: false, held: false };
 }
 
-/// What each call gets in the place of the binding's settings: at most 48 KiB.
+/// The result of [`PolicyWithFacts::prepare`], which each evaluation gets instead of the binding's
+/// settings. Its `data` may have at most 48 KiB.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Prepared {
-    /// The settings that the calls still read.
+    /// The settings that evaluations still need.
     pub settings: Settings,
     /// Anything else, such as a compiled form of the settings.
     pub data: Vec<u8>,
 }
 
 impl Prepared {
-    /// Both parts are copied into the instance of every call.
+    /// Combines both parts. They are copied for every evaluation, so keep them small.
     pub fn new(settings: Settings, data: Vec<u8>) -> Self {
         Self { settings, data }
     }
 }
 
-/// A rule that reads [`Facts`]. Only a node of release 0.3.0 or earlier calls its
-/// [`Policy::evaluate`], which should deny what it cannot judge without them.
+/// A policy that reads [`Facts`].
+///
+/// Nodes call [`Self::evaluate_with_facts`] instead of [`Policy::evaluate`]. Only a node of release
+/// 0.3.0 or earlier calls `evaluate`, which should deny any request that it cannot decide without
+/// the facts.
 pub trait PolicyWithFacts: Policy {
-    /// Runs once for a binding on each node. The settings have passed the check.
+    /// Says which facts the policy needs with these settings, and prepares the settings for
+    /// evaluations. Runs once for each binding on each node. The settings have passed
+    /// [`Policy::check`].
     fn prepare(settings: Settings) -> (Needs, Prepared);
 
-    /// Judges one request.
+    /// Decides one request.
     fn evaluate_with_facts(
         request: &Request,
         load: &Load,

@@ -1,4 +1,8 @@
-//! The declaration of a setting. Its description, its check and its default all come from here.
+//! Declares the settings of a policy. The operator gives their values in each *binding*, which
+//! applies the policy to some locks.
+//!
+//! A [`Key`] has a setting's name, type, range, default and help text. The SDK derives both the
+//! policy's description and the validation of a binding from the keys, so the two always agree.
 
 use crate::bindings::leasehold::policy::types::SettingHelp;
 use crate::{Problem, Value};
@@ -81,7 +85,8 @@ impl Key {
         Self { kind: Kind::Texts { default }, ..self }
     }
 
-    /// A problem with this setting, for [`crate::Policy::check`].
+    /// Describes what is wrong with this setting's value, for the result of
+    /// [`crate::Policy::check`].
     pub fn problem(&self, message: impl Into<String>) -> Problem {
         Problem { key: self.name.into(), message: message.into() }
     }

@@ -1,9 +1,13 @@
-//! Write Leasehold policies in Rust: implement [`Policy`], name it in [`export_policy!`], and build
-//! a `cdylib` for `wasm32-unknown-unknown`. `leasehold policy new` writes such a project, and
-//! `README.md` is the reference.
+//! Write Leasehold policies in Rust. A *policy* is a WebAssembly program that allows, denies or
+//! adjusts requests for locks. A *binding* applies it, with settings, to some locks.
 //!
-//! Every call runs in a new instance, so a policy remembers nothing. A panic is a failure of the
-//! policy, and the binding decides what the client gets then.
+//! Implement [`Policy`], name the type in [`export_policy!`], and build a `cdylib` for
+//! `wasm32-unknown-unknown`. `leasehold policy new` creates such a project, and `README.md` is the
+//! reference.
+//!
+//! Every call starts with fresh memory, so a policy remembers nothing between requests. A panic
+//! counts as a failure of the policy, and the binding's `on_failure` decides what the client gets
+//! then.
 
 #![warn(missing_docs)]
 #![deny(unsafe_code)]
@@ -39,17 +43,18 @@ pub use key::Key;
 pub use request::matches_pattern;
 pub use settings::Settings;
 
-/// A rule that judges requests.
+/// A policy, which decides requests for locks.
 pub trait Policy {
     /// The settings that a binding may give.
     const KEYS: &[Key];
 
-    /// Checks what [`Self::KEYS`] cannot express. Runs only if names, types and ranges are right.
+    /// Validates a binding's settings beyond what [`Self::KEYS`] can express. Any problem refuses
+    /// the binding. Runs only if all names, types and ranges are right.
     fn check(_settings: &Settings) -> Vec<Problem> {
         Vec::new()
     }
 
-    /// Judges one request. The settings have passed the check.
+    /// Decides one request. The settings have passed [`Self::check`].
     fn evaluate(request: &Request, load: &Load, settings: &Settings) -> Outcome;
 }
 

@@ -1,4 +1,5 @@
-//! Makes the answers.
+//! The constructors of an [`Outcome`]: a policy's verdict on a request, with optional notes for
+//! operators.
 
 use crate::{Backoff, Changes, Decision, Denial, Outcome};
 
@@ -17,26 +18,29 @@ impl Outcome {
         Self::new(Decision::Allow)
     }
 
-    /// Refuses the request. The client gets the code (64 bytes) and the reason (512 bytes).
+    /// Refuses the request. The client gets the code, cut to 64 bytes, and the reason, cut to 512
+    /// bytes.
     pub fn deny(code: &str, reason: impl Into<String>) -> Self {
         Self::new(Decision::Deny(Denial { code: code.into(), reason: reason.into() }))
     }
 
-    /// Refuses the request for so many milliseconds. A client that is willing to wait asks again then.
+    /// Refuses the request for the next `remaining_ms`. A client that is willing to wait retries
+    /// after that time.
     ///
     /// For a renewal, and on a leader before release 0.7.0, this is an ordinary denial.
     pub fn not_yet(remaining_ms: u64, reason: impl Into<String>) -> Self {
         Self::deny(&format!("leasehold:not_yet:{remaining_ms}"), reason)
     }
 
-    /// Lets the request pass on other terms. Without a change this is [`Self::allow`].
+    /// Allows the request, but with a limit on its TTL, a shorter wait or another priority. With
+    /// [`Changes::NONE`], this is the same as [`Self::allow`].
     ///
-    /// The TTL is a cap: it never lengthens a lease, and it also limits renewals.
+    /// `ttl_ms` is an upper limit: it never lengthens a lease, and it also limits later renewals.
     pub fn adjust(changes: Changes) -> Self {
         if changes == Changes::NONE { Self::allow() } else { Self::new(Decision::Adjust(changes)) }
     }
 
-    /// Tells the client to try again later.
+    /// Refuses the request because of load, and tells the client to retry later.
     pub fn shed(retry_after_ms: u32, reason: impl Into<String>) -> Self {
         Self::new(Decision::Shed(Backoff { retry_after_ms, reason: reason.into() }))
     }

@@ -1,4 +1,4 @@
-//! Common questions about a request.
+//! Helpers for reading a [`Request`], and for matching names against patterns with `*`.
 
 use crate::{Operation, Request};
 
@@ -8,7 +8,8 @@ impl Request {
         self.metadata.iter().find(|(name, _)| name == key).map(|(_, value)| value.as_str())
     }
 
-    /// Whether the client already holds the lock. Refusing a renewal makes it lose the lock.
+    /// Whether this is a renewal by a client that holds the lock. If its renewals are refused, the
+    /// client loses the lock when its lease runs out.
     pub fn is_renewal(&self) -> bool {
         self.operation == Operation::Renew
     }

@@ -1,11 +1,14 @@
-//! Reads and checks the settings of a binding.
+//! Reads and validates the settings of a *binding*, which applies a policy to some locks. The
+//! policy declares each of its settings as a [`Key`].
 
 use crate::bindings::Setting;
 use crate::key::Kind;
 use crate::{Key, Policy, Problem, Value};
 
-/// The settings of a binding. A reader panics on a value of another type, so that a mistake never
-/// switches a rule off silently.
+/// The values that a binding gives to a policy's settings.
+///
+/// Each getter falls back to the key's default. It panics if the value has another type, so that a
+/// mistake in the policy never switches a rule off silently.
 #[derive(Clone, Debug, Default)]
 pub struct Settings(pub(crate) Vec<Setting>);
 
@@ -24,7 +27,7 @@ impl Settings {
         }
     }
 
-    /// A number that is required or has a default.
+    /// The value of a number that is required or has a default. Panics if there is no value.
     #[track_caller]
     pub fn int(&self, key: &Key) -> u64 {
         let Some(number) = self.optional_int(key) else {
@@ -64,7 +67,8 @@ impl Settings {
         }
     }
 
-    /// A problem for each entry of a list that is not `valid`. `expected` says what to write.
+    /// Validates a list, and returns a problem for each of the first 8 entries that are not
+    /// `valid`. `expected` tells the operator what to write instead.
     pub fn check_each(
         &self,
         key: &Key,
@@ -72,15 +76,15 @@ impl Settings {
         valid: impl Fn(&str) -> bool,
     ) -> Vec<Problem> {
         let wrong = self.texts(key).into_iter().filter(|entry| !valid(entry));
-        // The size of an answer is bounded.
+        // The host limits the size of a result, so do not report every entry.
         wrong
             .take(8)
             .map(|entry| key.problem(format!("got \"{entry}\"; write {expected}")))
             .collect()
     }
 
-    /// The answer of the exported `check`: unknown, wrong and missing keys, or else the problems
-    /// that the policy itself finds.
+    /// Validates all settings for the exported `check` function. Reports unknown keys, wrong values
+    /// and missing keys. If there are none, it returns the result of [`Policy::check`].
     pub fn problems<P: Policy>(&self) -> Vec<Problem> {
         let mut problems = Vec::new();
         for Setting { key: name, value } in &self.0 {

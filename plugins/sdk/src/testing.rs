@@ -5,7 +5,8 @@ use crate::{
     Facts, Load, Mode, Operation, Outcome, Policy, PolicyWithFacts, Request, Settings, Value,
 };
 
-/// The input of one call.
+/// The input of one evaluation in a unit test. Start with `Case::default()`, and change what
+/// matters.
 #[derive(Clone, Debug)]
 pub struct Case {
     /// By default an anonymous exclusive acquire of `jobs/nightly` for 10 s that does not wait.
@@ -63,7 +64,7 @@ impl Case {
         self
     }
 
-    /// The problems of the settings, each as `key: message`.
+    /// Validates the settings as a node would, and returns each problem as `key: message`.
     pub fn check<P: Policy>(&self) -> Vec<String> {
         let problems = self.settings.problems::<P>();
         problems.iter().map(|problem| format!("{}: {}", problem.key, problem.message)).collect()
@@ -77,7 +78,8 @@ impl Case {
         P::evaluate(&self.request, &self.load, &self.settings)
     }
 
-    /// The same with facts. Like the server, it leaves out those that the policy does not need.
+    /// Like [`Self::evaluate`], for a policy that reads [`Facts`]. As on a server, the policy gets
+    /// `holding` and `previous` only if its `prepare` asks for them.
     #[track_caller]
     pub fn evaluate_with_facts<P: PolicyWithFacts>(&self, facts: &Facts) -> Outcome {
         let problems = self.check::<P>();

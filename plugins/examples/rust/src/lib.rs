@@ -1,4 +1,7 @@
 //! Requires a ticket, sheds on a long queue and caps the TTL.
+//!
+//! This is a Leasehold policy: the server calls `evaluate` for each request for a lock. To *shed* a
+//! request is to tell its client to retry later.
 
 use leasehold_policy::{Changes, Key, Load, Outcome, Policy, Request, Settings};
 
@@ -21,7 +24,7 @@ impl Policy for MyPolicy {
         if u64::from(load.queue_depth) >= settings.int(&MAX_DEPTH) {
             return Outcome::shed(1_000, "the queue is full");
         }
-        // A cap: it leaves a shorter TTL alone, and it also limits renewals.
+        // This is an upper limit: a shorter TTL stays as it is, and renewals cannot exceed it.
         Outcome::adjust(Changes { ttl_ms: Some(settings.int(&MAX_TTL)), ..Changes::NONE })
     }
 }

@@ -1,4 +1,7 @@
-//! Admits only the listed principals and clients.
+//! The built-in policy `allow-list`, which lets only the listed principals and clients take locks.
+//!
+//! A *principal* is an identity that a credential proves, and a *client id* is a name that the
+//! client chooses freely.
 
 use leasehold_policy::{
     Key, Load, Mode, Outcome, Policy, Problem, Request, Settings, matches_pattern,
@@ -27,7 +30,8 @@ impl Policy for AllowList {
         if request.mode == Mode::Shared && settings.flag(&ALLOW_SHARED) {
             return Outcome::allow();
         }
-        // Both lists must match: a client chooses its id, so the id cannot stand in for a principal.
+        // If both lists are set, both must match. Anybody can claim a listed client id, so that
+        // must not make up for a wrong principal.
         let principals = settings.texts(&PRINCIPALS);
         if !principals.is_empty() && !principals.iter().any(|one| request.principal_matches(one)) {
             let reason = match request.principal.as_str() {

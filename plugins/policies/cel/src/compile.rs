@@ -1,4 +1,5 @@
-//! Turns the settings of a binding into its program, or names their mistakes.
+//! Compiles the CEL expressions in a binding's settings into a *program*, the block of bytes that
+//! each evaluation runs (see `program.rs`). If an expression has a mistake, the result says where.
 
 use cel_language::{Compiler, Evaluator, Kind, Mistake, Value};
 use leasehold_policy::{Key, Problem, Settings};
@@ -10,10 +11,13 @@ use crate::{MESSAGE_EXPRESSIONS, MESSAGES, RULES};
 #[derive(Default)]
 pub(crate) struct Compiled {
     pub(crate) program: Vec<u8>,
-    /// Each use of a fact, with the expression that has it.
+    /// Each use of a variable that comes from a *fact* (an input that version 0.2.0 of the policy
+    /// interface adds), with the expression that uses it.
     pub(crate) facts: Vec<(Part, &'static Variable)>,
 }
 
+/// Compiles the rules with their messages, and then `not_before` and `max_ttl`. Fails with one
+/// problem for each expression that has a mistake.
 pub(crate) fn compile(settings: &Settings) -> Result<Compiled, Vec<Problem>> {
     let declared: Vec<_> = VARIABLES.iter().map(|one| (one.name, one.of_type)).collect();
     let mut compiler = Compiler::new(&declared);
@@ -68,8 +72,11 @@ pub(crate) fn compile(settings: &Settings) -> Result<Compiled, Vec<Problem>> {
     if problems.is_empty() { Ok(compiled) } else { Err(problems) }
 }
 
-/// Finds an expression that fails for every request that meets a new lock. Such a denial leaves no
-/// grant, so the lock would stay new for ever.
+/// Finds an expression that ends in an error for every first exclusive acquire of a lock, such as
+/// `100 / permits > 5`. That error denies the acquire, so the lock would never get its first grant.
+///
+/// The program runs with only the variables whose values are known for such an acquire. An error
+/// counts only if no value of the other variables could avoid it.
 pub(crate) fn failure_on_new_lock(mut program: &[u8]) -> Option<Problem> {
     const ADVICE: &str = ". That would deny the first exclusive acquire of every lock: \
                           test for that case first";
@@ -77,7 +84,8 @@ pub(crate) fn failure_on_new_lock(mut program: &[u8]) -> Option<Problem> {
     let mut evaluator = Evaluator::new(&variable);
     while let Some(entry) = Entry::take_from(&mut program) {
         let mistake = match evaluator.run(entry.code) {
-            // The later rules never see such a request.
+            // This rule denies such an acquire on purpose, so the later expressions never run for
+            // it.
             Ok(Value::Bool(false)) => return None,
             Ok(_) => None,
             Err(error) => error.certain(entry.source(), ADVICE),
@@ -91,7 +99,8 @@ pub(crate) fn failure_on_new_lock(mut program: &[u8]) -> Option<Problem> {
 
 fn problem(key: &Key, part: Part, source: &str, mistake: &Mistake) -> Problem {
     let (line, column) = mistake.position(source);
-    // The server puts "; " between problems, and a quoted part of the rule may have that too.
+    // The server joins problems with "; ", so that separator must not occur within a message, which
+    // may quote the rule.
     let message = format!("line {line}, column {column}: {}", mistake.message.replace("; ", ";"));
     match part {
         Part::Rule(number) => key.problem(format!("rule {number}, {message}")),

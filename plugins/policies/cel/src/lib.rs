@@ -1,4 +1,13 @@
-//! Judges requests by rules of one line, written in CEL.
+//! The built-in policy `cel`, which checks requests against rules in the Common Expression Language
+//! (CEL), such as `has(metadata.ticket)`.
+//!
+//! The rules are settings of a *binding*, which applies this policy to some locks. `check` refuses
+//! rules with mistakes when they are bound. `prepare` compiles them into a *program*, a block of
+//! bytes that the node keeps and passes to each evaluation, so that no request pays for parsing.
+//!
+//! An evaluation runs the rules in order, and the first false rule denies the request. Then
+//! `not_before` can postpone the request, and `max_ttl` can limit its TTL. An expression that
+//! cannot be evaluated denies the request, so that a mistake never lets one through.
 
 mod compile;
 mod program;
@@ -31,10 +40,12 @@ const NOT_BEFORE: Key = Key::text(
 const MAX_TTL: Key =
     Key::text("max_ttl", "An expression for the longest TTL, as in duration('30s').");
 
-/// Each rule has its own code and may have its own problem, so this bounds both.
+/// The most rules of one binding. It bounds the size of the program, and the number of problems
+/// that `check` reports.
 const RULES_MAX: usize = 16;
 
-/// The host cuts a reason here. A far longer one would count as a failure of the policy.
+/// The length to which the host cuts a denial's reason. A computed message is cut here already,
+/// because a far longer one would exceed the limit on a result and make the policy fail.
 const REASON_BYTES: usize = 512;
 
 struct Cel;
@@ -66,6 +77,8 @@ impl Policy for Cel {
         vec![problem]
     }
 
+    /// Only a node of release 0.3.0 or earlier calls this. It has no `prepare`, so the rules are
+    /// compiled for each request. It supplies no facts, so rules that read one deny every request.
     fn evaluate(request: &Request, load: &Load, settings: &Settings) -> Outcome {
         let Ok(compiled) = compile(settings) else { panic!("the rules were not checked") };
         match compiled.facts.first() {
@@ -101,11 +114,12 @@ impl PolicyWithFacts for Cel {
     }
 }
 
+/// Runs the program's expressions on one request.
 fn judge(mut program: &[u8], input: &Input) -> Outcome {
     let variable = |index: usize| Some((VARIABLES[index].read)(input));
     let mut evaluator = Evaluator::new(&variable);
     while let Some(entry) = Entry::take_from(&mut program) {
-        // A holder has its lock already.
+        // `not_before` postpones a grant, and a client that renews has its grant already.
         if entry.part == Part::NotBefore && input.request.is_renewal() {
             continue;
         }
@@ -144,7 +158,8 @@ fn judge(mut program: &[u8], input: &Input) -> Outcome {
     Outcome::allow()
 }
 
-/// Denies with the computed message. If that fails or is blank, it is the fixed one, as in Kubernetes.
+/// Calls `deny` with the rule's message. That is the result of its message expression, or the fixed
+/// message if the expression is absent, fails or gives a blank text, as in Kubernetes.
 fn with_message<'a>(
     entry: &Entry<'a>,
     evaluator: &mut Evaluator<'a>,
@@ -166,7 +181,9 @@ fn with_message<'a>(
     }
 }
 
-/// The rule's own message comes first, since a missing key is often just what it asks for.
+/// The denial for an expression that ended in an error. The rule's own message comes first in the
+/// reason, because the error is often a missing metadata key, which is just what that message asks
+/// for.
 fn cannot_evaluate(part: Part, message: &str, why: &str) -> Outcome {
     let Part::Rule(number) = part else {
         let name = if part == Part::MaxTtl { "max_ttl" } else { "not_before" };

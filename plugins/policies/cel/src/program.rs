@@ -1,20 +1,26 @@
-//! The prepared data of a binding: its expressions in one block, which is cheap to pass to a call.
+//! The format of a *program*: all compiled CEL expressions of one binding, in one block of bytes.
+//!
+//! The policy's `prepare` function builds the program, and the node passes it to each evaluation,
+//! which reads it in place. A program is a series of [`Entry`] values. Each is one byte for its
+//! [`Part`], and five fields that each begin with a 32-bit length.
 
 use leasehold_policy::Key;
 
 use crate::{MAX_TTL, NOT_BEFORE, RULES};
 
-/// What an expression is for. They run in this order.
+/// What an expression is for. A program has its expressions in the order of these variants.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Part {
-    /// Its number, from 1.
+    /// A rule that must be true, with its number, counted from 1.
     Rule(u8),
+    /// The earliest time of a grant.
     NotBefore,
+    /// The limit on the TTL.
     MaxTtl,
 }
 
 impl Part {
-    /// The setting that it comes from.
+    /// The setting that this expression comes from.
     pub(crate) fn key(self) -> &'static Key {
         match self {
             Self::Rule(_) => &RULES,
@@ -40,13 +46,15 @@ impl Part {
     }
 }
 
-/// One expression. The texts stay bytes, since only a denial reads them.
+/// One expression, with its source text for error messages. The texts are kept as bytes, so that
+/// only a denial pays for validating them as UTF-8.
 pub(crate) struct Entry<'a> {
     pub(crate) part: Part,
     pub(crate) code: &'a [u8],
     pub(crate) source: &'a [u8],
+    /// The rule's fixed denial message, or empty.
     pub(crate) message: &'a [u8],
-    /// What computes the message, or empty.
+    /// The compiled expression that computes the denial message, or empty.
     pub(crate) message_code: &'a [u8],
     pub(crate) message_source: &'a [u8],
 }
@@ -61,7 +69,7 @@ impl<'a> Entry<'a> {
         }
     }
 
-    /// Takes the next entry, unless the program has ended.
+    /// Removes the first entry from `program` and returns it, or returns `None` at the end.
     pub(crate) fn take_from(program: &mut &'a [u8]) -> Option<Self> {
         let part = Part::from_byte(*program.split_off_first()?);
         let mut field = || {

@@ -1,11 +1,13 @@
-//! What a rule sees of the request, the load and the facts.
+//! The variables that a CEL rule can use, each with its type and the function that reads it from
+//! the policy's input. Compiled code refers to a variable by its index in [`VARIABLES`].
 
 use std::cell::OnceCell;
 
 use cel_language::{Kind, Type, Value};
 use leasehold_policy::{EndedHow, Facts, Holder, Load, Mode, Operation, Request};
 
-/// The fact that a variable comes from.
+/// The *fact* that a variable comes from. Facts are the inputs that version 0.2.0 of the policy
+/// interface adds, and the node gathers some of them only if a rule needs them.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Fact {
     Holding,
@@ -20,11 +22,14 @@ pub(crate) struct Variable {
     pub(crate) of_type: Type,
     pub(crate) fact: Option<Fact>,
     pub(crate) read: Read,
-    /// Its value when a caller without locks asks for an exclusive lock that nobody has held, if that is known.
+    /// The variable's value when a caller that holds no locks makes the first exclusive acquire of
+    /// a lock, or `None` if it depends on the request. With these values, a rule that would always
+    /// fail on a new lock is found when it is bound.
     pub(crate) none: Option<Value<'static>>,
 }
 
 impl Variable {
+    /// Sets [`Self::none`].
     const fn or(self, none: Value<'static>) -> Self {
         Self { none: Some(none), ..self }
     }
@@ -111,7 +116,8 @@ pub(crate) static VARIABLES: &[Variable] = &[
     .or(Value::String("")),
 ];
 
-/// The arguments of one call. A list or a map is built when a rule first reads it.
+/// The input of one evaluation. Each list or map is converted when a rule first reads it, and then
+/// cached.
 pub(crate) struct Input<'a> {
     pub(crate) request: &'a Request,
     load: &'a Load,

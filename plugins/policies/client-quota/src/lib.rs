@@ -1,4 +1,8 @@
-//! Limits the locks that are held and waited for. The binding's `count_by` says whose.
+//! The built-in policy `client-quota`, which limits how many locks a client may hold and wait for.
+//!
+//! The node supplies the counts in `load.client_held` and `load.client_queued`. With the binding's
+//! option `count_by`, they count the locks of a principal, a domain or the whole pattern instead. A
+//! client that has too many waiting requests is not denied, but gets the lock only if it is free.
 
 use leasehold_policy::{Changes, Key, Load, Outcome, Policy, Request, Settings};
 
@@ -22,7 +26,8 @@ impl Policy for ClientQuota {
         }
         let (held, queued) = (u64::from(load.client_held), u64::from(load.client_queued));
         let max = settings.int(&MAX_HELD);
-        // Waiters count, so that none of them waits only to be denied at its turn.
+        // Waiting requests count too. Otherwise a client could queue for more locks than its quota,
+        // and be denied only after waiting for them.
         if held + queued >= max {
             let reason = format!("held: {held}, waited for: {queued}; the quota is {max}");
             return Outcome::deny("quota_exceeded", reason);

@@ -1,4 +1,12 @@
-//! Grants locks only in allowed hours and outside maintenance windows.
+//! The built-in policy `hours`, which grants locks only in the allowed hours and outside
+//! maintenance windows.
+//!
+//! A request that arrives while locks are available is allowed, but its wait is shortened so that
+//! it ends at closing time. Listed principals always pass. So does a request with the metadata that
+//! `exempt_metadata` names, such as an incident ticket. That emergency override, known as *break
+//! glass*, leaves a note for operators.
+//!
+//! All times are in milliseconds.
 
 mod window;
 mod zone;
@@ -22,8 +30,10 @@ const BREAK_GLASS: Key =
     Key::texts("exempt_metadata", "Metadata that always passes, and is noted, as in ticket=INC-*.");
 const EXEMPT: Key = Key::texts("exempt_principals", "Patterns of principals that always pass.");
 
-/// These two bound the work of one call.
+/// The most windows in one setting, which bounds the work of an evaluation.
 const WINDOWS_MAX: usize = 32;
+/// How far ahead the closing time is searched for, which also bounds the work. A longer wait is
+/// shortened to this.
 const LOOK_AHEAD: i64 = 7 * DAY;
 
 struct Hours;
@@ -94,6 +104,7 @@ impl Policy for Hours {
     }
 }
 
+/// The verdict that follows from the time alone, without exemptions.
 fn by_time(request: &Request, settings: &Settings) -> Outcome {
     let (zone, offset) = (settings.text(&ZONE), settings.text(&OFFSET));
     let text =
@@ -108,7 +119,9 @@ fn by_time(request: &Request, settings: &Settings) -> Outcome {
 
     let now = request.received_ms.min(i64::MAX as u64 / 2) as i64;
     let horizon = now + request.wait_ms.clamp(1, LOOK_AHEAD as u64) as i64;
-    // The local time runs evenly only up to the next change of the clocks.
+    // Find the first instant before `horizon` at which locks are not granted. The windows are in
+    // local time, which jumps when the clocks change, so search each period of constant UTC offset
+    // separately.
     let mut closes = now;
     while closes < horizon {
         let (offset, changes) = zone.offset(closes);
@@ -123,7 +136,8 @@ fn by_time(request: &Request, settings: &Settings) -> Outcome {
         }
     }
     if closes > now {
-        // A wait ends at closing time, since it would be denied at any later turn.
+        // End the wait at closing time, because the waiter would be denied if it got the lock
+        // later.
         let wait_ms = Some(closes.abs_diff(now)).filter(|&open| open < request.wait_ms);
         return Outcome::adjust(Changes { wait_ms, ..Changes::NONE });
     }
@@ -143,8 +157,8 @@ fn by_time(request: &Request, settings: &Settings) -> Outcome {
     }
 }
 
-/// The windows of a setting. A list that was split at its commas has days without hours, which belong
-/// to the next entry.
+/// The windows of a setting, as texts. The command line splits a list at commas, so
+/// `mon,wed 09:00-17:00` arrives as `mon` and `wed 09:00-17:00`. This joins such entries again.
 fn windows(settings: &Settings, key: &Key) -> Vec<String> {
     let mut all: Vec<String> = Vec::new();
     for text in settings.texts(key) {

@@ -1,15 +1,20 @@
-//! Windows of time. An instant is in milliseconds since 1970-01-01, in local time.
+//! Parses windows of time, such as `mon-fri 09:00-17:00` or `2026-12-24T18:00/2026-12-27T06:00`,
+//! and finds their next occurrence.
+//!
+//! An *instant* here is in milliseconds since 1970-01-01, in local time. The caller applies the
+//! time zone.
 
 use std::ops::Range;
 
 const MINUTE: i64 = 60_000;
 const HOUR: i64 = 60 * MINUTE;
 pub(crate) const DAY: i64 = 24 * HOUR;
-/// 1970-01-01 was a Thursday.
+/// The weekdays, indexed by a day's number modulo 7. Day 0, 1970-01-01, was a Thursday.
 const WEEKDAYS: [&str; 7] = ["thu", "fri", "sat", "sun", "mon", "tue", "wed"];
 
 pub(crate) enum Window {
-    /// The hours count from the midnight that starts each of the days, and may end on the next.
+    /// A window on certain weekdays, with `days` indexed like `WEEKDAYS`. `hours` is in
+    /// milliseconds from the start of such a day, and may reach into the next day.
     Weekly {
         days: [bool; 7],
         hours: Range<i64>,
@@ -46,7 +51,7 @@ impl Window {
     }
 }
 
-/// `+05:30`
+/// Parses a UTC offset such as `+05:30` into milliseconds.
 pub(crate) fn parse_offset(text: &str) -> Option<i64> {
     let offset = match text.split_at_checked(1)? {
         ("+", time) => parse_time(time)?,
@@ -56,7 +61,7 @@ pub(crate) fn parse_offset(text: &str) -> Option<i64> {
     (offset.abs() <= 14 * HOUR).then_some(offset)
 }
 
-/// `mon,wed,fri-sun`
+/// Parses weekdays such as `mon,wed,fri-sun`. A range may wrap around the end of the week.
 fn parse_days(text: &str) -> Option<[bool; 7]> {
     let index = |name: &str| WEEKDAYS.iter().position(|day| day.eq_ignore_ascii_case(name));
     let mut days = [false; 7];
@@ -70,14 +75,14 @@ fn parse_days(text: &str) -> Option<[bool; 7]> {
     Some(days)
 }
 
-/// `00:00` to `24:00`
+/// Parses a time from `00:00` to `24:00` into milliseconds since midnight.
 fn parse_time(text: &str) -> Option<i64> {
     let [h1, h2, b':', m1, m2] = *text.as_bytes() else { return None };
     let (hour, minute) = (number(&[h1, h2])?, number(&[m1, m2])?);
     Some(hour * HOUR + minute * MINUTE).filter(|&time| minute < 60 && time <= DAY)
 }
 
-/// `2026-12-24T18:00`
+/// Parses a date and time such as `2026-12-24T18:00`.
 fn parse_instant(text: &str) -> Option<i64> {
     let (date, time) = text.split_once('T')?;
     let [y1, y2, y3, y4, b'-', m1, m2, b'-', d1, d2] = *date.as_bytes() else { return None };

@@ -1,29 +1,34 @@
-//! Time zones, with daylight saving time. An instant is in milliseconds since 1970-01-01 UTC.
+//! Looks up a time zone by name, and gives its UTC offset at any time, including daylight saving
+//! time. An *instant* here is in milliseconds since 1970-01-01 UTC.
 
 use jiff::Timestamp;
 use jiff::tz::{Offset, TimeZone};
 
 use crate::window::parse_offset;
 
-// `NAME RULE` of each zone, by name, and where each ends.
+// `build.rs` generates two tables. `ZONES` joins the entries `NAME RULE` of all zones, sorted by
+// name, where the rule is a POSIX TZ string. Entry N is `ZONES[ENDS[N]..ENDS[N + 1]]`.
 include!(concat!(env!("OUT_DIR"), "/zones.rs"));
 
 pub(crate) struct Zone(TimeZone);
 
 impl Zone {
-    /// `Europe/Berlin`, `+05:30`, or a rule of POSIX such as `CET-1CEST,M3.5.0,M10.5.0/3`.
+    /// Parses a name such as `Europe/Berlin`, an offset such as `+05:30`, or a POSIX TZ string such
+    /// as `CET-1CEST,M3.5.0,M10.5.0/3`.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         if let Some(offset) = parse_offset(text) {
             return Some(Self(TimeZone::fixed(
                 Offset::from_seconds((offset / 1_000) as i32).ok()?,
             )));
         }
-        // Without dates, `UTC+1` would be a rule too, and mean an hour behind.
+        // Accept a POSIX string only if it has dates, which follow a comma. Otherwise `UTC+1` would
+        // be accepted, and in POSIX that means one hour behind UTC.
         let rule = rule_of(text).or(text.contains(',').then_some(text))?;
         TimeZone::posix(rule).ok().map(Self)
     }
 
-    /// What to add for the local time, and the instant at which that changes.
+    /// The milliseconds to add to `at` to get the local time, and the instant at which that offset
+    /// next changes.
     pub(crate) fn offset(&self, at: i64) -> (i64, i64) {
         let at = Timestamp::from_millisecond(at).unwrap_or(Timestamp::MAX);
         let until = self
@@ -35,6 +40,7 @@ impl Zone {
     }
 }
 
+/// Finds a zone's rule by binary search, ignoring the case of its name.
 fn rule_of(name: &str) -> Option<&'static str> {
     let zone = |at: usize| ZONES[ENDS[at].into()..ENDS[at + 1].into()].split_once(' ');
     let lower = |text: &'static str| text.bytes().map(|byte| byte.to_ascii_lowercase());

@@ -1,4 +1,6 @@
-//! Sheds acquires when the queue is long or the node is slow.
+//! The built-in policy `load-shedding`, which *sheds* acquires (tells their clients to retry later)
+//! when the lock's queue is long or the node is overloaded. Renewals are never shed, because their
+//! holders would lose their locks.
 
 use leasehold_policy::{Key, Load, Outcome, Policy, Request, Settings};
 
@@ -17,7 +19,7 @@ const RETRY_AFTER: Key = Key::int("retry_after_ms", "When a shed client should t
 const EXEMPT: Key =
     Key::int("exempt_priority", "Never shed this priority or a higher one.").between(1, 255);
 
-/// The acquires that pass at any latency.
+/// The percentage of acquires that `max_p99_ms` lets pass, however high the latency is.
 const KEPT_PERCENT_MIN: u64 = 25;
 
 struct LoadShedding;
@@ -39,7 +41,7 @@ impl Policy for LoadShedding {
     }
 }
 
-/// The first limit that is reached, in words.
+/// Describes the first limit that is reached, or returns `None` if the request may pass.
 fn overload(request: &Request, load: &Load, settings: &Settings) -> Option<String> {
     let (depth, max) = (u64::from(load.queue_depth), settings.int(&MAX_DEPTH));
     if request.wait_ms > 0 && depth >= max {
@@ -51,7 +53,8 @@ fn overload(request: &Request, load: &Load, settings: &Settings) -> Option<Strin
         return Some(format!("the proposal queue is {used}% full; the limit is {max}%"));
     }
     let p99 = load.p99_us.div_ceil(1_000);
-    // The P99 remembers ten seconds. If all were shed, nothing would be served for that long.
+    // Shed only a part of the acquires: at twice the latency limit, half of them pass. The P99
+    // covers the last ten seconds, so shedding all acquires would stop the service for that long.
     let is_shed =
         |max: &u64| lot(request) >= (max.saturating_mul(100) / p99.max(1)).max(KEPT_PERCENT_MIN);
     if let Some(max) = settings.optional_int(&MAX_P99).filter(is_shed) {
@@ -61,7 +64,8 @@ fn overload(request: &Request, load: &Load, settings: &Settings) -> Option<Strin
     Some(format!("the Raft lag is {}; the limit is {max}", load.raft_lag))
 }
 
-/// A number below 100 that differs from request to request. A policy has no randomness.
+/// A pseudo-random number below 100. A policy has no source of randomness, so this is a hash of the
+/// request's client, resource and time.
 fn lot(request: &Request) -> u64 {
     let bytes = request.client_id.bytes().chain(request.resource_name.bytes());
     let mix =

@@ -1,4 +1,5 @@
-//! Sets the priority in the queue by principal or client.
+//! The built-in policy `priority-class`, which sets a request's priority in the lock's queue by its
+//! principal (the authenticated identity) or its client id. Higher priorities are served first.
 
 use leasehold_policy::{
     Changes, Key, Load, Outcome, Policy, Problem, Request, Settings, matches_pattern,
@@ -10,11 +11,13 @@ const CLASSES: Key =
 const DEFAULT: Key =
     Key::int("default_priority", "The priority when no class matches.").between(0, 255);
 
+/// Who belongs to a class: the clients or the principals that match a pattern.
 enum Members<'a> {
     Clients(&'a str),
     Principals(&'a str),
 }
 
+/// Parses a class such as `client:web-*=200` into its members and their priority.
 fn parse(class: &str) -> Option<(Members<'_>, u8)> {
     let (members, priority) = class.rsplit_once('=')?;
     let members = match members.split_once(':')? {

@@ -1,4 +1,5 @@
-//! Requires metadata, such as a ticket or a reason.
+//! The built-in policy `required-metadata`, which denies an acquire that lacks certain metadata,
+//! such as a ticket or a reason, or whose metadata does not match the given patterns.
 
 use leasehold_policy::{Key, Load, Outcome, Policy, Problem, Request, Settings, matches_pattern};
 
@@ -38,7 +39,8 @@ impl Policy for RequiredMetadata {
             let patterns: Vec<_> =
                 rules.iter().filter(|(name, _)| name == key).map(|&(_, pattern)| pattern).collect();
             if !patterns.is_empty() && !patterns.iter().any(|one| matches_pattern(one, value)) {
-                // Without the value: operators may have it redacted from recordings.
+                // Do not quote the value, because the operator may have chosen to redact it from
+                // logs and recordings.
                 let reason = format!("the metadata {key} must match {}", patterns.join(" or "));
                 return Outcome::deny("invalid_metadata", reason);
             }

@@ -1,4 +1,8 @@
-//! Keeps the TTL, the wait and the hold within limits.
+//! The built-in policy `ttl-limits`, which limits a request's TTL, its total wait in the queue, and
+//! how long a lock may be held by renewing it.
+//!
+//! A TTL or a wait that is too long is shortened, or denied if `deny_above` is set. The time waited
+//! and the time held are *facts*: inputs that version 0.2.0 of the policy interface adds.
 
 use leasehold_policy::{
     Changes, Facts, Key, Load, Needs, Operation, Outcome, Policy, PolicyWithFacts, Prepared,
@@ -30,7 +34,8 @@ impl Policy for TtlLimits {
     }
 
     fn evaluate(request: &Request, load: &Load, settings: &Settings) -> Outcome {
-        // A node without facts tells the age of a grant only among the first holders.
+        // Only a node that supplies no facts calls this function. The grant's age is then known
+        // only if the client is among the few holders that the load lists.
         let own = load.resource_holders.iter().find(|it| it.client_id == request.client_id);
         let renewed = own.filter(|_| request.operation == Operation::Renew);
         let held_ms = renewed.map_or(0, |holder| holder.held_ms);
@@ -76,11 +81,13 @@ fn judge(request: &Request, facts: &Facts, settings: &Settings) -> Outcome {
             return Outcome::deny("wait_too_long", reason);
         }
     }
-    // A long wait comes in parts, and the limit is for all of them. The last part is shortened also
-    // with `deny_above`: the pauses between the parts must not deny a wait that was within the limit.
+    // Clients split a long wait into several requests, and the limit applies to their total. The
+    // last request is shortened even with `deny_above`. Otherwise the pauses between the requests
+    // could get a wait denied that was within the limit.
     let wait_left = max_wait.map(|max| max.saturating_sub(facts.waited_ms));
     let wait_ms = wait_left.filter(|&left| wait > left);
-    // Also for a short TTL: after a plain allow, no renewal could exceed the TTL asked for.
+    // Set the cap even if the TTL is below it. After a plain `allow`, the requested TTL would
+    // become the cap, and no renewal could ask for more.
     Outcome::adjust(Changes { ttl_ms: Some(max_ttl), wait_ms, priority: None })
 }
 

@@ -1,8 +1,15 @@
-//! The compiled form. It is never stored, so it needs no version.
+//! The format of a compiled CEL expression: a tree of nodes in one block of bytes, which the
+//! evaluator reads in place. The code is never stored on disk, so the format can change freely.
 //!
-//! A node is its operation in one byte, three words, and a payload. The words are the start and the
-//! end of its source, and the length of the payload. The payload is a literal, the number of a
-//! variable, or the offsets of the operands, which come before the node.
+//! A node consists of:
+//!
+//! - one byte for its operation ([`Op`])
+//! - two [`Word`]s for the start and the end of its source text, which error messages quote
+//! - a `Word` for the length of its payload
+//! - the payload, which is a literal value, the number of a variable, or the offsets of the node's
+//!   operands
+//!
+//! Operands come before their node, and the block ends with the offset of the root.
 
 use std::ops::Range;
 
@@ -10,10 +17,11 @@ use crate::op::Op;
 use crate::types::Kind;
 use crate::value::Value;
 
+/// A 16-bit number in little-endian order. It is kept as bytes, so that it needs no alignment.
 pub(crate) type Word = [u8; 2];
 const HEADER_BYTES: usize = 7;
 
-/// The compiler's limits keep every number below 65,536.
+/// Converts a number to a [`Word`]. The compiler's size limits keep every number below 65,536.
 pub(crate) fn word(number: usize) -> Word {
     (number as u16).to_le_bytes()
 }
@@ -39,12 +47,14 @@ pub(crate) fn read(code: &[u8], node: Word) -> (Op, &[u8]) {
     (Op::ALL[usize::from(op)], &rest[..number([low, high])])
 }
 
+/// The byte range of a node's text in the source.
 pub(crate) fn span(code: &[u8], node: Word) -> Range<usize> {
     let words = code[number(node) + 1..].as_chunks().0;
     number(words[0])..number(words[1])
 }
 
-/// The payload of a literal. Lists, maps and optional values have none.
+/// The payload of a literal: one byte for its kind, and then its content. Returns `None` for lists,
+/// maps and optional values, which cannot be literals.
 pub(crate) fn encode(value: &Value) -> Option<Vec<u8>> {
     let content: &[u8] = match *value {
         Value::Null | Value::String(_) | Value::Bytes(_) => value.bytes(),

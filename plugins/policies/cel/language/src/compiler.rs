@@ -1,6 +1,14 @@
-//! Resolves names, checks types and costs, folds constants and writes the code, in one pass.
+//! Compiles CEL expressions into the code that `code.rs` describes.
 //!
-//! What is not recursive is kept out of line, so that its variables are on the stack only once.
+//! After parsing, one recursive pass resolves names, checks types, and writes each node after its
+//! operands. A part that reads no variable is evaluated at once and replaced with its value, which
+//! is called *folding*. The pass also estimates the cost of evaluating the expression in *steps*
+//! (see `meter.rs`), so that a costly rule is refused when it is bound, and not on each request.
+//!
+//! A *macro* is a call such as `list.all(x, x > 0)`, which declares a local variable.
+//!
+//! The policy has only 16 KiB of stack. So the helpers of the recursive functions are marked
+//! `#[inline(never)]`, which keeps their variables out of every level of the recursion.
 
 use crate::code::{self, Word};
 use crate::estimate::{Estimate, PROSE_LENGTH};
@@ -14,29 +22,35 @@ use crate::types::{Kind, NESTING_MAX, Type};
 use crate::value::Value;
 use crate::{extensions, regex, signatures, zone};
 
-/// Half of what all settings of a binding may have.
+/// The longest expression. It is half of the 4 KiB that all settings of a binding may take.
 const SOURCE_BYTES_MAX: usize = 2_048;
-/// The code of all expressions. With their sources it stays below the 48 KiB of `prepare`.
+/// The limit on the code of all expressions together. With their sources, the code must stay below
+/// the 48 KiB that a policy's `prepare` function may return.
 const CODE_BYTES_MAX: usize = 42 * 1_024;
-/// The cost of searching the variables for a name, for each of its parts.
+/// The cost of looking up a variable, for each dotted part of its name.
 const NAME_STEPS: usize = 40;
 
-/// Compiles the expressions of one binding, which share all limits.
+/// Compiles a set of expressions that are evaluated together, such as the rules of one binding.
+/// They share the limits on size and cost.
 pub struct Compiler<'a> {
     variables: &'a [(&'a str, Type)],
+    /// The indexes of the variables that the current expression reads.
     used: Vec<usize>,
     /// The variables of the enclosing macros, the innermost last.
     locals: Vec<Local<'a>>,
     source: &'a str,
     code: Vec<u8>,
-    /// The bytes and the estimated steps of the finished expressions.
+    /// The size of the code of the expressions that are already compiled.
     earlier_bytes: usize,
+    /// The estimated cost of evaluating the expressions that are already compiled.
     earlier_steps: usize,
-    /// The work of compiling.
+    /// Limits the work of compiling.
     meter: Meter,
+    /// What is left of the budget for the lookup tables of regular expressions.
     tables: regex::Room,
 }
 
+/// The variable of a macro, with the estimated length of its value.
 struct Local<'a> {
     name: &'a str,
     of_type: Type,
@@ -47,16 +61,21 @@ struct Local<'a> {
 struct Node {
     offset: Word,
     of_type: Type,
-    /// The outermost scope that it reads: [`REQUEST`], the level of a macro from 1, or [`CONSTANT`].
+    /// The outermost scope whose variables the node reads: [`REQUEST`], the nesting level of an
+    /// enclosing macro counted from 1, or [`CONSTANT`] if it reads none. Only a constant node can
+    /// be folded.
     scope: usize,
     estimate: Estimate,
 }
 
+/// The scope of the variables that come from the request.
 const REQUEST: usize = 0;
+/// The scope of a node that reads no variable from outside itself.
 const CONSTANT: usize = usize::MAX;
 
 impl<'a> Compiler<'a> {
-    /// A name may have dots. The evaluator asks for a variable by its index in this list.
+    /// Takes the names and types of the variables. A name may contain dots. The evaluator later
+    /// asks for a variable's value by its index in this list.
     pub fn new(variables: &'a [(&'a str, Type)]) -> Self {
         Self {
             variables,
@@ -76,7 +95,8 @@ impl<'a> Compiler<'a> {
         &self.used
     }
 
-    /// The code for [`Evaluator::run`].
+    /// Compiles one expression, whose result must be of the kind `wanted`. Returns the code for
+    /// [`Evaluator::run`].
     pub fn compile(&mut self, source: &'a str, wanted: Kind) -> Result<Vec<u8>> {
         if source.len() > SOURCE_BYTES_MAX {
             return Err(Mistake::new(0, &["the expression is too long: write at most 2048 bytes"]));
@@ -120,7 +140,8 @@ impl<'a> Compiler<'a> {
         self.operation(expr, &operands, code_start)
     }
 
-    /// Compiles a literal or a name. The longest name wins, so `load.p50` is one variable.
+    /// Compiles a literal or a variable, or returns `None` for any other node. The longest declared
+    /// name wins, so `load.p50` is one variable, and `metadata.ticket` is a field of a variable.
     #[inline(never)]
     fn leaf(&mut self, expr: Tree<'a>) -> Result<Option<Node>> {
         if expr.op == Op::Literal {
@@ -141,7 +162,8 @@ impl<'a> Compiler<'a> {
             if path.len() > 1 {
                 return Ok(None);
             }
-            // Counted from the innermost macro, it is the same when a part is folded on its own.
+            // Number a local from the innermost macro outwards. The number then stays valid when an
+            // inner macro is folded on its own, without the locals around it.
             let distance = code::word(self.locals.len() - level);
             let Local { of_type, length, .. } = self.locals[level];
             let node = self.write(expr, Op::Local, &distance, of_type)?;
@@ -177,7 +199,7 @@ impl<'a> Compiler<'a> {
         ))
     }
 
-    /// Brings the variable of a macro into scope.
+    /// Brings the variable of a macro into scope. `range` is the value that the macro works on.
     #[inline(never)]
     fn declare(&mut self, call: Tree<'a>, range: &Node) -> Result<()> {
         let (of_type, wanted) = match call.op {
@@ -195,7 +217,9 @@ impl<'a> Compiler<'a> {
         Ok(())
     }
 
-    /// The checker sees a string, and the evaluator gets its compiled form as bytes.
+    /// Compiles the regular expression of `matches`, or the time zone of a function such as
+    /// `getHours`, which must be a string literal. The type checker sees a string, but the
+    /// evaluator gets the compiled form as bytes.
     #[inline(never)]
     fn pattern_or_zone(&mut self, op: Op, expr: &Expr) -> Result<Node> {
         let (Op::Literal, Value::String(text)) = (expr.op, expr.value) else {
@@ -217,6 +241,8 @@ impl<'a> Compiler<'a> {
         Ok(Node { estimate: Estimate { length, ..node.estimate }, ..node })
     }
 
+    /// Checks the types and the cost of an operation whose operands are compiled, writes its node,
+    /// and folds it if possible. `code_start` is where the code of its operands begins.
     #[inline(never)]
     fn operation(&mut self, expr: &Expr, operands: &[Node], code_start: usize) -> Result<Node> {
         let types: Vec<_> = operands.iter().map(|operand| operand.of_type).collect();
@@ -234,11 +260,13 @@ impl<'a> Compiler<'a> {
             return Err(Mistake::new(expr.at, &[TOO_COSTLY]));
         }
         let scopes = operands.iter().map(|operand| operand.scope);
+        // The variables that this node declares itself do not keep it from being constant.
         let scope = scopes.filter(|scope| *scope <= self.locals.len()).min().unwrap_or(CONSTANT);
         let offsets: Vec<_> = operands.iter().map(|operand| operand.offset).collect();
         let written = self.write(expr, expr.op, offsets.as_flattened(), of_type)?;
         let node = Node { scope, estimate, ..written };
-        // An entry has the type of its content, but only its list or map can evaluate it.
+        // Only plain values can be literals. An optional entry such as the `?x` in `[?x]` has the
+        // type of its content, but cannot be evaluated outside its list or map.
         if scope == CONSTANT && matches!(of_type, Type::Plain(_)) && expr.op != Op::Entry {
             return self.fold(expr, node, code_start);
         }
@@ -257,14 +285,14 @@ impl<'a> Compiler<'a> {
                 self.code.truncate(code_start);
                 self.write(expr, Op::Literal, &payload, node.of_type)
             }
-            // A time is written as a call, but to its author it is a literal with a typing error.
+            // To its author, `duration('5x')` is a literal with a typing error, so refuse it now.
             Err(error)
                 if matches!(expr.op, Op::Duration | Op::Timestamp)
                     || expr.op.is_time_accessor() =>
             {
                 Err(Mistake::new(expr.at, &[&error.explain(self.source)]))
             }
-            // Any other error stays, since `||` and `&&` may ignore it.
+            // Leave any other error to run time, because an enclosing `||` or `&&` may ignore it.
             _ => Ok(node),
         }
     }
@@ -327,10 +355,12 @@ fn path_of(mut expr: Tree<'_>) -> Option<Vec<&str>> {
     })
 }
 
+/// Estimates the cost of an operation, and the length of its result.
 fn estimate(op: Op, operands: &[Node]) -> Estimate {
     let estimate = Estimate::of(op, &Vec::from_iter(operands.iter().map(|it| it.estimate)));
     match operands {
-        // The values of the metadata share one limit, so those that a macro visits are not all long.
+        // A metadata value that is read by a fixed key may be long prose. The values that a macro
+        // visits are assumed to be short, because all metadata shares one size limit.
         [Node { of_type: Type::Map(_, Type::Plain(Kind::String)), scope: REQUEST, .. }, key]
             if op.is_access() && key.scope == CONSTANT =>
         {

@@ -1,4 +1,7 @@
-//! `int()`, `string()` and the other functions that are named after a type.
+//! CEL's type conversions: `int()`, `string()` and the other functions that are named after a type.
+//!
+//! Each conversion first charges its cost to the [`Meter`], in steps. New strings are leaked,
+//! because all memory is discarded after the call.
 
 use crate::meter::{Fault, Meter};
 use crate::op::Op;
@@ -6,15 +9,18 @@ use crate::time;
 use crate::value::Value::{self, Bool, Bytes, Double, Duration, Int, String, Timestamp, Uint};
 use crate::value::{OUT_OF_RANGE, WRONG_TYPE};
 
-/// The cost of parsing one byte of a number, and of a time.
+/// The cost of parsing one byte of a number.
 const DIGIT_STEPS: usize = 6;
+/// The cost of parsing one byte of a duration or a timestamp.
 const TIME_DIGIT_STEPS: usize = 25;
 /// The cost of printing a number or a time.
 const PRINT_STEPS: usize = 300;
-/// The standard library falls back to big numbers to print a few doubles, and to parse a few of
-/// those that have more than 19 digits.
+/// The cost of printing a double in the worst case, in which the standard library falls back to
+/// big-number arithmetic.
 const BIG_PRINT_STEPS: usize = 5_000;
+/// The cost of parsing a double in the worst case, which needs big-number arithmetic too.
 const BIG_PARSE_STEPS: usize = 40_000;
+/// A double with up to this many digits is not charged for that worst case.
 const QUICK_DIGITS_MAX: usize = 19;
 
 pub(crate) fn convert<'a>(op: Op, value: Value<'a>, meter: &mut Meter) -> Result<Value<'a>, Fault> {
@@ -75,7 +81,8 @@ pub(crate) fn convert<'a>(op: Op, value: Value<'a>, meter: &mut Meter) -> Result
     })
 }
 
-/// Refuses `NaN` and `inf`, since an amount of NaN would be above no limit.
+/// Parses a finite double. `NaN` and `inf` are refused: every comparison with NaN is false, so a
+/// client could pass a rule such as `!(double(metadata.amount) > 100.0)` with it.
 pub(crate) fn parse_double(text: &str, meter: &mut Meter) -> Result<f64, Fault> {
     let digits = text.bytes().filter(u8::is_ascii_digit).count();
     if digits > QUICK_DIGITS_MAX {

@@ -1,28 +1,37 @@
-//! What an expression costs for an ordinary request. The meter covers larger requests.
+//! Estimates, at compile time, what evaluating a CEL expression costs for an ordinary request. The
+//! compiler refuses an expression whose estimate is above the limit.
+//!
+//! Costs are in *steps* (see `meter.rs`). Many depend on the length of a list or a string, so the
+//! estimate also tracks the assumed length of each value. It is no upper bound: an unusually large
+//! request is stopped by the meter at run time.
 
 use crate::meter::{ELEMENT_STEPS, NODE_STEPS};
 use crate::op::Op;
 use crate::strings::TEXT_STEPS;
 
-/// The elements of a list from the request, and the characters of a name.
+/// The assumed number of elements in a list from the request, and of characters in a name.
 const USUAL_LENGTH: usize = 16;
-/// The characters of a value of the metadata, which may be prose.
+/// The assumed number of characters in a metadata value, which may be prose.
 pub(crate) const PROSE_LENGTH: usize = 1_024;
 
 #[derive(Clone, Copy)]
 pub(crate) struct Estimate {
+    /// The cost of evaluating the expression, including its operands.
     pub(crate) steps: usize,
-    /// Of a list, a map or a text. For a pattern, it is the steps for each character searched.
+    /// The assumed length of the resulting list, map or string. For a regular expression, this is
+    /// instead the steps that a search takes for each character.
     pub(crate) length: usize,
 }
 
 impl Estimate {
+    /// The estimate for a literal or a variable.
     pub(crate) const LEAF: Self = Self { steps: NODE_STEPS, length: USUAL_LENGTH };
 
-    /// Of an operation with its operands.
+    /// The estimate for an operation, from those of its operands.
     pub(crate) fn of(op: Op, operands: &[Self]) -> Self {
         let sum = |parts: &[Self]| parts.iter().map(|part| part.steps).sum::<usize>();
         let (steps, length) = match (op, operands) {
+            // The body runs once for each element. One run is counted with the operands below.
             (_, [range, body @ ..]) if op.is_comprehension() => {
                 (range.length.saturating_sub(1).saturating_mul(sum(body)), range.length)
             }
@@ -37,9 +46,11 @@ impl Estimate {
             (Op::Dyn | Op::Of | Op::OfNonZero | Op::Value, [inner])
             | (Op::Bind | Op::OptMap | Op::OptFlatMap, [_, inner]) => (0, inner.length),
             (Op::Matches, [text, pattern]) => (text.length.saturating_mul(pattern.length), 0),
-            // It reads each byte, and compares a few places.
+            // The search reads each byte once, and compares the whole search string at only a few
+            // positions.
             (Op::Contains, [text, _]) => (text.length.saturating_mul(2), 0),
-            // These mostly tidy a short value, such as the name of a team.
+            // These are mostly applied to a short value, such as a team's name, so their cost is
+            // ignored.
             (Op::LowerAscii | Op::UpperAscii | Op::Trim | Op::Replace, [text, ..]) => {
                 (0, text.length)
             }

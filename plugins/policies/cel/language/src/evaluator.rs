@@ -1,4 +1,16 @@
-//! Walks the code: the order of evaluation, the macros, and which errors are ignored.
+//! Evaluates compiled CEL by walking its tree of nodes.
+//!
+//! This file has the operations that control which operands are evaluated: `&&`, `||`, `?:`, and
+//! the *macros* such as `list.all(x, x > 0)`, which declare a local variable. All other operations
+//! get the values of their operands, and are in `operators.rs`. Each node is charged to a
+//! [`Meter`], which ends the evaluation when its steps are used up.
+//!
+//! As CEL specifies, `||`, `&&`, `all` and `exists` ignore an error if another operand decides the
+//! result.
+//!
+//! The evaluator also runs before there is a request, to find rules that would always fail. A
+//! variable may then be *unknown*. Reading it gives a special error, which means that the result
+//! depends on the request.
 
 use std::ops::Range;
 
@@ -9,9 +21,10 @@ use crate::op::Op;
 use crate::value::{Value, WRONG_TYPE};
 use crate::{operators, optionals};
 
-/// `replace` with a count has the most.
+/// The most operands of a function, including its receiver. `replace` with a count has four.
 const ARGUMENTS_MAX: usize = 4;
 
+/// The error for reading a variable whose value is not known yet.
 const UNKNOWN: Fault = "it depends on the request";
 
 /// Why an expression has no value.
@@ -27,7 +40,8 @@ impl Error {
         [&quoted(&source[self.span.clone()]), ": ", self.fault].concat()
     }
 
-    /// The error as a mistake, unless a variable without a value may avoid it.
+    /// Converts the error into a [`Mistake`] whose message ends with `advice`. Returns `None` if
+    /// the error only says that a variable was unknown, because a real request may then succeed.
     pub fn certain(&self, source: &str, advice: &str) -> Option<Box<Mistake>> {
         (!self.is_unknown())
             .then(|| Mistake::new(self.span.start, &[&self.explain(source), advice]))
@@ -44,14 +58,15 @@ type Result<T> = std::result::Result<T, Box<Error>>;
 pub struct Evaluator<'a> {
     variable: &'a dyn Fn(usize) -> Option<Value<'a>>,
     code: &'a [u8],
-    /// The error of a bound value counts only where its name is read.
+    /// The variables of the enclosing macros, the innermost last. If the value in a `cel.bind` is
+    /// an error, that error takes effect only where the variable is read.
     locals: Vec<Result<Value<'a>>>,
     pub(crate) meter: Meter,
 }
 
 impl<'a> Evaluator<'a> {
-    /// `variable` is called at each use of a variable, and is not metered. Before there is a
-    /// request, it may know only some values.
+    /// `variable` gives the value of the variable with an index, or `None` if it is unknown. It is
+    /// called at each use of a variable, and its work is not charged to the meter.
     pub fn new(variable: &'a dyn Fn(usize) -> Option<Value<'a>>) -> Self {
         Self { variable, code: &[], locals: Vec::new(), meter: Meter::default() }
     }
@@ -109,6 +124,7 @@ impl<'a> Evaluator<'a> {
         }
     }
 
+    /// Evaluates a node that must give an optional value, and returns its content.
     fn content(&mut self, node: Word) -> Result<Option<&'a Value<'a>>> {
         match self.value(node)? {
             Value::Optional(content) => Ok(content),
@@ -129,6 +145,7 @@ impl<'a> Evaluator<'a> {
         }
     }
 
+    /// Evaluates `body` with one more local variable.
     fn with_local(&mut self, local: Result<Value<'a>>, body: Word) -> Result<Value<'a>> {
         if self.meter.is_spent() {
             return local;
@@ -139,7 +156,9 @@ impl<'a> Evaluator<'a> {
         result
     }
 
-    /// One decisive test gives the result, whatever errors the others have.
+    /// Runs `count` tests until one gives `decisive`, which is true for `||` and false for `&&`.
+    /// That test decides the result, even if earlier tests ended in errors. If no test is decisive,
+    /// an error among them becomes the result.
     fn until(
         &mut self,
         decisive: bool,
@@ -152,7 +171,8 @@ impl<'a> Evaluator<'a> {
                 Ok(truth) if truth == decisive => return Ok(Value::Bool(decisive)),
                 Ok(_) => {}
                 Err(error) if self.meter.is_spent() => return Err(error),
-                // That test may be decisive for some requests.
+                // This test may be decisive for some requests, so the other errors are not certain.
+                // Report the result as unknown.
                 Err(error) if error.is_unknown() => first_error = Some(error),
                 Err(error) => first_error = first_error.or(Some(error)),
             }
@@ -166,7 +186,7 @@ impl<'a> Evaluator<'a> {
         for (argument, operand) in arguments.iter_mut().zip(operands) {
             match self.value(*operand) {
                 Ok(value) => *argument = value,
-                // A later argument may fail for all requests.
+                // Go on, because a later argument may have an error that occurs for every request.
                 Err(error) if error.is_unknown() => unknown = Some(error),
                 Err(error) => return Err(error),
             }
@@ -178,15 +198,17 @@ impl<'a> Evaluator<'a> {
         result.map_err(|fault| self.error(node, fault))
     }
 
+    /// Builds a list or a map from its items. A map's operands are keys and values in turn.
     fn collection(&mut self, node: Word, op: Op, operands: &[Word]) -> Result<Value<'a>> {
-        // The memory is taken even if the first item fails.
+        // Charge for the allocation first, because it is made even if the first item fails.
         self.charge(node, operands.len())?;
         let mut items = Vec::with_capacity(operands.len());
         for operand in operands {
             match code::read(self.code, *operand) {
                 (Op::Entry, inner) => match self.content(inner.as_chunks().0[0])? {
                     Some(content) => items.push(*content),
-                    // The key goes with its value.
+                    // The optional value is absent, so remove its key, which was pushed just
+                    // before.
                     None if op == Op::Map => items.truncate(items.len() - 1),
                     None => {}
                 },
@@ -200,6 +222,7 @@ impl<'a> Evaluator<'a> {
         map.map_err(|fault| self.error(node, fault))
     }
 
+    /// Evaluates a macro that loops over a list's elements or a map's keys.
     fn comprehension(&mut self, node: Word, op: Op, operands: &[Word]) -> Result<Value<'a>> {
         let members = match self.value(operands[0])? {
             Value::List(elements) => elements,
@@ -212,7 +235,8 @@ impl<'a> Evaluator<'a> {
         self.locals.push(Ok(Value::Null));
         let result = self.iterate(op, members, &operands[1..]);
         self.locals.pop();
-        // The whole macro is what costs too much, and not the node that took the last step.
+        // If the steps ran out inside the loop, this fails too. The error then quotes the whole
+        // macro, and not the small node that happened to take the last step.
         self.charge(node, NODE_STEPS)?;
         result
     }

@@ -1,8 +1,10 @@
-//! What other hosts of CEL have and this one lacks, with what to write instead.
+//! Helpful errors for names that other CEL implementations, such as that of Kubernetes, support and
+//! this one does not.
 
 use crate::mistake::Mistake;
 
-/// The names of functions, libraries and variables, and the advice for them.
+/// Groups of unsupported functions, libraries and variables, each with advice on what to write
+/// instead. The names of a group are separated by spaces.
 const LACKING: &[(&str, &str)] = &[
     ("math min max", "compare, as in a < b ? a : b"),
     ("sets", "use a macro, as in a.all(x, x in b) or a.exists(x, x in b)"),
@@ -22,6 +24,7 @@ const LACKING: &[(&str, &str)] = &[
     ("object request params", "read a variable such as resource, principal or metadata"),
 ];
 
+/// The error for `name` at the byte offset `at`, or `None` if `name` is not in [`LACKING`].
 #[inline(never)]
 pub(crate) fn refuse(at: usize, name: &str) -> Option<Box<Mistake>> {
     let is_among = |names: &str| names.split(' ').any(|lacking| lacking == name);

@@ -1,4 +1,7 @@
-//! Reads the tokens of an expression, one at a time.
+//! Splits a CEL expression into tokens, one at a time as the parser asks for them.
+//!
+//! Each token is charged to a [`Meter`], which limits the work of compiling. The costs are in its
+//! unit, steps.
 
 use crate::conversions::parse_double;
 use crate::meter::Meter;
@@ -6,8 +9,9 @@ use crate::mistake::{Mistake, Result, quoted};
 use crate::op::Op;
 use crate::value::Value;
 
-/// The cost of reading, parsing and checking one token, and of each of its bytes.
+/// The cost of reading, parsing and type-checking one token.
 const TOKEN_STEPS: usize = 70;
+/// The further cost of each byte of a token.
 const BYTE_STEPS: usize = 7;
 pub(crate) const TOO_COSTLY: &str = "the rules are too costly: the limit is 100,000 steps, for lists of 16 elements and metadata values \
      of 1 KiB. Use fewer nested macros and searches, shorter patterns, or several bindings";
@@ -15,10 +19,11 @@ pub(crate) const TOO_COSTLY: &str = "the rules are too costly: the limit is 100,
 #[derive(Clone, Copy)]
 pub(crate) enum Token<'a> {
     Literal(Value<'a>),
-    /// An int without its sign, on which its range depends.
+    /// An int literal without its sign. The parser checks its range, because the lowest int fits
+    /// only with its minus sign.
     Magnitude(u64),
     Name(&'a str),
-    /// A field in backticks.
+    /// A field name in backticks, which may contain characters such as `-`.
     Field(&'a str),
     Operator(Op),
     Punctuation(u8),
@@ -28,14 +33,16 @@ pub(crate) enum Token<'a> {
 pub(crate) struct Lexer<'a, 'm> {
     source: &'a str,
     meter: &'m mut Meter,
+    /// The current token, which is at `start..end` in the source.
     pub(crate) token: Token<'a>,
     pub(crate) start: usize,
     end: usize,
+    /// Where the token before the current one ends.
     pub(crate) previous_end: usize,
 }
 
 impl<'a, 'm> Lexer<'a, 'm> {
-    /// Stands before the first token.
+    /// Creates a lexer without a current token. Call [`Self::advance`] to read the first.
     pub(crate) fn new(source: &'a str, meter: &'m mut Meter) -> Self {
         Self { source, meter, token: Token::End, start: 0, end: 0, previous_end: 0 }
     }
@@ -57,6 +64,7 @@ impl<'a, 'm> Lexer<'a, 'm> {
         Ok(())
     }
 
+    /// The error that `what` was expected instead of the current token.
     #[inline(never)]
     pub(crate) fn expected(&self, what: &str) -> Box<Mistake> {
         let found = if self.text().is_empty() { "the end".into() } else { quoted(self.text()) };
@@ -213,6 +221,7 @@ impl<'a, 'm> Lexer<'a, 'm> {
         })
     }
 
+    /// Reads an escape sequence after its backslash. Returns `None` if it is invalid.
     fn escape(&mut self, is_bytes: bool) -> Option<char> {
         let (mut code, digits, radix) = match self.character()? {
             sign @ ('\\' | '?' | '"' | '\'' | '`') => return Some(sign),
@@ -226,6 +235,7 @@ impl<'a, 'm> Lexer<'a, 'm> {
             'x' | 'X' => (0, 2, 16),
             'u' if !is_bytes => (0, 4, 16),
             'U' if !is_bytes => (0, 8, 16),
+            // Three octal digits, up to `\377`.
             first => (first.to_digit(4)?, 2, 8),
         };
         for _ in 0..digits {

@@ -1,10 +1,13 @@
-//! The Common Expression Language without protobuf, for an instance that lives for one call.
+//! A small implementation of the Common Expression Language (CEL), without protobuf messages, for
+//! the built-in policy `cel`.
 //!
-//! A [`Compiler`] parses an expression, checks its types, folds its constants and writes bytes. An
-//! [`Evaluator`] interprets those in place, so a call sets nothing up. Both count their steps.
+//! A [`Compiler`] parses an expression, checks its types, folds its constants, and produces code as
+//! plain bytes. An [`Evaluator`] interprets those bytes in place, so an evaluation needs no setup.
+//! Both count their work in *steps*, and stop with an error at a limit.
 //!
-//! Values and types borrow what they can and leak the rest, since the instance is thrown away as a
-//! whole. The count of steps bounds that memory. Do not use this crate in a process that lives on.
+//! The crate is made for WebAssembly memory that is discarded after each call. So values and types
+//! borrow what they can, and leak what they must allocate. The limit on steps bounds that memory.
+//! Do not use this crate in a long-running process.
 
 mod calendar;
 mod code;

@@ -1,18 +1,20 @@
-//! Why an expression is refused.
+//! The compile error of a CEL expression, a [`Mistake`], and helpers that word its message.
 
-/// Quoted text is cut after this many characters, so that the explanation fits into a reason.
+/// Quoted source is cut after this many characters. The host cuts a policy's messages at 512 bytes,
+/// and a long quotation would push out the explanation after it.
 const QUOTED_MAX: usize = 80;
 
 /// What is wrong with an expression, and where.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Mistake {
-    /// An offset in bytes.
+    /// The position in the source, as an offset in bytes.
     pub at: usize,
     pub message: String,
 }
 
-/// The box keeps the stack frames of the recursive functions small.
+/// The result of compiling. The error is boxed to keep the stack frames of the recursive functions
+/// small.
 pub(crate) type Result<T> = std::result::Result<T, Box<Mistake>>;
 
 impl Mistake {
@@ -22,7 +24,8 @@ impl Mistake {
         Box::new(Self { at, message: parts.concat() })
     }
 
-    /// The line and the column, in characters from 1.
+    /// The mistake's line and column in `source`. Both count from 1, and the column counts
+    /// characters.
     pub fn position(&self, source: &str) -> (usize, usize) {
         source[..self.at].chars().fold((1, 1), |(line, column), character| match character {
             '\n' => (line + 1, 1),
@@ -39,7 +42,8 @@ pub(crate) fn quoted(text: &str) -> String {
     }
 }
 
-/// Refuses a name, and suggests the known one that shares most of its start and its end.
+/// The error for an unknown name, where `what` is a word such as "variable". It suggests the
+/// `known` name with the longest common prefix and suffix, if that name is similar enough.
 pub(crate) fn unknown(
     at: usize,
     what: &str,

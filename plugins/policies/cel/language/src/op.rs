@@ -1,8 +1,12 @@
-//! The operations of the language, with their spelling.
+//! Lists all operations of CEL, each with its spelling in the source. The parser, the type checker
+//! and the compiled code all identify a node by its [`Op`].
+//!
+//! The order of the list matters: methods such as [`Op::is_function`] test for a range of variants,
+//! so a new operation must be added within the right group.
 
 macro_rules! operations {
     ($($op:ident $name:literal,)*) => {
-        /// Related operations are neighbours, so that a range names a group.
+        /// An operation. Related operations are adjacent, so that a range of variants is a group.
         #[derive(Clone, Copy, Debug, PartialEq, PartialOrd)]
         pub(crate) enum Op { $($op),* }
 
@@ -14,18 +18,18 @@ macro_rules! operations {
 }
 
 operations! {
-    // Literals have bytes in the place of operands, and variables have a number.
+    // Nodes without operands: a literal, a variable of the request, and the variable of a macro.
     Literal "",
     Variable "",
     Local "",
-    // Syntax.
+    // Constructors and operators.
     List "",
     Map "",
     Select ".",
     Index "[]",
     SelectOptional ".?",
     IndexOptional "[?]",
-    // An element of a list or a value of a map that may be absent.
+    // An optional element of a list or value of a map, as in `[?x]`.
     Entry "?",
     Choose "?:",
     Or "||",
@@ -112,20 +116,23 @@ impl Op {
         Self::ALL.iter().copied().find(|op| op.name() == name)
     }
 
-    /// Whether it reads a field or an element.
+    /// Whether the operation reads a field or an element.
     pub(crate) fn is_access(self) -> bool {
         (Self::Select..=Self::IndexOptional).contains(&self)
     }
 
-    /// Whether it is a macro whose second operand names a variable for the later ones.
+    /// Whether the operation is a macro, whose second operand names a variable that the later
+    /// operands can use, as in `list.all(x, x > 0)`.
     pub(crate) fn declares(self) -> bool {
         self == Self::Bind || (Self::OptMap..=Self::Transform).contains(&self)
     }
 
+    /// Whether the operation can be written as `f(x)`.
     pub(crate) fn is_function(self) -> bool {
         (Self::Has..=Self::Matches).contains(&self)
     }
 
+    /// Whether the operation can be written as `x.f()`.
     pub(crate) fn is_method(self) -> bool {
         (Self::Size..=Self::Transform).contains(&self)
     }
@@ -142,6 +149,7 @@ impl Op {
         (Self::FullYear..=Self::Milliseconds).contains(&self)
     }
 
+    /// Whether the operation is a macro that loops over a list or a map.
     pub(crate) fn is_comprehension(self) -> bool {
         (Self::All..=Self::Transform).contains(&self)
     }

@@ -1,4 +1,8 @@
-//! The operations that take the values of all their operands.
+//! The CEL operations that need the values of all their operands: comparisons, arithmetic, indexing
+//! and function calls. Operations that may skip an operand, such as `&&`, are in `evaluator.rs`.
+//!
+//! Work that depends on the size of a value is charged to the [`Meter`]. New strings and lists are
+//! leaked, because all memory is discarded after the call.
 
 use std::cmp::Ordering;
 
@@ -10,7 +14,8 @@ use crate::value::Value::{
 use crate::value::{OUT_OF_RANGE, WRONG_TYPE};
 use crate::{conversions, optionals, regex, strings, time};
 
-/// Out of line, so that the recursive evaluator has a small stack frame.
+/// Applies an operation to its arguments, or passes it on to the module for its group. It is never
+/// inlined, so that the recursive evaluator keeps a small stack frame.
 #[inline(never)]
 pub(crate) fn apply<'a>(
     op: Op,
@@ -66,7 +71,8 @@ pub(crate) fn apply<'a>(
     })
 }
 
-/// Checks the keys of a map that an expression spells out.
+/// Builds the value of a map literal, after checking that its keys have valid types and are
+/// distinct.
 pub(crate) fn map<'a>(
     entries: &'a [[Value<'a>; 2]],
     meter: &mut Meter,
@@ -90,7 +96,7 @@ fn arithmetic<'a>(
 ) -> Result<Value<'a>, Fault> {
     meter.charge(2 * ELEMENT_STEPS + a.bytes().len() + b.bytes().len())?;
     Ok(match (op, a, b) {
-        // The quotient overflows, and so CEL has no remainder either.
+        // The quotient would overflow, and CEL treats the remainder as an overflow too.
         (Op::Remainder, Int(i64::MIN), Int(-1)) => return Err(OUT_OF_RANGE),
         (_, Int(a), Int(b)) => Int(exact(op, a.into(), b.into())?),
         (_, Uint(a), Uint(b)) => Uint(exact(op, a.into(), b.into())?),
@@ -120,7 +126,8 @@ fn arithmetic<'a>(
     })
 }
 
-/// Computes with 128 bits, so that one check of the range serves every type.
+/// Integer arithmetic that fails if the result does not fit into `T`. It computes with 128 bits, so
+/// that one range check at the end serves ints, uints and times.
 fn exact<T: TryFrom<i128>>(op: Op, a: i128, b: i128) -> Result<T, Fault> {
     let result = match op {
         Op::Add => a + b,

@@ -1,4 +1,8 @@
-//! Fields and elements that may be absent, and the functions of optional values.
+//! CEL's optional values, which have either a content or none. For example, `metadata.?ticket` has
+//! none if the key is absent, where `metadata.ticket` would be an error.
+//!
+//! Methods such as `orValue`, which evaluate their argument only if it is needed, are in
+//! `evaluator.rs`.
 
 use crate::meter::{ELEMENT_STEPS, Fault, Meter};
 use crate::op::Op;
@@ -11,7 +15,7 @@ pub(crate) fn apply<'a>(
     meter: &mut Meter,
 ) -> Result<Value<'a>, Fault> {
     Ok(match (op, arguments) {
-        // After one optional step, all further steps of a path are optional.
+        // In a path such as `a.?b.c`, every access after the first optional one is optional too.
         (_, [Optional(None), _]) if op.is_access() => Optional(None),
         (_, [Optional(Some(inner)), key]) if op.is_access() => Optional(find(inner, key, meter)?),
         (Op::SelectOptional | Op::IndexOptional, [range, key]) => {
@@ -31,11 +35,13 @@ pub(crate) fn apply<'a>(
     })
 }
 
+/// Wraps a value as an optional. The box is leaked, because all memory is discarded after the call.
 pub(crate) fn of(value: Value<'_>) -> Value<'_> {
     Optional(Some(Box::leak(Box::new(value))))
 }
 
-/// The value of a key in a map, or the element at an index of a list.
+/// The value of `key` in a map, or the element at the index `key` in a list. A negative or
+/// fractional index finds nothing.
 pub(crate) fn find<'a>(
     range: &Value<'a>,
     key: &Value<'a>,
@@ -52,8 +58,10 @@ pub(crate) fn find<'a>(
     }
 }
 
+/// Whether `optional.ofNonZeroValue` treats the value as absent.
 fn is_zero(value: &Value<'_>) -> bool {
-    /// The start of the year 1, as in the implementation that Kubernetes uses.
+    /// The zero of timestamps is the start of the year 1, as in the implementation that Kubernetes
+    /// uses.
     const FIRST_SECOND: i64 = *crate::time::TIMESTAMPS.start();
     matches!(
         value,
@@ -71,7 +79,7 @@ fn is_zero(value: &Value<'_>) -> bool {
     )
 }
 
-/// The contents of those optional values that have one.
+/// The contents of a list of optional values, without those that have none.
 fn unwrap<'a>(list: &[Value<'a>], meter: &mut Meter) -> Result<Value<'a>, Fault> {
     meter.charge(list.len() * ELEMENT_STEPS)?;
     let mut contents = Vec::new();

@@ -1,4 +1,7 @@
-//! Builds the tree of an expression, by precedence climbing.
+//! Parses a CEL expression into a syntax tree, by recursive descent with precedence climbing.
+//!
+//! The nodes are leaked, because all memory is discarded after the call. Variable names and types
+//! are checked later, by the compiler.
 
 use std::ops::Range;
 
@@ -9,19 +12,21 @@ use crate::mistake::{Mistake, Result, unknown};
 use crate::op::Op;
 use crate::value::Value;
 
-/// Bounds the recursion of the parser, the compiler and the evaluator, which have 16 KiB of stack.
-/// They use up to 11 KiB, and the policy's cases run the deepest rules in the sandbox.
+/// The deepest nesting of an expression. It bounds the recursion of the parser, the compiler and
+/// the evaluator, which would otherwise overflow the policy's 16 KiB of stack. At this depth they
+/// use up to 11 KiB, and the policy's `cases.json` runs the deepest rules in the sandbox.
 const DEPTH_MAX: usize = 32;
 const TOO_DEEP: &str = "the expression is too deep: write at most 32 levels";
 
+/// A node of the syntax tree.
 pub(crate) struct Expr<'a> {
     pub(crate) op: Op,
     /// The value of a literal, or the name of a variable.
     pub(crate) value: Value<'a>,
-    /// The receiver of a method is its first operand.
+    /// The child nodes. The receiver of a method is its first operand.
     pub(crate) operands: Vec<Tree<'a>>,
     pub(crate) span: Range<usize>,
-    /// Where its operator or its name stands.
+    /// The offset of the node's operator or name in the source, at which errors point.
     pub(crate) at: usize,
     depth: usize,
 }
@@ -66,7 +71,8 @@ struct Parser<'a, 'm> {
 }
 
 impl<'a> Parser<'a, '_> {
-    /// Reads operators of at least this precedence. Only 0 includes the conditional.
+    /// Parses an expression whose binary operators have at least the precedence `weakest`. The
+    /// conditional `a ? b : c` is included only if `weakest` is 0.
     fn expression(&mut self, weakest: u8) -> Result<Tree<'a>> {
         let start = self.lexer.start;
         if self.depth > DEPTH_MAX {
@@ -100,7 +106,8 @@ impl<'a> Parser<'a, '_> {
         Ok(left)
     }
 
-    /// A chain of `&&` or of `||` is one node, so that its length is no depth.
+    /// Parses a binary operator and its right operand. A chain of `&&` or of `||` becomes one node
+    /// with many operands, so that a long chain does not count against [`DEPTH_MAX`].
     fn binary(&mut self, op: Op, left: Tree<'a>, start: usize) -> Result<Tree<'a>> {
         let at = self.lexer.start;
         let mut operands = vec![left];
@@ -163,14 +170,16 @@ impl<'a> Parser<'a, '_> {
     ) -> Result<Tree<'a>> {
         let (op, receiver) = function(receiver, name)?;
         let mut operands = self.items(receiver, b')')?;
-        // Like the other macros, it has the name after the value.
+        // Reorder `cel.bind(name, value, body)` to match the other macros, which have the value
+        // first and the variable's name second.
         if let (Op::Bind, [name, value, _]) = (op, &mut operands[..]) {
             std::mem::swap(name, value);
         }
         self.node(op, start, name.at, &operands)
     }
 
-    /// Reads up to a closing bracket. In a map, keys and values alternate.
+    /// Parses comma-separated items up to the bracket `close`, and puts `first` before them. For a
+    /// map, the result has keys and values in turn.
     fn items(&mut self, first: Option<Tree<'a>>, close: u8) -> Result<Vec<Tree<'a>>> {
         let mut items = Vec::from_iter(first);
         while !self.eat(close)? {
@@ -190,7 +199,7 @@ impl<'a> Parser<'a, '_> {
         Ok(items)
     }
 
-    /// The expression between the present token and `close`.
+    /// Skips the current token, and parses an expression that must be followed by `close`.
     fn enclosed(&mut self, weakest: u8, close: u8) -> Result<Tree<'a>> {
         self.lexer.advance()?;
         let inner = self.expression(weakest)?;
@@ -198,6 +207,7 @@ impl<'a> Parser<'a, '_> {
         Ok(inner)
     }
 
+    /// Consumes the current token if it is this punctuation, and returns whether it was.
     fn eat(&mut self, sign: u8) -> Result<bool> {
         let found = matches!(self.lexer.token, Token::Punctuation(next) if next == sign);
         if found {
@@ -235,7 +245,8 @@ impl<'a> Parser<'a, '_> {
     }
 }
 
-/// The operation of a call, and its receiver. In `cel.bind`, the name before the dot is none.
+/// Resolves a call to its operation and its receiver. In a name such as `cel.bind` or
+/// `optional.of`, the part before the dot is a namespace, so that call has no receiver.
 #[inline(never)]
 fn function<'a>(receiver: Option<Tree<'a>>, name: Tree<'a>) -> Result<(Op, Option<Tree<'a>>)> {
     let at = name.at;

@@ -1,4 +1,8 @@
-//! Which types each operation takes and gives.
+//! The type checker of CEL: which operand types each operation accepts, and which type it gives.
+//!
+//! Operations on lists, maps and optional values have generic types, and [`result`] has a rule for
+//! each. All others are in the table [`overloads`]. The type `dyn` is known only at run time, so it
+//! fits anywhere. In this file, a *range* is the list, map or record that an operation reads from.
 
 use crate::mistake::{Mistake, Result, unknown};
 use crate::op::Op;
@@ -11,7 +15,7 @@ use crate::types::Type;
 const BOOL: Type = Type::Plain(Bool);
 const STRINGS: Type = Type::List(&Type::Plain(String));
 
-/// The type of an operation whose operands have these types.
+/// The result type of an operation whose operands have these types, or an error with advice.
 #[inline(never)]
 pub(crate) fn check(expr: &Expr, operands: &[Type]) -> Result<Type> {
     if let (Op::Select | Op::SelectOptional, [range, _]) = (expr.op, operands)
@@ -26,7 +30,8 @@ pub(crate) fn check(expr: &Expr, operands: &[Type]) -> Result<Type> {
     result(expr.op, operands).ok_or_else(|| mismatch(expr, operands))
 }
 
-/// What an access gives for a field or an element of this type.
+/// The result type of reading a field or an element of the type `found`. It is optional if the
+/// access is optional, as in `a.?b`, or if `range` is.
 fn accessed(op: Op, range: Type, found: Type) -> Type {
     let may_be_absent =
         matches!(op, Op::SelectOptional | Op::IndexOptional) || range.kind() == Kind::Optional;
@@ -91,11 +96,13 @@ fn result(op: Op, operands: &[Type]) -> Option<Type> {
     }
 }
 
+/// The element type of a list or map literal with items of these types. It is `dyn` if they differ.
 fn common<'a>(types: impl Iterator<Item = &'a Type>) -> Type {
     types.copied().reduce(|a, b| a.unify(b).unwrap_or(Type::DYN)).unwrap_or(Type::DYN)
 }
 
-/// All numbers share one order.
+/// The kind as which a value is compared by `<`, or `None` if it has no order. All numbers can be
+/// compared with each other, so they all map to `Double`.
 fn order(kind: Kind) -> Option<Kind> {
     match kind {
         Int | Uint | Double => Some(Double),
@@ -104,7 +111,8 @@ fn order(kind: Kind) -> Option<Kind> {
     }
 }
 
-/// With `dyn`, several overloads may fit.
+/// Finds the result type in [`overloads`]. If an operand is `dyn`, several overloads may fit, and
+/// the result is `dyn` unless they agree.
 fn resolve(op: Op, operands: &[Type]) -> Option<Type> {
     let results = overloads(op).iter().filter_map(|overload| {
         let (result, wanted) = overload.split_last()?;
@@ -114,7 +122,8 @@ fn resolve(op: Op, operands: &[Type]) -> Option<Type> {
     results.reduce(|a, b| if a == b { a } else { Dyn }).map(Type::Plain)
 }
 
-/// Each overload lists its operands and then its result.
+/// The signatures of an operation. Each lists the kinds of the operands, and then the kind of the
+/// result, so `[Int; 3]` takes two ints and gives an int.
 fn overloads(op: Op) -> &'static [&'static [Kind]] {
     match op {
         Op::Not => &[&[Bool; 2]],
@@ -166,8 +175,9 @@ fn overloads(op: Op) -> &'static [&'static [Kind]] {
         Op::Replace => &[&[String; 4], &[String, String, String, Int, String]],
         Op::Substring => &[&[String, Int, String], &[String, Int, Int, String]],
         Op::IndexOf | Op::LastIndexOf => &[&[String, String, Int], &[String, String, Int, Int]],
-        // The specification gives a duration's milliseconds within the second, so a limit such as
-        // `ttl.getMilliseconds() <= 30000` would allow every request. That overload is left out.
+        // `getMilliseconds` of a duration is left out on purpose. By the specification it gives
+        // only the milliseconds within the second, so `ttl.getMilliseconds() <= 30000` would allow
+        // every request.
         Op::Hours | Op::Minutes | Op::Seconds => {
             &[&[Timestamp, Int], &[Timestamp, String, Int], &[Duration, Int]]
         }
@@ -176,6 +186,7 @@ fn overloads(op: Op) -> &'static [&'static [Kind]] {
     }
 }
 
+/// The error for operands of the wrong types, with advice for the common mistakes.
 fn mismatch(expr: &Expr, operands: &[Type]) -> Box<Mistake> {
     // No function has more than four operands, so five show what is wrong.
     let names: Vec<_> = operands.iter().take(5).map(|operand| operand.name()).collect();

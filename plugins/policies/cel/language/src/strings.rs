@@ -1,12 +1,17 @@
-//! The methods of strings. Positions count characters.
+//! The methods of CEL's strings, such as `contains`, `split` and `substring`. Positions in CEL
+//! count characters, and not bytes.
+//!
+//! Each method charges its cost to the [`Meter`], in steps. New strings are leaked, because all
+//! memory is discarded after the call.
 
 use crate::meter::{ELEMENT_STEPS, Fault, Meter, NODE_STEPS};
 use crate::op::Op;
 use crate::value::Value::{self, Bool, Int, List, String};
 use crate::value::WRONG_TYPE;
 
-/// The cost of one byte that is searched or decoded, and of one that is searched for.
+/// The cost of one byte of a text that is searched or decoded.
 pub(crate) const TEXT_STEPS: usize = 4;
+/// The cost of one byte of the string that is searched for.
 const NEEDLE_STEPS: usize = 12;
 const NO_POSITION: Fault = "the position is outside of the text";
 
@@ -43,7 +48,7 @@ pub(crate) fn apply<'a>(
     }
 }
 
-/// The methods that may read the whole text.
+/// The methods that may read the whole text. The caller has charged for that.
 fn scan<'a>(
     op: Op,
     text: &'a str,
@@ -80,8 +85,10 @@ fn scan<'a>(
     })
 }
 
-/// It pays for each place that it compares. The standard search would have to pay for its worst
-/// case, and a few words could not search a long text.
+/// A simple search that charges only for the comparisons that it really makes.
+///
+/// The standard library's search cannot be metered from within, so it would have to be charged for
+/// its worst case. A rule could then not even search a long text for a few words.
 fn contains(text: &str, part: &str, meter: &mut Meter) -> Result<bool, Fault> {
     meter.charge(NODE_STEPS + text.len())?;
     let (Some(first), Some(last)) = (part.bytes().next(), part.bytes().next_back()) else {
@@ -102,7 +109,7 @@ fn contains(text: &str, part: &str, meter: &mut Meter) -> Result<bool, Fault> {
     Ok(false)
 }
 
-/// A count that is absent or negative sets no limit.
+/// Reads the optional count of `split` or `replace`. An absent or negative count means no limit.
 fn limit(count: &[Value]) -> Result<usize, Fault> {
     match count {
         [] => Ok(usize::MAX),
@@ -140,13 +147,15 @@ fn index_of(text: &str, part: &str, start: i64) -> Result<i64, Fault> {
     Ok(rest.find(part).map_or(-1, |found| start + rest[..found].chars().count() as i64))
 }
 
-/// Of the parts that begin at the byte `latest` or before it.
+/// The position of the last occurrence of `part` that begins at or before the byte offset `latest`,
+/// or -1 if there is none.
 fn last_index_of(text: &str, part: &str, latest: usize) -> i64 {
     let searched = &text[..text.floor_char_boundary(latest + part.len())];
     searched.rfind(part).map_or(-1, |found| text[..found].chars().count() as i64)
 }
 
-/// The offset in bytes of a character, or of the end.
+/// Converts a position in characters to an offset in bytes. The end of the text is a valid
+/// position.
 fn offset(text: &str, position: i64) -> Result<usize, Fault> {
     let mut offsets = text.char_indices().map(|(offset, _)| offset).chain([text.len()]);
     usize::try_from(position).ok().and_then(|position| offsets.nth(position)).ok_or(NO_POSITION)

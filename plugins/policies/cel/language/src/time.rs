@@ -1,4 +1,6 @@
-//! Parses and prints timestamps and durations, and reads their parts.
+//! Parses and prints CEL's timestamps and durations, and extracts parts such as the hour.
+//!
+//! A timestamp is seconds since 1970 plus nanoseconds, and a duration is a number of nanoseconds.
 
 use std::ops::RangeInclusive;
 
@@ -8,22 +10,24 @@ use crate::op::Op;
 use crate::value::{OUT_OF_RANGE, Value, WRONG_TYPE};
 use crate::zone;
 
-/// In nanoseconds.
+/// One second in nanoseconds.
 pub(crate) const SECOND: i64 = 1_000_000_000;
 const MILLISECOND: i64 = 1_000_000;
-/// The years 1 to 9999, in seconds since 1970.
+/// The range of valid timestamps: the years 1 to 9999, in seconds since 1970.
 pub(crate) const TIMESTAMPS: RangeInclusive<i64> = -62_135_596_800..=253_402_300_799;
-/// The cost of finding the local date.
+/// The cost of finding the local date, in the meter's steps.
 const ACCESS_STEPS: usize = 80;
 
-/// `nanos` may be negative or above a second.
+/// Builds a timestamp, and checks its range. `nanos` may be negative or above a second, and is
+/// carried into the seconds.
 pub(crate) fn timestamp(seconds: i64, nanos: i64) -> Result<Value<'static>, Fault> {
     let seconds = seconds.saturating_add(nanos.div_euclid(SECOND));
     let value = Value::Timestamp(seconds, nanos.rem_euclid(SECOND) as u32);
     if TIMESTAMPS.contains(&seconds) { Ok(value) } else { Err(OUT_OF_RANGE) }
 }
 
-/// `getHours` and its kin.
+/// Evaluates a method such as `getHours` on a duration or a timestamp. A time zone arrives as the
+/// bytes that `zone::compile` has made.
 pub(crate) fn access(op: Op, arguments: &[Value], meter: &mut Meter) -> Result<i64, Fault> {
     meter.charge(ACCESS_STEPS)?;
     match (op, arguments) {
@@ -39,6 +43,8 @@ pub(crate) fn access(op: Op, arguments: &[Value], meter: &mut Meter) -> Result<i
     }
 }
 
+/// One part of a local time. As CEL specifies, `getMonth` and `getDayOfMonth` count from 0, but
+/// `getDate` counts from 1.
 fn part(op: Op, local_seconds: i64) -> i64 {
     let (day, second) = (local_seconds.div_euclid(DAY), local_seconds.rem_euclid(DAY));
     match op {
@@ -54,7 +60,7 @@ fn part(op: Op, local_seconds: i64) -> i64 {
     }
 }
 
-/// RFC 3339.
+/// Parses a time in the format of RFC 3339, such as `2026-12-24T18:00:00+01:00`.
 pub(crate) fn parse_timestamp(mut text: &str) -> Option<Value<'static>> {
     let mut field = |width: usize, range: RangeInclusive<i64>, separator: &str| {
         let digits = take_digits(&mut text);
@@ -79,7 +85,7 @@ pub(crate) fn parse_timestamp(mut text: &str) -> Option<Value<'static>> {
     timestamp(day * DAY + second - offset, nanos).ok()
 }
 
-/// The nanoseconds of `-1h2.5m`.
+/// Parses a duration such as `-1h2.5m` into nanoseconds.
 pub(crate) fn parse_duration(text: &str) -> Option<i64> {
     const UNITS: [(&str, i64); 7] = [
         ("ns", 1),

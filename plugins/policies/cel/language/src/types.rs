@@ -1,6 +1,14 @@
-//! The types that the checker knows.
+//! The types of CEL, as the compiler's type checker uses them.
+//!
+//! A [`Kind`] is a type without parameters, such as "list". A [`Type`] also has the parameters, as
+//! in "list of strings". The special type `dyn` stands for a value whose type is known only at run
+//! time, so the checker accepts it anywhere.
+//!
+//! A `Type` refers to its parameters by `&'static`, so that it is `Copy` and can be a constant.
+//! Types that are built while compiling are leaked, because all memory is discarded after the call.
 
-/// How deeply lists and maps may nest. It bounds the recursion over types and values.
+/// How deeply lists and maps may nest. It bounds the recursion over types and values, which would
+/// otherwise overflow the stack.
 pub(crate) const NESTING_MAX: usize = 16;
 
 /// A type without its parameters.
@@ -25,7 +33,8 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// The kinds that a value can have, in the order of their declaration.
+    /// All kinds except `Dyn`, which no value has. They must stay in the order of their
+    /// declaration, because compiled code stores a kind as its index here.
     pub(crate) const OF_VALUES: [Self; 13] = [
         Self::Null,
         Self::Bool,
@@ -42,7 +51,7 @@ impl Kind {
         Self::Optional,
     ];
 
-    /// Its name in an expression.
+    /// The name by which a CEL expression refers to this type, as in `type(x) == null_type`.
     pub fn identifier(self) -> &'static str {
         match self {
             Self::Null => "null_type",
@@ -53,7 +62,7 @@ impl Kind {
         }
     }
 
-    /// Its name in a message.
+    /// The name of this kind in error messages.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Null => "null",
@@ -73,10 +82,12 @@ impl Kind {
         }
     }
 
+    /// Whether a value of this kind may be used where `other` is expected. `dyn` fits both ways.
     pub(crate) fn fits(self, other: Self) -> bool {
         self == other || self == Self::Dyn || other == Self::Dyn
     }
 
+    /// Whether a map's key may be of this kind.
     pub(crate) fn is_key(self) -> bool {
         matches!(self, Self::Bool | Self::Int | Self::Uint | Self::String | Self::Dyn)
     }
@@ -86,11 +97,13 @@ impl Kind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Type {
+    /// A type without parameters.
     Plain(Kind),
     List(&'static Type),
+    /// A map, with the kind of its keys and the type of its values.
     Map(Kind, &'static Type),
     Optional(&'static Type),
-    /// At run time this is a map with exactly these keys.
+    /// A value with fixed, named fields. At run time it is a map with exactly these keys.
     Record(&'static [(&'static str, Kind)]),
 }
 
@@ -110,6 +123,7 @@ impl Type {
         }
     }
 
+    /// How many levels of lists, maps and optionals this type has.
     pub(crate) fn nesting(self) -> usize {
         match self {
             Self::List(inner) | Self::Map(_, inner) | Self::Optional(inner) => 1 + inner.nesting(),
@@ -117,7 +131,8 @@ impl Type {
         }
     }
 
-    /// What `in` and the macros range over.
+    /// The type of the items that `in` and macros such as `all` visit: a list's elements or a map's
+    /// keys. `None` if the type has no items.
     pub(crate) fn member(self) -> Option<Self> {
         match self {
             Self::List(element) => Some(*element),
@@ -131,7 +146,7 @@ impl Type {
         Self::Optional(self.leak())
     }
 
-    /// What an optional value has, if it has anything.
+    /// The type inside an optional, or `None` if this type is not optional.
     pub(crate) fn content(self) -> Option<Self> {
         match self {
             Self::Optional(content) => Some(*content),
@@ -140,7 +155,8 @@ impl Type {
         }
     }
 
-    /// The type that covers both, unless they contradict each other.
+    /// The common type of two values that are used together, such as the operands of `==`. It has
+    /// `dyn` wherever either type has. `None` if the types are incompatible.
     pub(crate) fn unify(self, other: Self) -> Option<Self> {
         match (self, other) {
             (Self::Plain(Kind::Dyn), _) | (_, Self::Plain(Kind::Dyn)) => Some(Self::DYN),
@@ -154,6 +170,7 @@ impl Type {
         }
     }
 
+    /// The name of this type in error messages, with one level of parameters.
     pub(crate) fn name(self) -> String {
         match self {
             Self::Plain(kind) => kind.name().into(),

@@ -1,4 +1,8 @@
-//! Values, and how they compare.
+//! The values of CEL at run time, with their equality and their order.
+//!
+//! A [`Value`] borrows its content, so it is cheap to copy. Ints, uints and doubles are compared by
+//! their numeric value, even with each other. Comparisons charge their work to a [`Meter`], which
+//! limits the cost of an evaluation.
 
 use std::cmp::Ordering;
 
@@ -19,13 +23,13 @@ pub enum Value<'a> {
     Double(f64),
     String(&'a str),
     Bytes(&'a [u8]),
-    /// Nanoseconds.
+    /// A duration in nanoseconds.
     Duration(i64),
-    /// Seconds since 1970, and nanoseconds.
+    /// A time, as seconds since 1970 and the nanoseconds within that second.
     Timestamp(i64, u32),
     Type(Kind),
     List(&'a [Value<'a>]),
-    /// Each key with its value.
+    /// The entries of a map, each a key and its value. A lookup is a linear search.
     Map(&'a [[Value<'a>; 2]]),
     Optional(Option<&'a Value<'a>>),
 }
@@ -49,7 +53,7 @@ impl<'a> Value<'a> {
         }
     }
 
-    /// The bytes of a string or of bytes. Other values have none.
+    /// The content of a string or a bytes value. For any other value, the result is empty.
     pub(crate) fn bytes(&self) -> &'a [u8] {
         match self {
             Self::String(text) => text.as_bytes(),
@@ -67,7 +71,8 @@ impl<'a> Value<'a> {
         }
     }
 
-    /// NaN has no order. The caller pays for the bytes.
+    /// Orders two values. Gives `None` if one is NaN, and fails if their types cannot be compared.
+    /// The caller must charge the meter for comparing strings or bytes.
     pub(crate) fn compare(&self, other: &Self) -> Result<Option<Ordering>, Fault> {
         Ok(Some(match (*self, *other) {
             (Self::Bool(a), Self::Bool(b)) => a.cmp(&b),
@@ -84,6 +89,7 @@ impl<'a> Value<'a> {
         }))
     }
 
+    /// CEL's `==`. Values of unrelated types are unequal, which is not an error.
     pub(crate) fn equals(&self, other: &Self, meter: &mut Meter) -> Result<bool, Fault> {
         self.equals_at(other, 0, meter)
     }
@@ -98,7 +104,8 @@ impl<'a> Value<'a> {
             }
             (Self::Null, Self::Null) | (Self::Optional(None), Self::Optional(None)) => Ok(true),
             (Self::Type(a), Self::Type(b)) => Ok(a == b),
-            // `dyn` hides the nesting from the checker.
+            // The type checker limits nesting, but `dyn` can hide it. Without this check, the
+            // recursion could overflow the stack.
             _ if depth > NESTING_MAX => Err("the values are nested too deeply"),
             (Self::Optional(Some(a)), Self::Optional(Some(b))) => a.equals_at(b, depth + 1, meter),
             (Self::List(a), Self::List(b)) if a.len() == b.len() => {
@@ -122,7 +129,7 @@ impl<'a> Value<'a> {
         }
     }
 
-    /// The value that a map has for this key.
+    /// Looks up `self` as a key in `map`.
     pub(crate) fn look_up(
         &self,
         map: &'a [[Self; 2]],

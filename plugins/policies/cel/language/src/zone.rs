@@ -1,27 +1,43 @@
-//! Time zones. A compiled zone is its [`Rule`], the first day on which that holds, and its
-//! offset at the start of 1970, which is the time that stands for "never".
+//! Time zones, for CEL methods such as `now.getHours('Europe/Berlin')`.
+//!
+//! When an expression is compiled, the zone's name is looked up and replaced with twelve 16-bit
+//! numbers: the zone's current [`Rule`] for daylight saving time, the first day on which that rule
+//! applies, and the zone's UTC offset at the start of 1970.
+//!
+//! Earlier rules are not known, so converting an earlier time is an error. The exception is the
+//! start of 1970, because `previous.ended` has that value for a lock that was never held, and a
+//! CEL expression must not fail on it.
 
 use crate::calendar::{self, DAY};
 use crate::meter::{Fault, Meter};
 
-/// The two changes of the clocks in a year. Each has the offset before it in minutes, the month,
-/// the week (5 is the last), the weekday and the local minute. Month 0 means a fixed offset.
+/// The two clock changes of a year. Each has the UTC offset before the change in minutes, the
+/// month, the week of the month (5 means the last), the weekday, and the local time in minutes.
+/// Month 0 means that the offset never changes.
 type Rule = [[i16; 5]; 2];
 
-// An entry of `ZONES` has the length of the start that its name shares with the one before, the
-// length of the rest, an index into `RULES`, the first day and the offset of 1970 in two bytes each,
-// and the rest of the name.
+// `build.rs` generates `RULES`, the distinct rules, and `ZONES`, which has an entry for each zone,
+// sorted by name. To save space, an entry omits the prefix that its name shares with the previous
+// name. An entry consists of:
+//
+// - the length of that prefix, the length of the rest of the name, and an index into `RULES`, in
+//   one byte each
+// - the rule's first day and the offset of 1970, in two bytes each
+// - the rest of the name
 include!(concat!(env!("OUT_DIR"), "/zones.rs"));
 
-/// The first day of an offset that holds at all times.
+/// The "first day" of a fixed offset such as `+05:30`, which applies at all times.
 const ALWAYS: i16 = -1;
-/// The offset of 1970 counts half minutes, because Monrovia had one. It holds for two weeks on each
-/// side of the new year, so that a rule can add a day or a week to "never".
+/// The unit of the offset of 1970, in seconds. Monrovia's offset was then not a whole number of
+/// minutes.
 const HALF_MINUTE: i64 = 30;
+/// The offset of 1970 is used for two weeks before and after the start of that year, so that an
+/// expression can add a day or a week to the `previous.ended` of a lock that was never held.
 const AROUND_1970: i64 = 14 * DAY;
-/// The cost of reading all of `ZONES`.
+/// The cost of reading all of `ZONES`, in the meter's steps.
 const SEARCH_STEPS: usize = 1_500;
 
+/// Converts a zone's name or a fixed offset into the bytes that [`offset`] takes.
 pub(crate) fn compile(name: &str, meter: &mut Meter) -> Result<Vec<u8>, Fault> {
     let fixed = if name == "UTC" { Some(0) } else { parse_offset(name) };
     let (rule, past) = match fixed {
@@ -35,7 +51,7 @@ pub(crate) fn compile(name: &str, meter: &mut Meter) -> Result<Vec<u8>, Fault> {
     Ok(numbers.flat_map(|number| number.to_le_bytes()).collect())
 }
 
-/// The minutes of `+05:30`.
+/// Parses an offset such as `+05:30` into minutes.
 pub(crate) fn parse_offset(text: &str) -> Option<i16> {
     let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
     let [h1 @ b'0'..=b'2', h2 @ b'0'..=b'9', b':', m1 @ b'0'..=b'5', m2 @ b'0'..=b'9'] =
@@ -48,10 +64,11 @@ pub(crate) fn parse_offset(text: &str) -> Option<i16> {
     (minutes < 24 * 60).then_some(if text.starts_with('-') { -minutes } else { minutes })
 }
 
-/// The rule, with its first day and the offset of 1970.
+/// Looks up a zone's rule, with the rule's first day and the offset of 1970.
 fn find(name: &[u8]) -> Option<(Rule, [i16; 2])> {
     let mut entries = ZONES;
-    // The names are sorted, so the matched start of the wanted one can only grow.
+    // How many bytes of `name` the entries so far have matched. The names are sorted, so once an
+    // entry shares fewer bytes with its predecessor, `name` cannot follow.
     let mut matched = 0;
     loop {
         let (&[shared, length, rule, a, b, c, d], tail) = entries.split_first_chunk()?;
@@ -69,7 +86,7 @@ fn find(name: &[u8]) -> Option<(Rule, [i16; 2])> {
     }
 }
 
-/// The seconds to add for the local time.
+/// The seconds to add to a UTC time to get the local time in a compiled zone.
 pub(crate) fn offset(zone: &[u8], seconds: i64) -> Result<i64, Fault> {
     let words = zone.as_chunks().0;
     let numbers: [i64; 12] = std::array::from_fn(|index| i16::from_le_bytes(words[index]).into());
@@ -86,6 +103,7 @@ pub(crate) fn offset(zone: &[u8], seconds: i64) -> Result<i64, Fault> {
     let year = calendar::year(seconds.div_euclid(DAY));
     let changes = numbers.as_chunks().0;
     let (start, end) = (instant(&changes[0], year), instant(&changes[1], year));
+    // In the southern hemisphere, the shifted period spans the new year, so `end` comes first.
     let is_shifted = if start < end {
         (start..end).contains(&seconds)
     } else {
@@ -95,6 +113,7 @@ pub(crate) fn offset(zone: &[u8], seconds: i64) -> Result<i64, Fault> {
     Ok(60 * if is_shifted { shifted_offset } else { usual_offset })
 }
 
+/// The time of a clock change in `year`, in seconds since 1970 UTC.
 fn instant(&[offset, month, week, weekday, minute]: &[i64; 5], year: i64) -> i64 {
     let week_start = match week {
         5 => calendar::first_day(year, month + 1) - 7,

@@ -1,7 +1,9 @@
-//! Runs the cases of cel-spec through the compiler and the evaluator that a binding uses.
+//! Runs the conformance tests of CEL (the `.textproto` files of google/cel-spec) through this
+//! crate's compiler and evaluator.
 //!
-//! The checker is on even for a case that turns it off. Each case that is not right is listed on
-//! standard error. The exit code is 1 if one is wrong, or if too few are right.
+//! Types are always checked, as they are for a real rule, even if a test asks to skip that. So a
+//! test can be *right*, *refused* by the compiler, or *wrong*. Each test that is not right is
+//! listed on standard error. The exit code is 1 if any is wrong, or if too few are right.
 
 mod textproto;
 
@@ -10,12 +12,12 @@ use std::{env, ffi::OsStr, fs, io, process::ExitCode};
 use cel_language::{Compiler, Evaluator, Kind, Type, Value};
 use textproto::Node;
 
-/// Of the cases without protobuf.
+/// The percentage of the tests without protobuf messages that must be right.
 const RIGHT_PERCENT_MIN: usize = 90;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Verdict {
-    /// The expected value, or an error where one is due at run time.
+    /// The test gave the expected value, or the expected error at run time.
     Right,
     Refused,
     Wrong,
@@ -33,6 +35,8 @@ fn main() -> ExitCode {
             return ExitCode::from(66);
         }
     };
+    // The number of tests with each verdict: first those without protobuf messages, then those
+    // with.
     let mut counts = [[0; 3]; 2];
     let sections = files.iter().flat_map(|file| file.all("section"));
     for case in sections.flat_map(|section| section.all("test")) {
@@ -65,11 +69,13 @@ fn read(folder: &OsStr) -> io::Result<Vec<Node>> {
     paths.iter().map(|path| Ok(textproto::message(&mut &fs::read(path)?[..]))).collect()
 }
 
+/// Whether an expression seems to construct a protobuf message, which this crate does not support.
 fn builds_message(source: &str) -> bool {
     source.contains("TestAllTypes") || (source.contains("protobuf") && source.contains('{'))
 }
 
-/// The verdict, and what came out.
+/// Runs one test, and returns the verdict and a description of the result. Returns `None` if the
+/// test cannot be read.
 fn run(case: &Node, source: &str) -> Option<(Verdict, String)> {
     let mut declared = Vec::new();
     for variable in case.all("type_env") {
@@ -88,6 +94,7 @@ fn run(case: &Node, source: &str) -> Option<(Verdict, String)> {
     }
     let variable = |index: usize| Some(values[index]);
     let got = Evaluator::new(&variable).run(&code);
+    // A test without an expected value or error expects `true`.
     let is_right = match (&got, case.get("value")) {
         _ if case.get("eval_error").is_some() => got.is_err(),
         (Ok(Value::Type(kind)), Some(wanted)) => {

@@ -1,6 +1,7 @@
-//! Reads as much of protobuf's text format as the cases use. It panics on a malformed file.
+//! Parses as much of protobuf's text format as CEL's conformance tests use. It panics on a
+//! malformed file.
 
-/// A scalar has bytes, and a message has fields.
+/// A parsed value. A scalar has only `bytes`, and a message has only `fields`.
 #[derive(Default)]
 pub(crate) struct Node {
     pub(crate) bytes: Vec<u8>,
@@ -54,7 +55,7 @@ fn is_separator(byte: &u8) -> bool {
     byte.is_ascii_whitespace() || b":,;".contains(byte)
 }
 
-/// The first byte after separators and comments.
+/// Skips separators and comments, and returns the next byte without consuming it.
 fn peek(input: &mut &[u8]) -> Option<u8> {
     loop {
         take(input, usize::MAX, is_separator);
@@ -91,7 +92,7 @@ fn escape(input: &mut &[u8], bytes: &mut Vec<u8>) {
             bytes.extend(char::from_u32(code).expect("a character").to_string().bytes());
         }
         other => {
-            // These letters stand for the codes from 7 on.
+            // `\a`, `\b`, `\t`, `\n`, `\v`, `\f` and `\r` stand for the character codes 7 to 13.
             let control = b"abtnvfr".iter().zip(7..).find(|(letter, _)| **letter == other);
             bytes.push(control.map_or(other, |(_, code)| code));
         }

@@ -1,7 +1,14 @@
-//! Gives one *symbol* to all characters that a pattern cannot tell apart, which keeps its table narrow.
+//! Reduces the alphabet of a regular expression, so that its lookup table needs few columns.
 //!
-//! Its bytes are the symbol of each character of ASCII, the number of spans above ASCII, and those
-//! spans. A span is its first code point in three bytes, and its symbol.
+//! All characters that a pattern cannot tell apart get the same *symbol*, a small number, and the
+//! table has one column for each symbol. For example, `[a-z]+\d` has three symbols: lower-case
+//! letters, digits, and everything else. A *class* is the set of characters that one instruction of
+//! the pattern accepts. A *span* is a range of code points within which no class begins or ends, so
+//! all its characters have one symbol.
+//!
+//! An encoded alphabet consists of the symbols of the 128 ASCII characters, the number of spans
+//! above ASCII in two bytes, and those *wide* spans. Each has its first code point in three bytes,
+//! and then its symbol.
 
 use super::program::{Program, Range, Side, WORD, contains};
 use crate::code;
@@ -10,19 +17,22 @@ use crate::meter::{ELEMENT_STEPS, Meter};
 const ASCII_END: u32 = 128;
 
 pub(super) struct Alphabet {
+    /// The encoded alphabet, which [`Symbols`] reads.
     pub(super) bytes: Vec<u8>,
-    /// What each symbol is to `\b`. Without a boundary in the pattern, all are the same.
+    /// For each symbol, whether it is a word character for `\b`. If the pattern has no `\b` or
+    /// `\B`, all symbols are [`Side::Other`].
     pub(super) sides: Vec<Side>,
-    /// For each instruction, the symbols that it takes.
+    /// For each instruction of the pattern, the symbols that it accepts.
     pub(super) taken: Vec<&'static [u8]>,
 }
 
-/// `None` if that costs too much, or if the symbols do not fit into a byte.
+/// Computes a pattern's alphabet. Returns `None` if that exceeds the meter's limit, or if there are
+/// more than 256 symbols.
 pub(super) fn build(program: Program<'_>, meter: &mut Meter) -> Option<Alphabet> {
     let (classes, class_of_state) = distinct_classes(program, meter)?;
     let has_boundary = program.has_boundary();
     let ranges: usize = classes.iter().map(|class| class.len()).sum();
-    // For each symbol, the classes that have it.
+    // A symbol is defined by its side, and by which of the classes contain it.
     let mut symbols: Vec<(Side, Vec<bool>)> = Vec::new();
     let mut spans = Vec::new();
     for start in span_starts(&classes) {
@@ -43,7 +53,7 @@ pub(super) fn build(program: Program<'_>, meter: &mut Meter) -> Option<Alphabet>
     })
 }
 
-/// Each class once, and for each instruction the index of its class.
+/// The distinct classes of a program, and for each instruction the index of its class among them.
 fn distinct_classes<'a>(
     program: Program<'a>,
     meter: &mut Meter,
@@ -57,7 +67,8 @@ fn distinct_classes<'a>(
     Some((classes, class_of_state))
 }
 
-/// The code points at which a class begins or ends, in ascending order.
+/// The first code point of each span, in ascending order. Spans also begin and end with the word
+/// characters and with ASCII.
 fn span_starts(classes: &[&[Range]]) -> Vec<u32> {
     let ranges = classes.iter().copied().flatten().map(|range| range.map(u32::from_le_bytes));
     let ranges = ranges.chain(WORD.iter().map(|(low, high)| [*low, *high].map(u32::from)));
@@ -70,7 +81,7 @@ fn span_starts(classes: &[&[Range]]) -> Vec<u32> {
     starts
 }
 
-/// Adds the item if it is new.
+/// The index of `item` in `items`, to which it is added if it is new.
 fn index_in<T: PartialEq>(items: &mut Vec<T>, item: T) -> usize {
     items.iter().position(|known| *known == item).unwrap_or_else(|| {
         items.push(item);
@@ -78,6 +89,7 @@ fn index_in<T: PartialEq>(items: &mut Vec<T>, item: T) -> usize {
     })
 }
 
+/// Encodes an alphabet from the first code point and the symbol of each span.
 fn write(spans: &[(u32, u8)]) -> Vec<u8> {
     let mut bytes = Vec::new();
     let wide = &spans[spans.partition_point(|(start, _)| *start < ASCII_END)..];
@@ -93,14 +105,14 @@ fn write(spans: &[(u32, u8)]) -> Vec<u8> {
     bytes
 }
 
-/// An alphabet in its bytes.
+/// A view of an encoded alphabet, which maps characters to symbols.
 pub(super) struct Symbols<'a> {
     pub(super) ascii: &'a [u8; ASCII_END as usize],
     wide: &'a [[u8; 4]],
 }
 
 impl<'a> Symbols<'a> {
-    /// Also returns the bytes after it.
+    /// Reads the alphabet at the start of `bytes`, and also returns the bytes after it.
     pub(super) fn read(bytes: &'a [u8]) -> (Self, &'a [u8]) {
         let (ascii, rest) = bytes.split_first_chunk().expect("an alphabet");
         let (count, rest) = rest.split_first_chunk().expect("an alphabet");

@@ -1,8 +1,10 @@
-//! A subset of RE2, searched in linear time.
+//! Regular expressions for CEL's `matches`: a subset of RE2's syntax, searched in linear time.
 //!
-//! A pattern compiles to a `program`, and that to a `table`, which costs the same for each character
-//! whatever the pattern. The table of a few patterns, such as `a.{20}b`, would be huge. Those keep
-//! their program, which is simulated.
+//! A pattern is first compiled to a *program*, which is a nondeterministic automaton (NFA). If
+//! possible, the program is then converted to a *table*, a deterministic automaton (DFA), which
+//! needs one lookup for each character whatever the pattern. The table of some patterns, such as
+//! `a.{20}b`, would be huge. Such a pattern keeps its program, and a search simulates that, which
+//! is slower.
 
 mod alphabet;
 mod pattern;
@@ -14,16 +16,20 @@ use crate::meter::{Fault, Meter};
 use program::Program;
 pub(crate) use table::Room;
 
-/// The first byte of a compiled pattern.
+/// The first byte of a compiled pattern that is a table.
 const TABLE: u8 = 0;
+/// The first byte of a compiled pattern that is a program.
 const PROGRAM: u8 = 1;
 
 pub(crate) struct Compiled {
     pub(crate) bytes: Vec<u8>,
-    /// What a search costs for each character of an ordinary text.
+    /// The estimated cost of a search, in the meter's steps, for each character of an ordinary
+    /// text.
     pub(crate) character_steps: usize,
 }
 
+/// Compiles a pattern. It becomes a table if that fits into `room`, the budget that all patterns of
+/// a binding share.
 pub(crate) fn compile(
     pattern: &str,
     meter: &mut Meter,

@@ -1,21 +1,26 @@
-//! Compiles a pattern. What RE2 has beyond this subset is refused, and never read as something else.
+//! Parses a regular expression, and compiles it into the instructions that `program.rs` describes.
+//!
+//! The syntax is a subset of RE2's. Any other RE2 syntax is refused, so that a pattern never
+//! silently means something else here. A counted repetition such as `a{3}` is compiled by copying
+//! its body. All work is charged to a [`Meter`], in steps.
 
 use super::program::{self, BOUNDARY, END, FORK, Instruction, Range, START, TAKE, WORD, encode};
 use crate::meter::{ELEMENT_STEPS, Fault, Meter};
 
-/// Enough for two of the longest counted repetitions.
+/// The most instructions of a pattern. It is enough for two repetitions such as `a{0,1000}`.
 const INSTRUCTIONS_MAX: usize = 4_096;
 const TOO_LARGE: Fault =
     "the pattern is too large: written out, its repetitions may have about 2,000 characters";
-/// As in RE2.
+/// The highest count in a repetition, as in RE2.
 const COUNT_MAX: usize = 1_000;
-/// A pattern is compiled on top of the stack of its expression.
+/// The deepest nesting of groups. It is low because the recursion over groups shares a small stack
+/// with the recursion over the enclosing CEL expression.
 const DEPTH_MAX: usize = 8;
 /// The cost of compiling one byte.
 const BYTE_STEPS: usize = 60;
 
 type Program = Vec<Instruction>;
-/// Ranges of code points, each with its first and its last.
+/// A set of characters, as inclusive ranges of code points.
 type Class = Vec<(i32, i32)>;
 
 /// The classes of POSIX, which have only ASCII.
@@ -52,7 +57,8 @@ pub(super) fn compile(pattern: &str, meter: &mut Meter) -> Result<Vec<u8>, Fault
 struct Parser<'a> {
     rest: &'a str,
     ignores_case: bool,
-    /// Those of all classes. The copies of a repetition share theirs.
+    /// The ranges of all classes so far, which `TAKE` instructions refer to by index. The copies of
+    /// a repeated body share the same ranges.
     ranges: Vec<Range>,
     meter: &'a mut Meter,
 }
@@ -75,6 +81,7 @@ impl Parser<'_> {
         if program.len() > INSTRUCTIONS_MAX { Err(TOO_LARGE) } else { Ok(()) }
     }
 
+    /// Compiles branches that are separated by `|`, up to a `)` or the end.
     fn alternatives(&mut self, depth: usize) -> Result<Program, Fault> {
         let mut program = Vec::new();
         let mut exits = Vec::new();
@@ -87,6 +94,8 @@ impl Parser<'_> {
             if !self.eat("|") {
                 break;
             }
+            // Put a fork before this branch, which can skip to the next. After the branch, leave
+            // room for a jump to the end, whose distance is filled in below.
             program.insert(start, encode(FORK, 1, (program.len() - start) as i32 + 2));
             exits.push(program.len());
             program.push(Instruction::default());
@@ -109,7 +118,7 @@ impl Parser<'_> {
         if self.eat(")") { Ok(inner) } else { Err("a group has no `)`") }
     }
 
-    /// Appends the body as often as the quantifier after it says.
+    /// Appends `body` to `program`, repeated as the quantifier after it says, if there is one.
     #[inline(never)]
     fn repeat(&mut self, program: &mut Program, body: &[Instruction]) -> Result<(), Fault> {
         if !self.rest.starts_with(['*', '+', '?', '{']) {
@@ -121,7 +130,8 @@ impl Parser<'_> {
             '?' => (0, Some(1)),
             _ => self.counts().ok_or("write a count of at most 1000 as in {2}, {2,} or {2,5}")?,
         };
-        // A lazy quantifier matches the same texts.
+        // Ignore the `?` of a lazy quantifier. It changes only which part matches, and not whether
+        // there is a match.
         self.eat("?");
         let length = body.len() as i32;
         let copies = most.unwrap_or(least.max(1));
@@ -138,6 +148,7 @@ impl Parser<'_> {
         Ok(())
     }
 
+    /// Parses the rest of `{2}`, `{2,}` or `{2,5}` into the minimum and the optional maximum.
     fn counts(&mut self) -> Option<(usize, Option<usize>)> {
         let count = |text: &str| match text.as_bytes() {
             b"0" | [b'1'..=b'9', ..] => text.parse().ok().filter(|count| *count <= COUNT_MAX),
@@ -175,7 +186,8 @@ impl Parser<'_> {
         Ok(vec![instruction])
     }
 
-    /// Anything that takes one character.
+    /// Parses anything that matches one character: `.`, a literal, an escape, or a class in
+    /// brackets.
     fn class(&mut self) -> Result<Class, Fault> {
         if self.eat(".") {
             return self.complement(&[('\n' as i32, '\n' as i32)]);
@@ -191,7 +203,7 @@ impl Parser<'_> {
         if is_negated { self.complement(&class) } else { Ok(class) }
     }
 
-    /// A character, a class such as `\d`, or in brackets a range.
+    /// Parses a character, a class such as `\d`, or within brackets a range such as `a-z`.
     fn item(&mut self, in_brackets: bool) -> Result<Class, Fault> {
         let ranges: &[(char, char)] = match self.rest.as_bytes() {
             [b'[', b':', ..] => return self.named(),
@@ -214,7 +226,7 @@ impl Parser<'_> {
         if self.next()?.is_ascii_uppercase() { self.complement(&class) } else { Ok(class) }
     }
 
-    /// `[:alpha:]` or `[:^alpha:]`.
+    /// Parses a POSIX class such as `[:alpha:]` or `[:^alpha:]`.
     fn named(&mut self) -> Result<Class, Fault> {
         const UNKNOWN: Fault = "write a named class as in [[:alpha:]], [[:digit:]] or [[:^space:]]";
         self.eat("[:");
@@ -241,9 +253,10 @@ impl Parser<'_> {
         }
     }
 
+    /// Converts ranges to a class. Under `(?i)`, it adds the other case of each letter.
     fn with_cases(&mut self, ranges: &[(char, char)]) -> Result<Class, Fault> {
-        // Each is a range with the other case of its start. Unicode also folds the Kelvin sign and
-        // the long s to letters of ASCII.
+        // Each entry is a range of letters, and the other case of its first letter. Unicode also
+        // treats the Kelvin sign as a case of `k`, and the long s as a case of `s`.
         const CASES: [(char, char, char); 6] = [
             ('a', 'z', 'A'),
             ('A', 'Z', 'a'),
@@ -271,6 +284,7 @@ impl Parser<'_> {
         Ok(class)
     }
 
+    /// All characters that are not in `class`, whose ranges may overlap and be in any order.
     fn complement(&mut self, class: &[(i32, i32)]) -> Result<Class, Fault> {
         let mut gaps = Vec::new();
         let mut start = 0;

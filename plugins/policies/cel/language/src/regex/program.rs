@@ -1,31 +1,40 @@
-//! A pattern as an automaton with many paths, after Thompson's construction.
+//! A regular expression as a *program*: a nondeterministic automaton, built by Thompson's
+//! construction.
 //!
-//! Its bytes are the number of instructions, the instructions, and the ranges of all classes. An
-//! instruction is one byte for its kind and two arguments. Jumps are relative, so a repetition can
-//! copy its body.
+//! A program is a list of instructions, and a *state* is the index of an instruction. A `TAKE`
+//! instruction consumes one character of a *class* (a set of characters). The others fork or test
+//! the position, and consume nothing. A search follows all paths at once, and the pattern matches
+//! when a path runs past the last instruction.
+//!
+//! An encoded program consists of the number of instructions, the instructions, and the ranges of
+//! all classes. Jumps are relative, so that the compiler can repeat a part by copying it.
 
 use crate::code;
 use crate::meter::{Fault, Meter};
 
+/// One byte for the instruction's kind, and two signed 16-bit arguments.
 pub(super) type Instruction = [u8; 5];
-/// The first and the last code point.
+/// The first and the last code point of a range, each in little-endian bytes.
 pub(super) type Range = [[u8; 4]; 2];
 
-/// Takes one character of a class. The arguments are its first range and the number of its ranges.
+/// Consumes one character of a class. The arguments are the index of the class's first range, and
+/// the number of its ranges.
 pub(super) const TAKE: u8 = 0;
-/// Goes on at both distances.
+/// Continues at two instructions. The arguments are their distances from this instruction.
 pub(super) const FORK: u8 = 1;
+/// Matches only at the start of the text.
 pub(super) const START: u8 = 2;
+/// Matches only at the end of the text.
 pub(super) const END: u8 = 3;
 /// `\b` with the argument 1, and `\B` with 0.
 pub(super) const BOUNDARY: u8 = 4;
 
 /// The characters of `\w`.
 pub(super) const WORD: &[(char, char)] = &[('0', '9'), ('A', 'Z'), ('_', '_'), ('a', 'z')];
-/// The cost of one instruction at one position.
+/// The cost, in the meter's steps, of following one instruction at one position of the text.
 pub(super) const STATE_STEPS: usize = 8;
 
-/// The limits of a pattern keep each argument within 16 bits.
+/// Builds an instruction. The limits on a pattern's size keep each argument within 16 bits.
 pub(super) fn encode(kind: u8, first: i32, second: i32) -> Instruction {
     let [first, second] = [first, second].map(|argument| (argument as i16).to_le_bytes());
     [kind, first[0], first[1], second[0], second[1]]
@@ -43,7 +52,8 @@ pub(super) fn contains(class: &[Range], character: u32) -> bool {
     })
 }
 
-/// What is on one side of a position in the text.
+/// What is on one side of a position in the text: the text's start or end, a word character, or
+/// another character. `^`, `$` and `\b` test the two sides.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Side {
     Edge,
@@ -86,8 +96,11 @@ impl<'a> Program<'a> {
         self.instructions.iter().any(|instruction| instruction[0] == BOUNDARY)
     }
 
-    /// For each state in the optional part of a repetition of one character, the end of that part.
-    /// Of two states with the same end, the earlier one matches all that the later one does.
+    /// For each state in the optional part of a repetition of one character, such as `.{0,20}`, the
+    /// state at which that part ends. Other states have `None`.
+    ///
+    /// Of two states with the same end, the earlier has more repetitions left, so it matches
+    /// everything that the later does. The builder of lookup tables uses this to drop the later.
     pub(super) fn tails(&self) -> Vec<Option<usize>> {
         let mut tails = vec![None; self.instructions.len() + 1];
         for (state, pair) in self.instructions.windows(2).enumerate().rev() {
@@ -101,7 +114,7 @@ impl<'a> Program<'a> {
         tails
     }
 
-    /// The characters that an instruction takes. Most kinds take none.
+    /// The characters that an instruction consumes. The result is empty unless it is a `TAKE`.
     pub(super) fn class(&self, state: usize) -> &'a [Range] {
         match decode(&self.instructions[state]) {
             (TAKE, first, count) => &self.ranges[first as usize..][..count as usize],
@@ -110,14 +123,16 @@ impl<'a> Program<'a> {
     }
 }
 
-/// Follows the instructions that take no character.
+/// Follows the instructions that consume no character, to find the `TAKE` instructions that can
+/// come next. This is known as the epsilon closure.
 pub(super) struct Follower<'a> {
     program: Program<'a>,
-    /// For each instruction, the last call that has reached it.
+    /// For each instruction, the number of the last call of `follow` that reached it. This marks
+    /// the visited instructions without clearing a set for each call.
     reached_in: Vec<u32>,
     calls: u32,
     pending: Vec<usize>,
-    /// The instructions at which the paths of the last call wait for a character.
+    /// The `TAKE` instructions that the last call of `follow` has reached.
     pub(super) takers: Vec<usize>,
 }
 
@@ -127,8 +142,9 @@ impl<'a> Follower<'a> {
         Self { program, reached_in, calls: 0, pending: Vec::new(), takers: Vec::new() }
     }
 
-    /// Goes on from these states, and from the first, since a match may begin here. Returns whether
-    /// a path reaches the end of the program.
+    /// Follows all paths from `states`, and from the first instruction, because a match may begin
+    /// at any position. `before` and `after` describe the position. Returns whether a path reaches
+    /// the end of the program, which is a match.
     pub(super) fn follow(
         &mut self,
         states: &[usize],

@@ -1,11 +1,17 @@
-//! Searches with a program, by following all its paths at once.
+//! Searches a text by simulating a regular expression's *program*, its nondeterministic automaton.
+//! This is the slower method, for a pattern whose lookup table would be too large.
+//!
+//! The search keeps the set of *states* (instructions) that the text so far can lead to, and
+//! advances all of them with each character. It never backtracks, so its time is linear in the
+//! length of the text. Costs are in the steps of the [`Meter`].
 
 use super::program::{Follower, Program, STATE_STEPS, Side, contains};
 use crate::meter::{Fault, Meter, NODE_STEPS};
 
 /// The cost of testing one range of a class.
 const RANGE_STEPS: usize = 2;
-/// In an ordinary text, about so many states belong to matches that have begun earlier.
+/// The assumed number of states that belong to partial matches from earlier positions, in an
+/// ordinary text.
 const USUAL_STATES: usize = 4;
 
 pub(super) fn search(program: Program<'_>, text: &str, meter: &mut Meter) -> Result<bool, Fault> {
@@ -35,10 +41,11 @@ pub(super) fn search(program: Program<'_>, text: &str, meter: &mut Meter) -> Res
     follower.follow(&states, [before, Side::Edge], meter)
 }
 
-/// The cost of one character of an ordinary text. A match may begin at each.
+/// Estimates the cost of one character of an ordinary text. A match may begin at any character, so
+/// each pays for all the ways in which the pattern can begin.
 pub(super) fn usual_steps(program: Program<'_>, meter: &mut Meter) -> Result<usize, Fault> {
     let mut follower = Follower::new(program);
     follower.follow(&[], [Side::Other, Side::Word], meter)?;
-    // A fork leads to each of the ways to begin.
+    // Each way to begin costs about two instructions: a fork, and the instruction that it leads to.
     Ok((2 * follower.takers.len() + USUAL_STATES) * STATE_STEPS)
 }

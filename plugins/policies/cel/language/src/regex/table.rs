@@ -1,7 +1,14 @@
-//! Turns a program into an automaton with one path, by the subset construction, and searches with it.
+//! Converts a regular expression's *program* (a nondeterministic automaton) into a lookup *table*
+//! (a deterministic automaton) by the subset construction, and searches with that table.
 //!
-//! Its bytes are the alphabet and the rows. A row has a cell for the end of the text, and then one for
-//! each symbol. A cell is the index of the next row's first cell, or the result of the search.
+//! Each *row* stands for a set of program states that the text so far can lead to. A row has one
+//! *cell* for the end of the text, and then one for each *symbol*, which is a group of characters
+//! that the pattern cannot tell apart. A cell holds the index of the next row's first cell, or
+//! [`MATCHED`] or [`FAILED`]. An encoded table is the alphabet, which maps characters to symbols,
+//! followed by the rows.
+//!
+//! The number of rows can grow exponentially, so building stops when it exceeds a budget, the
+//! [`Room`]. The caller then uses the program instead. Costs are in the steps of the [`Meter`].
 
 use std::collections::BTreeMap;
 
@@ -10,26 +17,30 @@ use super::program::{Follower, Program, Side};
 use crate::code::{self, Word};
 use crate::meter::{ELEMENT_STEPS, Fault, Meter, NODE_STEPS};
 
-/// The cost of one character of ASCII.
+/// The cost of searching one ASCII character.
 pub(super) const CHARACTER_STEPS: usize = 3;
-/// The cost of finding or adding the row of a cell, besides its states.
+/// The fixed cost of finding or adding the row that a cell leads to. Each state of the row costs
+/// more.
 const CELL_STEPS: usize = 50;
-/// Twice the longest counted repetition. It stops early what would grow exponentially.
+/// The most rows of a table. It is about twice what the longest counted repetition needs, and stops
+/// an exponential growth early.
 const ROWS_MAX: usize = 2_048;
 
 const MATCHED: usize = 0xffff;
 const FAILED: usize = 0xfffe;
 
-/// What the tables of one binding may still take.
+/// What is left of the bytes and the building steps that all tables of one binding share.
 pub(crate) struct Room {
     bytes: usize,
     steps: usize,
 }
 
 impl Room {
-    /// Each call copies the tables. This is enough for a list of about 50 words.
+    /// The size of all tables together. It is limited because they are copied for every evaluation.
+    /// This is enough for a list of about 50 words.
     pub(crate) const BYTES: usize = 24 << 10;
-    /// They are built once, within a third of the fuel of `prepare`.
+    /// The steps for building all tables. They take at most a third of the fuel that the sandbox
+    /// gives to the policy's `prepare` function.
     const STEPS: usize = 1_800_000;
 
     pub(crate) fn new(bytes: usize) -> Self {
@@ -37,23 +48,28 @@ impl Room {
     }
 }
 
-/// What is before a position, and the states that the text so far has led to, in ascending order.
+/// What identifies a row: the kind of character before the position, and the program states that
+/// the text so far has led to, in ascending order.
 type Row = (Side, Vec<usize>);
 
 struct Builder<'a> {
     is_anchored: bool,
     follower: Follower<'a>,
     alphabet: &'a Alphabet,
+    /// The result of [`Program::tails`].
     tails: Vec<Option<usize>>,
     meter: &'a mut Meter,
+    /// The rows found so far, in the order in which they are written.
     rows: Vec<Row>,
+    /// The index of each row in `rows`.
     numbers: BTreeMap<Row, usize>,
 }
 
-/// `None` if there is no room for it.
+/// Builds the encoded table, and deducts its cost from `room`. Returns `None` if it does not fit.
 #[inline(never)]
 pub(super) fn build(program: Program<'_>, room: &mut Room) -> Option<Vec<u8>> {
-    // A pattern that gets no table leaves steps for the next ones.
+    // Use only two thirds of the steps, so that a pattern whose table fails leaves some for the
+    // next patterns.
     let mut meter = Meter::of(room.steps * 2 / 3);
     let table = build_within(program, room.bytes, &mut meter);
     room.steps = room.steps.saturating_sub(meter.used());
@@ -92,6 +108,7 @@ impl Builder<'_> {
         1 + self.alphabet.sides.len()
     }
 
+    /// Computes the cells of one row, and adds the new rows that they lead to.
     fn cells(&mut self, (before, states): &Row) -> Result<Vec<Word>, Fault> {
         let mut cells = vec![code::word(MATCHED); self.width()];
         if !self.follower.follow(states, [*before, Side::Edge], self.meter)? {
@@ -111,7 +128,8 @@ impl Builder<'_> {
         Ok(cells)
     }
 
-    /// For each symbol, where it leads the paths that were followed last.
+    /// For each symbol, the states that it leads to from the instructions that the follower reached
+    /// last.
     fn next_states(&mut self) -> Result<Vec<Vec<usize>>, Fault> {
         let mut next = vec![Vec::new(); self.alphabet.sides.len()];
         self.follower.takers.sort_unstable();
@@ -125,10 +143,13 @@ impl Builder<'_> {
         Ok(next)
     }
 
+    /// The value of a cell that leads to `row`. Adds the row if it is new.
     fn cell(&mut self, mut row: Row) -> Result<usize, Fault> {
         let (_, states) = &mut row;
         self.meter.charge(CELL_STEPS + ELEMENT_STEPS * states.len())?;
-        // Without this, `a.{0,20}b` would have a row for each set of distances to an `a`.
+        // Within a repetition such as `.{0,20}`, keep only the earliest state, which matches all
+        // that the later ones do. Otherwise `a.{0,20}b` would need a row for each combination of
+        // distances to an earlier `a`.
         let tails = &self.tails;
         states
             .dedup_by(|later, earlier| tails[*later].is_some() && tails[*later] == tails[*earlier]);
