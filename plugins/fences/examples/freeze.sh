@@ -1,10 +1,12 @@
 #!/bin/sh
-# What a suspended machine does to a worker: all of it stands still, and goes on later.
+# Freezes a worker as a suspended machine would: stops `leasehold exec`, its watchdog process and
+# its job, and continues them later.
 #
 #   sleep 5 | freeze.sh PID      PID is that of `leasehold exec`
 #
-# It stands still until standard input ends. The job goes on first, so that its write leaves
-# before anybody is awake who could stop it.
+# They stay frozen until standard input ends. The job is continued first, and runs to its end.
+# Otherwise `exec` or the watchdog would notice the lost lock and kill the job before it could send
+# its stale write.
 set -eu
 exec=$1
 if ! watchdog=$(pgrep -P "$exec") || ! job=$(pgrep -P "$watchdog"); then

@@ -1,25 +1,28 @@
 #!/bin/sh
-# Adds AMOUNT to an account in a file behind the fence proxy: seal and read, think, write.
+# Adds AMOUNT to an account that is stored in a file behind the fence proxy. The script seals (shows
+# its token to the proxy, which from then on refuses older tokens), reads, and writes.
 #
 #   PAYMENT_ID=order-7 leasehold exec --resource account/42 -- pay-http.sh AMOUNT [SECONDS]
 #
-# SECONDS is how long it thinks. STORE is the address of the proxy.
-# The file has the balance in its first line, and the id of a payment in each further one.
+# SECONDS is a pause between the read and the write. STORE is the address of the proxy. The first
+# line of the file is the balance, and each further line is the id of a payment.
 #
-# A lock can be lost after the write, so the payment's id is stored in that same write, and a second
-# run adds nothing. A fence cannot stop a call to a payment provider: that needs docs/charge-once.md.
+# The lock can be lost after the write has succeeded, and the job may then be retried. So the id of
+# the payment is stored in that same write, and a second run adds nothing. A fence cannot stop a
+# call to a payment provider: for that, see docs/charge-once.md.
 set -eu
 amount=$1 think=${2:-0}
 payment=${PAYMENT_ID:?name the payment, with the same id in each retry}
-# Letters, digits and slashes stand for themselves; whatever else is in a name is percent-encoded.
 account="${STORE:-http://127.0.0.1:7080}/account/42"
 
+# Runs curl with the fencing headers. If the name of the resource has characters other than letters,
+# digits and -._~/, it must be percent-encoded in its header.
 fenced() {
     curl -sS --fail-with-body \
         -H "Fencing-Resource: $FENCING_RESOURCE" -H "Fencing-Token: $FENCING_TOKEN" "$@"
 }
 
-# A read with a token is one that seals first.
+# This read carries the token, so it also seals.
 stored=$(fenced "$account") || { echo "$stored" >&2; exit 1; }
 if printf '%s\n' "$stored" | sed 1d | grep -qxF -e "$payment"; then
     echo "token $FENCING_TOKEN: $payment is already paid"

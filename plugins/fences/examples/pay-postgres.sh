@@ -1,12 +1,16 @@
 #!/bin/sh
-# Adds AMOUNT to account 42 in PostgreSQL: seal, read, think, write.
+# Adds AMOUNT to account 42 in PostgreSQL. The script seals (records its token in the database,
+# which from then on refuses older tokens), reads, and writes in a transaction that checks the token
+# again.
 #
 #   PAYMENT_ID=order-7 leasehold exec --resource account/42 -- pay-postgres.sh AMOUNT [SECONDS]
 #
-# SECONDS is how long it thinks. PGHOST, PGPORT and the like say where the database is.
+# SECONDS is a pause between the read and the write. PGHOST, PGPORT and the other variables of psql
+# say where the database is.
 #
-# A lock can be lost after the write, so the payment's id is stored in that same write, and a second
-# run adds nothing. A fence cannot stop a call to a payment provider: that needs docs/charge-once.md.
+# The lock can be lost after the write has succeeded, and the job may then be retried. So the id of
+# the payment is stored in that same write, and a second run adds nothing. A fence cannot stop a
+# call to a payment provider: for that, see docs/charge-once.md.
 set -eu
 amount=$1 think=${2:-0}
 payment=${PAYMENT_ID:?name the payment, with the same id in each retry}

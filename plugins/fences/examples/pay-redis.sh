@@ -1,12 +1,15 @@
 #!/bin/sh
-# Adds AMOUNT to an account in Redis: seal, read, think, write.
+# Adds AMOUNT to an account in Redis. The script seals (records its token in Redis, which from then
+# on refuses older tokens), reads, and writes through a function that checks the token again.
 #
 #   PAYMENT_ID=order-7 leasehold exec --resource account/42 -- pay-redis.sh AMOUNT [SECONDS]
 #
-# SECONDS is how long it thinks. REDIS says where the server is, as flags of redis-cli.
+# SECONDS is a pause between the read and the write. REDIS holds the flags of redis-cli that say
+# where the server is.
 #
-# A lock can be lost after the write, so the payment's id is stored in that same write, and a second
-# run adds nothing. A fence cannot stop a call to a payment provider: that needs docs/charge-once.md.
+# The lock can be lost after the write has succeeded, and the job may then be retried. So the id of
+# the payment is stored in that same write, and a second run adds nothing. A fence cannot stop a
+# call to a payment provider: for that, see docs/charge-once.md.
 set -eu
 amount=$1 think=${2:-0}
 payment=${PAYMENT_ID:?name the payment, with the same id in each retry}

@@ -1,24 +1,36 @@
--- Leasehold's fence for PostgreSQL: installs the schema `leasehold`, or brings an older kit up to date.
+-- Installs or upgrades the kit, the Leasehold fence for PostgreSQL, in the schema `leasehold`.
 --
 --   psql -v ON_ERROR_STOP=1 -f install.sql
 --
--- One statement, so it is atomic under any runner, including a migration tool's transaction.
--- Running it again only revokes unsafe privileges and repairs altered triggers.
+-- The table leasehold.fence keeps the highest fencing token of each resource (lock). A transaction
+-- calls `guard` before it writes. That refuses a lower token, records a higher one, and locks the
+-- row of the resource until the commit, so the check and the write are atomic. A new holder calls
+-- `seal`, which does the same, before it reads. In trigger mode, which `protect` turns on for a
+-- table, triggers call `guard` for every write. The table leasehold.kit has a row for each version
+-- up to the installed one.
 --
--- Order: checks, table steps, token validation, user functions, trigger mode, privileges.
--- `leasehold fence` also runs the three queries between Begin and End markers, and puts the first
--- into remove.sql. Add every new function and column to that query.
+-- The script is one statement, so it is atomic however it is run, even inside the transaction of a
+-- migration tool. Running it again only revokes unsafe privileges and repairs altered triggers.
 --
--- Never change what a released table step leaves; add a new step. Never drop a released signature:
--- prepared statements would fail during the upgrade.
+-- Its parts are, in order: checks, tables, token validation, functions for users, trigger mode, and
+-- privileges. The `leasehold fence` commands also run the three queries between Begin and End
+-- markers, and copy the first into the removal script. Add every new function and column to that
+-- first query, or it will be reported as foreign, which means that the kit did not create it.
 --
--- An overload on the search_path would run with the installer's rights. So the first statement pins
--- the path, and all names before it are qualified. README.md states the threat model.
+-- Never change what a released version does to the tables, because existing installations would not
+-- get the change. Add a step for the new version instead. Never drop a released function signature,
+-- because prepared statements would fail during the upgrade.
+--
+-- A function or operator in another schema on the search_path could be chosen instead of a built-in
+-- one, and would run with the rights of the installer. So the first statement pins (fixes) the
+-- path, and all names before it are qualified. README.md states the threat model.
 
 DO $kit$
 DECLARE
+    -- The version that this script installs, and the version that it finds.
     ours constant integer := 4;
     theirs integer := 0;
+    -- The settings of the caller, which the script restores at its end.
     path constant pg_catalog.text := pg_catalog.current_setting('search_path');
     callers_timeout constant pg_catalog.text := pg_catalog.current_setting('lock_timeout');
     one pg_catalog.record;
@@ -31,7 +43,8 @@ DECLARE
     deeds pg_catalog.text := 'INSERT, UPDATE, DELETE, TRUNCATE, REFERENCES, TRIGGER';
 BEGIN
     PERFORM pg_catalog.set_config('search_path', 'pg_catalog, pg_temp', true);
-    -- An older snapshot would hide what others commit while this script waits.
+    -- At a stricter isolation level, the script would not see what other sessions commit while it
+    -- waits for a lock.
     IF current_setting('transaction_isolation') NOT IN ('read committed', 'read uncommitted') THEN
         RAISE EXCEPTION 'the leasehold kit is installed in a transaction that is READ COMMITTED, and this one is %',
             upper(current_setting('transaction_isolation'))
@@ -52,7 +65,8 @@ BEGIN
     IF current_setting('lock_timeout') = '0' THEN
         PERFORM set_config('lock_timeout', '10s', true);
     END IF;
-    -- Serialises installers. The key is "leasehol" in ASCII.
+    -- Allows one installation or removal at a time. The key is the ASCII code of the letters
+    -- leasehol.
     PERFORM pg_advisory_xact_lock(7810758011010182508);
 
     IF to_regnamespace('leasehold') IS NULL THEN
@@ -82,7 +96,8 @@ BEGIN
             USING ERRCODE = 'insufficient_privilege',
                   HINT = format('Connect as %I and install if that role is to own the kit. Otherwise look at what is there, and drop it.', one.owner);
     END IF;
-    -- Waits for uncommitted DDL on the tables. Does not block guards.
+    -- Wait for uncommitted DDL on the tables, so that the check below sees a trigger that is just
+    -- being added. This lock mode does not block the transactions of holders.
     FOR one IN
         SELECT c.oid::regclass AS place FROM pg_class AS c
         WHERE c.relnamespace = 'leasehold'::regnamespace AND c.relname IN ('fence', 'kit') AND c.relkind = 'r'
@@ -98,11 +113,26 @@ BEGIN
                   HINT = 'Use the script that came with the newer version.';
     END IF;
     theirs := 0;
-    -- Attached objects survive a change of owner and run with the caller's rights. A deny list
-    -- cannot work, since system functions can run SQL given as text. So only the kit's objects may
-    -- exist. They also must exist: after a partial restore, a new empty fence would admit every
-    -- stale holder. `mended` objects (the trigger `keep`, the view, missing functions) are
-    -- recreated below before anything runs them.
+    -- Refuse to go on if the kit has foreign objects or lacks a part.
+    --
+    -- A trigger, index or other object on a table of the kit stays when the table changes its
+    -- owner, and its code runs with the rights of whoever uses the table. A list of dangerous
+    -- objects could never be complete, since even system functions can run SQL that is given as
+    -- text. So only the objects of the kit may exist. They also must exist: after a partial
+    -- restore, a new empty leasehold.fence would accept every stale token.
+    --
+    -- The query returns one row for each defect: `what` describes it, `undo` is the SQL that
+    -- repairs it, and `gone` says that the object is missing rather than foreign. `mended` marks
+    -- what this script recreates before anything runs it: the trigger `keep`, the view, and missing
+    -- functions. The parts of the query are:
+    --
+    -- - home: the schema.
+    -- - place: its two tables and its view. `fits` says that each is the right kind of relation.
+    -- - made: the expected columns, with their table, name, type, collation and NOT NULL, and the
+    --   SQL that recreates a missing one.
+    -- - call: the expected functions. known: those of them that exist.
+    -- - age: the installed version, and whether it is newer than this script.
+    -- - other: the foreign objects. gone: the missing parts.
     FOR one IN
         -- Begin: what the kit has not made, and what it has made and is gone.
         WITH home AS (
@@ -116,7 +146,8 @@ BEGIN
             ('fence', 'resource', 'text'::regtype, '"C"'::regcollation::oid, true, NULL),
             ('fence', 'token', 'bigint'::regtype, 0, true, NULL),
             ('fence', 'previous', 'bigint'::regtype, 0, false, 'ALTER TABLE leasehold.fence ADD COLUMN previous bigint'),
-            -- Treat every token as used, so that none passes twice.
+            -- If this column is lost, treat every token as used, so that a strict guard accepts
+            -- none twice.
             ('fence', 'used', 'bigint'::regtype, 0, false,
                 'ALTER TABLE leasehold.fence ADD COLUMN used bigint; UPDATE leasehold.fence SET used = token'),
             ('fence', 'changed_at', 'timestamptz'::regtype, 0, false, 'ALTER TABLE leasehold.fence ADD COLUMN changed_at timestamptz'),
@@ -172,8 +203,8 @@ BEGIN
                 FROM place AS c JOIN pg_constraint AS x ON c.oid IN (x.conrelid, x.confrelid)
                 WHERE c.fits AND x.contype <> 't' AND x.conparentid = 0
                     AND NOT (x.contype IN ('p', 'n') AND x.convalidated AND NOT x.condeferrable)
-            -- Allow only the primary key and its REINDEX replacement. Planning runs index
-            -- predicates.
+            -- Allow only the index of the primary key, and the invalid copy of it that exists
+            -- during REINDEX CONCURRENTLY. Even planning a query can run the code in other indexes.
             UNION SELECT pg_describe_object('pg_class'::regclass, i.indexrelid, 0),
                 CASE WHEN NOT i.indisprimary THEN format('DROP INDEX %s', i.indexrelid::regclass) END, false
                 FROM place AS c JOIN pg_index AS i ON i.indrelid = c.oid
@@ -186,6 +217,8 @@ BEGIN
                             WHERE a.attrelid = c.oid AND a.attnum = i.indkey[0] AND a.attname IN ('resource', 'version')
                                 AND i.indcollation[0] = a.attcollation AND o.opcdefault AND o.opcintype = a.atttypid
                                 AND o.opcnamespace = 'pg_catalog'::regnamespace AND m.amname = 'btree'))
+            -- Allow only the trigger `keep`. Its tgtype is BEFORE (2), DELETE (8) and TRUNCATE
+            -- (32).
             UNION SELECT pg_describe_object('pg_trigger'::regclass, t.oid, 0),
                 format('DROP TRIGGER %I ON %s', t.tgname, c.oid::regclass), (c.relname, t.tgname) = ('fence', 'keep')
                 FROM place AS c JOIN pg_trigger AS t ON t.tgrelid = c.oid JOIN pg_proc AS f ON f.oid = t.tgfoid
@@ -204,7 +237,8 @@ BEGIN
                 format('DROP STATISTICS %I.%I', n.nspname, s.stxname), false
                 FROM place AS c JOIN pg_statistic_ext AS s ON s.stxrelid = c.oid
                 JOIN pg_namespace AS n ON n.oid = s.stxnamespace WHERE c.fits
-            -- The view's dependencies. pg_depend omits system objects.
+            -- The view may depend only on itself and on tables_protected. System objects do not
+            -- count, because pg_depend omits them.
             UNION SELECT pg_describe_object('pg_class'::regclass, c.oid, 0), 'DROP VIEW leasehold.protected', true
                 FROM place AS c JOIN pg_rewrite AS r ON r.ev_class = c.oid
                 JOIN pg_depend AS d ON d.classid = 'pg_rewrite'::regclass AND d.objid = r.oid
@@ -220,15 +254,16 @@ BEGIN
                 WHERE i.schema = 'leasehold'
                     AND d.classid NOT IN ('pg_class'::regclass, 'pg_constraint'::regclass, 'pg_statistic_ext'::regclass)
                     AND NOT (d.classid = 'pg_proc'::regclass AND d.objid IN (SELECT k.oid FROM known AS k))
-            -- Casts have no schema. Ignore those with another role's type; role 10 owns system
-            -- types.
+            -- A cast has no schema, so look for casts from or to a type in the schema. Ignore those
+            -- whose other type belongs to another role. Role 10 is the owner of the system types.
             UNION SELECT pg_describe_object('pg_cast'::regclass, x.oid, 0), 'DROP CAST ' || i.identity, false
                 FROM home AS h JOIN pg_type AS t ON t.typnamespace = h.oid
                 JOIN pg_cast AS x ON t.oid IN (x.castsource, x.casttarget), pg_identify_object('pg_cast'::regclass, x.oid, 0) AS i
                 WHERE NOT EXISTS (SELECT FROM pg_type AS o
                     WHERE o.oid IN (x.castsource, x.casttarget) AND o.typowner NOT IN (10, h.nspowner))
         ), gone (what, undo, mended) AS (
-            -- Functions need both tables. Tables without functions are a removed kit.
+            -- If any function or table of the kit exists, both tables must. Tables without
+            -- functions are fine: that is what a removal leaves.
             SELECT 'table leasehold.' || t.name, CASE WHEN t.name = 'kit' AND EXISTS (SELECT FROM place AS c WHERE c.relname = 'fence')
                 THEN format('CREATE TABLE leasehold.kit (version integer PRIMARY KEY, installed_at timestamptz NOT NULL DEFAULT now()); '
                     || 'INSERT INTO leasehold.kit (version) SELECT generate_series(1, %s)', g.version) END, false
@@ -244,7 +279,8 @@ BEGIN
                     CASE c.relname WHEN 'fence' THEN 'resource' ELSE 'version' END), false
                 FROM place AS c WHERE c.fits AND c.relname <> 'protected'
                     AND NOT EXISTS (SELECT FROM pg_index AS i WHERE i.indrelid = c.oid AND i.indisprimary)
-            -- A schema-only dump leaves it empty. An installed kit always has rows.
+            -- An installed kit always has rows in leasehold.kit. If that table is empty, the
+            -- database was probably restored from a schema-only dump, which has no tokens either.
             UNION SELECT 'the content of table leasehold.kit', format('bring the rows of both tables back from a backup; or, if no row of '
                     || 'leasehold.fence is missing or nobody has held a lock for what is here: '
                     || 'INSERT INTO leasehold.kit (version) SELECT generate_series(1, %s)', g.version), false
@@ -297,8 +333,14 @@ BEGIN
     -- Table steps ----------------------------------------------------------------------------------
 
     IF theirs < 2 THEN
-        -- Half-empty pages keep updates off the index, so two resources share nothing. There is no
-        -- CHECK and no update trigger: planning them would cost a third of each guard.
+        -- `token` is the highest token seen. `previous` is its value before the last update, which
+        -- `guard` returns. `used` is the highest token that has passed a strict guard, which
+        -- accepts each token only once. `changed_at` lets `guard` recognise a row that its own
+        -- transaction has written.
+        --
+        -- With half-empty pages, an update fits into the same page and does not touch the index, so
+        -- the guards of two resources do not conflict. There is no CHECK and no update trigger,
+        -- because planning them would cost a third of each guard.
         CREATE TABLE leasehold.fence (
             resource text COLLATE "C" PRIMARY KEY,
             token bigint NOT NULL,
@@ -406,26 +448,32 @@ BEGIN
 
     -- Guards the writes that follow in this transaction. Returns the previous highest token.
     --
-    -- It updates the row even for an equal token. Under REPEATABLE READ and SERIALIZABLE, a newer
-    -- holder that waited must fail with 40001; after a mere lock it would read old data.
+    -- It updates the row even for an equal token, instead of just locking it. Under REPEATABLE READ
+    -- and SERIALIZABLE, a newer holder that has waited for this transaction must fail with 40001,
+    -- because its snapshot lacks the writes of this transaction. Only an update causes that error.
     --
-    -- One update is enough, because the row then stays locked. Each further one would leave a row
-    -- version that all later calls must walk past. So it leaves the row alone if this transaction has
-    -- written it with this token. A row written under a savepoint has another id, and is updated again.
+    -- One update per transaction is enough, because the row then stays locked. Each further update
+    -- would leave a row version that all later calls must skip. So the row is left alone if this
+    -- transaction has already written it with this token. A row that was written under a savepoint
+    -- has another transaction id, and is updated again.
     --
-    -- This function always checks the row. That is too slow for `passes` and the triggers, which look
-    -- for a *pass* in a local setting first: the transaction's id, the token and the resource, on three
-    -- lines. `leasehold.guarded` lists the newest passes for `passes`, each followed by a tab. The
-    -- triggers keep their last pass in `leasehold.passed` or `leasehold.passed_once`.
+    -- This function always checks the row. That is too slow for `passes` and the triggers, which
+    -- can run for every row of a statement. They first look for a *pass*, a cached result of this
+    -- check in a transaction-local setting. A pass has three lines: the transaction id, the token
+    -- and the resource. The setting `leasehold.guarded` lists the newest passes for `passes`, each
+    -- followed by a tab. The triggers keep their last pass in `leasehold.passed`, or for strict
+    -- tables in `leasehold.passed_once`.
     --
     -- Invariant: a pass exists only while its transaction has the row locked with that token. A
     -- rollback, also to a savepoint or by an exception, takes back the row and the settings together.
     -- Only this function raises a token, and it then ends the older token's pass in all three settings.
     --
-    -- INSERT always uses the index. Under SERIALIZABLE, a scan would conflict with all resources, and
-    -- even a SELECT by key would conflict with new ones.
+    -- The row is accessed only through INSERT ... ON CONFLICT, which always uses the index. Under
+    -- SERIALIZABLE, a sequential scan would conflict with the guards of all other resources, and
+    -- even a SELECT by key would conflict with those of new resources.
     --
-    -- A pinned search_path would cost a tenth of the call, so every name and operator is spelled out.
+    -- A SET search_path clause would cost a tenth of the call. So every function and operator is
+    -- qualified with its schema instead.
     CREATE OR REPLACE FUNCTION leasehold.guard(resource text, token bigint) RETURNS bigint
     LANGUAGE plpgsql SECURITY DEFINER AS $body$
     #variable_conflict use_column
@@ -442,17 +490,20 @@ BEGIN
         IF pg_catalog.current_setting('synchronous_commit') OPERATOR(pg_catalog.=) 'off' THEN
             PERFORM pg_catalog.set_config('synchronous_commit', 'on', true);
         END IF;
-        -- A client that freezes with the row locked would block every later holder, so the server ends
-        -- its session: when it sends no statement, or stops reading a result. A server that lacks the
-        -- socket option would log each attempt to set it. An assignment is cheaper than PERFORM.
+        -- A client that freezes with the row locked would block every later holder. So set two
+        -- timeouts, unless the session has its own: for a client that sends no statement, and for
+        -- one that stops reading a result. The second is set only on Linux, because a server
+        -- without that socket option would log each attempt. The results are assigned only because
+        -- an assignment is cheaper than PERFORM.
         setting := CASE WHEN pg_catalog.current_setting('idle_in_transaction_session_timeout') OPERATOR(pg_catalog.=) '0'
             THEN pg_catalog.set_config('idle_in_transaction_session_timeout', '30s', true)
             ELSE pg_catalog.current_setting('idle_in_transaction_session_timeout') END;
         setting := CASE WHEN pg_catalog.current_setting('tcp_user_timeout') OPERATOR(pg_catalog.=) '0'
             AND pg_catalog.version() COLLATE pg_catalog."C" OPERATOR(pg_catalog.~~) '%linux%'
             THEN pg_catalog.set_config('tcp_user_timeout', setting, true) END;
-        -- This statement serves a transaction's first call. It skips a row with this transaction's start
-        -- time, which is probably its own. The exact test costs more, and is left to the second statement.
+        -- The fast path, for the first call in a transaction. It skips a row whose changed_at is
+        -- the start time of this transaction, because this transaction has probably written that
+        -- row. The exact test for that costs more, and is left to the second INSERT below.
         INSERT INTO leasehold.fence AS f (resource, token, changed_at)
             VALUES (guard.resource, guard.token, pg_catalog.now())
             ON CONFLICT (resource) DO UPDATE
@@ -460,13 +511,17 @@ BEGIN
             WHERE f.token OPERATOR(pg_catalog.<=) EXCLUDED.token AND f.changed_at OPERATOR(pg_catalog.<>) EXCLUDED.changed_at
             RETURNING f.previous, f.token INTO before, recorded;
         IF before OPERATOR(pg_catalog.=) guard.token THEN
-            -- The most common case comes first, since each condition costs time. It leaves the pass to
-            -- a second call, so that the write of one row does not pay for it.
+            -- The token was already the highest. This is the most common case, so it is tested
+            -- first. It stores no pass, so that a write of a single row does not pay for one. If
+            -- the transaction calls again, that call stores the pass.
             RETURN before;
         ELSIF NOT FOUND THEN
-            -- A foreign trigger can suppress a write, so it proves nothing that no row was written. Only
-            -- the WHERE clause sees the locked row, and it reports in a setting if that needs no update.
-            -- An equal token gets the clock's time, so that no trigger drops the update as redundant.
+            -- No row was written. The token may be stale, or this transaction may already have
+            -- recorded it, or a foreign trigger may have suppressed the write. Only the second case
+            -- may pass. So try again with the exact test. Only the WHERE clause sees the locked
+            -- row, so it reports the second case through the setting leasehold.row_is_ours. With an
+            -- equal token, changed_at gets the current time, so that no trigger can drop the update
+            -- as redundant.
             setting := pg_catalog.set_config('leasehold.row_is_ours', 'no', true);
             INSERT INTO leasehold.fence AS f (resource, token, changed_at)
                 VALUES (guard.resource, guard.token, pg_catalog.now())
@@ -488,14 +543,17 @@ BEGIN
         IF (recorded OPERATOR(pg_catalog.=) guard.token) IS NOT TRUE THEN
             PERFORM leasehold.refuse_token(guard.resource, guard.token, false);
         ELSIF before IS NULL THEN
-            -- Only a new name needs validation.
+            -- The resource is new. Names that are already in the table were validated when they
+            -- were inserted.
             PERFORM leasehold.check_request(guard.resource, guard.token, 'exclusive'::pg_catalog.text);
         ELSIF before OPERATOR(pg_catalog.<) guard.token AND pg_catalog.concat(
             pg_catalog.current_setting('leasehold.guarded', true), pg_catalog.current_setting('leasehold.passed', true),
             pg_catalog.current_setting('leasehold.passed_once', true)) OPERATOR(pg_catalog.<>) ''
         THEN
+            -- This call has raised the token, so the passes of the older token must end.
             setting := pg_catalog.set_config('leasehold.guarded', '', true);
-            -- The triggers' passes for other resources stay: a strict table would refuse their tokens as used.
+            -- Keep a pass of the triggers if it is for another resource. Without that pass, a
+            -- strict table would check its token again, and refuse it as used.
             FOREACH setting IN ARRAY ARRAY['leasehold.passed', 'leasehold.passed_once'] LOOP
                 IF pg_catalog.current_setting(setting, true) COLLATE pg_catalog."C" OPERATOR(pg_catalog.=)
                     pg_catalog.format(E'%s\n%s\n%s', pg_catalog.pg_current_xact_id(), before, guard.resource) THEN
@@ -503,7 +561,9 @@ BEGIN
                 END IF;
             END LOOP;
         END IF;
-        -- Searching a longer list would cost more than it saves. A pass that is cut off lacks its tab.
+        -- Put the new pass in front of the list, and truncate the rest, because searching a longer
+        -- list would cost more than it saves. A truncated pass lacks its final tab, so it never
+        -- matches.
         setting := pg_catalog.set_config('leasehold.guarded', pg_catalog.format(E'%s\n%s\n%s\t%s',
             pg_catalog.pg_current_xact_id(), guard.token, guard.resource,
             pg_catalog.left(pg_catalog.current_setting('leasehold.guarded', true), 4096)), true);
@@ -541,16 +601,19 @@ BEGIN
     END
     $body$;
 
-    -- The guard as a condition: true, or a refusal. Needs an earlier seal, because the statement's
-    -- snapshot precedes the guard's wait.
+    -- The guard for use in a WHERE clause: returns true, or raises the refusal. The holder must
+    -- have sealed before. Otherwise the guard may wait for an older writer, whose changes the
+    -- snapshot of the calling statement would not include.
     --
-    -- It runs for each row, so it is one expression, with the caller's rights and no pinned search_path.
-    -- Inlined SQL would be faster for many rows, but planning it would slow down the write of one.
+    -- It runs for each row, so it must be cheap: it is a single expression, without SECURITY
+    -- DEFINER and without a SET clause. An inlined SQL function would be faster for many rows, but
+    -- planning it would slow down the write of a single row.
     CREATE OR REPLACE FUNCTION leasehold.passes(resource text, token bigint) RETURNS boolean
     LANGUAGE plpgsql AS $body$
     BEGIN
         RETURN CASE
-            -- The collation of the argument may ignore case.
+            -- Look for a pass. COLLATE is needed because the collation of the argument may ignore
+            -- case.
             WHEN pg_catalog.strpos(pg_catalog.current_setting('leasehold.guarded', true), pg_catalog.concat(
                 pg_catalog.pg_current_xact_id(), E'\n', token, E'\n', resource COLLATE pg_catalog."C", E'\t'
             )) OPERATOR(pg_catalog.>) 0 THEN true
@@ -586,8 +649,14 @@ BEGIN
 
     -- Trigger mode ---------------------------------------------------------------------------------
 
-    -- Before a statement, or before a row where a partition may have been written directly. STABLE, so
-    -- that its own queries see what the statement sees.
+    -- The trigger function of trigger mode. It guards a write with the resource and the token in
+    -- the settings leasehold.resource and leasehold.token. It fires before each statement on the
+    -- table. It also fires before each row that has no pass yet, which covers statements on a
+    -- partition or a parent. Its arguments are whether the table is strict, and the resource
+    -- column, if any: the column that names the resource of each row.
+    --
+    -- It is STABLE so that its queries use the snapshot of the writing statement. That lets it
+    -- detect an older write which that statement cannot see.
     CREATE OR REPLACE FUNCTION leasehold.fenced() RETURNS trigger
     LANGUAGE plpgsql STABLE SECURITY DEFINER
     SET search_path = pg_catalog, pg_temp SET enable_seqscan = off AS $body$
@@ -632,7 +701,9 @@ BEGIN
 
         SELECT f.token, f.xmin INTO seen FROM leasehold.fence AS f
             WHERE f.resource = resource COLLATE "C";
-        -- Without an earlier seal, the statement's snapshot may miss an older holder's write.
+        -- The snapshot does not have this token, so the holder has not sealed. If an older holder
+        -- has committed since the snapshot was taken, the statement would work on outdated data,
+        -- and must fail.
         IF seen.token IS DISTINCT FROM token::bigint THEN
             moved := leasehold.moved(resource, seen.xmin);
         END IF;
@@ -648,7 +719,8 @@ BEGIN
     END
     $body$;
 
-    -- Waits for the fence's row, and returns whether it changed.
+    -- Locks the row of the resource in leasehold.fence, which waits for any other holder. Returns
+    -- whether its xmin differs from `version`, which means that another transaction has written it.
     CREATE OR REPLACE FUNCTION leasehold.moved(resource text, version xid) RETURNS boolean
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
     #variable_conflict use_column
@@ -661,8 +733,9 @@ BEGIN
     END
     $body$;
 
-    -- Refuses a row of another resource; the trigger holds the condition. Runs with the writer's
-    -- rights, because to_jsonb calls user-defined casts.
+    -- The trigger function that refuses a row of another resource. The comparison is in the WHEN
+    -- clause of the trigger, so this function only raises the error. It runs with the rights of the
+    -- writer, because to_jsonb can call user-defined casts.
     CREATE OR REPLACE FUNCTION leasehold.misplaced() RETURNS trigger
     LANGUAGE plpgsql SECURITY INVOKER SET search_path = pg_catalog, pg_temp AS $body$
     DECLARE
@@ -685,13 +758,24 @@ BEGIN
 
     -- Lists the tables in trigger mode from the catalog.
     --
-    -- Trigger arguments are zero-terminated: strictness and column, or one of them. Triggers on
-    -- partitions count for the protected table. Any trigger with one of the kit's names lists its
-    -- table, so dropped and replaced ones show. Conditions are compared as deparsed text, without
-    -- parentheses and casts, under the column's current name. Deparsing needs a pinned path.
+    -- It compares each trigger that has one of the names of the kit with what `protect` would
+    -- create. A table is listed as long as one such trigger is left, so that dropped and replaced
+    -- triggers show. The steps of the query are:
     --
-    -- Deparsing locks the table. If an exclusive lock is held or queued, the result is NULL
-    -- instead.
+    -- - busy: the tables on which another session holds or awaits an exclusive lock.
+    -- - hung: the triggers, each with its expected function, tgtype (`kind`), number of arguments
+    --   and WHEN condition (`words`). `own` says that it calls the expected function.
+    -- - split, told: the arguments of each trigger, which the catalog stores as zero-terminated
+    --   strings. They give the strictness (`once`) and the resource column (`named`).
+    -- - judged: whether the trigger is as expected (`made`). Its condition is compared as deparsed
+    --   text, without parentheses and casts, and with the current name of a renamed column.
+    --   Deparsing gives that text only under a pinned search path.
+    -- - placed: the protected table (`place`) that a trigger counts for, even if it is on a
+    --   partition.
+    -- - below: the partitions of each protected table.
+    -- - whole: one row for each protected table, with the number of its triggers of each kind.
+    --
+    -- Deparsing locks the table. So for a busy table the result is NULL, instead of a wait.
     CREATE OR REPLACE FUNCTION leasehold.tables_protected()
     RETURNS TABLE (target regclass, resource_column text, strict boolean, enabled boolean, remade boolean)
     LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp AS $body$
@@ -786,7 +870,8 @@ BEGIN
     CREATE OR REPLACE VIEW leasehold.protected AS
         SELECT p.target, p.resource_column, p.strict, p.enabled, p.remade FROM leasehold.tables_protected() AS p;
 
-    -- Takes a table out of trigger mode; for its owner. Other sessions queue behind its lock.
+    -- Takes a table out of trigger mode. The caller must own the table. Other sessions queue behind
+    -- the lock that this waits for, so the wait is limited.
     CREATE OR REPLACE FUNCTION leasehold.unprotect(target regclass) RETURNS void
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
     DECLARE
@@ -812,8 +897,9 @@ BEGIN
     END
     $body$;
 
-    -- Puts a table into trigger mode; for its owner. Call it again after adding a partition, or to
-    -- add strictness or a column, or to change the column. Only `unprotect` takes protection away.
+    -- Puts a table into trigger mode. The caller must own the table. Call it again after adding a
+    -- partition, to add strictness or a resource column, or to change that column. It refuses to
+    -- weaken the protection, which takes a call of `unprotect`.
     CREATE OR REPLACE FUNCTION leasehold.protect(
         target regclass, resource_column name DEFAULT NULL, strict boolean DEFAULT false
     ) RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
@@ -831,7 +917,8 @@ BEGIN
         always text[];
         one record;
         callers_timeout constant text := current_setting('lock_timeout');
-        -- False for a row whose statement has passed already.
+        -- The WHEN condition of the row trigger. It is false if the transaction already has a pass
+        -- for its token, so that the trigger function is not called for every row.
         memo constant text := format(
             '(current_setting(%L, true) = concat_ws(chr(10), pg_current_xact_id_if_assigned()::text,'
             || ' coalesce(current_setting(''leasehold.token'', true), ''''), current_setting(''leasehold.resource'', true)))'
@@ -876,7 +963,8 @@ BEGIN
                 resource_column, target, typed
                 USING HINT = 'Where the locks are called otherwise, generate a column that has their names.';
         END IF;
-        -- Reads only this table's trigger arguments, since other tables may be locked.
+        -- Find out how the table is protected so far. This reads only its own triggers, and not the
+        -- view leasehold.protected, which inspects other tables that may be locked.
         SELECT nullif(max(convert_from(CASE
                     WHEN t.tgnargs = 2 THEN substring(t.tgargs FROM a.length + 2 FOR length(t.tgargs) - a.length - 2)
                     WHEN t.tgfoid = 'leasehold.misplaced'::regproc THEN substring(t.tgargs FOR a.length)
@@ -902,8 +990,9 @@ BEGIN
             || ' FOR EACH STATEMENT EXECUTE FUNCTION leasehold.fenced(%L, %L)',
             target, protect.strict::text, coalesce(resource_column, ''));
 
-        -- A statement on another table can reach these rows: one on a partition, or on a parent, which
-        -- a table may also be given later.
+        -- A statement on a partition or on a parent can change these rows without firing the
+        -- statement trigger above, so there is a row trigger too. Every table gets one, because it
+        -- may be given a parent later.
         EXECUTE format('CREATE TRIGGER leasehold_fence_rows BEFORE INSERT OR UPDATE OR DELETE ON %s'
             || ' FOR EACH ROW WHEN (%s) EXECUTE FUNCTION leasehold.fenced(%L)', target, memo, protect.strict::text);
         FOR leaf IN SELECT p.relid FROM pg_partition_tree(target) AS p WHERE p.relid <> target LOOP
@@ -913,7 +1002,8 @@ BEGIN
         END LOOP;
 
         IF resource_column IS NOT NULL THEN
-            -- After the row, so that generated columns and what other triggers did are in it.
+            -- These are AFTER triggers, so that they see generated columns and the changes of other
+            -- triggers.
             old_row := format('(OLD.%I::text COLLATE "C" = current_setting(''leasehold.resource'', true)) IS NOT TRUE', resource_column);
             new_row := format('(NEW.%I::text COLLATE "C" = current_setting(''leasehold.resource'', true)) IS NOT TRUE', resource_column);
             FOREACH deed IN ARRAY ARRAY['insert', 'update', 'delete'] LOOP
@@ -936,17 +1026,20 @@ BEGIN
 
     -- Tables whose triggers are not as `protect` makes them -----------------------------------------
 
-    -- Waits briefly for an altered table in use, then warns. Waits for no other table.
+    -- Repair altered triggers by calling `protect` again. If such a table is in use, wait for at
+    -- most a second, and then only warn. Tables with intact triggers are not waited for.
     PERFORM set_config('lock_timeout', least(setting::integer, 1000)::text, true) FROM pg_settings WHERE name = 'lock_timeout';
     BEGIN
         FOR one IN
             SELECT p.target, p.remade, format('SELECT leasehold.protect(%L::pg_catalog.regclass, %L::pg_catalog.name, %s)',
                     p.target, coalesce(c.judges, p.resource_column), p.strict::text) AS call,
-                -- Otherwise its strictness or column is unknown.
+                -- Whether enough triggers are left to tell the strictness and the resource column.
                 EXISTS (SELECT FROM pg_trigger AS t WHERE t.tgrelid = p.target AND t.tgfoid = 'leasehold.fenced'::regproc)
                     AND (p.resource_column IS NOT NULL OR NOT EXISTS (SELECT FROM pg_trigger AS t
                         WHERE t.tgrelid = p.target AND starts_with(t.tgname::text, 'leasehold_resource_'))) AS known,
                 c.judges, c.misnamed
+            -- `judges` is the current name of the column that the triggers really compare, even
+            -- after a rename. `misnamed` says that another column has taken its old name.
             FROM leasehold.protected AS p, LATERAL (
                 -- Begin: the column by which the rows of a table are judged.
                 SELECT j.judges, j.judges <> p.resource_column AND EXISTS (SELECT FROM pg_attribute AS o
@@ -970,8 +1063,8 @@ BEGIN
             BEGIN
                 IF NOT one.known THEN
                     RAISE 'nothing tells how it was protected';
-                -- Moving the guard to another column would refuse the right holder and admit
-                -- others.
+                -- It is unclear which of the two columns is meant. The wrong one would refuse the
+                -- right holder and admit others.
                 ELSIF one.misnamed THEN
                     RAISE 'its rows are judged by column "%", and another column has the name by now that it had', one.judges;
                 END IF;
@@ -980,7 +1073,7 @@ BEGIN
                 -- The table may be in use or have another owner. Go on with the rest.
                 RAISE WARNING '% has triggers that are not as the kit makes them: %', one.target, SQLERRM
                     USING HINT = 'To protect it as it was, call leasehold.protect with its column and strictness: ' || one.call;
-                -- Wait only once for all tables.
+                -- After one lock timeout, do not wait again for each remaining table.
                 IF SQLSTATE = '55P03' THEN
                     PERFORM set_config('lock_timeout', '1', true);
                 END IF;
@@ -993,8 +1086,9 @@ BEGIN
 
     -- Privileges -----------------------------------------------------------------------------------
 
-    -- New objects lose their default privileges, then get the public ones. Existing objects keep
-    -- their EXECUTE and SELECT privileges.
+    -- On the objects that this run has created, revoke whatever the default privileges of the
+    -- database have granted, and then grant what every user needs. On older objects, keep the
+    -- EXECUTE and SELECT privileges, which the owner may have changed on purpose.
     FOR one IN
         SELECT DISTINCT p.oid::regprocedure AS call,
             CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE quote_ident(pg_get_userbyid(a.grantee)) END AS grantee
@@ -1026,8 +1120,8 @@ BEGIN
         -- This also revokes column privileges that the owner granted.
         EXECUTE format('REVOKE %s ON %s FROM %s CASCADE', one.deeds, one.place, one.grantee);
     END LOOP;
-    -- A column privilege that a role passed on survives that. Granting and revoking the same column
-    -- privilege cascades to it.
+    -- A column privilege that another role has passed on survives the REVOKE above. To remove it,
+    -- grant the same column privilege to that role, and revoke it with CASCADE.
     FOR one IN
         SELECT DISTINCT c.oid::regclass AS place, t.attname AS part, a.privilege_type AS deed,
             quote_ident(pg_get_userbyid(a.grantor)) AS giver
@@ -1041,7 +1135,8 @@ BEGIN
     IF 'leasehold.protected'::regclass <> ALL (relations) THEN
         GRANT SELECT ON leasehold.protected TO PUBLIC;
     END IF;
-    -- CREATE on the schema would allow overloads.
+    -- A role with CREATE on the schema could add an overload that is called instead of a function
+    -- of the kit.
     FOR one IN
         SELECT DISTINCT CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE quote_ident(pg_get_userbyid(a.grantee)) END AS grantee
         FROM pg_namespace AS n, aclexplode(n.nspacl) AS a
@@ -1049,6 +1144,7 @@ BEGIN
     LOOP
         EXECUTE format('REVOKE CREATE ON SCHEMA leasehold FROM %s CASCADE', one.grantee);
     END LOOP;
+    -- Fail, and so roll everything back, if an unsafe privilege is still left.
     SELECT a.deed, a.place, CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE quote_ident(pg_get_userbyid(a.grantee)) END AS grantee
         INTO one FROM (
             SELECT e.privilege_type, 'the schema ' || n.nspname, e.grantee, n.nspowner
@@ -1066,7 +1162,7 @@ BEGIN
                   HINT = 'Everything is as it was. Revoke what whoever gave that right has, and install again.';
     END IF;
 
-    -- Lets tools read the version without running untrusted code.
+    -- The comment lets tools read the version without calling a function that they cannot trust.
     EXECUTE format('COMMENT ON FUNCTION leasehold.version() IS %L', 'version ' || ours);
     -- Restore the settings for the rest of the caller's transaction.
     PERFORM set_config('search_path', path, true), set_config('lock_timeout', callers_timeout, true);

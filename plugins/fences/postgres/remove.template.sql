@@ -1,10 +1,13 @@
--- Removes Leasehold's fence from a database. One statement, so all of it or nothing.
+-- Removes the Leasehold fence (the kit: the functions in the schema `leasehold`) from a database.
+-- The script is one statement, so it is atomic. `leasehold fence remove` makes it from a template,
+-- into which it inserts a query from install.sql.
 --
 --   leasehold fence remove --print > remove.sql
 --   psql -v ON_ERROR_STOP=1 -f remove.sql
 --
--- It is refused while tables are in trigger mode, and it keeps the highest token of every resource, so
--- that install.sql goes on where it was. Two settings, given before it in the same session, change that:
+-- The script fails while any table is in trigger mode, which means that leasehold.protect has put
+-- triggers on it. It keeps the highest token of every resource, so that a later installation
+-- continues with them. To change that, set one or both of these beforehand, in the same session:
 --
 --   SET leasehold.unprotect = 'yes';       takes the tables out of trigger mode
 --   SET leasehold.forget_tokens = 'yes';   forgets the tokens: from then on, and also after a later
@@ -23,18 +26,22 @@ DECLARE
     ours boolean;
     tables pg_catalog.regclass[];
     one pg_catalog.record;
-    -- The existing functions and tables, and the number of resources.
+    -- The functions (without `keep`) and the tables of the kit that exist.
     calls pg_catalog.regprocedure[];
     places pg_catalog.regclass[];
+    -- Whether leasehold.fence, the table of tokens, existed at the start.
     fenced boolean;
+    -- The number of resources that have a token, if they could be counted.
     kept bigint;
     told pg_catalog.text;
     resources pg_catalog.text;
 BEGIN
-    -- Pin the path first: no other role's code may run with the caller's rights. That includes
-    -- the kit's functions, which another role may own.
+    -- Fix the search path first, so that no function or operator of another role runs with the
+    -- rights of the caller. For the same reason this script calls no function of the kit, which
+    -- another role may own.
     PERFORM pg_catalog.set_config('search_path', 'pg_catalog, pg_temp', true);
-    -- An older snapshot would hide what others commit while this script waits.
+    -- At a stricter isolation level, the script would not see what other sessions commit while it
+    -- waits for a lock.
     IF current_setting('transaction_isolation') NOT IN ('read committed', 'read uncommitted') THEN
         RAISE EXCEPTION 'the leasehold kit is removed in a transaction that is READ COMMITTED, and this one is %',
             upper(current_setting('transaction_isolation'))
@@ -43,7 +50,8 @@ BEGIN
     END IF;
     unprotect := coalesce(current_setting('leasehold.unprotect', true), '') = 'yes';
     forget := coalesce(current_setting('leasehold.forget_tokens', true), '') = 'yes';
-    -- Before the first wait, which is for an installer.
+    -- Limit all waits for locks. The first is for the advisory lock below, which install.sql takes
+    -- too, so that an installation and a removal cannot overlap.
     IF current_setting('lock_timeout') = '0' THEN
         PERFORM set_config('lock_timeout', '10s', true);
     END IF;
@@ -54,8 +62,9 @@ BEGIN
             USING ERRCODE = 'insufficient_privilege',
                   HINT = format('Remove the kit as %I, or as a superuser.', pg_get_userbyid(owner));
     END IF;
-    -- Reading a table runs attached code, such as an index predicate, so refuse foreign objects.
-    -- Missing objects do not stop the removal.
+    -- Refuse to go on if there are objects that the kit did not create. Reading a table can run
+    -- code that is attached to it, such as an index predicate. Missing objects do not stop the
+    -- removal.
     FOR one IN
         {the query of install.sql, which `leasehold fence remove --print` puts here}
     LOOP
@@ -78,8 +87,9 @@ BEGIN
         RETURN;
     END IF;
 
-    -- The functions are the only evidence of the lost table. Without them, the next installation
-    -- would create an empty fence.
+    -- If the table of tokens is lost, the remaining functions are the only sign that it ever
+    -- existed. Once they are dropped, the next installation would silently create an empty table,
+    -- which accepts every stale token.
     IF NOT fenced AND NOT forget THEN
         RAISE EXCEPTION 'table leasehold.fence is gone, and the highest tokens with it'
             USING ERRCODE = 'object_not_in_prerequisite_state',
@@ -87,7 +97,8 @@ BEGIN
                       || 'SET leasehold.forget_tokens = ''yes'' (`leasehold fence remove --forget-tokens`).';
     END IF;
 
-    -- A partition that was detached still has the trigger that the table above it gave it.
+    -- Find the tables in trigger mode by their triggers. That includes a detached partition, which
+    -- keeps a trigger from the time when its parent was protected.
     SELECT array_agg(DISTINCT t.tgrelid::regclass) INTO tables
         FROM pg_trigger AS t JOIN pg_proc AS p ON p.oid = t.tgfoid
         WHERE t.tgparentid = 0 AND p.pronamespace = 'leasehold'::regnamespace
@@ -105,7 +116,8 @@ BEGIN
         EXECUTE format('DROP TRIGGER %I ON %s', one.tgname, one.place);
     END LOOP;
 
-    -- No CASCADE anywhere: what somebody else has built on the kit stops the removal, and is named.
+    -- Nothing is dropped with CASCADE. If another object depends on the kit, the removal fails with
+    -- an error that names it.
     IF to_regclass('leasehold.protected') IS NOT NULL THEN
         DROP VIEW leasehold.protected;
     END IF;
@@ -113,7 +125,8 @@ BEGIN
         EXECUTE format('DROP FUNCTION %s', one.call);
     END LOOP;
 
-    -- Code can undo SET ROLE, so only the owner's own session counts the rows.
+    -- Count the tokens only if the owner of the table is the one who logged in. Reading a table can
+    -- run code of its owner, and SET ROLE would not confine that code, which can undo it.
     SELECT count(*) = 2 INTO ours FROM (
             SELECT nspowner FROM pg_namespace WHERE nspname = 'leasehold'
             UNION ALL SELECT relowner FROM pg_class WHERE oid = to_regclass('leasehold.fence')
@@ -130,7 +143,8 @@ BEGIN
             EXECUTE format('DROP TABLE %s', one.place);
         END LOOP;
     END IF;
-    -- A fence that stays has its trigger, which needs the function.
+    -- If the table of tokens stays, so does its trigger against deletions, which needs this
+    -- function.
     IF forget AND to_regprocedure('leasehold.keep()') IS NOT NULL THEN
         DROP FUNCTION leasehold.keep();
     END IF;

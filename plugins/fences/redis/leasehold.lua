@@ -1,6 +1,8 @@
 #!lua name=leasehold
 
--- Fencing in Redis: writes that carry a token, and a fence that refuses those whose lease is over.
+-- Fencing for Redis. Every write through these functions carries the fencing token of a lock, and
+-- is refused if a higher token has been seen for that lock (the resource). A new holder first
+-- seals, which records its token without writing data, and only then reads.
 --
 --   FCALL leasehold_seal    1 FENCE             [exclusive|shared] TOKEN
 --   FCALL leasehold_set     2 FENCE KEY         [exclusive|shared] [once] TOKEN VALUE [option of SET ...]
@@ -10,31 +12,35 @@
 --   FCALL leasehold_highest 1 FENCE
 --   FCALL leasehold_version 0
 --
--- FENCE is a hash: `token` is the highest token seen, `used` the highest that a `once` has let
--- through. It is called `fence:{invoice/42}` for the resource invoice/42, and nothing else is a fence:
--- so no call can take a fence for data, whoever's it is. Data keys that share the braces live in the same cluster slot.
+-- FENCE is the fence key of the resource, for example `fence:{invoice/42}` for invoice/42. It holds
+-- a hash: `token` is the highest token seen, and `used` is the highest token that has written with
+-- the option `once`, which allows one write per token. A fence key must have this form, and a key
+-- of this form is never accepted as a data KEY. So no call can overwrite the fence of any resource.
+-- Data keys with the same text in braces are in the same cluster slot.
 --
--- Seal answers the highest token there was before, null if there was none. A write answers what
--- its command answers. A refusal is an error: one word, then JSON that names both tokens,
+-- A seal returns the previous highest token, or null. A write returns the reply of its command. A
+-- refusal is an error that consists of one word and a JSON object:
 --
 --   STALETOKEN {"code":"stale_token","resource":"invoice/42","token":33,"highest_token":34}
 --
--- Redis runs a function to its end before anything else, and replicates and logs all that it wrote
--- as one transaction: that makes check and write one step, also for a crash. What is left to get
--- right here is the order: all that can be refused is refused before the first write, and the
--- fence rises before the data changes. If the command on the data fails nevertheless, the fence has
--- merely seen the token of a holder that exists.
+-- Redis runs a function to its end before anything else, and logs and replicates all its writes as
+-- one transaction. So the check and the write are atomic, even across a crash. But Redis does not
+-- roll back a function that fails, so the order matters. Every check comes before the first write,
+-- and the token is recorded before the data changes. If the command on the data then fails, the
+-- call has had the same effect as a seal.
 
 local VERSION = 2
 
 -- The largest integer that neither JSON nor a Lua number rounds.
 local TOKEN_MAX = 9007199254740991
 local RESOURCE_BYTES_MAX = 512
--- Lua can hand over some 8,000 values at once. More must not fail between the fence and the data.
+-- `unpack` fails at about 8,000 values. A longer call must be refused beforehand, or it would fail
+-- after its token had been recorded.
 local ARGUMENTS_MAX = 4096
 
--- Commands with one key, which comes first, so that no argument can smuggle in the key of a fence.
--- Left out: BITFIELD, whose integers of 64 bits a Lua number would round on their way back.
+-- The commands that leasehold_call accepts. Each has a single key as its first argument, so no
+-- other argument can name a fence key. BITFIELD is left out, because Lua would round the 64-bit
+-- integers in its reply.
 local COMMANDS = {
     APPEND = true, DECR = true, DECRBY = true, EXPIRE = true, EXPIREAT = true, GEOADD = true,
     GETDEL = true, GETEX = true, GETSET = true, HDEL = true, HINCRBY = true, HINCRBYFLOAT = true,
@@ -48,14 +54,16 @@ local COMMANDS = {
     ZREMRANGEBYSCORE = true,
 }
 
--- Commands whose answer is an integer of 64 bits, and what reads it without rounding.
+-- The commands that reply with a 64-bit integer, which Lua may round. Each is mapped to the command
+-- that reads the exact value as a string.
 local EXACT = { INCR = 'GET', INCRBY = 'GET', DECR = 'GET', DECRBY = 'GET', HINCRBY = 'HGET' }
 
+-- Encodes text without control characters as a JSON string.
 local function quoted(text)
     return '"' .. string.gsub(text, '["\\]', '\\%0') .. '"'
 end
 
--- A refusal that names no tokens. Nothing that has not been checked is repeated in it.
+-- An error reply without tokens. `detail` must not contain unchecked input of the caller.
 local function refusal(word, code, detail)
     return redis.error_reply(string.format('%s {"code":"%s","detail":%s}', word, code, quoted(detail)))
 end
@@ -64,15 +72,18 @@ local function invalid(detail)
     return refusal('INVALIDREQUEST', 'invalid_request', detail)
 end
 
--- Both tokens as the decimal digits they came in: formatting a number could round it.
+-- The error reply for a stale or used token. Both tokens are passed as strings of digits, because
+-- formatting a Lua number could round it.
 local function beaten(word, code, resource, token, highest)
     return redis.error_reply(string.format(
         '%s {"code":"%s","resource":%s,"token":%s,"highest_token":%s}',
         word, code, quoted(resource), token, highest))
 end
 
--- Bytes that continue a character: how many follow this first byte, and the range of the first of
--- them (Unicode, table 3-7: no overlong forms, no surrogates, nothing above U+10FFFF; and no C1).
+-- For the first byte of a multi-byte UTF-8 character, returns how many bytes follow, and the lowest
+-- and highest valid value of the next byte. Returns nothing for an invalid first byte. The ranges
+-- are from table 3-7 of the Unicode standard, which rules out overlong forms, surrogates and values
+-- above U+10FFFF. The range after 0xC2 also rules out the C1 control characters.
 local function continuation(first)
     if first == 0xC2 then return 1, 0xA0, 0xBF end
     if first >= 0xC3 and first <= 0xDF then return 1, 0x80, 0xBF end
@@ -84,6 +95,7 @@ local function continuation(first)
     if first == 0xF4 then return 3, 0x80, 0x8F end
 end
 
+-- Whether the bytes are valid UTF-8 without control characters.
 local function is_text(bytes)
     if string.find(bytes, '[%z\1-\31\127]') then return false end
     local at = string.find(bytes, '[\128-\255]')
@@ -100,8 +112,8 @@ local function is_text(bytes)
     return true
 end
 
--- The number that the digits stand for; nil if they are not a token. Leading zeros, signs, spaces,
--- exponents and fractions are no digits, and none of it is guessed at.
+-- Parses a token, or returns nil. Only plain digits are accepted: no leading zeros, signs, spaces,
+-- exponents or fractions.
 local function number(digits)
     if #digits > 16 or not string.find(digits, '^[1-9][0-9]*$') then return nil end
     local value = tonumber(digits)
@@ -112,7 +124,9 @@ local function resource_of(fence)
     return string.match(fence, '^fence:{(.+)}$')
 end
 
--- The words before the token, the token, and where the rest begins.
+-- Parses the options and the token at the start of the arguments. Returns a table with `mode`,
+-- `once`, `token` (as digits), `number` (the token as a number) and `at`, the index of the next
+-- argument. On failure, returns nil and an error reply.
 local function parse(args)
     local asked = { at = 1 }
     while args[asked.at] == 'exclusive' or args[asked.at] == 'shared' or args[asked.at] == 'once' do
@@ -138,6 +152,7 @@ local function parse(args)
     return asked
 end
 
+-- Returns an error reply unless the first key is a valid fence key and no other key is a fence key.
 local function check_keys(keys)
     local fence = keys[1]
     local resource = resource_of(fence)
@@ -154,8 +169,9 @@ local function check_keys(keys)
     end
 end
 
--- What the fence holds: token and use as numbers and digits. An empty table is a fence that has seen
--- nothing. Whatever else lies under the key is left alone, as it could be somebody's data.
+-- Reads a fence key. Returns a table with `token` and `used` as numbers, and with the token as
+-- `digits`. The table is empty if the key does not exist. If the key holds anything but a fence,
+-- this returns nil and an error reply, so that data which is stored there is not overwritten.
 local function read(fence)
     local held = redis.pcall('HMGET', fence, 'token', 'used')
     if held.err then
@@ -178,19 +194,22 @@ local function read(fence)
     return seen
 end
 
--- The fence must not go by itself, so a time to live that somebody gave it ends here.
+-- Removes any time to live from the fence key. If the key expired, stale tokens would be accepted
+-- again. Returns an error reply on failure.
 local function keep(fence)
     local failed = redis.pcall('PERSIST', fence)
     if type(failed) == 'table' and failed.err then return failed end
 end
 
+-- Records the token as the highest. Returns an error reply on failure.
 local function raise(fence, token)
     local failed = redis.pcall('HSET', fence, 'token', token)
     if type(failed) == 'table' and failed.err then return failed end
 end
 
--- Checks everything that can be refused, then lets the fence rise. Answers the request and what the
--- fence held before, or nil and the refusal.
+-- Checks a call, and records its token. `check_rest` validates the keys and arguments that are
+-- specific to the called function. Returns the parsed request and the previous state of the fence,
+-- or nil and an error reply.
 local function admit(keys, args, check_rest)
     local asked, refused = parse(args)
     if not asked then return nil, refused end
@@ -207,10 +226,12 @@ local function admit(keys, args, check_rest)
     if asked.once and before.used and asked.number <= before.used then
         return nil, beaten('TOKENUSED', 'token_used', resource_of(fence), asked.token, before.digits)
     end
-    -- Also for an equal token, and first: what is not permitted has to fail before the fence rises.
+    -- This runs for an equal token too. It comes first, so that a user whose ACL denies PERSIST is
+    -- refused before the token is recorded.
     refused = keep(fence)
     if refused then return nil, refused end
-    -- `once` writes an equal token again: what is not permitted has to fail before the data changes.
+    -- With `once`, even an equal token is written again. `write` needs HSET after the data has
+    -- changed, so a user whose ACL denies HSET must be refused here, before that change.
     if asked.once or asked.number ~= before.token then
         refused = raise(fence, asked.token)
         if refused then return nil, refused end
@@ -218,7 +239,8 @@ local function admit(keys, args, check_rest)
     return asked, before
 end
 
--- One command on the data behind the fence. A command that fails has not used up the token.
+-- Checks and records the token, and then runs `command` on the data. With `once`, the token is
+-- marked as used only if the command has succeeded.
 local function write(keys, args, check_rest, command)
     local asked, refused = admit(keys, args, check_rest)
     if not asked then return refused end
@@ -268,6 +290,8 @@ local function del(keys, args)
     end)
 end
 
+-- Runs one of COMMANDS on `key`, with the arguments from index `at` on. If the reply is an integer
+-- that Lua may have rounded, returns the exact value as a string instead.
 local function run(key, name, args, at)
     local answer = redis.pcall(name, key, unpack(args, at))
     local reader = EXACT[name]
@@ -310,7 +334,7 @@ redis.register_function{ function_name = 'leasehold_set', callback = set,
     description = 'SET, unless the token is stale' }
 redis.register_function{ function_name = 'leasehold_hset', callback = hset,
     description = 'HSET, unless the token is stale' }
--- What makes room must be possible when there is none.
+-- allow-oom lets this run when Redis is out of memory, because deleting is how memory is freed.
 redis.register_function{ function_name = 'leasehold_del', callback = del, flags = { 'allow-oom' },
     description = 'DEL, unless the token is stale' }
 redis.register_function{ function_name = 'leasehold_call', callback = call,

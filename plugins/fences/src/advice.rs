@@ -1,31 +1,40 @@
-//! Turns the counts of a race into findings and advice.
+//! Diagnoses a faulty fence from the counts of one race of `fence test`, and says how to repair it.
+//!
+//! In a race, stale and current lock holders compete to write. The counts show only that writes
+//! *got through*: a stale write was accepted, or an accepted write was lost. The cause is inferred
+//! from which race failed, and from what earlier races with the same statements have shown. For
+//! example, a fence may refuse a stale holder that writes late, but fail when the writes overlap.
+//! Then it does compare tokens, but not atomically with the write.
+//!
+//! To *seal* is to record a new holder's token before that holder reads.
 
 use crate::races::Race;
 use crate::races::count::Count;
 use crate::report::{Finding, Severity, Weight};
 
-/// Store-specific advice.
+/// The advice that differs between PostgreSQL and Redis.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Remedies {
-    /// How a write compares the token in the same atomic step.
+    /// How to make a write compare its token.
     pub(crate) guard: &'static str,
-    /// How check and write become one step.
+    /// How to make the comparison and the write one atomic step.
     pub(crate) one_step: &'static str,
-    /// How a seal is written.
+    /// How to seal correctly.
     pub(crate) seal: &'static str,
 }
 
-/// The context of a race.
+/// Which race ran, and what earlier races have shown about the same statements.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct RaceContext<'a> {
+    /// The name of the set of statements under test.
     pub(crate) schema: &'a str,
     pub(crate) isolation: Option<&'static str>,
     pub(crate) race: Race,
     pub(crate) weight: Weight,
     pub(crate) has_seal: bool,
-    /// An earlier race refused a paused holder, so the write compares tokens.
+    /// The race `paused-holder` refused every stale write, so the write does compare tokens.
     pub(crate) compares: bool,
-    /// An older seal has replaced a newer one.
+    /// The race `two-seals` showed that a seal with an older token lowers the recorded token.
     pub(crate) sinks: bool,
 }
 
@@ -39,7 +48,7 @@ pub(crate) fn of(context: RaceContext<'_>, count: &Count, remedies: &Remedies) -
     }
     let mut found = Vec::new();
     if !context.has_seal && count.unchecked > 0 {
-        // Worse than a missing seal, since adding one would not help.
+        // Report this besides the missing seal, because adding a seal alone would not help.
         found.push(unchecked(context, count, remedies));
     }
     if count.through > 0 {
@@ -51,12 +60,13 @@ pub(crate) fn of(context: RaceContext<'_>, count: &Count, remedies: &Remedies) -
     found
 }
 
-/// Finds a comparison that fails for some token widths only.
+/// The finding for a fence that fails in only some rounds of `token-widths`, which suggests that it
+/// stores tokens in an unsuitable type.
 fn narrow(context: RaceContext<'_>, count: &Count) -> Option<Finding> {
     let (older, newer) = count.crossing?;
     let always = count.wrong >= count.rounds && count.through == 0;
     if always || count.through >= count.rounds {
-        // The same goes wrong whatever the width.
+        // Every round failed in the same way, so the size of the token is not the cause.
         return None;
     }
     let mut what = Vec::new();
@@ -79,6 +89,7 @@ fn narrow(context: RaceContext<'_>, count: &Count) -> Option<Finding> {
     Some(Finding::new(Severity::Hole, "token_width", detail, advice))
 }
 
+/// The finding for a race in which writes got through, with the most likely cause.
 fn hole(context: RaceContext<'_>, count: &Count, remedies: &Remedies) -> Finding {
     let (code, why, advice) = match context.race {
         Race::Once => (
@@ -128,6 +139,7 @@ fn hole(context: RaceContext<'_>, count: &Count, remedies: &Remedies) -> Finding
     Finding::new(Severity::Hole, code, detail, advice)
 }
 
+/// The finding for stale writes that were accepted even after a newer holder had written.
 fn unchecked(context: RaceContext<'_>, count: &Count, remedies: &Remedies) -> Finding {
     let detail = format!(
         "{}, {}: {} stale writes were accepted after the write of a newer holder: the write does \
@@ -139,6 +151,7 @@ fn unchecked(context: RaceContext<'_>, count: &Count, remedies: &Remedies) -> Fi
     Finding::new(Severity::Hole, "no_check", detail, remedies.guard)
 }
 
+/// The finding for a fence that refused the current holder.
 fn denied(context: RaceContext<'_>, count: &Count) -> Finding {
     let advice = match context.race {
         Race::Equal => {
@@ -160,6 +173,7 @@ fn denied(context: RaceContext<'_>, count: &Count) -> Finding {
     Finding::new(Severity::Hole, "holder_refused", detail, advice)
 }
 
+/// The warning for a control, a deliberately unsafe race, that did not lose any write.
 fn control_lost_nothing(context: RaceContext<'_>, count: &Count) -> Option<Finding> {
     (count.through == 0 && count.rounds > 0).then(|| {
         let detail = format!(

@@ -1,4 +1,4 @@
-//! Errors from connecting to a store and using it.
+//! The errors of the `leasehold fence` commands. The *store* is the PostgreSQL or Redis server.
 
 /// Why an operation on a store failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -9,7 +9,7 @@ pub enum Error {
     /// The store cannot be reached, or went away.
     #[error("{0}")]
     Unreachable(String),
-    /// The store refused.
+    /// The store answered with an error, or is in a state in which the command must not go on.
     #[error("{0}")]
     Refused(String),
 }

@@ -3,16 +3,18 @@
 /// The isolation level of every transaction of a test.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Isolation {
-    /// The default of PostgreSQL.
+    /// Each statement sees what was committed before it began. This is PostgreSQL's default.
     ReadCommitted,
-    /// Snapshots.
+    /// The whole transaction sees one snapshot, and fails if it updates a row that has changed
+    /// since.
     RepeatableRead,
-    /// Snapshots with anomaly detection.
+    /// Like `RepeatableRead`, and the server also fails transactions that could not have run one
+    /// after another.
     Serializable,
 }
 
 impl Isolation {
-    /// All three.
+    /// Every level, from the weakest to the strictest.
     pub const ALL: [Self; 3] = [Self::ReadCommitted, Self::RepeatableRead, Self::Serializable];
 
     /// The name in SQL.

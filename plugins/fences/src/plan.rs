@@ -1,4 +1,9 @@
-//! The input of `fence test`.
+//! The options of `leasehold fence test`.
+//!
+//! The test lets stale and current lock holders compete to write a counter, in several scenarios
+//! called *races*. The holders write through the installed fence, or through statements that the
+//! user supplies. A holder first *seals* (records its token in the store), then reads the counter,
+//! and then writes it.
 
 use crate::isolation::Isolation;
 use crate::races::Race;
@@ -8,49 +13,55 @@ use crate::tally::judged;
 /// What to test, and how.
 #[derive(Debug, Clone)]
 pub struct TestPlan {
-    /// Rounds of each race.
+    /// How many times each race is repeated.
     pub rounds: u64,
-    /// Resources that are raced side by side; each needs four connections.
+    /// How many resources are raced in parallel, unless `resources` names them. Each needs four
+    /// connections.
     pub lanes: usize,
-    /// The races; empty means all.
+    /// The races to run. Empty means all.
     pub races: Vec<Race>,
-    /// The parts of the kit or library; empty means all.
+    /// Which ways of using the fence to test (`--only`), such as `guard` or `trigger`. Empty means
+    /// all.
     pub parts: Vec<String>,
-    /// The isolation levels. For PostgreSQL alone.
+    /// The isolation levels at which the races run. Only PostgreSQL uses this.
     pub isolations: Vec<Isolation>,
     /// The user's statements, which replace the built-in ones.
     pub own: Option<Own>,
-    /// Names of resources, instead of the test's own.
+    /// The resources to race on. If this is empty, the test picks names of its own.
     pub resources: Vec<String>,
-    /// Whether those resources may be in use.
+    /// Whether the test may use the named `resources` even if they already have a value or a token.
     pub overwrite: bool,
     /// The lowest token that is used.
     pub token_from: u64,
 }
 
-/// The user's own statements, SQL or commands. Parameters: `:resource`, `:token`, `:value`.
+/// The user's own SQL statements or Redis commands. They may contain the parameters `:resource`,
+/// `:token` and `:value`.
 #[derive(Debug, Clone, Default)]
 pub struct Own {
-    /// Creates a resource's value as 0.
+    /// Creates a resource's counter with the value 0.
     pub setup: Vec<String>,
-    /// Removes it again.
+    /// Removes what `setup` has created.
     pub cleanup: Vec<String>,
-    /// Records a token. May be empty: then there is no seal.
+    /// Records a new holder's token before that holder reads. If this is empty, holders do not
+    /// seal.
     pub seal: Vec<String>,
-    /// Returns the value.
+    /// Returns the counter.
     pub read: Vec<String>,
-    /// Writes the value.
+    /// Sets the counter to `:value`, and should be refused if `:token` is stale.
     pub write: Vec<String>,
-    /// Each statement commits by itself. For PostgreSQL alone.
+    /// Whether each statement commits by itself. Only PostgreSQL uses this.
     pub autocommit: bool,
-    /// Each token may write once.
+    /// Whether the user's fence is meant to accept only one write for each token.
     pub once: bool,
-    /// Further signs of a refusal: SQLSTATEs, or Redis error codes and replies.
+    /// Further responses that mean that the fence has refused a token: SQLSTATEs, or Redis error
+    /// codes and replies.
     pub refusals: Vec<String>,
 }
 
 impl TestPlan {
-    /// The resources that are raced, with the token before the first one that is used.
+    /// The names of the resources to race on, each paired with `token_before`. Unless the user has
+    /// named them, they are `PREFIX/1`, `PREFIX/2` and so on.
     pub(crate) fn raced(&self, prefix: &str) -> Vec<(String, u64)> {
         let names: Vec<String> = if self.resources.is_empty() {
             (1..=self.lanes.max(1)).map(|lane| format!("{prefix}/{lane}")).collect()
@@ -60,6 +71,7 @@ impl TestPlan {
         names.into_iter().map(|name| (name, self.token_before())).collect()
     }
 
+    /// The starting value of a resource's token counter, which is incremented before each use.
     pub(crate) fn token_before(&self) -> u64 {
         self.token_from.saturating_sub(1)
     }
@@ -75,7 +87,8 @@ impl TestPlan {
 }
 
 impl Own {
-    /// The races that these statements support.
+    /// The races that these statements support. Without a seal, the races about sealing are left
+    /// out.
     pub(crate) fn races(&self) -> Vec<(Race, Weight)> {
         let needs_seal = |race| matches!(race, Race::Seals | Race::ReadFirst);
         let mut races = judged(self.once);

@@ -1,4 +1,9 @@
-//! The report of `fence test`.
+//! The report of `leasehold fence test`, and the findings that `fence status` shares with it.
+//!
+//! The test runs *races*, in which stale and current lock holders compete to write. Each race runs
+//! through a *schema*, which here means one set of statements for sealing, reading and writing.
+//! Most races must lose no write. A *control* is a deliberately unsafe race that must lose writes,
+//! to show that the test could detect a faulty fence.
 
 use crate::races::Race;
 use crate::races::count::Count;
@@ -9,16 +14,18 @@ use serde::Serialize;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Weight {
-    /// Anything that gets through here is a hole.
+    /// The fence must hold: any stale or lost write in this race fails the test.
     Judged,
-    /// Unfenced or misordered on purpose. It must lose writes, or the races prove nothing.
+    /// The race has no fence, or reads before it seals. It must lose writes, or the other races
+    /// prove nothing.
     Control,
 }
 
-/// One race through one schema.
+/// The result of one race with one set of statements.
 #[derive(Debug, Clone, Serialize)]
 pub struct Row {
-    /// Whose statements: a part of the kit, `own`, or `none` for a schema without a fence.
+    /// The statements that were used: a way of using the fence such as `guard`, `own` for the
+    /// user's statements, or `none` for writes without a fence.
     pub schema: String,
     /// The isolation level, for PostgreSQL.
     pub isolation: Option<&'static str>,
@@ -28,15 +35,15 @@ pub struct Row {
     pub weight: Weight,
     /// Rounds that were finished.
     pub rounds: u64,
-    /// Writes that were tried in them.
+    /// Writes that were attempted in those rounds.
     pub writes: u64,
-    /// Those that were refused.
+    /// Writes that the store refused.
     pub refused: u64,
     /// Transactions that were retried.
     pub retries: u64,
-    /// Stale writes that were accepted, and accepted writes that are gone.
+    /// Stale writes that were accepted, plus accepted writes that were later lost.
     pub got_through: u64,
-    /// Writes of the current holder that were refused.
+    /// Writes and seals of the current holder that were refused. Each is a fault of the fence.
     pub denied: u64,
 }
 
@@ -67,11 +74,11 @@ impl Row {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Severity {
-    /// Good to know.
+    /// Information that needs no action.
     Note,
-    /// The fence holds only under a condition.
+    /// The fence can fail in some circumstances, such as a crash or a failover.
     Warning,
-    /// Stale writes get through, or current ones do not.
+    /// The fence is faulty: stale writes get through, or current writes are refused.
     Hole,
 }
 
@@ -87,7 +94,7 @@ impl Severity {
     }
 }
 
-/// Something that the test found, and what to do about it.
+/// A problem or a fact that a test or a status check has found, and what to do about it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Finding {
     /// How much it matters.
@@ -119,9 +126,10 @@ pub enum Verdict {
     Fenced,
     /// Something got through, or the current holder was refused.
     NotFenced,
-    /// No control lost a write, or no judged race ran.
+    /// The fence showed no fault, but that proves nothing: no control lost a write, or only
+    /// controls ran.
     Unproven,
-    /// It was stopped, or the store went away, before anything got through.
+    /// The test was stopped, or failed with an error, before it had found a fault.
     Unfinished,
 }
 
@@ -130,7 +138,8 @@ pub enum Verdict {
 pub struct Report {
     /// The store and its version.
     pub store: String,
-    /// The installed kit or library version.
+    /// The version of the installed fence: the SQL kit in PostgreSQL, or the function library in
+    /// Redis.
     pub kit: Option<i64>,
     /// One row per race.
     pub races: Vec<Row>,
@@ -138,7 +147,7 @@ pub struct Report {
     pub findings: Vec<Finding>,
     /// What the cleanup could not remove.
     pub left: Vec<String>,
-    /// Why it ended early.
+    /// Why the test ended early, if it did.
     pub stopped: Option<Stopped>,
     /// The overall result.
     pub verdict: Verdict,
@@ -157,14 +166,14 @@ impl Report {
         }
     }
 
-    /// Adds a finding once.
+    /// Adds a finding, unless the report already has an equal one.
     pub(crate) fn find(&mut self, finding: Finding) {
         if !self.findings.contains(&finding) {
             self.findings.push(finding);
         }
     }
 
-    /// Sorts the findings and comes to a verdict.
+    /// Sorts the findings, and sets the verdict.
     pub(crate) fn conclude(mut self) -> Self {
         self.findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
         self.verdict = self.judge();

@@ -1,4 +1,8 @@
-//! Cancels a test in a way that lets it clean up.
+//! Cancels `fence test` in a way that still lets it clean up.
+//!
+//! After a stop is requested, the test starts no new rounds. The running rounds get [`GRACE`] to
+//! finish, so that their counts are complete. If the store hangs, they are aborted, and after twice
+//! that time so is any other step of the test. The caller then runs the cleanup.
 
 use crate::error::Error;
 use serde::Serialize;
@@ -34,7 +38,8 @@ impl Default for Stop {
 }
 
 impl Stop {
-    /// Makes the test finish its running rounds and clean up.
+    /// Asks the test to finish its running rounds and clean up. `code` and `detail` become the
+    /// reason in the report, unless a stop was already requested.
     pub fn ask(&self, code: &'static str, detail: &str) {
         self.0.send_if_modified(|why| {
             let first = why.is_none();
@@ -43,7 +48,7 @@ impl Stop {
         });
     }
 
-    /// The first reason given.
+    /// The reason of the first request to stop, if there was one.
     #[must_use]
     pub fn why(&self) -> Option<Stopped> {
         self.0.borrow().clone()
@@ -55,7 +60,8 @@ impl Stop {
         self.0.borrow().is_some()
     }
 
-    /// Runs `races`, and aborts them if they outlast a stop. Returns why they ended early, if so.
+    /// Runs `races`, and aborts them if they go on for too long after a request to stop. Returns
+    /// why they ended early, which is either that request or their own error.
     pub(crate) async fn supervise(
         &self,
         races: impl Future<Output = Result<(), Error>>,
@@ -80,6 +86,7 @@ impl Stop {
         self.asked_before(2 * GRACE).await;
     }
 
+    /// Resolves `grace` after a stop is requested.
     async fn asked_before(&self, grace: Duration) {
         let mut receiver = self.0.subscribe();
         // Cannot fail, since `self` is the sender.

@@ -1,4 +1,11 @@
-//! Runs the races of one schema and records the results.
+//! The parts of `fence test` that PostgreSQL and Redis share: selecting the races, running them,
+//! recording their results, and retrying the cleanup.
+//!
+//! A *race* lets stale and current lock holders compete to write. It runs through a *schema*, which
+//! here means one set of statements for sealing, reading and writing. A *judged* race must lose no
+//! write. A *control* is deliberately unsafe, and must lose writes to show that the test can detect
+//! a fault. The rounds of a race are spread over several [`Lane`]s, each of which is one resource
+//! with its own connections.
 
 use crate::advice::{self, RaceContext, Remedies};
 use crate::error::Error;
@@ -14,7 +21,7 @@ const TIDY_TRIES: u32 = 3;
 /// Bounds each cleanup attempt against a hung store.
 const TIDY_TIME: Duration = Duration::from_secs(8);
 
-/// Called after each race.
+/// A callback that gets the result of each race as soon as that race has ended.
 pub type OnRow<'a> = &'a dyn Fn(&Row);
 
 /// The races of one schema at one isolation level.
@@ -22,15 +29,17 @@ pub type OnRow<'a> = &'a dyn Fn(&Row);
 pub(crate) struct RaceSet<'a> {
     pub(crate) schema: &'a str,
     pub(crate) isolation: Option<&'static str>,
+    /// The races that the schema supports, in running order.
     pub(crate) races: &'a [(Race, Weight)],
-    /// The selected races; empty means all.
+    /// The races that the user selected with `--race`. Empty means all.
     pub(crate) wanted: &'a [Race],
     pub(crate) rounds: u64,
     pub(crate) has_seal: bool,
     pub(crate) remedies: &'a Remedies,
     /// The number of steps in a write.
     pub(crate) steps: usize,
-    /// The rounds of `token-widths`; 0 without a resource for it.
+    /// The number of rounds of the race `token-widths`. It is 0 if the test has no resource for
+    /// that race.
     pub(crate) widths: u64,
 }
 
@@ -40,7 +49,8 @@ impl<'a> RaceSet<'a> {
         self.races.iter().any(|&(race, _)| self.is_wanted(race))
     }
 
-    /// Any judged race brings `read-before-seal` along as its control.
+    /// Whether a race runs. The control `read-before-seal` runs whenever a judged race does, even
+    /// if it was not selected, because without a control the test would be inconclusive.
     fn runs(&self, race: Race, weight: Weight) -> bool {
         let judged =
             |&(race, weight): &(Race, Weight)| weight == Weight::Judged && self.is_wanted(race);
@@ -56,6 +66,8 @@ impl<'a> RaceSet<'a> {
         self.races.iter().map(|(race, _)| *race).filter(move |race| self.is_possible(*race))
     }
 
+    /// Whether the race makes sense here. A holder can pause within a write only if the write has
+    /// more than one step.
     fn is_possible(&self, race: Race) -> bool {
         match race {
             Race::Stopped => self.steps > 1,
@@ -65,7 +77,8 @@ impl<'a> RaceSet<'a> {
     }
 }
 
-/// The races for fenced statements. `once` means that each token may write once.
+/// The races for statements that have a fence, with `read-before-seal` as their control. If each
+/// token may write only `once`, the race `once` takes the place of `equal-token`.
 pub(crate) fn judged(once: bool) -> Vec<(Race, Weight)> {
     Race::ALL
         .into_iter()
@@ -77,7 +90,8 @@ pub(crate) fn judged(once: bool) -> Vec<(Race, Weight)> {
         .collect()
 }
 
-/// Refuses a selection under which no race would run.
+/// Fails if `--only` and `--race` leave no race to run. `parts` are the names that `--only`
+/// accepts.
 pub(crate) fn check(race_sets: &[RaceSet<'_>], parts: &[&str]) -> Result<(), Error> {
     if race_sets.is_empty() {
         return Err(Error::Usage(format!(
@@ -99,10 +113,11 @@ pub(crate) fn check(race_sets: &[RaceSet<'_>], parts: &[&str]) -> Result<(), Err
 }
 
 const TOKEN_MAX: u64 = (1 << 53) - 1;
-/// No round of any race uses more.
+/// The most tokens that one round uses on a raced resource.
 const TOKENS_PER_ROUND: u64 = 3;
 
-/// Checks that enough tokens remain above `highest` for `times` runs.
+/// Fails if the test could run out of tokens. It starts above the token `highest`, and runs all
+/// races `times` times, with `rounds` rounds each.
 pub(crate) fn fits(highest: u64, rounds: u64, times: usize) -> Result<(), Error> {
     let runs = u64::try_from(times).unwrap_or(u64::MAX).saturating_mul(Race::ALL.len() as u64 + 1);
     let used = rounds.saturating_add(1).saturating_mul(TOKENS_PER_ROUND).saturating_mul(runs);
@@ -124,7 +139,8 @@ pub(crate) fn in_use(resource: &str, why: &str) -> Error {
     ))
 }
 
-/// Runs the races of a course, each after the other. Stops at the first that fails.
+/// Runs the races of a set one after another, and adds their results and findings to `report`.
+/// Stops at the first error. A race that merely finds a fault is not an error.
 pub(crate) async fn run<S: Session>(
     race_set: RaceSet<'_>,
     lanes: &mut [Lane<S>],
@@ -142,6 +158,7 @@ pub(crate) async fn run<S: Session>(
             Weight::Judged => races::run(lanes, race, race_set.rounds, stop).await,
             Weight::Control => races::control(lanes, race, race_set.rounds, stop).await,
         };
+        // Remember what this race has shown, because the diagnosis of later races depends on it.
         compares |= race == Race::Paused && count.through == 0 && count.refused > 0;
         sinks |= race == Race::Seals && count.through > 0 && compares;
         let context = RaceContext {
@@ -171,7 +188,8 @@ async fn run_widths<S: Session>(lanes: &mut [Lane<S>], stop: &Stop) -> (Count, R
     races::run(lanes, Race::Widths, rounds, stop).await
 }
 
-/// Records each lane's last token, so that the next course continues above it.
+/// Copies each lane's last token into `resources`, so that the next set of races continues above
+/// it.
 pub(crate) fn record_tokens<S: Session>(resources: &mut [(String, u64)], lanes: &[Lane<S>]) {
     for ((_, token), lane) in resources.iter_mut().zip(lanes) {
         *token = lane.token;
@@ -189,7 +207,8 @@ pub(crate) fn left_by_setup(resources: &[(String, u64)]) -> String {
     format!("what --setup made for {}: give --cleanup to have the test remove it", names(resources))
 }
 
-/// Tries a cleanup a few times. `attempt` learns whether it is a repeat.
+/// Runs a cleanup, and retries it if it fails or times out. The argument of `attempt` is true for a
+/// retry.
 pub(crate) async fn tidy<T>(
     mut attempt: impl AsyncFnMut(bool) -> Result<T, Error>,
 ) -> Result<T, Error> {

@@ -1,4 +1,5 @@
-//! TLS configurations for PostgreSQL.
+//! The two TLS configurations for connections to PostgreSQL: one that verifies the server's
+//! certificate, and one for `sslmode=prefer` that accepts any certificate, as libpq does.
 
 use crate::error::Error;
 use leasehold_util::pem::ca_certificates;
@@ -18,13 +19,15 @@ pub(crate) fn config(ca_file: Option<&Path>) -> Result<ClientConfig, Error> {
     Ok(client(ca_file.map(ca_certificates).transpose().map_err(Error::Usage)?))
 }
 
-/// Encrypts, and accepts any certificate. Only for a client that would accept no TLS at all.
+/// Encrypts, but accepts any certificate. Use it only where a connection without TLS would be
+/// accepted too, so that verifying would add no security.
 pub(crate) fn unverified() -> ClientConfig {
     let any = AnyCertificate(provider().signature_verification_algorithms);
     builder().dangerous().with_custom_certificate_verifier(Arc::new(any)).with_no_client_auth()
 }
 
-/// Checks only that the server has the key of its certificate, which SCRAM channel binding relies on.
+/// Accepts any certificate, but still checks that the server has the certificate's private key.
+/// SCRAM channel binding relies on that check.
 #[derive(Debug)]
 struct AnyCertificate(WebPkiSupportedAlgorithms);
 
@@ -70,7 +73,8 @@ impl ServerCertVerifier for AnyCertificate {
     }
 }
 
-/// The parser of rustls refuses X.509 version 1, which `openssl x509 -req` makes and libpq accepts.
+/// Extracts a certificate's public key. We cannot use the parser of rustls, because it refuses
+/// X.509 version 1, which `openssl x509 -req` produces and libpq accepts.
 fn public_key(certificate: &[u8]) -> Result<SubjectPublicKeyInfoOwned, CertificateError> {
     let parsed = Certificate::from_der(certificate).map_err(|_| CertificateError::BadEncoding)?;
     Ok(parsed.tbs_certificate.subject_public_key_info)

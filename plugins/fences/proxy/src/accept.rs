@@ -1,4 +1,7 @@
-//! The accept loop for clients.
+//! Accepts the clients' connections, and serves HTTP/1 on each in a task of its own.
+//!
+//! The loop takes a permit before it accepts. So beyond `--connections-max`, new clients wait in
+//! the kernel's listen queue.
 
 use crate::client_stream::ClientStream;
 use crate::handler::Handler;
@@ -20,7 +23,8 @@ use tokio::task::JoinSet;
 /// Back-off after a failed accept, usually for lack of file descriptors.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Accepts until `stop` changes, then drains. Returns whether the drain finished in time.
+/// Accepts connections until `stop` changes, and then lets the requests in progress finish. Returns
+/// whether they finished within the limit `drain`.
 pub(crate) async fn serve(
     listener: TcpListener,
     handler: Arc<Handler>,
@@ -30,7 +34,7 @@ pub(crate) async fn serve(
     let permits = Arc::new(Semaphore::new(handler.limits.connections_max));
     let mut connections = JoinSet::new();
     loop {
-        // The semaphore is never closed.
+        // The semaphore is never closed, so the result is always a permit.
         let permit = tokio::select! {
             permit = Arc::clone(&permits).acquire_owned() => permit,
             _ = stop.changed() => break,
@@ -63,12 +67,13 @@ pub(crate) async fn serve(
     drained
 }
 
+/// The future that serves the requests of one connection.
 fn connection(
     stream: TcpStream,
     client: SocketAddr,
     handler: &Arc<Handler>,
 ) -> impl GracefulConnection<Error = hyper::Error> + Send + use<> {
-    // A failure only costs latency.
+    // If this fails, the connection still works, only with more latency.
     let _ = stream.set_nodelay(true);
     let limits = &handler.limits;
     let close_delimited = Arc::<AtomicBool>::default();
@@ -86,6 +91,9 @@ fn connection(
             let handler = Arc::clone(&handler);
             let close_delimited = Arc::clone(&close_delimited);
             async move {
+                // HTTP/1.0 has no chunked encoding, so only the close of the connection ends a
+                // response of unknown length. `ClientStream` must know that, to reset the
+                // connection if such a response breaks off.
                 let no_chunks = request.version() == Version::HTTP_10;
                 let answer = handler.answer(request, client.ip()).await;
                 let no_length = answer.body().size_hint().exact().is_none();

@@ -1,4 +1,18 @@
-//! Verifies tokens with the service, so that a client cannot invent one.
+//! Verifies fencing tokens with the lock service.
+//!
+//! The proxy's fence records the highest token that it has seen for each resource. If a client sent
+//! an invented high token, the fence would refuse the real holder from then on. So a token that is
+//! higher than the fence's is first checked with the service. Later requests with the same token
+//! normally need no check, because the fence remembers it.
+//!
+//! That is not enough if another proxy may have served the upstream, because this fence does not
+//! know the tokens that the other proxy saw. Two more rules then apply:
+//!
+//! - Every token below a bound is *suspect*, even if it is the highest in the fence. A suspect
+//!   token is checked once, and a good result is cached.
+//! - For as long as the other proxy may still be running, this proxy *distrusts* all results. It
+//!   checks each token on every use and caches nothing, because the other proxy could admit a newer
+//!   token right after the check.
 
 use crate::fencing::Fencing;
 use crate::metrics::Metrics;
@@ -15,6 +29,7 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 
+/// The `Retry-After` for a check that could not be made, unless the service names another delay.
 const AGAIN: Duration = Duration::from_secs(1);
 
 /// The cache of verified tokens is cleared at this size.
@@ -25,18 +40,22 @@ type PendingCheck = BoxFuture<'static, Result<(), Problem>>;
 #[derive(Debug)]
 pub(crate) struct Checks {
     client: Client,
+    /// The setting `--check-tokens`.
     on: bool,
-    /// Tokens below this may have been overtaken through another proxy.
+    /// Tokens below this bound are suspect: another proxy may have seen a newer token for the same
+    /// resource.
     suspect_below: AtomicU64,
-    /// Suspect tokens that have been verified since, by resource.
+    /// For each resource, the suspect token that has been verified since the bound last rose.
     good: Mutex<HashMap<String, u64>>,
-    /// Until then another proxy may still admit newer tokens, so no verdict is cached.
+    /// Until this instant another proxy may still admit newer tokens, so no result is cached.
     distrust_until: Mutex<Option<Instant>>,
+    /// Limits the concurrent requests to the service (`--checks-max`).
     permits: Arc<Semaphore>,
-    /// Concurrent checks of one token share a request.
+    /// The checks in progress, so that concurrent checks of one token share a request. The
+    /// references are weak, so that a check is cancelled when all its callers have gone.
     pending: Mutex<HashMap<Fencing, WeakShared<PendingCheck>>>,
     metrics: Arc<Metrics>,
-    /// The time-out for a permit, and again for the response.
+    /// How long a check may wait for a permit, and how long it may then wait for the response.
     within: Duration,
 }
 
@@ -66,11 +85,12 @@ impl Checks {
     /// Checks every token on every use for `span`, and once more afterwards.
     pub(crate) fn distrust_for(&self, span: Duration) {
         let mut until = self.distrust_until.lock();
-        // A check in progress can take two more time-outs.
+        // Add the longest time that a check can take: one timeout for its permit, and one for the
+        // response. A later check may share a request that began before `span` was over.
         *until = (*until).max(Instant::now().checked_add(span + 2 * self.within));
     }
 
-    /// Whether a token needs a check although the fence admitted it.
+    /// Whether a token needs a check even if the fence admits it.
     pub(crate) fn is_suspect(&self, fencing: &Fencing) -> bool {
         let below = self.suspect_below.load(Ordering::Acquire);
         let is_good = || self.good.lock().get(&fencing.resource) == Some(&fencing.token);
@@ -81,10 +101,12 @@ impl Checks {
         self.distrust_until.lock().is_some_and(|until| Instant::now() < until)
     }
 
-    /// Caches a good verdict.
+    /// Caches that a suspect token was found good. `asked_below` is the value that `suspect_below`
+    /// had when the check began.
     fn remember(&self, fencing: &Fencing, asked_below: u64) {
         let mut good = self.good.lock();
-        // If the bound rose meanwhile, the verdict may be out of date.
+        // If the bound rose meanwhile, another proxy may have admitted a newer token since the
+        // service answered.
         if fencing.token < asked_below && self.suspect_below.load(Ordering::Acquire) == asked_below
         {
             if good.len() >= GOOD_MAX {
@@ -98,15 +120,18 @@ impl Checks {
         self.on
     }
 
-    /// Whether a token needs a check before the fence sees it. `highest` is the fence's T_max.
+    /// Whether a token needs a check before the fence sees it. `highest` is the highest token that
+    /// the fence has for the resource.
     pub(crate) fn is_new(&self, fencing: &Fencing, highest: Option<u64>) -> bool {
         let unseen = highest.is_none_or(|highest| fencing.token > highest);
         self.on && (unseen || self.distrusts() || self.is_suspect(fencing))
     }
 
-    /// Succeeds only for the highest token that the service has issued for the resource.
+    /// Asks the service about a token. Succeeds only if it is the token of the resource's newest
+    /// exclusive grant.
     pub(crate) async fn check(&self, fencing: &Fencing) -> Result<(), Problem> {
         if self.distrusts() {
+            // Make this token suspect, so that it is checked once more after the distrust ends.
             self.suspect_below(fencing.token.saturating_add(1));
         }
         let trusted = !self.distrusts();
@@ -116,6 +141,7 @@ impl Checks {
         if trusted && verdict.is_ok() {
             self.remember(fencing, below);
         }
+        // Remove the finished check, unless a new check of the same token has replaced it.
         let mut all = self.pending.lock();
         if all
             .get(fencing)
@@ -126,6 +152,7 @@ impl Checks {
         verdict
     }
 
+    /// Joins the check of this token that is in progress, or starts one.
     fn ask(&self, fencing: &Fencing) -> Shared<PendingCheck> {
         let mut all = self.pending.lock();
         if let Some(pending) = all.get(fencing).and_then(WeakShared::upgrade)
@@ -150,6 +177,7 @@ impl Checks {
     }
 }
 
+/// Sends one check to the service, as soon as a permit is free.
 async fn ask(
     client: Client,
     permits: Arc<Semaphore>,
@@ -157,7 +185,7 @@ async fn ask(
     fencing: Fencing,
     metrics: Arc<Metrics>,
 ) -> Result<(), Problem> {
-    // The semaphore is never closed.
+    // The semaphore is never closed, so `acquire_owned` cannot fail.
     let verdict = match timeout(within, permits.acquire_owned()).await {
         Err(_) => {
             let why = format!(
@@ -187,6 +215,8 @@ fn unavailable(fencing: &Fencing, why: &str) -> Problem {
     Problem::about(Code::CheckUnavailable, &fencing.resource, fencing.token, detail)
 }
 
+/// Compares a token with `highest`, the token of the resource's newest exclusive grant according to
+/// the service.
 fn judge(fencing: &Fencing, highest: Option<u64>) -> Result<(), Problem> {
     match highest {
         Some(highest) if fencing.token == highest => Ok(()),

@@ -1,4 +1,10 @@
-//! A client connection with a write time-out.
+//! The TCP connection to a client, with two additions.
+//!
+//! - A write to the socket fails if the client accepts no data for the length of a timeout.
+//!   Otherwise a client that never reads its response would keep its write in flight, and block the
+//!   holders of newer tokens.
+//! - If a response that has neither a length nor chunks (HTTP/1.0) breaks off, the connection is
+//!   reset. After a normal close, the client would take the truncated response for a complete one.
 
 use crate::stall::Stall;
 use hyper::rt::{Read, ReadBufCursor, Write};
@@ -11,16 +17,15 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::net::TcpStream;
 
-/// Without it a client that never reads its answer would keep a write in flight for ever.
 #[derive(Debug)]
 pub(crate) struct ClientStream {
     stream: TokioIo<TcpStream>,
     stall: Stall,
-    /// Set during a response that only the close of the connection delimits.
+    /// Set while a response is being sent whose end is marked only by the close of the connection.
     close_delimited: Arc<AtomicBool>,
 }
 
-/// A plain close would pass off a cut answer as complete, so the client gets a reset.
+/// Resets the connection if it is dropped in the middle of a close-delimited response.
 impl Drop for ClientStream {
     fn drop(&mut self) {
         if self.close_delimited.load(Ordering::Relaxed) {
@@ -39,6 +44,8 @@ impl ClientStream {
         Self { stream: TokioIo::new(stream), stall: Stall::new(timeout), close_delimited }
     }
 
+    /// Passes on the result of a write, flush or shutdown, or fails it if the socket has been
+    /// blocked for the whole timeout.
     fn judge<V>(
         &mut self,
         cx: &mut Context<'_>,

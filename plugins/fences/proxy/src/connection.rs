@@ -1,4 +1,13 @@
-//! One connection to the upstream, and the exchange that it carries.
+//! One HTTP/1 connection to the upstream, and the task that drives it.
+//!
+//! The connection carries one request at a time, which an [`Exchange`] tracks. If that request is a
+//! fenced write, the task *cuts* it, by closing the socket, in two cases: the write has exceeded
+//! its time limit, or the *gate* has closed. The gate closes when the proxy is about to lose the
+//! lock that makes it the only proxy of its upstream.
+//!
+//! The task keeps its reference to the exchange until the socket is closed. Dropping the last
+//! reference starts the countdown after which an unfinished write counts as over, and that
+//! countdown must not start while bytes can still be sent.
 
 use crate::exchange::{Cut, Exchange};
 use crate::request_body::RequestBody;
@@ -12,15 +21,18 @@ use tokio::sync::{Notify, watch};
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep_until};
 
-/// Dropping it closes the connection.
+/// A handle to the connection. Dropping it closes the connection, except after `let_finish`.
 #[derive(Debug)]
 pub(crate) struct UpstreamConnection {
     pub(crate) sender: SendRequest<RequestBody>,
+    /// Aborts the task that drives the connection.
     driver: Option<AbortHandle>,
     slot: Arc<ExchangeSlot>,
+    /// When the connection was opened, or last returned to the pool.
     pub(crate) idle_since: Instant,
 }
 
+/// The exchange that the connection currently carries, shared with the driving task.
 #[derive(Debug, Default)]
 struct ExchangeSlot {
     exchange: Mutex<Option<Arc<Exchange>>>,
@@ -28,7 +40,7 @@ struct ExchangeSlot {
 }
 
 impl UpstreamConnection {
-    /// Starts HTTP on `stream`. A write is cut when `cut` changes.
+    /// Starts HTTP on `stream`. `cut` signals each time that the gate closes.
     pub(crate) async fn open<T>(
         stream: T,
         http: &Builder,
@@ -39,13 +51,15 @@ impl UpstreamConnection {
     {
         let (sender, connection) = http.handshake(stream).await?;
         let slot = Arc::<ExchangeSlot>::default();
-        // Here, and not when the task first runs: the gate may close in between.
+        // Ignore the signals from before this connection. This must happen here and not in the
+        // task, which would miss a signal that arrives before it first runs.
         cut.mark_unchanged();
         let driver = tokio::spawn(drive(connection, Arc::clone(&slot), cut)).abort_handle();
         Ok(Self { sender, driver: Some(driver), slot, idle_since: Instant::now() })
     }
 
-    /// The exchange lives until it is over or this connection has ended.
+    /// Attaches an exchange to this connection, which keeps it alive until `unload` is called or
+    /// the socket is closed.
     pub(crate) fn carry(&self, exchange: &Arc<Exchange>) {
         *self.slot.exchange.lock() = Some(Arc::clone(exchange));
         self.slot.changed.notify_one();
@@ -53,7 +67,8 @@ impl UpstreamConnection {
 
     /// Detaches an exchange that is over or never started.
     pub(crate) fn unload(&self) {
-        // Dropped outside of the lock.
+        // Release the mutex first, because dropping the last reference runs the exchange's
+        // destructor.
         let exchange = self.slot.exchange.lock().take();
         drop(exchange);
         self.slot.changed.notify_one();
@@ -74,11 +89,13 @@ impl Drop for UpstreamConnection {
 }
 
 impl ExchangeSlot {
+    /// The deadline of the carried write, if there is one.
     fn ends(&self) -> Option<Instant> {
         self.exchange.lock().as_ref()?.ends()
     }
 
-    /// Registers no waker: a later close arrives through the `cut` channel.
+    /// Ready if the connection carries a write that the gate does not allow any more. This
+    /// registers no waker, because the `cut` channel wakes the task when the gate closes later.
     fn closed(&self) -> Poll<()> {
         let exchange = self.exchange.lock();
         let closed = exchange.as_ref().is_some_and(|exchange| exchange.check_gate().is_err());
@@ -105,8 +122,9 @@ async fn drive<T>(
     loop {
         let ends = slot.ends();
         tokio::select! {
-            // After a freeze all branches are ready. Cut first, and by the clock, because the task
-            // that closes the gate may not have run yet.
+            // When a frozen process wakes up, several branches are ready at once. Those that cut
+            // the write come first, so that no more bytes are sent. The second branch reads the
+            // clock, because the task that signals `cut` may not have run yet.
             biased;
             Ok(()) = cut.changed() => if slot.cut(Cut::NotReady) { break },
             () = poll_fn(|_| slot.closed()) => if slot.cut(Cut::NotReady) { break },

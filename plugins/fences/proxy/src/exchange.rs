@@ -1,8 +1,14 @@
-//! Tracks one upstream request, and decides when a write is over.
+//! Tracks one request to the upstream, and decides when a fenced write is over.
 //!
-//! A write is over when its whole body was sent and its whole response was read. Otherwise it
-//! counts as in flight for the settle time after its connection ended. Both bodies and the
-//! connection share the exchange; the connection drops it last.
+//! A request with a newer token must wait until all writes with older tokens are over. The fence
+//! counts a write as in flight for as long as its [`Pass`] exists, and the exchange owns that pass.
+//!
+//! A write is over when its whole body was sent and its whole response was read, or if it was never
+//! sent. If it ends in any other way, the upstream may still be executing it. The pass is then kept
+//! for the *settle time* (`--upstream-settle`) after the connection has ended.
+//!
+//! The request body, the response body and the upstream connection share the exchange, and the
+//! decision is made when the last of them drops it.
 
 use crate::gate::{Gate, Tenure};
 use crate::metrics::Metrics;
@@ -17,7 +23,7 @@ use tokio::runtime::Handle;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep, sleep_until};
 
-/// Why the proxy cut an exchange.
+/// Why the proxy aborted an exchange.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Cut {
     /// The client disconnected mid-body.
@@ -26,39 +32,49 @@ pub(crate) enum Cut {
     ClientSilent,
     /// The write exceeded `write_max`.
     TooLong,
-    /// The gate closed.
+    /// The proxy has lost its own lock on the upstream, or is about to, so the [`Gate`] has closed.
     NotReady,
 }
 
-/// An admitted write.
+/// A write that the fence has admitted.
 #[derive(Debug)]
 pub(crate) struct Write {
     pub(crate) pass: Pass,
+    /// How long the write counts as in flight after it has ended without a complete response.
     pub(crate) settle: Duration,
-    /// The tenure that admitted it.
+    /// The grant of the proxy's own lock under which the write was admitted. The write must not go
+    /// on under a later grant.
     pub(crate) tenure: Tenure,
     pub(crate) gate: Arc<Gate>,
-    /// Kept until the write is over, whether or not its client is still there.
+    /// Counts the write against the limit on writes in flight until it is over, even if its client
+    /// has disconnected.
     pub(crate) permit: OwnedSemaphorePermit,
     /// The deadline from `write_max`.
     pub(crate) ends: Instant,
 }
 
+/// The progress of one request to the upstream.
 #[derive(Debug)]
 pub(crate) struct Exchange {
+    /// `None` for a read or an unprotected write, as are `ends` and `admission`.
     write: Mutex<Option<Write>>,
+    /// A copy of the write's deadline, which can be read without the mutex.
     ends: Option<Instant>,
+    /// A copy of the write's tenure and gate, which can be read without the mutex.
     admission: Option<(Tenure, Arc<Gate>)>,
+    /// Whether the upstream may have received any byte of the request.
     began: AtomicBool,
     body_done: AtomicBool,
     answer_done: AtomicBool,
     awaited: Mutex<Awaited>,
     cut: OnceLock<Cut>,
     metrics: Arc<Metrics>,
+    /// Lets destructors spawn tasks.
     runtime: Handle,
 }
 
-/// The side that the exchange is waiting for.
+/// The side that the exchange is waiting for. Time spent waiting for the client's body does not
+/// count towards the upstream's timeout.
 #[derive(Debug, Clone, Copy)]
 enum Awaited {
     Client,
@@ -81,12 +97,14 @@ impl Exchange {
         })
     }
 
-    /// Fails if a write must stop. Reads the clock, so a thawed process notices before its other
-    /// tasks have run.
+    /// Fails if this is a write that must stop, because the proxy does not safely hold its own
+    /// lock. This reads the clock, so a process that was frozen notices even before its other tasks
+    /// have run.
     pub(crate) fn check_gate(&self) -> Result<(), Problem> {
         self.admission.as_ref().map_or(Ok(()), |(tenure, gate)| gate.pass_in(*tenure))
     }
 
+    /// Whether this is a fenced write.
     pub(crate) fn is_write(&self) -> bool {
         self.ends.is_some()
     }
@@ -99,13 +117,13 @@ impl Exchange {
         self.ends
     }
 
-    /// From here on the upstream may have received bytes.
+    /// Records that the upstream may receive bytes of the request from here on.
     pub(crate) fn begin(&self) {
         self.began.store(true, Ordering::Release);
         self.wait_for_upstream();
     }
 
-    /// The connection returned the request unsent.
+    /// Undoes `begin`, because the connection has returned the request without sending any of it.
     pub(crate) fn unsent(&self) {
         self.began.store(false, Ordering::Release);
     }
@@ -127,10 +145,12 @@ impl Exchange {
         self.answer_done.store(true, Ordering::Release);
     }
 
+    /// Suspends the upstream's timeout while the client's body is awaited.
     pub(crate) fn wait_for_client(&self) {
         *self.awaited.lock() = Awaited::Client;
     }
 
+    /// Restarts the upstream's timeout.
     pub(crate) fn wait_for_upstream(&self) {
         *self.awaited.lock() = Awaited::Upstream { since: Instant::now() };
     }
@@ -147,7 +167,7 @@ impl Exchange {
         }
     }
 
-    /// The first reason stays.
+    /// Records why the exchange is being aborted. Only the first reason is kept.
     pub(crate) fn cut(&self, why: Cut) {
         let _ = self.cut.set(why);
     }

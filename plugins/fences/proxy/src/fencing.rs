@@ -1,4 +1,5 @@
-//! Parses `Fencing-Resource`, `Fencing-Token` and `Fencing-Mode`.
+//! Parses the headers in which a client names its lock and its fencing token: `Fencing-Resource`,
+//! `Fencing-Token` and `Fencing-Mode`.
 
 use crate::paths::encodings_are_whole;
 use crate::problem::{Code, Problem};
@@ -11,7 +12,7 @@ pub(crate) const TOKEN: &str = "fencing-token";
 pub(crate) const MODE: &str = "fencing-mode";
 
 const RESOURCE_BYTES_MAX: usize = 512;
-/// What every JSON parser can still read exactly.
+/// The largest valid token. It is the largest integer that every JSON parser reads exactly.
 const TOKEN_MAX: u64 = (1 << 53) - 1;
 
 /// The resource that is written to, and the token of the writer's grant.
@@ -24,16 +25,17 @@ pub(crate) struct Fencing {
 /// The fencing headers of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Headers {
-    /// Neither resource nor token.
+    /// The request has neither a resource nor a token.
     Nothing,
-    /// Both, of an exclusive grant.
+    /// The request has the resource and the token of an exclusive grant.
     Exclusive(Fencing),
     /// A shared grant, which is for reading.
     Shared,
 }
 
 impl Headers {
-    /// Refuses an incomplete set or a repeated header, because the sender expects to be fenced.
+    /// Parses the headers. A resource without a token, a token without a resource, and a repeated
+    /// header are errors. Ignoring them would leave a client unfenced that expects to be fenced.
     pub(crate) fn read(headers: &HeaderMap) -> Result<Self, Problem> {
         let mode = only(headers, MODE, "Fencing-Mode")?;
         let resource = only(headers, RESOURCE, "Fencing-Resource")?;
@@ -60,6 +62,7 @@ impl Headers {
     }
 }
 
+/// The error for a request that lacks the header `field`.
 pub(crate) fn required(field: &'static str) -> Problem {
     let detail = format!(
         "the header {field} is missing: a write must name the resource and the token of its \
@@ -68,6 +71,7 @@ pub(crate) fn required(field: &'static str) -> Problem {
     Problem { field: Some(field), ..Problem::new(Code::TokenRequired, detail) }
 }
 
+/// The value of a header that may appear at most once. `field` is its spelling in error messages.
 fn only<'a>(
     headers: &'a HeaderMap,
     name: &str,
@@ -110,7 +114,8 @@ fn read_resource(value: &HeaderValue) -> Result<String, Problem> {
     Ok(resource.into_owned())
 }
 
-/// Plain digits only: storage might read `+34`, `034` or ` 34` as another number.
+/// Parses a token. Only plain digits are accepted, because the storage might read `+34` or `034` as
+/// a different number than the proxy does.
 fn read_token(value: &HeaderValue) -> Result<u64, Problem> {
     let text = value.to_str().unwrap_or_default();
     let plain = !text.starts_with('0') && text.bytes().all(|byte| byte.is_ascii_digit());

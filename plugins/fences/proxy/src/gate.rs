@@ -1,4 +1,9 @@
-//! Admits writes only while the proxy holds the upstream's lock.
+//! Admits writes only while the proxy holds the lock that makes it the only proxy of its upstream.
+//!
+//! The gate is *open* while that lock is valid for longer than a safety margin. Every check reads
+//! the clock, so a process that was frozen finds the gate closed as soon as it wakes up, even
+//! before the task that watches the lock has run. Closing the gate explicitly also signals the
+//! upstream connections to *cut* (abort) the writes that they carry.
 
 use crate::problem::{Code, Problem};
 use leasehold_client::Belief;
@@ -12,19 +17,23 @@ const AGAIN: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(crate) struct Gate {
     state: Mutex<GateStatus>,
-    /// The validity that must remain, so that writes can be cut in time.
+    /// The gate counts as closed once no more than this is left of the lock's validity. That leaves
+    /// time to abort the writes in flight before another proxy can get the lock.
     margin: Duration,
     cut: watch::Sender<()>,
 }
 
 #[derive(Debug, Default)]
 struct GateStatus {
+    /// The client library's view of how long the lock is still valid. `None` while the gate is
+    /// closed explicitly.
     belief: Option<Belief>,
     tenure: Tenure,
 }
 
-/// Numbers the grants of the lock. Another proxy may serve between two of them, so an admission
-/// holds for one tenure only.
+/// Numbers the periods in which this process has held the lock without losing it. Another proxy may
+/// have admitted newer tokens between two of them, so a write that was admitted in one tenure must
+/// not be sent in the next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Tenure(u64);
 
@@ -37,12 +46,12 @@ impl Gate {
         self.margin
     }
 
-    /// Changes when all writes in flight must be cut.
+    /// A channel that signals each time that all writes in flight must be aborted.
     pub(crate) fn cuts(&self) -> watch::Receiver<()> {
         self.cut.subscribe()
     }
 
-    /// Opens the gate for the validity of `belief`.
+    /// Opens the gate for as long as `belief` says that the lock is valid, less the margin.
     pub(crate) fn open(&self, belief: Belief) {
         self.state.lock().belief = Some(belief);
     }
@@ -53,7 +62,8 @@ impl Gate {
         self.cut.send_replace(());
     }
 
-    /// The lock is lost: also voids the admission of writes that have not started.
+    /// Closes the gate because the lock is lost. Writes that were already admitted stay refused
+    /// even after the gate has been reopened.
     pub(crate) fn end_tenure(&self) {
         self.state.lock().tenure.0 += 1;
         self.close();
@@ -63,6 +73,7 @@ impl Gate {
         self.tenure().is_some()
     }
 
+    /// The current tenure, if the gate is open.
     fn tenure(&self) -> Option<Tenure> {
         let state = self.state.lock();
         let open = state.belief.as_ref().is_some_and(|belief| belief.remaining() > self.margin);
@@ -74,7 +85,7 @@ impl Gate {
         self.tenure().ok_or_else(closed)
     }
 
-    /// Whether a write admitted in `tenure` may proceed now.
+    /// Fails unless the gate is open and still in `tenure`, in which the request was admitted.
     pub(crate) fn pass_in(&self, tenure: Tenure) -> Result<(), Problem> {
         if self.tenure() == Some(tenure) { Ok(()) } else { Err(closed()) }
     }

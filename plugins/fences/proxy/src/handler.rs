@@ -1,4 +1,19 @@
-//! Handles one request: applies the fence, then forwards it.
+//! Handles one request: decides whether it may reach the upstream, and forwards it.
+//!
+//! The [`Rules`] say whether a request needs fencing. A protected write, or a read that carries a
+//! token (a *seal*), then has to get past three checks:
+//!
+//! 1. The [`Gate`] refuses it unless this proxy holds the lock that makes it the only proxy of its
+//!    upstream.
+//! 2. [`Checks`] asks the lock service about a token that is new to this proxy. This comes before
+//!    the fence, because the fence would record an invented high token, and then refuse the real
+//!    holder.
+//! 3. The fence refuses a token below the highest one that it has seen for the resource. It records
+//!    a higher token on disk, and makes the request wait until all writes with older tokens are
+//!    over.
+//!
+//! The body is not forwarded before that, so the upstream gets no byte of a refused write. An
+//! [`Exchange`] then tracks the forwarded request until it is over.
 
 use crate::checks::Checks;
 use crate::exchange::{Cut, Exchange, Write};
@@ -27,10 +42,11 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
 
-/// The proxy's own problem document, or the upstream's body.
+/// The body of a response: the proxy's own JSON error, or the upstream's body.
 pub(crate) type AnswerBody = Either<Full<Bytes>, ResponseBody>;
 
-/// How much of a refused body is drained, so that the client can read the refusal before the close.
+/// How much of a refused request's body is read and discarded. If the proxy closed the connection
+/// while the client was still sending, the client might never read the refusal.
 const LEFTOVER_BYTES_MAX: usize = 4 * 1024 * 1024;
 const LEFTOVER_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -38,6 +54,7 @@ const LEFTOVER_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub(crate) struct Handler {
     pub(crate) rules: Rules,
+    /// Whether a token may write once (`--strict`) or many times.
     pub(crate) usage: Usage,
     pub(crate) limits: Limits,
     pub(crate) fence: RedbFence,
@@ -46,9 +63,10 @@ pub(crate) struct Handler {
     pub(crate) upstream: Arc<Upstream>,
     /// Bounds the writes in flight to `connections_max`.
     pub(crate) write_permits: Arc<Semaphore>,
+    /// The upstream's `host:port`, which is sent as `Host` if the request names no host.
     pub(crate) authority: String,
     pub(crate) metrics: Arc<Metrics>,
-    /// Writes that came with a token on a path that is not protected.
+    /// Counts the writes that came with a token on a path that is not protected.
     pub(crate) ignored_tokens: AtomicU64,
 }
 
@@ -74,15 +92,17 @@ impl Handler {
             }
         };
         if head.headers.contains_key(TRANSFER_ENCODING) {
-            // The parser drops a Content-Length sent beside it. A hop that trusted that length
-            // would split the stream differently, so close the connection.
+            // If the request also had a Content-Length, hyper has dropped that header. Another
+            // proxy in front of this one may have gone by that length, and would then disagree
+            // about where the next request begins (request smuggling). So close the connection.
             answer.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
         self.metrics.observe_duration(began);
         answer
     }
 
-    /// Takes `body` only after the fence has admitted the request.
+    /// Checks a request and forwards it. Takes `body` only once the request is admitted, so that
+    /// the caller can drain the body of a refused request.
     async fn pass_on(
         &self,
         head: &Parts,
@@ -123,7 +143,8 @@ impl Handler {
         self.exchange(sent, body, write).await
     }
 
-    /// A writer that sends a token believes that it is fenced, so a pattern is probably wrong.
+    /// Warns if a write on an unprotected path carries a token. Its sender believes that the write
+    /// is fenced, so a `--protect` pattern is probably wrong.
     fn warn_of_ignored_token(&self, head: &Parts) {
         if !head.headers.contains_key(TOKEN) || self.rules.read_methods.contains(&head.method) {
             return;
@@ -141,7 +162,8 @@ impl Handler {
         }
     }
 
-    /// Refuses a stale token, then a token that was never issued, then waits for older writes.
+    /// Takes a write through the gate, the token check and the fence. On success, all writes with
+    /// older tokens on its resource are over.
     async fn admit(&self, fencing: &Fencing) -> Result<Write, Problem> {
         let tenure = self.gate.pass()?;
         let permit = self.write_permit()?;
@@ -149,7 +171,7 @@ impl Handler {
         let pass = self.fence.admit(&fencing.resource, fencing.token, self.usage).await;
         let pass = pass.map_err(|why| self.refused(why))?;
         if self.checks.is_suspect(fencing) {
-            // While it waited, another proxy may have let a newer one through.
+            // While this write waited in the fence, another proxy may have admitted a newer token.
             self.checks.check(fencing).await?;
         }
         let settle = self.limits.upstream_settle;
@@ -157,7 +179,8 @@ impl Handler {
         Ok(Write { pass, settle, tenure, gate, permit, ends })
     }
 
-    /// Writes outlive their clients, so the connection limit alone does not bound them.
+    /// Reserves room for one more write in flight. A write goes on after its client has
+    /// disconnected, so the limit on connections alone would not bound the number of writes.
     fn write_permit(&self) -> Result<OwnedSemaphorePermit, Problem> {
         Arc::clone(&self.write_permits).try_acquire_owned().map_err(|_| {
             let max = self.limits.connections_max;
@@ -169,7 +192,7 @@ impl Handler {
         })
     }
 
-    /// Waits until all writes have settled, and admits no more.
+    /// Waits until all writes are over, and keeps their permits so that no new write is admitted.
     pub(crate) async fn drain_writes(&self) {
         let all = u32::try_from(self.limits.connections_max).unwrap_or(u32::MAX);
         if let Ok(write_permits) = self.write_permits.acquire_many(all).await {
@@ -177,6 +200,9 @@ impl Handler {
         }
     }
 
+    /// Converts a refusal by the fence into an error response. Two cases get their own explanation:
+    /// the wait for an earlier proxy's writes, and a token below the *floor*, the minimum token for
+    /// resources that the fence does not track individually.
     fn refused(&self, why: Refused) -> Problem {
         let Stats { floor, held_for, .. } = self.fence.stats();
         match &why {
@@ -196,13 +222,16 @@ impl Handler {
         self.examine(fencing).await?;
         let sealed = self.fence.seal(&fencing.resource, fencing.token).await;
         sealed.map_err(|why| self.refused(why))?;
+        // The proxy may have lost its own lock while this seal waited for older writes.
         self.gate.pass_in(tenure)
     }
 
+    /// Verifies the token with the lock service, if that is needed before the fence may record it.
     async fn examine(&self, fencing: &Fencing) -> Result<(), Problem> {
         let highest = self.fence.highest(&fencing.resource).await.map_err(refused)?;
         if highest.is_some_and(|highest| fencing.token < highest) {
-            // The fence itself refuses it, and counts it.
+            // The token is stale, so the lock service need not be asked. The caller goes on to the
+            // fence, which refuses the token and counts the refusal.
             return Ok(());
         }
         if self.checks.is_new(fencing, highest) {
@@ -211,6 +240,8 @@ impl Handler {
         Ok(())
     }
 
+    /// Forwards an admitted request, and returns when the response's head has arrived. `write` is
+    /// `None` for a read and for an unprotected write.
     async fn exchange(
         &self,
         sent: Request<()>,
@@ -225,6 +256,8 @@ impl Handler {
         got.map_err(|failure| failed(failure, &exchange))
     }
 
+    /// The future that sends a request to the upstream. It does not borrow `self`, so it can be
+    /// spawned.
     fn send(
         &self,
         sent: Request<RequestBody>,
@@ -250,6 +283,7 @@ impl Handler {
         }
     }
 
+    /// Counts and logs a refusal, and renders its response.
     fn refuse(&self, head: &Parts, problem: &Problem) -> Response<AnswerBody> {
         self.metrics.outcome(problem.code.as_str());
         let trace_id = leasehold_client::new_request_id().unwrap_or_else(|_| "none".to_owned());
@@ -268,7 +302,9 @@ impl Handler {
     }
 }
 
-/// Outlives a client disconnect: the response ends a write sooner than the settle time would.
+/// Runs `sending` in its own task, so that it goes on if the client disconnects. The upstream's
+/// response proves that the write is over. If the write were aborted instead, newer tokens would
+/// have to wait for the whole of `--upstream-settle`.
 async fn without_its_client(
     sending: impl Future<Output = Result<Response<ResponseBody>, Failure>> + Send + 'static,
 ) -> Result<Response<ResponseBody>, Failure> {
@@ -276,7 +312,8 @@ async fn without_its_client(
     sent.unwrap_or_else(|error| Err(Failure::Broken(error.to_string())))
 }
 
-/// Drains a refused body. Skips `Expect` requests, where reading would send `100 Continue`.
+/// Reads and discards the body of a refused request in the background. A request with `Expect` is
+/// skipped, because reading its body would make hyper send `100 Continue`.
 fn read_leftover(head: &Parts, mut body: Incoming) {
     if head.headers.contains_key(EXPECT) {
         return;

@@ -1,4 +1,9 @@
-//! Rewrites headers: strips hop-by-hop ones, and replaces those that a client could forge.
+//! Rewrites the headers of requests and responses as they pass through the proxy.
+//!
+//! In both directions it strips the hop-by-hop headers, which concern only one connection. It also
+//! strips the headers with which a client could forge its identity or get around the fence. For
+//! example, `X-HTTP-Method-Override` could make the upstream treat an unchecked read as a write.
+//! Requests then get the proxy's own `Forwarded`, `X-Forwarded-*` and `Fencing-*` headers.
 
 use crate::fencing::{Fencing, MODE, RESOURCE, TOKEN};
 use crate::problem::Problem;
@@ -8,7 +13,9 @@ use hyper::header::{
 use leasehold_client::fencing_resource;
 use std::net::IpAddr;
 
-/// Always hop-by-hop (RFC 9110, 7.6.1, and older practice). hyper frames each message anew.
+/// The headers that are hop-by-hop even if `Connection` does not name them (RFC 9110, 7.6.1, and
+/// older practice). `Transfer-Encoding` is among them, because hyper chooses the framing of each
+/// message that it sends.
 const HOP_BY_HOP: [&str; 10] = [
     "connection",
     "http2-settings",
@@ -22,7 +29,8 @@ const HOP_BY_HOP: [&str; 10] = [
     "upgrade",
 ];
 
-/// These override the client's identity, URL or method, so only the proxy may set them.
+/// Headers that override the client's address, the URL or the method in some servers. A client must
+/// not be able to set them.
 const FORGEABLE: [&str; 8] = [
     "forwarded",
     "x-real-ip",
@@ -35,8 +43,9 @@ const FORGEABLE: [&str; 8] = [
 ];
 const FORGEABLE_PREFIXES: [&str; 3] = ["x-forwarded-", "fencing-", "leasehold-"];
 
-/// Stripping one of these changes what a write does: a part becomes the whole, a condition is lost,
-/// or a `MOVE` overwrites.
+/// Headers that affect what a write does. For example, without `Content-Range` a partial write
+/// replaces the whole file, without `If-Match` a write is unconditional, and without `Overwrite` a
+/// `MOVE` replaces its destination.
 const SIGNIFICANT: [&str; 9] = [
     "authorization",
     "cookie",
@@ -50,6 +59,7 @@ const SIGNIFICANT: [&str; 9] = [
 ];
 const SIGNIFICANT_PREFIXES: [&str; 3] = ["content-", "if-", "fencing-"];
 
+/// What the proxy tells the upstream about a request.
 #[derive(Debug)]
 pub(crate) struct Forwarded<'a> {
     pub(crate) client: IpAddr,
@@ -58,7 +68,8 @@ pub(crate) struct Forwarded<'a> {
     pub(crate) fencing: Option<&'a Fencing>,
 }
 
-/// Refuses a write whose `Connection` header would strip one of [`SIGNIFICANT`].
+/// Refuses a write whose `Connection` header names one of the [`SIGNIFICANT`] headers. The proxy
+/// would have to strip that header, and so change the meaning of the write.
 pub(crate) fn check_connection(headers: &HeaderMap) -> Result<(), Problem> {
     let significant = |name: &str| {
         SIGNIFICANT.contains(&name)
@@ -72,6 +83,7 @@ pub(crate) fn check_connection(headers: &HeaderMap) -> Result<(), Problem> {
     })
 }
 
+/// Rewrites the headers of a request.
 pub(crate) fn to_upstream(headers: &mut HeaderMap, seen: &Forwarded<'_>) {
     strip(headers);
     for name in [EXPECT, CONTENT_LENGTH, HOST] {
@@ -92,7 +104,9 @@ pub(crate) fn to_upstream(headers: &mut HeaderMap, seen: &Forwarded<'_>) {
     }
 }
 
-/// `length` keeps `Content-Length`, for responses without a body (HEAD, 304).
+/// Rewrites the headers of a response. `Content-Length` is normally left for hyper to set from the
+/// body. With `length` it is kept, for responses that describe a body without carrying it (to
+/// `HEAD`, and status 304).
 pub(crate) fn to_client(headers: &mut HeaderMap, length: bool) {
     strip(headers);
     let declared = headers.get(CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse().ok());
@@ -104,6 +118,7 @@ pub(crate) fn to_client(headers: &mut HeaderMap, length: bool) {
     headers.append(VIA, HeaderValue::from_static("1.1 leasehold-fence-proxy"));
 }
 
+/// Removes the hop-by-hop and the forgeable headers.
 fn strip(headers: &mut HeaderMap) {
     let named = named_in_connection(headers);
     let doomed = |name: &HeaderName| {
@@ -119,7 +134,8 @@ fn strip(headers: &mut HeaderMap) {
     }
 }
 
-/// To some servers `_` and `-` are the same.
+/// Normalises a header name. Some servers treat `_` like `-`, so `fencing_token` must be stripped
+/// just like `fencing-token`.
 fn with_dashes(name: &str) -> String {
     name.replace('_', "-")
 }
@@ -137,7 +153,8 @@ fn set_header(headers: &mut HeaderMap, name: &'static str, value: &str) {
     }
 }
 
-/// RFC 7239. A host with a quote in it would end the text early.
+/// The value of the `Forwarded` header (RFC 7239). A host that contains a quote or a backslash is
+/// left out, because it could break out of the quoted string.
 fn forwarded(seen: &Forwarded<'_>) -> String {
     let client = match seen.client {
         IpAddr::V4(address) => address.to_string(),

@@ -1,4 +1,14 @@
-//! The data directory: the proxy's identity across restarts, and the fence's file.
+//! The proxy's data directory.
+//!
+//! The directory holds the *fence*, a redb file with the highest token of each resource, and
+//! several one-line files, which the constants below describe. Most of them concern the proxy's own
+//! lock, which makes it the only proxy of its upstream. They let a restarted proxy find out whether
+//! it was the last to serve that upstream, and whether it stopped cleanly.
+//!
+//! A copy or a restored backup of the directory may lack newer tokens, so it must not pass for the
+//! original. The directory therefore records the inode and creation time of the fence's file. If
+//! they do not match, the proxy takes a new client id. The lock's previous grant then looks like
+//! another proxy's, and older tokens are verified with the lock service.
 
 use crate::start_error::StartError;
 use std::fs::{self, File, TryLockError};
@@ -8,30 +18,40 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
+/// The client id under which the proxy acquires its own lock.
 const CLIENT_ID: &str = "client-id";
+/// The last request for the proxy's own lock: see [`LastRequest`].
 const REQUEST_ID: &str = "request-id";
+/// A bound on the tokens that must be verified: see [`Home::suspect_below`].
 const SUSPECT_BELOW: &str = "suspect-below";
+/// The name of the proxy's own lock, which ties the directory to one upstream.
 const LOCK: &str = "lock";
+/// The inode and creation time that the fence's file had at the last start.
 const FENCE_IDENTITY: &str = "place";
+/// The token of the grant of the proxy's own lock under which this directory last served.
 const TENURE: &str = "tenure";
+/// The id of the cluster that issued the grant in [`TENURE`].
 const CLUSTER: &str = "cluster";
 const FENCE: &str = "fence.redb";
 /// Files that exist only once a start has created the fence's file.
 const FROM_LATER: [&str; 5] = [FENCE, FENCE_IDENTITY, LOCK, REQUEST_ID, TENURE];
-/// Locked by the process that works on the directory.
+/// The process that uses the directory holds a file lock on this file.
 const IN_USE: &str = "in-use";
-/// A larger file is not ours.
+/// A one-line file that is larger than this counts as corrupt, and is not read.
 const LINE_BYTES_MAX: u64 = 4096;
-/// Marks a request whose grant no process used.
+/// The last word in [`REQUEST_ID`] if [`LastRequest::unused`] is set.
 const UNUSED: &str = "unused";
 
-/// A request for the lock. A repeat must use the same times, or the service refuses the id.
+/// An acquire request for the proxy's own lock. After a crash, the next process repeats it to find
+/// the grant that was left behind. The times are saved too, because the service refuses a request
+/// id that is repeated with other arguments.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct LastRequest {
     pub(crate) id: String,
     pub(crate) ttl: Duration,
+    /// How long the proxy's writes may go on after its grant has ended. It is sent as metadata.
     pub(crate) settle: Duration,
-    /// The requester never received a grant.
+    /// The process gave up on the request, so no proxy has served under a grant for it.
     pub(crate) unused: bool,
 }
 
@@ -55,11 +75,13 @@ impl Home {
         Self::claimed(dir, label, in_use).map_err(StartError::Home)
     }
 
+    /// Reads or creates the client id, in a directory whose file lock this process holds.
     fn claimed(dir: &Path, label: &str, in_use: File) -> io::Result<Self> {
         let path = dir.join(CLIENT_ID);
         let known = read(&path)?;
         let identity = fence_identity(dir)?;
-        // An earlier start failed before it created the fence's file.
+        // Whether the directory is empty, or was left by a start that failed before it created the
+        // fence's file. Such a directory has no tokens to lose, so it is not treated as a copy.
         let bare = FROM_LATER.iter().all(|file| !dir.join(file).exists());
         let is_original =
             bare || (identity.is_some() && read(&dir.join(FENCE_IDENTITY))? == identity);
@@ -84,7 +106,8 @@ impl Home {
         Ok(Self { dir: dir.to_owned(), client_id, new, _in_use: Arc::new(in_use) })
     }
 
-    /// Lets later starts tell the fence's file from a copy.
+    /// Saves the inode and creation time of the fence's file, so that later starts can tell that
+    /// file from a copy.
     pub(crate) fn record_fence_identity(&self) -> io::Result<()> {
         match fence_identity(&self.dir)? {
             Some(identity) => write(&self.dir.join(FENCE_IDENTITY), &identity),
@@ -109,6 +132,7 @@ impl Home {
         self.new
     }
 
+    /// The path of the fence's file.
     pub(crate) fn fence(&self) -> PathBuf {
         self.dir.join(FENCE)
     }
@@ -134,7 +158,8 @@ impl Home {
         }))
     }
 
-    /// Call this before sending the request.
+    /// Saves a request for the proxy's own lock. Call this before sending the request, or a crash
+    /// could leave a grant that the next process does not know of.
     pub(crate) fn set_last_request(&self, request: &LastRequest) -> io::Result<()> {
         let mut text =
             format!("{} {} {}", request.id, request.ttl.as_millis(), request.settle.as_millis());
@@ -144,7 +169,7 @@ impl Home {
         write(&self.dir.join(REQUEST_ID), &text)
     }
 
-    /// Records that the last request left no grant behind.
+    /// Deletes the saved request, because it was refused or its grant has been released.
     pub(crate) fn forget(&self) {
         if let Err(error) = self.forget_last_request() {
             tracing::warn!(
@@ -175,7 +200,7 @@ impl Home {
         }
     }
 
-    /// The lock that this directory is bound to.
+    /// The name of the proxy's own lock, as recorded by an earlier start.
     pub(crate) fn lock(&self) -> io::Result<Option<String>> {
         read(&self.dir.join(LOCK))
     }
@@ -184,12 +209,15 @@ impl Home {
         write(&self.dir.join(LOCK), lock)
     }
 
-    /// Tokens below this may have been overtaken through another directory.
+    /// The bound below which a token must be verified with the lock service, even if the fence
+    /// knows it. A proxy on another directory may have seen a newer token for the same resource. 0
+    /// if no bound was recorded.
     pub(crate) fn suspect_below(&self) -> io::Result<u64> {
         token(&self.dir.join(SUSPECT_BELOW))
     }
 
-    /// The token of the lock grant under which this directory last served; 0 if none.
+    /// The token of the grant of the proxy's own lock under which this directory last served; 0 if
+    /// none.
     pub(crate) fn last_tenure(&self) -> io::Result<u64> {
         token(&self.dir.join(TENURE))
     }
@@ -198,7 +226,7 @@ impl Home {
         write(&self.dir.join(TENURE), &token.to_string())
     }
 
-    /// The id of the cluster that issued that grant.
+    /// The id of the cluster that issued the grant of [`Home::last_tenure`].
     pub(crate) fn cluster(&self) -> io::Result<Option<String>> {
         read(&self.dir.join(CLUSTER))
     }
@@ -207,7 +235,8 @@ impl Home {
         write(&self.dir.join(CLUSTER), cluster)
     }
 
-    /// Raises the stored bound. It never falls: a new service may issue lower tokens.
+    /// Raises the bound of [`Home::suspect_below`] to `token`. The bound is never lowered: a new
+    /// lock service may issue lower tokens, but the old service's tokens must stay suspect.
     pub(crate) fn suspect_also_below(&self, token: u64) -> io::Result<()> {
         if token <= self.suspect_below()? {
             return Ok(());
@@ -216,6 +245,7 @@ impl Home {
     }
 }
 
+/// Takes the directory's file lock, or fails if another process has it.
 fn claim(dir: &Path) -> Result<File, StartError> {
     let path = dir.join(IN_USE);
     let failed = |error| StartError::Home(named(&path, &error));
@@ -231,25 +261,29 @@ fn claim(dir: &Path) -> Result<File, StartError> {
     }
 }
 
-/// The inode and creation time of the fence's file, if it exists. A copy has others.
+/// The inode and creation time of the fence's file, if it exists. A copy of the file has different
+/// values.
 fn fence_identity(dir: &Path) -> io::Result<Option<String>> {
     let path = dir.join(FENCE);
     match fs::metadata(&path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(named(&path, &error)),
         Ok(meta) => {
-            // Some file systems lack a creation time, but consistently so.
+            // On a file system without creation times, this is 0 at every start, and the inode
+            // decides.
             let made = meta.created().ok().and_then(|made| made.duration_since(UNIX_EPOCH).ok());
             Ok(Some(format!("{} {}", meta.ino(), made.unwrap_or_default().as_nanos())))
         }
     }
 }
 
+/// Reads a file that holds a token. A missing file counts as 0.
 fn token(path: &Path) -> io::Result<u64> {
     let text = read(path)?.unwrap_or_else(|| "0".to_owned());
     text.parse().map_err(|_| corrupt(path))
 }
 
+/// Reads a one-line file. `None` if it does not exist.
 fn read(path: &Path) -> io::Result<Option<String>> {
     match fs::metadata(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -265,6 +299,7 @@ fn read(path: &Path) -> io::Result<Option<String>> {
     Ok(Some(text.to_owned()))
 }
 
+/// Replaces a one-line file atomically and durably.
 fn write(path: &Path, text: &str) -> io::Result<()> {
     leasehold_util::durable::write_line(path, &path.with_extension("new"), text)
         .map_err(|error| named(path, &error))
@@ -280,6 +315,7 @@ fn corrupt(path: &Path) -> io::Error {
     )
 }
 
+/// Adds the path to an error's message.
 fn named(path: &Path, error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("{}: {error}", path.display()))
 }

@@ -1,4 +1,9 @@
-//! The task that keeps the proxy's own lock.
+//! The task that watches the proxy's own lock, and acquires it again if it is lost.
+//!
+//! That lock makes this the only proxy of its upstream. The client library's [`Guard`] renews it.
+//! This task keeps the [`Gate`], which admits writes, in step with the lock. It closes the gate
+//! shortly before the lock could expire, which also aborts the writes in flight. So this proxy has
+//! stopped writing by the time another proxy can get the lock.
 
 use crate::gate::Gate;
 use crate::handler::Handler;
@@ -9,8 +14,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// How long each attempt to regain a lost lock queues.
+/// How long each attempt to regain a lost lock waits in the lock's queue.
 const WAIT: Duration = Duration::from_secs(60);
+/// The delay after a failed attempt to regain the lock.
 const PAUSE: Duration = Duration::from_secs(1);
 /// How often to check for a late renewal.
 const RECHECK: Duration = Duration::from_millis(50);
@@ -37,7 +43,8 @@ pub(crate) async fn keep(
             guard = regain(&lock) => guard,
             _ = &mut stop => return None,
         };
-        // This process still tracks the writes of its last tenure.
+        // Another proxy may have served meanwhile, in which case newer tokens must wait for its
+        // writes. `true` says that this process still tracks its own earlier writes.
         Takeover::assess(&lock, guard.token(), true, None).await.apply(&handler, &lock.home).await;
         tracing::warn!(token = guard.token(), lock = %lock.resource, "the proxy's lock on the \
             upstream is held again");
@@ -57,8 +64,9 @@ async fn regain(lock: &UpstreamLock) -> Guard {
     }
 }
 
-/// Returns once the lock is lost. Closes the gate when the validity falls to the margin, and
-/// reopens it after a late renewal.
+/// Keeps the gate open while the lock is valid for longer than the gate's safety margin. Closes the
+/// gate if renewals are late, and reopens it if one succeeds in time after all. Returns once the
+/// lock is lost.
 async fn hold(guard: &Guard, gate: &Gate) {
     loop {
         gate.open(guard.belief());

@@ -1,29 +1,38 @@
-//! A reverse proxy that refuses a write with a stale token before its upstream sees a byte of it.
+//! A reverse proxy that adds fencing to HTTP storage, which is called the *upstream*.
+//!
+//! Each write names its lock (the *resource*) and its fencing token in headers. The proxy's *fence*
+//! keeps the highest token of each resource on disk, and refuses a write with a lower token before
+//! the upstream sees a byte of it. The proxy also asks the lock service about each new token, so
+//! that an invented token cannot shut the real holder out.
+//!
+//! Two proxies for one upstream would each see only some of the tokens. So the proxy holds a lock
+//! of its own on the upstream, and forwards protected writes only while it has that lock.
 //!
 //! | file | holds |
 //! | --- | --- |
 //! | `proxy`, `settings`, `home`, `start_error` | start and stop, settings, the data directory |
 //! | `accept`, `client_stream`, `ops` | client connections; health and metrics |
-//! | `handler` | one request: rules, gate, token check, fence, upstream |
+//! | `handler` | the steps of one request |
 //! | `origin`, `rules`, `pattern`, `paths`, `fencing` | parsing and classifying a request head |
 //! | `headers` | header rewriting in both directions |
-//! | `checks` | verifying tokens with the service |
+//! | `checks` | verifying tokens with the lock service |
 //! | `upstream`, `connection`, `target` | upstream connections |
 //! | `exchange`, `request_body`, `response_body`, `stall` | a request in flight |
-//! | `upstream_lock`, `takeover`, `gate` | the proxy's own lock, and when it may write |
+//! | `upstream_lock`, `keeper` | acquiring and keeping the proxy's own lock |
+//! | `gate` | refusing writes while that lock is not held |
+//! | `takeover` | waiting for the writes of an earlier proxy |
 //! | `problem`, `metrics` | error responses and counters |
 //!
 //! Invariants:
 //!
 //! - The upstream gets no byte of a refused write.
-//! - A newer token is durable before it passes. It passes only when every older write of its
-//!   resource is over: its response was read, or its connection ended a settle time ago.
-//! - A write starts only while the upstream's lock is held, and is cut before that can expire.
+//! - A newer token is durable before its request is forwarded, and the request is forwarded only
+//!   when every older write of its resource is over. A write is over when its response has been
+//!   read, or when the *settle time* (`--upstream-settle`) has passed since its connection ended.
+//! - A write starts only while the proxy holds its own lock, and is aborted before that lock can
+//!   expire.
 //! - An earlier proxy's writes count as in flight unless `takeover` proves otherwise.
 //! - Bodies are streamed, in bounded memory.
-//!
-//! The proxy locks its upstream, because two fences would each know half of the tokens. It asks the
-//! service about each new token, so that an invented token cannot shut the holder out.
 
 mod accept;
 mod checks;

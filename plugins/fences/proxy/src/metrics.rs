@@ -1,7 +1,8 @@
 //! The proxy's Prometheus metrics.
 //!
-//! Every series exists from the start, since a counter born at one hides its first event. The
-//! fence's own statistics are copied at each scrape.
+//! Every series is exported from the start, with the value 0. If a counter first appeared with the
+//! value 1, `rate` and `increase` would miss its first event. The fence keeps its own statistics,
+//! which are copied into the metrics at each scrape.
 
 use crate::problem::Code;
 use crate::settings::{Bound, Limits};
@@ -14,7 +15,7 @@ use prometheus::{
 };
 use std::sync::Arc;
 
-/// From a millisecond to a minute.
+/// The buckets of the request duration histogram, from a millisecond to a minute.
 const SECONDS: [f64; 10] = [0.001, 0.0025, 0.005, 0.01, 0.05, 0.1, 0.5, 2.5, 10.0, 60.0];
 
 /// The outcome of a request that was not refused.
@@ -47,7 +48,8 @@ declare_metrics! {
             "Time from the request headers to the response headers.", &SECONDS),
         ready: IntGauge = gauge("leasehold_fence_proxy_ready", "1 while the proxy accepts writes."),
         fence: FenceMetrics = part(FenceMetrics::register),
-        /// Serialises the copying of the fence's statistics.
+        /// Held during a scrape. Two concurrent scrapes could otherwise both add the same increase
+        /// to a counter of the fence.
         scrape: Mutex<()> = part(|_| Ok(Mutex::default())),
     }
 }
@@ -96,12 +98,13 @@ impl Metrics {
         self.requests.with_label_values(&[outcome]).inc();
     }
 
-    /// Counts the verdict of a token check.
+    /// Counts a token check with the lock service. `refused` is its error code, if it failed.
     pub(crate) fn checked(&self, refused: Option<Code>) {
         let verdict = refused.map_or(GOOD, Code::as_str);
         self.checks.with_label_values(&[verdict]).inc();
     }
 
+    /// Counts a token check as in progress until the guard is dropped.
     pub(crate) fn asking(&self) -> GaugeGuard {
         GaugeGuard::new(&self.asking)
     }
@@ -110,15 +113,19 @@ impl Metrics {
         self.durations.observe(since.elapsed().as_secs_f64());
     }
 
+    /// Counts a client connection as open until the guard is dropped.
     pub(crate) fn connection(&self) -> GaugeGuard {
         GaugeGuard::new(&self.connections)
     }
 
+    /// Counts a write that ended without a complete response. Keep the guard for as long as the
+    /// upstream may still be executing that write.
     pub(crate) fn settling(&self) -> GaugeGuard {
         self.cut.inc();
         GaugeGuard::new(&self.settling)
     }
 
+    /// Renders all metrics in Prometheus's text format.
     pub(crate) fn text(&self, ready: bool, fence: &Stats) -> Vec<u8> {
         let _one = self.scrape.lock();
         self.ready.set(i64::from(ready));
@@ -136,7 +143,7 @@ impl FenceMetrics {
     fn copy_from(&self, stats: &Stats) {
         let gauge = |gauge: &IntGauge, now: u64| gauge.set(i64::try_from(now).unwrap_or(i64::MAX));
         gauge(&self.in_flight, stats.in_flight);
-        // Round up, so that 0 means over.
+        // Round up, so that the gauge shows 0 only when the wait is really over.
         let begun = u64::from(stats.held_for.subsec_nanos() > 0);
         gauge(&self.held, stats.held_for.as_secs().saturating_add(begun));
         gauge(&self.waiting, stats.waiting);

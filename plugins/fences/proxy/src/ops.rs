@@ -1,4 +1,8 @@
-//! Health and metrics, on an address of their own.
+//! Serves `/livez`, `/healthz`, `/readyz` and `/metrics` on the address `--ops-listen`.
+//!
+//! These routes need an address of their own, because every path on the main address belongs to the
+//! upstream. The proxy is ready while it holds the lock that makes it the only proxy of its
+//! upstream.
 
 use crate::handler::Handler;
 use bytes::Bytes;
@@ -16,6 +20,7 @@ use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
 const CONNECTIONS_MAX: usize = 32;
+/// How long a client may take to send the head of a request.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) async fn serve(listener: TcpListener, handler: Arc<Handler>) {
@@ -34,7 +39,7 @@ pub(crate) async fn serve(listener: TcpListener, handler: Arc<Handler>) {
             });
             let mut http = Builder::new();
             http.timer(TokioTimer::new()).header_read_timeout(TIMEOUT);
-            // A client may disconnect at any time.
+            // An error only means that this client has disconnected, stalled or sent invalid HTTP.
             let _ = http.serve_connection(TokioIo::new(stream), service).await;
             drop(permit);
         }));

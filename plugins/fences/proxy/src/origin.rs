@@ -1,4 +1,8 @@
-//! Validates the request line, `Host` and framing.
+//! Validates the request line, `Host` and the body's framing, and works out the target and the host
+//! to send to the upstream.
+//!
+//! If the proxy and the upstream read a request differently, for example about where its body ends,
+//! a write could reach the upstream unchecked. So ambiguous requests are refused.
 
 use crate::problem::{Code, Problem};
 use hyper::header::{EXPECT, HOST, HeaderMap, HeaderValue, TRANSFER_ENCODING};
@@ -6,7 +10,7 @@ use hyper::http::request::Parts;
 use hyper::http::uri::PathAndQuery;
 use hyper::{Method, Uri, Version};
 
-/// The request line and the host that the upstream gets.
+/// The request target (path and query) and the `Host` that the upstream gets.
 #[derive(Debug)]
 pub(crate) struct Origin {
     pub(crate) target: Uri,
@@ -14,7 +18,8 @@ pub(crate) struct Origin {
 }
 
 impl Origin {
-    /// Refuses a request that two parsers could read differently.
+    /// Validates a request's head. `upstream` is the host to use if the request names none, which
+    /// HTTP/1.0 allows.
     pub(crate) fn of(head: &Parts, upstream: &str) -> Result<Self, Problem> {
         if head.method == Method::CONNECT {
             return Err(Problem::new(
@@ -35,8 +40,9 @@ impl Origin {
     }
 }
 
-/// Accepts only framing that the proxy can redo. Some servers treat `_` as `-`, so those spellings
-/// are refused.
+/// Refuses any transfer coding other than a single `chunked`, because the proxy could not reproduce
+/// it towards the upstream. Also refuses `Content_Length` and `Transfer_Encoding`, which some
+/// servers read as the real headers.
 fn check_framing(headers: &HeaderMap) -> Result<(), Problem> {
     let mut codings = headers.get_all(TRANSFER_ENCODING).iter();
     let coding = codings.next();
@@ -60,7 +66,7 @@ fn check_framing(headers: &HeaderMap) -> Result<(), Problem> {
     Ok(())
 }
 
-/// Converts the absolute form to the origin form.
+/// Reduces the request target to its path and query: `http://host/a?b` becomes `/a?b`.
 fn target(uri: &Uri) -> Result<Uri, Problem> {
     if !matches!(uri.scheme_str(), None | Some("http" | "https")) {
         return Err(Problem::new(
@@ -74,7 +80,8 @@ fn target(uri: &Uri) -> Result<Uri, Problem> {
         .map_err(|_| Problem::new(Code::InvalidRequest, "the request line must contain a path"))
 }
 
-/// A host in the request line overrides the header (RFC 9112, 3.2.2).
+/// The host that the client asked for. A host in the request line overrides the `Host` header (RFC
+/// 9112, 3.2.2).
 fn host(head: &Parts, upstream: &str) -> Result<HeaderValue, Problem> {
     let wrong = |why: &str| Problem::invalid("Host", why);
     let mut hosts = head.headers.get_all(HOST).iter();

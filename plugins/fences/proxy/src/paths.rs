@@ -1,4 +1,9 @@
-//! Parses paths, and refuses those that servers read in different ways.
+//! Parses URL paths into segments, and refuses paths that servers interpret in different ways.
+//!
+//! The proxy decides from a write's path which lock it needs. If the upstream resolved
+//! `/public/../invoices/42` to another path than the proxy did, the write would bypass the fence.
+//! The proxy cannot know how its upstream normalises paths, so it refuses such a path instead of
+//! guessing.
 
 use percent_encoding::percent_decode_str;
 
@@ -23,6 +28,7 @@ impl Path {
     }
 }
 
+/// Percent-decodes one segment, unless it is ambiguous.
 fn segment(encoded: &str) -> Result<String, Ambiguous> {
     if encoded.is_empty() {
         return Err("the URL path must not have an empty segment (//)");
@@ -47,7 +53,7 @@ fn segment(encoded: &str) -> Result<String, Ambiguous> {
     if decoded.chars().any(char::is_control) {
         return Err("the URL path must not have a control character");
     }
-    // Some servers strip parameters before they resolve dot segments.
+    // Some servers strip `;parameters` before they resolve dot segments, so `..%3Bx` can mean `..`.
     if matches!(decoded.split(';').next(), Some("." | ".." | "")) {
         return Err("the URL path must not have a dot segment (. or ..)");
     }
@@ -62,6 +68,7 @@ pub(crate) fn encodings_are_whole(encoded: &[u8]) -> bool {
     (0..encoded.len()).all(|at| encoded[at] != b'%' || encoding_at(encoded, at))
 }
 
+/// Whether the text contains a `%XX` sequence.
 fn has_encoding(text: &str) -> bool {
     (0..text.len()).any(|at| encoding_at(text.as_bytes(), at))
 }

@@ -1,8 +1,13 @@
-//! Patterns of paths, and the resource that each path belongs to.
+//! The `--protect` patterns, which say which paths need a fencing token, and of which resource
+//! (lock).
 //!
-//! `/invoices/{id}=invoice/{id}` binds `/invoices/42` to the resource `invoice/42`. `*` matches one
-//! segment. A final `**` matches zero or more. An unmatched path belongs to the resource of its
-//! nearest matched ancestor.
+//! `/invoices/{id}=invoice/{id}` binds the path `/invoices/42` to the resource `invoice/42`.
+//! Without the part after `=`, a write needs a token but may name any resource. `*` and `{name}`
+//! match one segment, and a final `**` matches zero or more.
+//!
+//! A pattern can be compared with a path in three ways. It may match the path itself (`matches`),
+//! an ancestor of the path (`covers`), or paths below it (`reaches_below`). The module `rules`
+//! combines these answers for a list of patterns.
 
 use crate::paths::Path;
 use std::collections::BTreeMap;
@@ -11,11 +16,13 @@ use std::collections::BTreeMap;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Pattern {
     segments: Vec<Segment>,
-    /// `**` at the end.
+    /// Whether the pattern ends in `**`, which is not among the `segments`.
     rest: bool,
+    /// The template after `=`, if any.
     resource: Option<Vec<Piece>>,
 }
 
+/// One segment of a pattern's path: literal text, `*` or `{name}`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Segment {
     Is(String),
@@ -23,6 +30,7 @@ enum Segment {
     Named(String),
 }
 
+/// One part of the resource's template: literal text or `{name}`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Piece {
     Text(String),
@@ -47,7 +55,7 @@ pub(crate) enum Reach {
     Any,
     /// Those that are protected belong to this resource.
     Of(String),
-    /// They belong to several.
+    /// The protected descendants belong to several resources.
     Many,
 }
 
@@ -65,7 +73,7 @@ impl Segment {
 }
 
 impl Pattern {
-    /// Every path, with whatever resource the writer names.
+    /// The pattern `/**`, which protects every path and lets the writer name any resource.
     #[must_use]
     pub fn everything() -> Self {
         Self { segments: Vec::new(), rest: true, resource: None }
@@ -93,12 +101,12 @@ impl Pattern {
         Ok(pattern)
     }
 
-    /// Whether it names a resource.
+    /// Whether the pattern has a `=RESOURCE` part.
     pub(crate) fn binds(&self) -> bool {
         self.resource.is_some()
     }
 
-    /// Whether it matches every path and binds none, so that no path has to be read.
+    /// Whether this is `/**` without a resource, so that the path of a request makes no difference.
     pub(crate) fn is_everything(&self) -> bool {
         *self == Self::everything()
     }
@@ -119,8 +127,8 @@ impl Pattern {
         }
     }
 
-    /// Matches an ancestor of `path`. Storage may turn any path into a collection, so descendants
-    /// share its resource.
+    /// Matches the pattern against an ancestor of `path`. A write to `/invoices/42/x` can make the
+    /// storage turn `/invoices/42` into a directory, so it needs the same token as that ancestor.
     pub(crate) fn covers(&self, path: &Path) -> Match {
         match path.0.get(..self.segments.len()) {
             Some(own) if own.len() < path.0.len() => self.matches(&Path(own.to_vec())),
@@ -128,7 +136,7 @@ impl Pattern {
         }
     }
 
-    /// Matches descendants of `path`, which a write to a collection can change.
+    /// How the pattern protects the paths below `path`, which a write to a directory can change.
     pub(crate) fn reaches_below(&self, path: &Path) -> Reach {
         let longer = self.segments.len() > path.0.len() || self.rest;
         let both = || self.segments.iter().zip(&path.0);
@@ -146,7 +154,7 @@ impl Pattern {
         if one { Reach::Of(filled(pieces, &known)) } else { Reach::Many }
     }
 
-    /// How many segments it has before its `**`.
+    /// The number of segments, not counting a final `**`.
     pub(crate) fn depth(&self) -> usize {
         self.segments.len()
     }
@@ -156,8 +164,8 @@ impl Pattern {
         self.rest
     }
 
-    /// Whether this pattern shadows `other`: it matches or covers all its paths at least as
-    /// closely.
+    /// Whether this pattern matches every path that `other` matches, so that `other` would never
+    /// apply if it came later in the list.
     pub(crate) fn takes_all_of(&self, other: &Self) -> bool {
         let longer = other.segments.len() > self.segments.len() || other.rest;
         let mut both = self.segments.iter().zip(&other.segments);
@@ -168,6 +176,7 @@ impl Pattern {
             })
     }
 
+    /// Refuses a placeholder that appears twice in the path, or only in the resource.
     fn check_names(&self) -> Result<(), String> {
         let mut names = Vec::new();
         for segment in &self.segments {
@@ -211,6 +220,7 @@ fn segment(text: String) -> Result<Segment, String> {
     Ok(Segment::Is(text))
 }
 
+/// Parses the resource's template.
 fn pieces(template: &str) -> Result<Vec<Piece>, String> {
     let mut pieces = Vec::new();
     let mut rest = template;
@@ -240,6 +250,7 @@ fn is_name(name: &str) -> bool {
     !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
 }
 
+/// Builds the resource's name, by replacing each placeholder with the path segment that it matched.
 fn filled(pieces: &[Piece], names: &BTreeMap<&str, &str>) -> String {
     let one = |piece: &'_ Piece| match piece {
         Piece::Text(text) => text.clone(),

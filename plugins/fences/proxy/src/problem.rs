@@ -1,4 +1,7 @@
-//! The proxy's error responses: RFC 9457 in the service's shape, with its own codes.
+//! The proxy's error responses.
+//!
+//! They are problem documents (RFC 9457, `application/problem+json`) with the same fields as the
+//! lock service's errors, but with the proxy's own codes.
 
 use bytes::Bytes;
 use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue, RETRY_AFTER};
@@ -6,6 +9,7 @@ use hyper::{Response, StatusCode};
 use serde::Serialize;
 use std::time::Duration;
 
+// Defines `Code` from one row per error: the variant, its code, its HTTP status and its title.
 macro_rules! codes {
     ($($(#[doc = $doc:literal])+ $name:ident = $text:literal, $status:literal, $title:literal;)+) => {
         /// The machine-readable error code.
@@ -122,7 +126,7 @@ impl Problem {
         Self { field: Some(field), ..Self::new(Code::InvalidRequest, detail) }
     }
 
-    /// A token that was overtaken.
+    /// The error for a token that is lower than `highest`, the highest known for its resource.
     #[must_use]
     pub fn stale(resource: &str, token: u64, highest: u64) -> Self {
         let detail = format!(
@@ -132,7 +136,9 @@ impl Problem {
         Self { highest_token, ..Self::about(Code::StaleToken, resource, token, detail) }
     }
 
-    /// A token below the floor that folded resources share.
+    /// The error for a token below the fence's *floor*. To bound its size, the fence drops the
+    /// resources with the lowest tokens, and applies the highest dropped token, the floor, to every
+    /// resource that it does not track.
     #[must_use]
     pub fn below_floor(resource: &str, token: u64, floor: u64) -> Self {
         let detail = format!(
@@ -144,8 +150,9 @@ impl Problem {
         Self { highest_token, ..Self::about(Code::StaleToken, resource, token, detail) }
     }
 
-    /// Adds the other cause of a stale token. Only for a refusal by the fence: if the service knows
-    /// the higher token, it is not new.
+    /// Adds a hint about the other cause of a stale token: a new lock service that issues lower
+    /// tokens than the fence has seen. Use it only if the fence refused the token. If the service
+    /// itself reported the higher token, that cannot be the cause.
     pub(crate) fn or_new_service(mut self) -> Self {
         self.detail.push_str(
             "; if the token of a fresh grant is refused too, the Leasehold service may have been \
@@ -156,7 +163,8 @@ impl Problem {
         self
     }
 
-    /// A newer token during the wait after an unclean takeover.
+    /// The error for a newer token that must wait for another `left`, because an earlier proxy may
+    /// still have writes in flight.
     #[must_use]
     pub fn on_hold(resource: &str, token: u64, left: Duration) -> Self {
         let detail = format!(
@@ -185,7 +193,8 @@ impl Problem {
     #[must_use]
     pub fn answer(&self, trace_id: &str) -> Response<Bytes> {
         let mut body = serde_json::to_vec(&Shape::of(self, trace_id)).unwrap_or_default();
-        // Ends the line in a terminal.
+        // Without a newline, the shell's prompt would follow on the same line as the output of
+        // `curl`.
         body.push(b'\n');
         let mut answer = Response::new(Bytes::from(body));
         *answer.status_mut() =
@@ -200,11 +209,13 @@ impl Problem {
     }
 }
 
-/// Rounds up, since an early retry is useless.
+/// Converts a delay to seconds. It rounds up, because a retry that comes too early would fail
+/// again.
 fn whole_seconds(after: Duration) -> u64 {
     after.as_secs() + u64::from(after.subsec_nanos() > 0)
 }
 
+/// The JSON body of an error response.
 #[derive(Serialize)]
 struct Shape<'a> {
     r#type: String,

@@ -1,4 +1,13 @@
-//! Starts the parts of the proxy in order, and stops them in reverse.
+//! Starts and stops the fence proxy.
+//!
+//! A start opens the fence (the file with the highest token of each resource), binds the ports, and
+//! acquires the proxy's own lock, which makes it the only proxy of its upstream. It then decides
+//! whether an earlier proxy may still have writes in flight (see [`Takeover`]), and only then
+//! serves.
+//!
+//! A stop goes the other way. It releases the lock only if no write is in flight. Otherwise it
+//! leaves the lock to expire and the fence marked as unclean, so that the next proxy makes newer
+//! tokens wait for those writes.
 
 use crate::checks::Checks;
 use crate::gate::Gate;
@@ -23,10 +32,12 @@ use tokio::sync::{Semaphore, oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
 
-/// Leaves room for a prefix in a resource name of 512 bytes.
+/// The upstream's name becomes part of the name of the proxy's lock. This limit leaves room for
+/// [`LOCK_PREFIX`] within the 512 bytes that a lock's name may have.
 const UPSTREAM_NAME_BYTES_MAX: usize = 494;
 
-/// Writes are cut when only this fraction (1/n) of the lock's TTL is left.
+/// The proxy aborts its writes when no more than its lock's TTL divided by this number is left, so
+/// that they have stopped before another proxy can get the lock.
 const MARGIN_SHARE: u32 = 5;
 
 /// A running proxy.
@@ -36,15 +47,22 @@ pub struct Proxy {
     lock: UpstreamLock,
     ops_address: Option<SocketAddr>,
     handler: Arc<Handler>,
+    /// Tells the accept loop to stop accepting and to drain its connections.
     stop: watch::Sender<bool>,
+    /// The accept loop. Its result says whether the connections were drained in time.
     accept: JoinHandle<bool>,
+    /// The server for health checks and metrics.
     ops: Option<JoinHandle<()>>,
+    /// Dropping this ends the `keeper` task.
     stop_keeper: oneshot::Sender<()>,
+    /// The task that keeps the proxy's own lock. It returns the lock's guard, unless the lock is
+    /// lost.
     keeper: JoinHandle<Option<Guard>>,
 }
 
 impl Proxy {
-    /// Validates the settings. Call it before creating the data directory.
+    /// Validates the settings. Call it before creating the data directory, so that a start with
+    /// invalid settings leaves nothing behind.
     pub fn check(settings: &Settings) -> Result<(), StartError> {
         lock_of(settings)?;
         settings.limits.check().map_err(StartError::Setting)
@@ -102,6 +120,7 @@ impl Proxy {
         Ok(Self::run(handler, lock, guard, listener, ops))
     }
 
+    /// Spawns the proxy's tasks.
     fn run(
         handler: Arc<Handler>,
         lock: UpstreamLock,
@@ -111,7 +130,8 @@ impl Proxy {
     ) -> Self {
         let (stop, stopping) = watch::channel(false);
         let (stop_keeper, keeper_stopping) = oneshot::channel();
-        // Open the gate before accepting, so that the first request is not refused.
+        // The gate admits writes only while it knows that the lock is held. Open it here, and not
+        // only in the keeper task, so that the first request is not refused.
         handler.gate.open(guard.belief());
         let bound = |listener: &TcpListener| listener.local_addr().ok();
         let keeper = keeper::keep(lock.clone(), guard, Arc::clone(&handler), keeper_stopping);
@@ -141,19 +161,21 @@ impl Proxy {
         self.ops_address
     }
 
-    /// The lock that it holds on the upstream.
+    /// The name of the lock that makes this the only proxy of its upstream.
     #[must_use]
     pub fn lock(&self) -> &str {
         &self.lock.resource
     }
 
-    /// Drains and releases the lock. If the drain times out, the lock is left to expire and the
-    /// next start waits.
+    /// Stops accepting requests, waits for those in flight, and releases the proxy's lock. If they
+    /// do not end within the limit `drain`, the lock is left to expire, and the next proxy makes
+    /// newer tokens wait.
     pub async fn stop(self) -> Stopped {
         let ends = Instant::now() + self.handler.limits.drain;
         self.stop.send_replace(true);
         let drained = self.accept.await.unwrap_or(false);
-        // Writes can outlive their clients. Closing the fence reports any that remain.
+        // A write goes on after its client has disconnected, so draining the connections is not
+        // enough. If this times out, closing the fence below reports the remaining writes.
         let _ = timeout_at(ends, self.handler.drain_writes()).await;
         drop(self.stop_keeper);
         let guard = self.keeper.await.ok().flatten();
@@ -185,6 +207,7 @@ impl Proxy {
     }
 }
 
+/// Classifies a stop that cannot release the lock, by the result of closing the fence.
 fn unclean(closed: Result<(), CloseError>) -> Stopped {
     match closed {
         Err(CloseError::Unclean { in_flight: 0 }) => Stopped::Settling,
@@ -197,19 +220,21 @@ fn unclean(closed: Result<(), CloseError>) -> Stopped {
     }
 }
 
-/// How a proxy has stopped.
+/// How a proxy has stopped. After any result but `Clean`, the next proxy makes requests with newer
+/// tokens wait, in case older writes are still running in the upstream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Stopped {
-    /// Nothing is in flight.
+    /// No write is in flight, and the proxy's lock was released.
     Clean,
-    /// The wait after the takeover had not ended. The next start waits again.
+    /// The proxy was itself still waiting for the writes of an earlier proxy.
     Settling,
-    /// Nothing is in flight, but the lock could not be released. The next start waits.
+    /// No write is in flight, but the proxy's lock was lost or could not be released.
     Unreported,
-    /// Writes may be in flight. The next start waits.
+    /// Writes may still be in flight, or the fence's file could not be closed cleanly.
     Unclean,
 }
 
+/// Logs a warning for each setting that weakens the fence.
 fn warn_of(settings: &Settings) {
     if !settings.check_tokens {
         tracing::warn!(
@@ -241,11 +266,12 @@ fn lock_of(settings: &Settings) -> Result<String, StartError> {
     Ok(format!("{LOCK_PREFIX}{name}"))
 }
 
+/// Opens the fence's file in the data directory.
 fn open(home: &Home, limits: &Limits) -> Result<RedbFence, StartError> {
     let options = Options::new()
         .wait_max(limits.wait_max)
         .waiting_max(limits.waiting_max)
-        // A connection has one request at a time, so that this is never reached.
+        // Each connection has one request at a time, so this limit is never reached.
         .recording_max(limits.connections_max)
         .resources_max(limits.resources_max);
     RedbFence::open(home.fence(), options).map_err(|error| match error {
@@ -254,7 +280,9 @@ fn open(home: &Home, limits: &Limits) -> Result<RedbFence, StartError> {
     })
 }
 
-/// After a failed start, restores the fence's mark of a clean close if it had one.
+/// Closes the fence after a failed start. Opening the fence removed its record of a clean shutdown.
+/// If it had one, this restores it, so that the next start does not make newer tokens wait
+/// needlessly.
 async fn close_unused(fence: &RedbFence) {
     if fence.was_closed_cleanly()
         && let Err(error) = fence.close().await

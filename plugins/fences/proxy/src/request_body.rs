@@ -1,4 +1,13 @@
-//! Streams a request body to the upstream.
+//! Streams a request's body from the client to the upstream.
+//!
+//! The body is read only when the upstream connection asks for more. So memory stays bounded, and a
+//! client that sent `Expect` gets its `100 Continue` only once the request has been admitted.
+//!
+//! A fenced write must stop when the proxy is about to lose the lock that makes it the only proxy
+//! of its upstream. The process may freeze at any point, so that lock is checked (`check_gate`)
+//! before each frame, and again before the end of the body.
+//!
+//! Trailers are dropped, because they could contradict the headers that the proxy has checked.
 
 use crate::exchange::{Cut, Exchange};
 use crate::stall::Stall;
@@ -9,9 +18,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-/// Read only on the upstream's demand, which also defers `100 Continue`. The gate is checked before
-/// each frame and before the end, since the process may freeze in between. Trailers are dropped:
-/// they could contradict the head.
+/// The client's body. It reports its progress to `exchange`, and fails if the client stalls.
 #[derive(Debug)]
 pub(crate) struct RequestBody {
     body: Incoming,
@@ -37,6 +44,8 @@ impl RequestBody {
         Self { body, exchange: Arc::clone(exchange), stall: Stall::new(timeout) }
     }
 
+    /// Fails the body, so that the upstream sees an aborted request instead of a shorter complete
+    /// one.
     fn end(&self, why: Cut, error: Broken) -> Poll<Option<Result<Frame<Bytes>, Broken>>> {
         self.exchange.cut(why);
         Poll::Ready(Some(Err(error)))

@@ -1,4 +1,9 @@
-//! Streams the upstream's response body to the client.
+//! Streams the upstream's response body to the client, and then returns the connection to the pool.
+//!
+//! A fenced write is over only when its whole response has been read. If the response is cut off,
+//! the upstream may still be executing the write, and requests with newer tokens must wait for
+//! `--upstream-settle`. To avoid that wait, the response to a write is read to its end even if the
+//! client has disconnected. The response to any other request is just aborted.
 
 use crate::connection::UpstreamConnection;
 use crate::exchange::Exchange;
@@ -12,8 +17,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-/// If the client disconnects, the response to a write is still drained, because a cut write delays
-/// newer tokens. The response to a read is cut.
+/// The upstream's body. The `Option` is `None` only in `drop`, which may move the state to a task.
 #[derive(Debug)]
 pub(crate) struct ResponseBody(Option<Reading>);
 
@@ -65,17 +69,20 @@ impl Drop for ResponseBody {
 }
 
 impl Reading {
-    /// Discards the rest, until the body ends or the write times out.
+    /// Reads and discards the rest of the body, until it ends or fails.
     async fn read_on(mut self) {
         while let Some(Ok(_)) = poll_fn(|cx| self.poll(cx)).await {}
     }
 
+    /// Calls `end` if no data is left. hyper need not poll a body that reports its own end, so
+    /// waiting for `None` could miss it.
     fn look_for_the_end(&mut self) {
         if self.body.is_end_stream() {
             self.end();
         }
     }
 
+    /// Records that the response is complete, and gives up the connection.
     fn end(&mut self) {
         let Some(connection) = self.connection.take() else { return };
         self.exchange.answer_done();
@@ -87,12 +94,14 @@ impl Reading {
         }
     }
 
+    /// Closes the connection, and fails the body.
     fn broken(&mut self, why: Broken) -> Poll<Option<Result<Frame<Bytes>, Broken>>> {
         tracing::info!(error = %why, "a response was cut off on its way from the upstream");
         self.connection = None;
         Poll::Ready(Some(Err(why)))
     }
 
+    /// Polls for the next data frame. Trailers are dropped.
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Broken>>> {
         loop {
             match Pin::new(&mut self.body).poll_frame(cx) {

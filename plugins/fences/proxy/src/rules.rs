@@ -1,4 +1,17 @@
-//! Decides which requests need a token, and for which resource.
+//! Decides from a request's method, path and headers whether it needs a fencing token, and for
+//! which resource (lock).
+//!
+//! A read needs no token. If it has one, it *seals*: the token is recorded, so that no older holder
+//! can change what is read. A write needs a token if a `--protect` [`Pattern`] covers its path, or
+//! the path in its `Destination` header (WebDAV's `MOVE` and `COPY`).
+//!
+//! The pattern that applies to a path is the path's *owner*. It may bind the path to one resource,
+//! as `/invoices/{id}=invoice/{id}` does, and then only a token of that resource is accepted.
+//!
+//! A write to a collection (a directory) can change everything below it. `DELETE /invoices`, for
+//! example, deletes the data of many resources, and no single token covers that. So a write is
+//! refused if paths below its target belong to other resources, unless it is known only to create
+//! something new.
 
 use crate::fencing::{Fencing, Headers, required};
 use crate::paths::Path;
@@ -8,7 +21,7 @@ use hyper::header::HeaderValue;
 use hyper::http::request::Parts;
 use hyper::{Method, Uri};
 
-/// Creates a collection, and changes nothing below its path.
+/// The WebDAV method that creates a collection. It changes nothing below its path.
 const MAKES_ONLY: &str = "MKCOL";
 
 /// What counts as a write, and which paths are protected.
@@ -16,14 +29,15 @@ const MAKES_ONLY: &str = "MKCOL";
 pub struct Rules {
     /// Methods that change nothing. All others are writes, known or not.
     pub read_methods: Vec<Method>,
-    /// The first match applies, or else the match of the nearest ancestor. Other paths are
-    /// unprotected.
+    /// The protected paths. The first pattern that matches a path applies. If none does, the
+    /// pattern of the path's nearest matched ancestor applies. Other paths are unprotected.
     pub protect: Vec<Pattern>,
     /// Writes that only create, and so cannot change resources below their path.
     pub makes_only: Vec<MakesOnly>,
 }
 
-/// Writes of one method on the paths of a pattern.
+/// One `--makes-only` setting, such as `POST /invoices`: requests with this method on these paths
+/// only create something new.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MakesOnly {
     method: Method,
@@ -37,6 +51,7 @@ pub(crate) enum Demand {
     Nothing,
     /// A read with a token: record the token first.
     Seal(Fencing),
+    /// A protected write, which the fence must admit.
     Write(Fencing),
 }
 
@@ -44,10 +59,11 @@ pub(crate) enum Demand {
 #[derive(Debug, PartialEq, Eq)]
 enum Protection {
     None,
-    /// By the resource that the writer names.
+    /// A write needs a token, but may name any resource.
     Any,
+    /// A write needs a token of this resource.
     By(String),
-    /// By several resources below it.
+    /// A write is refused, because it could change paths below it that belong to other resources.
     Many,
 }
 
@@ -82,7 +98,8 @@ impl MakesOnly {
     }
 }
 
-/// Methods are case-sensitive, and a lower-case setting means the upper-case method.
+/// Parses a method name from the settings. HTTP methods are case-sensitive, so `get` would never
+/// match a real request. It is therefore converted to upper case.
 fn method(name: &str) -> Result<Method, String> {
     let upper = name.trim().to_ascii_uppercase();
     Method::from_bytes(upper.as_bytes()).map_err(|_| format!("`{name}` is not an HTTP method"))
@@ -94,13 +111,16 @@ impl Rules {
         list.split(',').map(method).collect()
     }
 
-    /// The indexes of the first unreachable pattern and of the earlier one that shadows it.
+    /// Finds a pattern that can never apply, because an earlier pattern matches all its paths.
+    /// Returns the indexes of the first such pattern and of that earlier one.
     #[must_use]
     pub fn idle(protect: &[Pattern]) -> Option<(usize, usize)> {
         let before = |of: usize| (0..of).find(|at| protect[*at].takes_all_of(&protect[of]));
         (0..protect.len()).find_map(|of| Some((of, before(of)?)))
     }
 
+    /// Classifies a request. Fails if it is a protected write without a suitable token, or if its
+    /// fencing headers or its path are invalid.
     pub(crate) fn demand(&self, head: &Parts) -> Result<Demand, Problem> {
         if self.read_methods.contains(&head.method) {
             return Ok(match Headers::read(&head.headers)? {
@@ -125,6 +145,8 @@ impl Rules {
 
     /// The protections of the path and of each `Destination`.
     fn protections(&self, head: &Parts) -> Result<Vec<Protection>, Problem> {
+        // With only `/**`, every path is protected alike. So the path is not parsed, and an
+        // ambiguous one is not refused.
         if self.protect.iter().any(Pattern::is_everything) && self.protect.len() == 1 {
             return Ok(vec![Protection::Any]);
         }
@@ -139,6 +161,7 @@ impl Rules {
         Ok(protections)
     }
 
+    /// How `path` is protected. `below` says whether the write can also change the paths below it.
     fn protection(&self, path: &Path, below: bool) -> Protection {
         let owner = self.owner(path);
         let protection = match &owner {
@@ -150,9 +173,12 @@ impl Rules {
         if many { Protection::Many } else { protection }
     }
 
-    /// The first pattern that matches, or else the one that matches the nearest ancestor. An
-    /// earlier, deeper pattern on an ancestor also beats a `**`, so a catch-all takes nothing from
-    /// it.
+    /// The index of the pattern that applies to `path`, and its match.
+    ///
+    /// That is the first pattern that matches the path, or else the one that matches its nearest
+    /// ancestor. A match of an ancestor also wins over a match of the path itself if its pattern
+    /// comes earlier and has more segments. Otherwise adding `/**` after
+    /// `/invoices/{id}=invoice/{id}` would let the token of any resource write `/invoices/42/x`.
     fn owner(&self, path: &Path) -> Option<(usize, Match)> {
         let each = || self.protect.iter().enumerate();
         let mut exact = each().map(|(at, pattern)| (at, pattern.matches(path)));
@@ -164,17 +190,22 @@ impl Rules {
         let covered = each().filter(|(at, _)| counts(*at));
         let covered = covered.map(|(at, pattern)| (at, pattern.covers(path)));
         let covered = covered.filter(|(_, found)| *found != Match::No);
-        // On a tie this picks the first.
+        // The pattern with the most segments matches the nearest ancestor. On a tie, the first
+        // wins.
         let nearest = covered.min_by_key(|(at, _)| std::cmp::Reverse(self.protect[*at].depth()));
         nearest.or(exact)
     }
 
-    /// Whether something below a path is protected in another way than the path itself.
+    /// Whether a write to `path` could change a path below it that needs another token. `owner` is
+    /// the index of the pattern that applies to `path`, and `protection` is what that pattern
+    /// demands.
     fn below(&self, path: &Path, owner: Option<usize>, protection: &Protection) -> bool {
-        // Patterns after an owner that ends in `**` never apply.
+        // If the owner ends in `**`, it matches every path below too, so later patterns are
+        // ignored.
         let last = owner.filter(|at| self.protect[*at].takes_the_rest());
         let looked_at = self.protect.iter().enumerate().take(last.unwrap_or(self.protect.len()));
-        // A later, shallower `**` does not take descendants from the owner.
+        // Also ignore a later `**` pattern with fewer segments than the owner. By the rule in
+        // `owner`, the paths below stay with the owner.
         let yields = |at: usize, pattern: &Pattern| {
             let behind = owner.filter(|of| at > *of && pattern.takes_the_rest());
             behind.is_some_and(|of| pattern.depth() < self.protect[of].depth())
@@ -190,6 +221,7 @@ impl Rules {
     }
 }
 
+/// Parses a path, and refuses one that the upstream might interpret differently.
 fn read(path: &str) -> Result<Path, Problem> {
     Path::read(path).map_err(|why| {
         let detail = format!(
@@ -209,6 +241,7 @@ fn path_of(destination: &HeaderValue) -> Result<String, Problem> {
     }
 }
 
+/// Refuses a write whose token is for another resource than `protection` demands.
 fn check(protection: &Protection, fencing: &Fencing, head: &Parts) -> Result<(), Problem> {
     let wrong =
         |detail| Err(Problem::about(Code::WrongResource, &fencing.resource, fencing.token, detail));

@@ -1,4 +1,7 @@
-//! Settings and limits. The defaults suit a small machine.
+//! The fence proxy's settings and limits. The default limits suit a small machine.
+//!
+//! The *upstream* is the HTTP storage behind the proxy. The *head* of a message is its first line
+//! and its headers.
 
 use crate::rules::Rules;
 use crate::target::Target;
@@ -17,7 +20,8 @@ const HEAD_BYTES_MIN: usize = 8 * 1024;
 pub struct Settings {
     /// The storage behind the proxy.
     pub upstream: Target,
-    /// Replaces the URL in the name of the proxy's lock.
+    /// The upstream's name in the proxy's own lock, instead of its URL. Proxies that reach the same
+    /// storage under different URLs need the same name, so that only one of them can run.
     pub upstream_name: Option<String>,
     /// The upstream's certificate authorities, instead of the system's.
     pub upstream_ca: Option<RootCertStore>,
@@ -29,13 +33,14 @@ pub struct Settings {
     pub rules: Rules,
     /// Whether new tokens are verified with the service.
     pub check_tokens: bool,
-    /// Whether each token passes only once.
+    /// Whether each token may be used for only one write.
     pub strict: bool,
     /// Time-outs and size limits.
     pub limits: Limits,
 }
 
-/// Each row has a limit's name, type and default, and what gives it a unit for the metrics.
+/// Defines `Limits` from one row per limit: its name, its type, its default, and the variant of
+/// `Bound` that gives its unit in the metrics.
 macro_rules! limits {
     ($($(#[$doc:meta])+ $name:ident: $type:ty = $default:expr, $unit:path;)+) => {
         /// Time-outs and size limits.
@@ -64,16 +69,19 @@ limits! {
     connect_timeout: Duration = Duration::from_secs(5), Bound::Time;
     /// How long the upstream may stall, reading or responding.
     upstream_timeout: Duration = Duration::from_secs(60), Bound::Time;
-    /// How long a write without a complete answer counts as in flight after its connection ended.
+    /// How long a write that got no complete response still counts as in flight after its
+    /// connection ended. The upstream may still be executing it, so newer tokens wait meanwhile.
     upstream_settle: Duration = Duration::from_secs(30), Bound::Time;
-    /// How long a connection to the upstream is kept for the next request. Shorter than the
-    /// upstream keeps it: a write that meets a closing connection has an unknown outcome.
+    /// How long an idle connection to the upstream is kept for the next request. It should be
+    /// shorter than the upstream's own keep-alive timeout, because a write that is sent just as the
+    /// upstream closes the connection has an unknown outcome.
     upstream_idle: Duration = Duration::from_secs(3), Bound::Time;
-    /// How long a newer write waits for older ones.
+    /// How long a request with a newer token waits for the writes with older tokens to end.
     wait_max: Duration = Duration::from_secs(30), Bound::Time;
     /// How many requests may wait for older writes.
     waiting_max: usize = 10_000, Bound::Count;
-    /// How many resources have a highest token of their own.
+    /// How many resources have a highest token of their own. Beyond this number, the resources with
+    /// the lowest tokens share one minimum token.
     resources_max: u64 = 1_000_000, Bound::Rows;
     /// How long one write may take in all.
     write_max: Duration = Duration::from_secs(600), Bound::Time;
@@ -91,11 +99,11 @@ limits! {
     check_timeout: Duration = Duration::from_secs(5), Bound::Time;
     /// How long a stop waits for requests in flight.
     drain: Duration = Duration::from_secs(25), Bound::Time;
-    /// The TTL of the proxy's own lock.
+    /// The TTL of the proxy's own lock, which makes it the only proxy of its upstream.
     lock_ttl: Duration = Duration::from_secs(10), Bound::Time;
 }
 
-/// One bound, with its unit.
+/// The value of one limit, with its unit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Bound {
     Time(Duration),
@@ -143,8 +151,9 @@ impl Limits {
         Ok(())
     }
 
-    /// How long a stopped proxy's writes may stay in flight: the upstream may take its whole
-    /// time-out, or the settle time.
+    /// How long a proxy's writes may go on in the upstream after that proxy has died. The upstream
+    /// may work on a write for its whole timeout, or for the settle time after the connection
+    /// broke.
     pub(crate) fn takeover_settle(&self) -> Duration {
         self.upstream_settle.max(self.upstream_timeout)
     }

@@ -28,23 +28,25 @@ pub enum StartError {
     #[error(
         "the proxy could not acquire the lock that makes it the only proxy of its upstream: {0}"
     )]
+    /// The lock service refused the request for the proxy's own lock, or was unreachable.
     Service(Box<leasehold_client::api::Error>),
-    /// The data directory.
+    /// The data directory could not be read or written.
     #[error("{0}")]
     Home(io::Error),
-    /// The file with the highest tokens.
+    /// The file with the highest tokens could not be opened.
     #[error("{0}")]
     Fence(String),
-    /// An address to listen on.
+    /// The proxy could not bind this address.
     #[error("cannot listen on {0}: {1}")]
     Listen(std::net::SocketAddr, io::Error),
-    /// A setting.
+    /// A setting is invalid.
     #[error("{0}")]
     Setting(String),
 }
 
 impl StartError {
-    /// `name` is the other proxy's client id, if it has written one yet.
+    /// The error for a data directory that another proxy is using. `name` is that proxy's client
+    /// id, if it has written one yet.
     pub(crate) fn in_use(name: Option<&str>, dir: &Path) -> Self {
         let (name, dir) = (name.unwrap_or("a proxy that has just started"), dir.display());
         let detail = format!(

@@ -1,21 +1,36 @@
-//! Decides whether a proxy that has just acquired the upstream's lock must wait.
+//! Decides whether a proxy that has just acquired its own lock must make newer tokens wait.
 //!
-//! A takeover is *clean* only if this directory was left in order (fence closed, lock released),
-//! the service is the same cluster, and the previous grant is this directory's own, or neither it
-//! nor the service knows of one. A process that regains the lock right after its own grant still
-//! tracks its writes, so that is clean too. After any other takeover, newer tokens wait for one
-//! settle time plus one lock TTL, and the service verifies every token from before.
+//! Only one proxy may serve an upstream, so each proxy holds a lock on it. Acquiring that lock is a
+//! *takeover*, and the time under one grant is a *tenure*. The previous proxy may have left two
+//! dangers behind. Its writes may still be running in the upstream, for up to its *settle time*
+//! after it stopped sending. And if it had another data directory, it has seen tokens that this
+//! proxy does not know.
+//!
+//! A takeover is *clean*, and free of both dangers, only if all of these hold:
+//!
+//! - This data directory was left in order: its fence was closed cleanly, and its grant released. A
+//!   process that regains a lost lock still tracks its own writes, so that counts as in order too.
+//! - The lock service is still the same cluster.
+//! - The previous grant of the lock was this directory's own. Or the directory is new, and the
+//!   service knows of no previous grant.
+//!
+//! After any other takeover, newer tokens wait for one lock TTL plus one settle time, and every
+//! token from before the takeover is verified with the service.
 //!
 //! Why this is safe:
 //!
-//! 1. The fence closes in order only with no write in flight and no wait pending. That covers all
-//!    earlier proxies. With no grant in between, the directory has also missed no token.
-//! 2. Any other proxy stops sending within its TTL, and its writes end within its settle time.
-//!    Each grant announces both. The wait uses the longest of ours and of all unsettled grants.
-//! 3. A restored service may have forgotten grants. It has a new cluster id and a history that does
-//!    not reach back, so it proves nothing. Neither does a failed request.
+//! 1. The fence closes cleanly only if no write is in flight and its own takeover wait is over. So
+//!    the writes of all earlier proxies have ended. If no other grant came in between, this
+//!    directory has not missed any token either.
+//! 2. Any other proxy stops sending within its TTL, and its writes end within its settle time. Each
+//!    grant announces both times in its metadata. The wait uses the longest times among this proxy
+//!    and all earlier grants whose writes may not have ended.
+//! 3. A restored service may have forgotten grants. But it has a new cluster id, and its history
+//!    does not reach back before the restore, so it is never taken as proof of a clean takeover.
+//!    Nor is a failed request to the service.
 //!
-//! A grant that the service has forgotten takes its announced times with it; then ours apply.
+//! If the service has forgotten a grant, the times that it announced are unknown, and this proxy's
+//! own times are used instead.
 
 use crate::handler::Handler;
 use crate::home::Home;
@@ -25,14 +40,15 @@ use leasehold_client::GrantsFilter;
 use leasehold_client::api::{GrantRecord, Time};
 use std::time::Duration;
 
-/// How many grants of the lock are read.
+/// How many of the lock's latest grants are read from the service's history.
 const HISTORY: usize = 64;
 
-/// What a new grant of the lock inherits.
+/// What is known about earlier proxies at the moment when this proxy gets the lock.
 #[derive(Debug)]
 pub(crate) struct Takeover {
     /// The token of the new grant.
     token: u64,
+    /// The id of the cluster that issued the grant, if it could be read.
     cluster: Option<String>,
     predecessor: Predecessor,
     clean: bool,
@@ -44,6 +60,7 @@ pub(crate) struct Takeover {
 /// Who served the upstream last.
 #[derive(Debug, PartialEq, Eq)]
 enum Predecessor {
+    /// Nobody: this directory is new, and the service's history has no earlier grant.
     Absent,
     ThisDirectory,
     OtherDirectory,
@@ -54,8 +71,10 @@ enum Predecessor {
 }
 
 impl Takeover {
-    /// Applies the rule to the grant with `token`. `in_order` says that this directory's last
-    /// tenure left no untracked write. `last_ttl` is the TTL of a grant that it never released.
+    /// Decides whether the takeover by the grant with `token` is clean.
+    ///
+    /// `in_order` says that this directory's last tenure left no write that this process does not
+    /// track. `last_ttl` is the TTL of this directory's previous grant, if that was never released.
     pub(crate) async fn assess(
         lock: &UpstreamLock,
         token: u64,
@@ -72,7 +91,8 @@ impl Takeover {
         let predecessor = identify(lock, cluster.as_deref(), earlier.first().copied(), now).await;
 
         let (mut ttl, mut settle) = (lock.ttl.max(last_ttl.unwrap_or_default()), lock.settle);
-        // A short tenure must not hide an unsettled one before it.
+        // Look beyond the last grant. If that tenure was short, the writes of the proxy before it
+        // may still be running.
         for (age, grant) in earlier.iter().enumerate() {
             let its_ttl = lock.ttl.max(announced_time(grant, TTL_MS));
             let its_settle = lock.settle.max(announced_time(grant, SETTLE_MS));
@@ -93,8 +113,11 @@ impl Takeover {
         (!self.clean).then(|| self.ttl + self.settle)
     }
 
-    /// Starts the wait and the token checks, then records the tenure. Call it before the gate
-    /// opens. After a failure the tenure stays unrecorded, so the next takeover is not clean.
+    /// Acts on the decision. Unless the takeover is clean, this makes newer tokens wait and has
+    /// older tokens verified. It then records the new tenure in the data directory.
+    ///
+    /// Call it before writes are admitted. If a step fails, the tenure is not recorded, so the next
+    /// takeover is not clean.
     pub(crate) async fn apply(&self, handler: &Handler, home: &Home) {
         let Handler { fence, checks, .. } = handler;
         if let Some(wait) = self.wait() {
@@ -119,8 +142,10 @@ impl Takeover {
                     return;
                 }
             };
-            // Also after our own crash, which looks like a rolled-back directory. A new service may
-            // issue tokens below those seen here.
+            // Every token below `below` must be verified once. That also holds after a crash on
+            // this same directory, because a directory that was rolled back looks just the same.
+            // The new grant's token alone is not enough as a bound, because a new lock service may
+            // issue lower tokens than this directory has seen.
             let below = self.token.max(seen.saturating_add(1));
             self.warn_of_missed_tokens(checks.are_on(), seen, below, home);
             checks.suspect_below(below);
@@ -140,6 +165,8 @@ impl Takeover {
         }
     }
 
+    /// Logs why this directory may have missed tokens, and what the operator should do. `seen` is
+    /// the highest token in the fence, and tokens under `below` will be verified.
     fn warn_of_missed_tokens(&self, checks_on: bool, seen: u64, below: u64, home: &Home) {
         let why = match &self.predecessor {
             Predecessor::Absent | Predecessor::ThisDirectory => return,
@@ -184,7 +211,8 @@ impl Takeover {
     }
 }
 
-/// `last` is the previous grant of the lock, and `now` the time of the new one.
+/// Works out who served the upstream last. `last` is the lock's previous grant in the service's
+/// history, and `now` is the time of the new grant.
 async fn identify(
     lock: &UpstreamLock,
     cluster: Option<&str>,
@@ -205,7 +233,9 @@ async fn identify(
         }
         (Some(_), Some(_)) => Predecessor::OtherDirectory,
         (None, Some(now)) if unused => {
-            // The service refuses a query for a time that its history does not reach.
+            // Finding no earlier grant proves something only if the history goes back for as long
+            // as a write can last. The service refuses a query for a time that its history does not
+            // reach, so ask for that time.
             let span = u64::try_from((lock.ttl + lock.settle).as_millis()).unwrap_or(u64::MAX);
             let reached = read_grants(lock, Some(Time(now.0.saturating_sub(span)))).await;
             if reached.is_some() { Predecessor::Absent } else { Predecessor::Unknown }
@@ -214,7 +244,8 @@ async fn identify(
     }
 }
 
-/// The latest grants of the lock, newest first, or those valid at `at`.
+/// The latest grants of the lock, newest first, or with `at` the grants that were valid at that
+/// time. `None` if the request fails.
 async fn read_grants(lock: &UpstreamLock, at: Option<Time>) -> Option<Vec<GrantRecord<'static>>> {
     let resource = Some(lock.resource.clone());
     let filter = GrantsFilter { resource, at, limit: Some(HISTORY), ..GrantsFilter::default() };

@@ -1,4 +1,8 @@
-//! The upstream: one origin, named by a URL.
+//! The address of the upstream, the HTTP storage behind the proxy.
+//!
+//! The address is normalised, because it becomes the name of the lock that allows only one proxy
+//! per upstream. If `http://127.1` and `http://127.0.0.1:80` gave different names, two proxies
+//! could serve the same storage, and each would see only some of the fencing tokens.
 
 use hyper::Uri;
 use std::fmt;
@@ -14,8 +18,10 @@ pub struct Target {
 }
 
 impl Target {
-    /// Parses `http://HOST[:PORT]` or `https://HOST[:PORT]`. A path is refused: rewriting
-    /// `Destination` and `Location` for it would open ways around the patterns.
+    /// Parses `http://HOST[:PORT]` or `https://HOST[:PORT]`.
+    ///
+    /// A URL with a path is refused. The proxy would have to rewrite that prefix in `Destination`
+    /// and `Location` headers too, which would open ways around the `--protect` patterns.
     pub fn parse(url: &str) -> Result<Self, String> {
         let refused = |why: &str| Err(format!("`{url}` {why}"));
         let Ok(uri) = url.parse::<Uri>() else { return refused("is not a URL") };
@@ -46,7 +52,8 @@ impl Target {
         if port == 0 {
             return refused("has an invalid port");
         }
-        // The connector gets what the lock is named after, so that both mean the same server.
+        // Connect to the normalised address, so that the lock's name and the connection cannot
+        // refer to different servers.
         let scheme = if tls { "https" } else { "http" };
         let Ok(uri) = format!("{scheme}://{host}:{port}/").parse() else {
             return refused("names no host");
@@ -86,7 +93,7 @@ fn host(url: &str) -> Option<String> {
     Some(host).filter(|host| !host.is_empty())
 }
 
-/// Normalised, with the port: the same upstream is the same text, however it was written.
+/// Prints the normalised URL, always with its port.
 impl fmt::Display for Target {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let scheme = if self.tls { "https" } else { "http" };

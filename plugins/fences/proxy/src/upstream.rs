@@ -1,4 +1,8 @@
-//! The pool of upstream connections.
+//! Sends requests to the upstream, the HTTP storage behind the proxy, over a pool of connections.
+//!
+//! A request is retried only if none of it was sent, because a write must not be executed twice. A
+//! fenced write is sent only while the *gate* is open, which means that the proxy safely holds the
+//! lock that makes it the only proxy of its upstream.
 
 use crate::connection::UpstreamConnection;
 use crate::exchange::Exchange;
@@ -30,19 +34,21 @@ pub(crate) struct Upstream {
     http: Builder,
     limits: Limits,
     idle: Mutex<Vec<UpstreamConnection>>,
+    /// Signals when the gate closes. Each connection gets a clone, and then aborts the write that
+    /// it carries.
     cut: watch::Receiver<()>,
 }
 
 /// Why there is no response.
 #[derive(Debug)]
 pub(crate) enum Failure {
-    /// Nothing was sent.
+    /// Nothing was sent, because no connection could be made.
     Unreachable(String),
     /// Nothing was sent, because the gate is closed.
     Closed(Problem),
-    /// The connection ended.
+    /// The connection failed after the upstream may have received the request.
     Broken(String),
-    /// The upstream stalled.
+    /// The upstream made no progress for the length of `upstream_timeout`.
     Silent,
 }
 
@@ -77,8 +83,9 @@ impl Upstream {
         }
     }
 
-    /// Sends a request while the gate is open. If a pooled connection closes before the request is
-    /// sent, retries once on a new one.
+    /// Sends a request, and returns the response's head together with the connection, on which the
+    /// body is still to come. If a pooled connection closes before the request is sent, retries
+    /// once on a new one.
     pub(crate) async fn send(
         &self,
         mut request: Request<RequestBody>,
@@ -95,7 +102,8 @@ impl Upstream {
                 None => self.connect().await?,
             };
             connection.carry(exchange);
-            // No await between this check and the send. A later close cuts the connection.
+            // Check again, because connecting took time. There must be no await between this check
+            // and the send. If the gate closes later, the connection's own task aborts the write.
             may_begin()?;
             exchange.begin();
             let sending = connection.sender.try_send_request(request);

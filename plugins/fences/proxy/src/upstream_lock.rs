@@ -1,7 +1,12 @@
-//! The lock that allows one proxy per upstream.
+//! Acquires and releases the proxy's own lock, which ensures that an upstream has only one proxy.
 //!
-//! T_max lives in one data directory, and writes in flight are tracked in one process. Two proxies
-//! would each admit what the other refuses.
+//! The highest tokens are in one data directory, and the writes in flight are tracked by one
+//! process. With two proxies, each would admit stale writes that the other refuses.
+//!
+//! A proxy that restarts after a crash should not have to wait for its old grant to expire. So it
+//! saves each acquire request in its data directory ([`Home`]) before sending it. The next process
+//! repeats that request with the same request id, which makes the service return the old grant. It
+//! releases that grant, and acquires a new one.
 
 use crate::home::{Home, LastRequest};
 use crate::start_error::StartError;
@@ -12,16 +17,18 @@ use std::time::Duration;
 /// The lock's name is this prefix plus the upstream's name.
 pub(crate) const LOCK_PREFIX: &str = "fence-proxy/";
 
-/// Metadata in which a grant announces its TTL and settle time to later proxies.
+/// The metadata key under which a grant announces its TTL to later proxies.
 pub(crate) const TTL_MS: &str = "ttl_ms";
+/// The metadata key under which a grant announces [`UpstreamLock::settle`] to later proxies.
 pub(crate) const SETTLE_MS: &str = "settle_ms";
-/// Lets a stop finish while the service is down.
+/// How long a release is retried, so that the proxy can stop while the lock service is down.
 const RELEASE_BUDGET: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Clone)]
 pub(crate) struct UpstreamLock {
     pub(crate) client: Client,
     pub(crate) home: Home,
+    /// The name of the lock.
     pub(crate) resource: String,
     pub(crate) ttl: Duration,
     /// How long after the end of its grant a proxy with these settings may have a write in flight.
@@ -35,15 +42,21 @@ impl UpstreamLock {
         self.check_home()?;
         let mut last_ttl = None;
         if let Some(last) = self.home.last_request().map_err(StartError::Home)? {
+            // Even if no live grant is found, a saved request that is not marked as unused means
+            // that the last process did not release its grant.
             last_ttl = self.end_last_grant(&last).await?.or((!last.unused).then_some(last.ttl));
         }
         Ok((self.acquire_anew(Duration::ZERO).await?, last_ttl))
     }
 
-    /// Releases the grant of `last` if it is live, and returns its TTL if a process used it. The
-    /// grant is never reused: if this directory is an exact copy, the original may still hold it.
+    /// Releases the grant that the request `last` got, if that grant is still live. Returns its TTL
+    /// if a process served under it.
+    ///
+    /// The grant is never reused. This directory may be an exact copy of another, and the proxy on
+    /// the original would then serve under the same grant.
     async fn end_last_grant(&self, last: &LastRequest) -> Result<Option<Duration>, StartError> {
-        // If we hold nothing, a repeat would create a grant instead of finding one.
+        // If this client id holds no grant, repeating the request could create a new grant, which
+        // would then be mistaken for the grant of a crashed process.
         if !self.is_held_by_us().await? {
             return Ok(None);
         }
@@ -51,7 +64,7 @@ impl UpstreamLock {
             Ok(guard) => guard.into_grant(),
             // The grant has ended since.
             Err(Error::Ended(_)) => return Ok(None),
-            // Another request has used this id.
+            // The service knows this request id with other arguments, so the grant is not ours.
             Err(error) if error.code() == Some(Code::RequestIdReused) => return Ok(None),
             Err(error) => return Err(self.start_error(error)),
         };
@@ -78,7 +91,8 @@ impl UpstreamLock {
         Ok(seen.value.holders.iter().any(|holder| holder.client_id == us))
     }
 
-    /// Binds an unused directory to this upstream, and refuses that of another upstream.
+    /// Fails if the data directory has been used for another upstream. Records this upstream in a
+    /// directory that has not been used yet.
     fn check_home(&self) -> Result<(), StartError> {
         match self.home.lock().map_err(StartError::Home)? {
             Some(lock) if lock == self.resource => Ok(()),
@@ -90,6 +104,7 @@ impl UpstreamLock {
         }
     }
 
+    /// Acquires the lock with a new request id, which it first saves in the data directory.
     pub(crate) async fn acquire_anew(&self, wait: Duration) -> Result<Guard, StartError> {
         let id = leasehold_client::new_request_id();
         let id = id.map_err(|error| StartError::Service(Box::new(error)))?;
@@ -97,7 +112,8 @@ impl UpstreamLock {
         self.home.set_last_request(&request).map_err(StartError::Home)?;
         self.acquire(&request, wait).await.map_err(|error| {
             if !matches!(error, Error::Held(_)) {
-                // It may still be granted, but no process will use the grant.
+                // The service may yet grant the request, but no process will serve under that
+                // grant.
                 self.home.disown(request);
             }
             self.start_error(error)

@@ -1,4 +1,10 @@
-//! Connections to PostgreSQL, and query helpers.
+//! Connections to PostgreSQL for the `leasehold fence` commands, and helpers that run queries.
+//!
+//! The commands' own SQL needs certain settings, above all a fixed `search_path`. Behind a pooler
+//! such as PgBouncer, a session-level `SET` would stay on the server connection and affect other
+//! clients. So [`rows`], [`value`] and [`transaction`] send the settings with each query, as
+//! `SET LOCAL`. Only `fence test`, which needs dedicated sessions anyway, sets them for a whole
+//! session.
 
 use crate::error::Error;
 use crate::tls;
@@ -13,8 +19,9 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Overrides the role's settings for our own SQL. The search path is pinned, because an overload in
-/// another schema would run with this session's rights.
+/// The settings for our own SQL, which override the role's. The search path is fixed, because a
+/// function or operator in another schema could otherwise be called instead of the built-in one,
+/// and would run with this session's rights.
 const SETTINGS: [&str; 5] = [
     "search_path = pg_catalog, pg_temp",
     "standard_conforming_strings = on",
@@ -41,7 +48,8 @@ impl Database {
     /// verified against `ca_file` or the system's authorities. With `prefer`, it is verified only
     /// if there is a `ca_file`. The default is `require`, or `prefer` for a server on this machine.
     pub fn new(address: &str, ca_file: Option<&Path>) -> Result<Self, Error> {
-        // Here `require` already verifies fully.
+        // The driver does not know the modes `verify-ca` and `verify-full`. With our TLS
+        // configuration, `require` already verifies both the certificate and the host name.
         let address = ["verify-full", "verify-ca"].iter().fold(address.to_owned(), |text, mode| {
             text.replace(&format!("sslmode={mode}"), "sslmode=require")
         });
@@ -88,8 +96,8 @@ impl Database {
         Self { config, tls: self.tls.clone() }
     }
 
-    /// A connection whose settings last for the session. Behind a pooler they would reach other
-    /// clients, so the caller runs `pooler::require_sessions` first.
+    /// Opens a connection, and applies [`SETTINGS`] to its whole session. Behind a pooler they
+    /// would reach other clients, so the caller must run `pooler::require_sessions` first.
     pub(crate) async fn session(&self) -> Result<Client, Error> {
         let client = self.connect().await?;
         let set = format!(
@@ -101,7 +109,8 @@ impl Database {
         Ok(client)
     }
 
-    /// A connection on which nothing is set: SQL goes through [`rows`], [`value`] or [`transaction`].
+    /// Opens a connection without changing any setting. Send SQL through [`rows`], [`value`] or
+    /// [`transaction`], which add the settings.
     pub(crate) async fn connect(&self) -> Result<Client, Error> {
         // The driver's time-out covers only the TCP connect, not a silent server.
         let most = self.config.get_connect_timeout().copied().unwrap_or(CONNECT_TIMEOUT);
@@ -123,16 +132,20 @@ impl Database {
                 hint(&error)
             )),
         })?;
-        // The task ends with the client, which also reports its errors.
+        // This task does the connection's I/O. It ends when `client` is dropped. If it fails, the
+        // next query on `client` fails too, so its result is not needed.
         tokio::spawn(connection);
-        // A pooler accepts a login even if it has no server connection to give.
+        // A pooler accepts a login even if it cannot reach the server, so test the connection.
         client.batch_execute("SELECT 1").await.map_err(|error| failure(&error))?;
         Ok(client)
     }
 }
 
-/// The parser reports `Prefer` for an omitted mode too, so this parses the address again without
-/// that word. A search for `sslmode` could be misled by a password.
+/// Whether the address has no `sslmode`.
+///
+/// The driver's parser returns `Prefer` both for `sslmode=prefer` and for no mode at all. So this
+/// replaces the word `prefer` and parses again: if the result is still `Prefer`, it is the default.
+/// A plain search for `sslmode` could be misled by a password that contains that word.
 fn omits_ssl_mode(address: &str) -> bool {
     let parsed = address.replace("prefer", "disable").parse::<Config>();
     parsed.ok().is_none_or(|config| config.get_ssl_mode() == SslMode::Prefer)
@@ -150,6 +163,7 @@ fn is_local(config: &Config) -> bool {
     })
 }
 
+/// Advice to append to a connection error that concerns TLS, or an empty string.
 fn hint(error: &tokio_postgres::Error) -> &'static str {
     if error_chain(error).contains("CaUsedAsEndEntity") {
         "; the server's own certificate is marked as a CA: make one with `openssl req -x509 \
@@ -174,7 +188,8 @@ pub(crate) fn failure(error: &tokio_postgres::Error) -> Error {
     if went_away(cause.code()) { Error::Unreachable(text) } else { Error::Refused(text) }
 }
 
-/// Shut down, starting up, or out of connections.
+/// Whether an SQLSTATE means that the server is unavailable: it is shutting down or starting up
+/// (`57P..`), the connection has failed (`08...`), or it has too many connections (`53300`).
 fn went_away(code: &SqlState) -> bool {
     let code = code.code();
     code.starts_with("57P") || code.starts_with("08") || code == "53300"
@@ -191,18 +206,21 @@ pub(crate) async fn pin_search_path(client: &Client) -> Result<(), Error> {
     client.batch_execute(pin).await.map_err(|error| failure(&error))
 }
 
+/// The `SET` statements for [`SETTINGS`]. `scope` is `SESSION` or `LOCAL`.
 fn settings(scope: &str) -> String {
     SETTINGS.map(|setting| format!("SET {scope} {setting}; ")).concat()
 }
 
-/// Our own SQL with its settings, as one message. The server runs a message as one transaction, so a
-/// pooler cannot split it and no setting outlives it. READ COMMITTED lets the scripts see what was
-/// committed while they waited.
+/// Prefixes our own SQL with its settings, to be sent as one message.
+///
+/// The server runs a message as one transaction, so a pooler cannot split it, and no setting
+/// outlives it. READ COMMITTED lets the install and removal scripts see what other sessions have
+/// committed while the scripts waited for a lock.
 pub(crate) fn transaction(sql: &str) -> String {
     format!("SET TRANSACTION ISOLATION LEVEL READ COMMITTED; {}{sql}", settings("LOCAL"))
 }
 
-/// The rows of a query of our own, as text.
+/// Runs one of our own queries with [`SETTINGS`], and returns its rows as text.
 pub(crate) async fn rows(client: &Client, sql: &str) -> Result<Vec<Vec<Option<String>>>, Error> {
     query(client, &transaction(sql)).await
 }
@@ -223,12 +241,13 @@ pub(crate) async fn is_true(client: &Client, sql: &str) -> Result<bool, Error> {
     Ok(value(client, sql).await?.as_deref() == Some("t"))
 }
 
-/// The first column of the first row.
+/// Runs one of our own queries with [`SETTINGS`], and returns the first column of its first row.
 pub(crate) async fn value(client: &Client, sql: &str) -> Result<Option<String>, Error> {
     value_in_session(client, &transaction(sql)).await
 }
 
-/// The same with the settings that the session has, and inside its transaction if one is open.
+/// Returns the first column of a query's first row. Unlike [`value`], it uses the session's current
+/// settings, and runs inside the session's transaction if one is open.
 pub(crate) async fn value_in_session(client: &Client, sql: &str) -> Result<Option<String>, Error> {
     Ok(query(client, sql)
         .await?

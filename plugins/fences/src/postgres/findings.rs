@@ -1,4 +1,12 @@
-//! Finds settings and privileges that weaken the fence in PostgreSQL.
+//! The checks of `fence status` for PostgreSQL: finds settings and privileges that weaken the
+//! fence.
+//!
+//! The fence is the *kit*: the functions in the schema `leasehold`, and the table `leasehold.fence`
+//! with the highest token of each resource. It fails if a crash or a failover loses a token, or if
+//! a role can change that table without the functions. A *protected* table is a user's table whose
+//! writes the kit's triggers check, so it also fails if those triggers do not fire.
+//!
+//! Each constant is a query on the system catalog, and the functions turn its rows into findings.
 
 use super::connect::{is_true, rows};
 use super::frozen;
@@ -12,11 +20,13 @@ use tokio_postgres::Client;
 const SETTINGS: &str = "SELECT name, setting FROM pg_catalog.pg_settings WHERE name IN \
      ('fsync', 'full_page_writes', 'synchronous_commit', 'session_replication_role')";
 
-/// Privileges on the kit's tables or columns that bypass its functions: table, quoted role, and the
-/// SQL that revokes them. TRIGGER counts, because a trigger runs with the owner's rights.
+/// Roles with a privilege that lets them change the kit's tables directly. The columns are the
+/// table, the quoted role, and the SQL that revokes the privileges. TRIGGER counts too, because a
+/// trigger on these tables would run with the rights of the kit's owner.
 ///
-/// A column privilege that a role passed on survives a table-level REVOKE. Only revoking the
-/// grantor's own column privilege cascades to it.
+/// A column privilege that another role has passed on survives the owner's REVOKE on the table. So
+/// for such a privilege, the SQL first grants the same column privilege to the role that passed it
+/// on, and revokes it with CASCADE.
 const WRITERS: &str = "SELECT o.place, o.role, \
      coalesce(string_agg(DISTINCT o.handed, '; ') || '; ', '') \
      || pg_catalog.format('REVOKE ALL ON leasehold.%s FROM %s CASCADE', o.place, o.role) \
@@ -36,7 +46,8 @@ const WRITERS: &str = "SELECT o.place, o.role, \
      ('INSERT', 'UPDATE', 'DELETE', 'TRUNCATE', 'REFERENCES', 'TRIGGER')) AS o \
      GROUP BY o.place, o.role ORDER BY 1, 2";
 
-/// Login roles that can change tokens through a membership, and that membership. Both quoted.
+/// Login roles that can change tokens because they are members of the table's owner or of
+/// `pg_write_all_data`. The columns are the role and the role that it is a member of, both quoted.
 const WRITERS_BY_MEMBERSHIP: &str = "SELECT pg_catalog.quote_ident(r.rolname), \
      pg_catalog.quote_ident(g.rolname) \
      FROM pg_catalog.pg_class AS c JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace \
@@ -46,20 +57,21 @@ const WRITERS_BY_MEMBERSHIP: &str = "SELECT pg_catalog.quote_ident(r.rolname), \
      WHERE n.nspname = 'leasehold' AND c.relname = 'fence' \
      AND pg_catalog.pg_has_role(r.oid, g.oid, 'MEMBER') ORDER BY 1, 2";
 
-/// Whether the fence belongs to this role, which is no superuser.
+/// Whether the connected role owns `leasehold.fence`, and is no superuser.
 const OWNS: &str = "SELECT EXISTS (SELECT FROM pg_catalog.pg_class AS c \
      JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace \
      JOIN pg_catalog.pg_roles AS r ON r.oid = c.relowner AND NOT r.rolsuper \
      WHERE n.nspname = 'leasehold' AND c.relname = 'fence' AND r.rolname = current_user)";
 
-/// Quoted roles that can create overloads in the schema.
+/// The quoted roles that can create objects in the kit's schema, such as an overload that would be
+/// called instead of one of the kit's functions.
 const SCHEMA_CREATORS: &str = "SELECT DISTINCT CASE a.grantee WHEN 0 THEN 'PUBLIC' \
      ELSE pg_catalog.quote_ident(pg_catalog.pg_get_userbyid(a.grantee)) END \
      FROM pg_catalog.pg_namespace AS n, pg_catalog.aclexplode(n.nspacl) AS a \
      WHERE n.nspname = 'leasehold' AND a.privilege_type = 'CREATE' \
      AND a.grantee <> n.nspowner ORDER BY 1";
 
-/// Objects in the schema with another owner than the schema's, and that owner.
+/// The objects in the kit's schema that do not belong to the schema's owner, each with its owner.
 const FOREIGN: &str = "SELECT o.what, pg_catalog.pg_get_userbyid(o.owner) \
      FROM pg_catalog.pg_namespace AS n, LATERAL (\
      SELECT 'the relation ' || c.oid::regclass::text, c.relowner \
@@ -71,8 +83,10 @@ const FOREIGN: &str = "SELECT o.what, pg_catalog.pg_get_userbyid(o.owner) \
      AND t.typelem = 0) AS o (what, owner) \
      WHERE n.nspname = 'leasehold' AND o.owner <> n.nspowner ORDER BY 1";
 
-/// Protected tables with children that are not protected themselves, those children, and whether the
-/// table was protected with a column.
+/// Protected tables with inheritance children that the triggers do not cover. The columns are the
+/// table, those children, and whether the table is protected with a resource column (a column that
+/// names each row's lock). With such a column, every child counts. Without one, only the children
+/// that are not protected themselves count.
 const INHERITED: &str = "SELECT c.oid::regclass::text, \
      string_agg(DISTINCT i.inhrelid::regclass::text, ', '), bool_or(p.proname = 'misplaced') \
      FROM pg_catalog.pg_trigger AS t JOIN pg_catalog.pg_class AS c ON c.oid = t.tgrelid \
@@ -84,23 +98,27 @@ const INHERITED: &str = "SELECT c.oid::regclass::text, \
      WHERE own.tgrelid = i.inhrelid AND own.tgfoid = p.oid))) \
      GROUP BY c.oid ORDER BY 1";
 
+/// Whether `leasehold.fence` is unlogged, so that a crash would empty it.
 const UNLOGGED: &str = "SELECT c.relpersistence <> 'p' FROM pg_catalog.pg_class AS c \
      JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace \
      WHERE n.nspname = 'leasehold' AND c.relname = 'fence'";
 
-/// Whether there is a fence without the trigger that keeps its rows.
+/// Whether `leasehold.fence` lacks the trigger `keep`, which refuses the deletion of tokens, or
+/// that trigger is not set to fire always.
 const LACKS_KEEP_TRIGGER: &str = "SELECT EXISTS (SELECT FROM pg_catalog.pg_class AS c \
      JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace WHERE n.nspname = 'leasehold' \
      AND c.relname = 'fence' AND NOT EXISTS (SELECT FROM pg_catalog.pg_trigger AS t \
      WHERE t.tgrelid = c.oid AND t.tgname = 'keep' AND t.tgenabled = 'A'))";
 
-/// Roles whose sessions here start with `session_replication_role = replica`.
+/// Roles whose sessions in this database start with `session_replication_role = replica`, which
+/// turns triggers off.
 const REPLICAS: &str = "SELECT DISTINCT coalesce(r.rolname, 'every role') \
      FROM pg_catalog.pg_db_role_setting AS s LEFT JOIN pg_catalog.pg_roles AS r ON r.oid = s.setrole \
      WHERE s.setdatabase IN (0, (SELECT oid FROM pg_catalog.pg_database \
      WHERE datname = current_database())) \
      AND 'session_replication_role=replica' ILIKE ANY (s.setconfig) ORDER BY 1";
 
+/// Whether the server has privileges on settings (PostgreSQL 15), which [`MAY_REPLICATE`] reads.
 const HAS_PARAMETERS: &str = "SELECT to_regclass('pg_catalog.pg_parameter_acl') IS NOT NULL";
 
 /// Non-superusers that may set `session_replication_role`. Needs PostgreSQL 15.
@@ -116,11 +134,13 @@ const IS_SUPERUSER: &str = "SELECT rolsuper FROM pg_catalog.pg_roles WHERE rolna
 const REPLICATES_ASYNCHRONOUSLY: &str = "SELECT count(*) > 0 \
      AND current_setting('synchronous_standby_names') = '' FROM pg_catalog.pg_stat_replication";
 
-/// Whether commits of this role skip the synchronous standbys. The guard raises only `off`.
+/// Whether this role's commits do not wait for the synchronous standbys. The kit does not correct
+/// that, because it changes `synchronous_commit` only if it is `off`.
 const SKIPS_STANDBYS: &str = "SELECT current_setting('synchronous_standby_names') <> '' \
      AND current_setting('synchronous_commit') = 'local'";
 
-/// The findings visible to this connection's role.
+/// Runs all checks, as far as the connected role can see. `version` is that of the installed kit,
+/// if there is one.
 pub(super) async fn of(
     client: &Client,
     version: Option<i64>,
@@ -165,7 +185,8 @@ pub(super) async fn of(
         found.extend(of_the_kit(client, version).await?);
     }
     found.extend(frozen::findings(client, version).await?);
-    // Also after a removal, since the next installation reuses the tokens.
+    // Check the privileges even if no kit is installed. A removed kit may have left its table of
+    // tokens, which the next installation will use.
     found.extend(of_rights(client).await?);
     found.extend(of_members(client).await?);
     found.extend(protected.iter().filter_map(protected::finding));
@@ -233,6 +254,7 @@ async fn of_replicas(client: &Client) -> Result<Vec<Finding>, Error> {
     Ok(found)
 }
 
+/// Finds an outdated kit, and a table of tokens that can lose its rows.
 async fn of_the_kit(client: &Client, version: i64) -> Result<Vec<Finding>, Error> {
     let mut found = Vec::new();
     if version < VERSION {
@@ -258,7 +280,8 @@ async fn of_the_kit(client: &Client, version: i64) -> Result<Vec<Finding>, Error
     Ok(found)
 }
 
-/// Ways to bypass the kit's functions. Advice in SQL runs unchanged.
+/// Finds privileges and objects with which a role can bypass the kit's functions. Where the advice
+/// is SQL, it has no other text, so that the user can run it as it is.
 async fn of_rights(client: &Client) -> Result<Vec<Finding>, Error> {
     let mut found = Vec::new();
     let mut add = |code, detail: String, advice: String| {
@@ -292,7 +315,8 @@ async fn of_rights(client: &Client) -> Result<Vec<Finding>, Error> {
     Ok(found)
 }
 
-/// Roles that can change tokens by membership or ownership, which may be intended.
+/// Finds roles that can change tokens through a membership or as the table's owner. That may be
+/// intended, so these findings do not count as faults.
 async fn of_members(client: &Client) -> Result<Vec<Finding>, Error> {
     let mut found = Vec::new();
     for (role, through) in pairs(client, WRITERS_BY_MEMBERSHIP).await? {
@@ -323,6 +347,7 @@ async fn pairs(client: &Client, sql: &str) -> Result<Vec<(String, String)>, Erro
     Ok(rows(client, sql).await?.into_iter().filter_map(pair).collect())
 }
 
+/// The finding for one row of [`INHERITED`].
 fn of_children(row: &[Option<String>]) -> Option<Finding> {
     let [Some(table), Some(children), Some(column)] = row else { return None };
     let beside =

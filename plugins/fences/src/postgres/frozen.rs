@@ -1,15 +1,24 @@
-//! Finds holders that can block later ones by freezing in a transaction.
+//! The checks of `fence status` for lock holders that freeze inside a transaction.
+//!
+//! The fence's function `leasehold.guard` locks the resource's row in `leasehold.fence` until its
+//! transaction ends. If the client freezes before it commits, every later holder of that resource
+//! is blocked, until `idle_in_transaction_session_timeout` ends the frozen session. This module
+//! finds roles that have no such timeout, and sessions that seem to be frozen at the moment.
 
 use super::connect::{rows, value};
 use crate::error::Error;
 use crate::report::{Finding, Severity};
 use tokio_postgres::Client;
 
-/// The first version of the kit whose guard sets a limit itself.
+/// The first version of the fence's SQL functions (the *kit*) that sets the timeout itself.
 const LIMITS_SINCE: i64 = 3;
 
-/// The login roles that may use the kit, if there is one, and have no idle limit in this database. A
-/// setting of our own role hides the server's default, which then counts as no limit.
+/// Lists the login roles that have no idle timeout in this database. If the kit is installed, only
+/// the roles that may use it count.
+///
+/// A role's timeout is its most specific `ALTER ROLE` or `ALTER DATABASE` setting, or else the
+/// server's default. We read that default from our own session. If our own role has a setting, it
+/// hides the default, and we assume that the default is no timeout.
 const UNLIMITED: &str = "WITH setting AS (\
      SELECT s.setrole, s.setdatabase, split_part(c, '=', 2) AS value \
      FROM pg_db_role_setting AS s, unnest(s.setconfig) AS c \
@@ -24,8 +33,10 @@ const UNLIMITED: &str = "WITH setting AS (\
      AND NOT EXISTS (SELECT FROM setting WHERE pg_get_userbyid(setrole) = session_user)), \
      '0') !~ '[1-9]'";
 
-/// Transactions that have locked a row of the fence and wait for their client: process, role, state,
-/// seconds in that state, and sessions blocked. Other roles' states need `pg_read_all_stats`.
+/// Sessions that have written to `leasehold.fence` in their open transaction, and have waited for
+/// their client in the same state for more than 3 s. The columns are the process id, the role, the
+/// state, the seconds in that state, and the number of sessions that it blocks. Seeing the sessions
+/// of other roles needs `pg_read_all_stats`.
 const STALLED: &str = "SELECT a.pid, quote_ident(a.usename), a.state, \
      floor(extract(epoch FROM now() - a.state_change)), \
      (SELECT count(*) FROM pg_locks AS w WHERE NOT w.granted AND a.pid = ANY (pg_blocking_pids(w.pid))) \
@@ -35,7 +46,8 @@ const STALLED: &str = "SELECT a.pid, quote_ident(a.usename), a.state, \
      AND l.mode = 'RowExclusiveLock' AND l.granted AND a.wait_event_type = 'Client' \
      AND a.state_change < now() - interval '3 seconds' ORDER BY a.state_change LIMIT 20";
 
-/// The roles that could block later holders without end, and the sessions that are stalled now.
+/// Warns of the roles that could block later holders indefinitely, and of the sessions that are
+/// stalled at the moment. `version` is that of the installed kit, if there is one.
 pub(super) async fn findings(client: &Client, version: Option<i64>) -> Result<Vec<Finding>, Error> {
     let mut found = Vec::new();
     if version.is_none_or(|version| version < LIMITS_SINCE)

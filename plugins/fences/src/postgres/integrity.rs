@@ -1,8 +1,11 @@
-//! Finds foreign objects in the kit's schema, and missing parts of the kit.
+//! Finds foreign objects in the schema `leasehold`, and missing parts of the *kit*, the fence's
+//! functions and tables in that schema.
 //!
-//! A foreign object can run with a caller's rights or bypass the functions. A missing part loses
-//! tokens or fails every call. So commands check the catalog before they read a table or call the
-//! kit.
+//! An object is *foreign* if the kit did not create it. A foreign trigger or index on the kit's
+//! tables can run its author's code with the rights of whoever uses the table, and a foreign
+//! function can be called instead of the kit's. A missing part means that tokens are lost, or that
+//! every call fails. So the commands check the catalog before they read one of the kit's tables or
+//! call one of its functions.
 
 use super::connect::rows;
 use super::scripts::DEFECTS;
@@ -13,12 +16,13 @@ use tokio_postgres::Client;
 /// A foreign or missing object.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Defect {
+    /// Names the object.
     what: String,
-    /// The repair statement, if known.
+    /// The SQL statement that repairs the defect, if one is known.
     undo: Option<String>,
-    /// Whether installing repairs it.
+    /// Whether installing the kit again repairs the defect.
     mended: bool,
-    /// Missing, as opposed to foreign.
+    /// True if the object is missing, and false if it is foreign.
     gone: bool,
 }
 
@@ -46,12 +50,14 @@ impl Defect {
         }
     }
 
-    /// Advice in SQL runs unchanged.
+    /// The defect as a finding of `fence status`. If the advice is an SQL statement, it has no
+    /// other text, so that the user can run it as it is.
     pub(super) fn finding(&self) -> Finding {
         let code = if self.gone { "fence_incomplete" } else { "fence_strange" };
         Finding::new(Severity::Hole, code, self.describe(), self.advice())
     }
 
+    /// The error with which a command refuses to touch the kit because of this defect.
     fn refusal(&self) -> Error {
         let (text, advice) = (self.describe(), self.advice());
         Error::Refused(format!(

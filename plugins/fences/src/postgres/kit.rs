@@ -1,4 +1,14 @@
-//! Installs, inspects and removes the kit.
+//! Installs, inspects and removes the *kit*: the schema `leasehold`, with the fence's SQL functions
+//! and the table `leasehold.fence` of the highest tokens.
+//!
+//! The SQL scripts do the actual work. The functions here run them, and compare the database before
+//! and after to report what has changed.
+//!
+//! An administrator may run these commands as a superuser, and any role could have created a schema
+//! named `leasehold`. So they read the system catalog instead of calling the kit's functions. They
+//! read the kit's table only if the connected role owns it, and if it has no *foreign* objects,
+//! such as triggers or indexes that the kit did not create. Otherwise another role's code could run
+//! with the administrator's rights.
 
 use super::connect::{Database, failure, is_true, rows, transaction, value};
 use super::protected::{self, Protected};
@@ -10,19 +20,21 @@ use serde::Serialize;
 use tokio_postgres::Client;
 use tokio_postgres::error::SqlState;
 
-/// The scripts use the role's `lock_timeout`, or their own if it has none.
+/// Undoes the `lock_timeout` that [`transaction`] sets. The scripts then use the role's own value,
+/// or set a default if the role has none.
 const ROLE_LOCK_TIMEOUT: &str = "SET LOCAL lock_timeout TO DEFAULT;";
 
 /// What an installation did.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Installed {
-    /// The version before.
+    /// The version that was installed before, if any.
     pub before: Option<i64>,
     /// The version now.
     pub version: i64,
-    /// Roles that may use it now.
+    /// The roles that this installation has allowed to use the kit.
     pub granted: Vec<String>,
-    /// How many resources had tokens left by a removed kit.
+    /// How many resources still had a token from a kit that was removed earlier. `None` on an
+    /// upgrade, or if there was no such table that this role could count.
     pub taken_over: Option<u64>,
 }
 
@@ -37,9 +49,9 @@ pub struct Status {
     pub shipped: i64,
     /// The role that owns the kit. Its functions run with this role's rights.
     pub owner: Option<String>,
-    /// The tables in trigger mode.
+    /// The tables in trigger mode, whose writes the kit's triggers check.
     pub protected: Vec<Protected>,
-    /// Roles that may use it.
+    /// The roles that may use the kit, besides its owner.
     pub granted: Vec<String>,
     /// Whether a removed kit left its tokens.
     pub tokens_kept: bool,
@@ -50,9 +62,9 @@ pub struct Status {
 /// What a removal did.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Removed {
-    /// The version before.
+    /// The version that was installed before, if any.
     pub before: Option<i64>,
-    /// How many resources had tokens. Counted only for the table's owner.
+    /// How many resources had a token. `None` unless the connected role owns the table of tokens.
     pub tokens: Option<u64>,
     /// Whether the tokens were deleted.
     pub tokens_forgotten: bool,
@@ -69,7 +81,8 @@ pub async fn install(database: &Database, roles: &[String]) -> Result<Installed,
     let client = database.connect().await?;
     let before = read_version(&client).await?.map(|(version, _)| version);
     let taken_over = if before.is_none() { tokens(&client).await? } else { None };
-    // One message is one transaction, so an unknown role rolls everything back.
+    // The script and the grants are sent as one message, which is one transaction. So if one of
+    // `roles` does not exist, nothing is installed.
     let script = transaction(&format!("{ROLE_LOCK_TIMEOUT}{}", install_script(roles)));
     client.batch_execute(&script).await.map_err(|error| not_installed(&error))?;
     let now = read_version(&client).await?.map_or(VERSION, |(version, _)| version);
@@ -87,7 +100,8 @@ pub fn install_script(roles: &[String]) -> String {
     format!("{INSTALL}{}", roles.iter().map(grant).collect::<String>())
 }
 
-/// Reads the catalog only: any role may have made the schema, so none of its code runs.
+/// Reports whether the kit is installed, and what weakens it. Reads only the catalog, so that no
+/// code from the schema `leasehold` runs.
 pub async fn status(database: &Database) -> Result<Status, Error> {
     let client = database.connect().await?;
     let version = version(&client).await?;
@@ -105,6 +119,7 @@ pub async fn status(database: &Database) -> Result<Status, Error> {
     })
 }
 
+/// Whether the table `leasehold.fence` exists.
 async fn has_tokens(client: &Client) -> Result<bool, Error> {
     let there = "SELECT EXISTS (SELECT FROM pg_catalog.pg_class AS c \
          JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace \
@@ -112,8 +127,9 @@ async fn has_tokens(client: &Client) -> Result<bool, Error> {
     is_true(client, there).await
 }
 
-/// Whether this session's role owns the table and the schema. Reading a table can run its owner's
-/// code, such as an index predicate during planning, and that code can undo `SET ROLE`.
+/// Whether this session's role owns both `leasehold.fence` and its schema, so that the table is
+/// safe to read. Reading a table can run its owner's code, such as an index predicate during
+/// planning. `SET ROLE` would not confine that code, because the code can undo it.
 const TOKENS_ARE_OURS: &str = "SELECT EXISTS (SELECT FROM pg_catalog.pg_class AS c \
      JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace \
      WHERE n.nspname = 'leasehold' AND c.relname = 'fence' AND c.relkind = 'r' \
@@ -121,7 +137,8 @@ const TOKENS_ARE_OURS: &str = "SELECT EXISTS (SELECT FROM pg_catalog.pg_class AS
      AND pg_catalog.pg_get_userbyid(c.relowner) = current_user \
      AND pg_catalog.pg_get_userbyid(n.nspowner) = current_user)";
 
-/// Counts the resources, if this role owns the table and the kit is intact.
+/// Counts the resources that have a token. `None` unless this role owns the table and the kit is
+/// intact.
 async fn tokens(client: &Client) -> Result<Option<u64>, Error> {
     let ours = is_true(client, TOKENS_ARE_OURS).await?;
     if !ours || integrity::refusal(client).await?.is_some() {
@@ -156,6 +173,7 @@ pub async fn highest(database: &Database) -> Result<Option<u64>, Error> {
     Ok(highest.and_then(|highest| highest.parse().ok()))
 }
 
+/// Converts an error of the install script, and adds advice where the server gives none.
 fn not_installed(error: &tokio_postgres::Error) -> Error {
     let reply = failure(error);
     let hinted = error.as_db_error().is_some_and(|reply| reply.hint().is_some());
@@ -175,7 +193,8 @@ fn not_installed(error: &tokio_postgres::Error) -> Error {
 const OWNER: &str = "SELECT pg_catalog.pg_get_userbyid(nspowner) FROM pg_catalog.pg_namespace \
      WHERE nspname = 'leasehold'";
 
-/// In a superuser session, a non-superuser that owns part of the kit. Its code must not run here.
+/// If this session is a superuser's, returns a role that is no superuser and owns a part of the
+/// kit. Such a role could have changed the kit's functions, so this session must not call them.
 const UNTRUSTED_OWNER: &str = "SELECT r.rolname FROM pg_catalog.pg_namespace AS n, LATERAL (\
      SELECT n.nspowner UNION SELECT p.proowner FROM pg_catalog.pg_proc AS p \
      WHERE p.pronamespace = n.oid UNION SELECT c.relowner FROM pg_catalog.pg_class AS c \
@@ -189,6 +208,7 @@ pub(super) async fn untrusted_owner(client: &Client) -> Result<Option<String>, E
     value(client, UNTRUSTED_OWNER).await
 }
 
+/// The roles with `USAGE` on the kit's schema, other than its owner.
 const GRANTED: &str = "SELECT DISTINCT CASE a.grantee WHEN 0 THEN 'PUBLIC' \
      ELSE pg_catalog.pg_get_userbyid(a.grantee) END \
      FROM pg_catalog.pg_namespace AS n, pg_catalog.aclexplode(n.nspacl) AS a \
@@ -198,7 +218,8 @@ const GRANTED: &str = "SELECT DISTINCT CASE a.grantee WHEN 0 THEN 'PUBLIC' \
 /// Options of a removal.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Removal {
-    /// Take tables out of trigger mode first.
+    /// Whether to drop the kit's triggers from the tables that they protect. Without this, such
+    /// tables make the removal fail.
     pub unprotect: bool,
     /// Remove the highest tokens as well.
     pub forget_tokens: bool,
@@ -213,7 +234,7 @@ pub async fn remove(database: &Database, how: Removal) -> Result<Removed, Error>
     };
     let (tokens, there) = (tokens(&client).await?, has_tokens(&client).await?);
     let tables = names(&client, TABLES).await?;
-    // "no" is set too: another client may have left a "yes" on a pooled connection.
+    // Set "no" explicitly, because another client may have left a "yes" on a pooled connection.
     let [unprotect, forget] =
         [how.unprotect, how.forget_tokens].map(|wanted| if wanted { "yes" } else { "no" });
     let script = transaction(&format!(
@@ -235,7 +256,8 @@ pub async fn remove(database: &Database, how: Removal) -> Result<Removed, Error>
     })
 }
 
-/// Replaces hints meant for users of the script with hints for the command.
+/// Converts an error of the removal script. The script's hint about protected tables is meant for
+/// users of `psql`, so it is replaced with one that names the command's flag.
 fn not_removed(error: &tokio_postgres::Error) -> Error {
     let reply = error.as_db_error();
     let Some(reply) =
@@ -255,7 +277,9 @@ fn not_removed(error: &tokio_postgres::Error) -> Error {
     })
 }
 
-/// The version from the function's comment. Without one, assumes the oldest released kit.
+/// The kit's version, and whether this role may use the kit. The version is read from the comment
+/// on `leasehold.version()`, so that the function need not be called. Without a comment, it is 2,
+/// the oldest released version.
 const COMMENTED: &str = "SELECT coalesce(substring(\
      pg_catalog.obj_description(p.oid, 'pg_proc') FROM '^version ([0-9]{1,9})$'), '2'), \
      pg_catalog.has_schema_privilege(n.oid, 'USAGE') \
@@ -267,7 +291,8 @@ const TABLES: &str = "SELECT 'leasehold.' || c.relname FROM pg_catalog.pg_class 
      JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace \
      WHERE n.nspname = 'leasehold' AND c.relname IN ('fence', 'kit') ORDER BY 1";
 
-/// The version of a kit whose `version()` function is missing.
+/// The version of a kit whose `version()` function is missing. It is recognised by the settings
+/// that the source of the remaining functions mentions, which versions 3 and 4 introduced.
 const INFERRED_VERSION: &str = "SELECT CASE WHEN bool_or(p.prosrc ~ 'leasehold.guarded') THEN 4 \
      WHEN bool_or(p.prosrc ~ 'idle_in_transaction') THEN 3 ELSE 2 END \
      FROM pg_catalog.pg_proc AS p JOIN pg_catalog.pg_namespace AS n ON n.oid = p.pronamespace \
@@ -295,11 +320,13 @@ pub(super) async fn version(client: &Client) -> Result<Option<i64>, Error> {
     }
 }
 
+/// The server's product name and version, for reports.
 pub(super) async fn store(client: &Client) -> Result<String, Error> {
     let version = value(client, "SHOW server_version").await?.unwrap_or_default();
     Ok(format!("PostgreSQL {version}"))
 }
 
+/// The first column of each row of a query.
 async fn names(client: &Client, sql: &str) -> Result<Vec<String>, Error> {
     Ok(rows(client, sql).await?.into_iter().filter_map(|row| row.into_iter().next()?).collect())
 }

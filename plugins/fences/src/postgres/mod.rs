@@ -1,11 +1,14 @@
-//! The PostgreSQL kit and its test.
+//! `leasehold fence` for PostgreSQL: installs, inspects, removes and tests the *kit*.
+//!
+//! The kit is the schema `leasehold`, whose SQL functions record the highest fencing token of each
+//! resource, and refuse lower tokens. Its source is `postgres/install.sql`.
 //!
 //! | file | holds |
 //! | --- | --- |
-//! | `connect`, `pooler` | connections; detecting shared sessions |
+//! | `connect`, `pooler` | connections; detecting a pooler that shares sessions |
 //! | `kit`, `scripts` | install, status and remove, and their SQL |
 //! | `findings`, `frozen`, `integrity`, `protected` | the checks of `fence status` |
-//! | `test`, `schemas`, `session`, `statement` | `fence test`, and the statements that it races |
+//! | `test`, `schemas`, `session`, `statement` | `fence test`, and the statements that it runs |
 
 mod connect;
 mod findings;

@@ -1,20 +1,29 @@
-//! Detects a connection pooler that shares server sessions between clients.
+//! Detects a connection pooler that shares server sessions between clients, such as PgBouncer in
+//! transaction mode.
+//!
+//! `fence test` cannot work behind such a pooler. It changes session settings, holds a
+//! session-level advisory lock, and identifies its sessions by the process id of their *backend*,
+//! the server process.
 
 use super::connect::{Database, value};
 use crate::error::Error;
 use tokio_postgres::Client;
 
-/// A busy pool may return the same backend a few times by chance.
+/// How often the probe is repeated, because a busy pool may return the same backend a few times by
+/// chance.
 const ROUNDS: usize = 8;
 
-/// Refuses unless each connection keeps a backend to itself, as it does directly or in session mode.
+/// Fails unless each connection keeps a backend to itself, as it does without a pooler or in
+/// session mode.
 ///
-/// A pool that reuses its last backend gives two clients the same one; a pool that rotates gives one
-/// client different ones. The probe leaves nothing on either.
+/// The probe asks two connections for their backend's process id, many times. A pool that reuses
+/// its most recent backend gives both connections the same id. A pool that rotates its backends
+/// gives one connection changing ids. The probe leaves no setting behind on any backend.
 pub(super) async fn require_sessions(database: &Database) -> Result<(), Error> {
     let (one, other) = (database.connect().await?, database.connect().await?);
     let (first, second) = (backend(&one).await?, backend(&other).await?);
-    // Each asks twice in a row: strict turns would keep step with a rotation of two.
+    // Each connection asks twice in a row. If they strictly alternated, a pool that rotates between
+    // two backends would always give each connection the same one.
     let turns = [(&one, &first), (&one, &first), (&other, &second), (&other, &second)];
     for (client, expected) in turns.repeat(ROUNDS) {
         if first == second || backend(client).await? != *expected {

@@ -1,4 +1,9 @@
-//! Lists and checks the tables in trigger mode.
+//! Lists the tables in *trigger mode* for `fence status`, and reports those whose triggers are
+//! damaged.
+//!
+//! `leasehold.protect(table)` puts a table into trigger mode: it adds triggers that refuse every
+//! write without a valid fencing token. With a *resource column*, each row names the lock that it
+//! belongs to, and only that lock's holder may write the row.
 
 use super::connect::rows;
 use super::scripts::{JUDGED, PROTECTED};
@@ -12,16 +17,18 @@ use tokio_postgres::Client;
 pub struct Protected {
     /// The quoted table name.
     pub table: String,
-    /// The current name of the resource column.
+    /// The current name of the resource column, if the table has one.
     pub column: Option<String>,
-    /// The column's former name, if another column now has it.
+    /// The resource column's former name, if it was renamed and another column has taken that name.
     #[serde(skip)]
     pub misnamed: Option<String>,
-    /// Whether a token passes for one transaction.
+    /// Whether each token is accepted for only one transaction.
     pub strict: bool,
-    /// Whether all its triggers are present, enabled and unaltered. `None` while it is locked.
+    /// Whether all its triggers are present, enabled and unaltered. `None` if they cannot be
+    /// inspected, because another session has locked the table exclusively.
     pub enabled: Option<bool>,
-    /// The statement that restores its protection.
+    /// The call of `leasehold.protect` that restores the table's protection. It passes all
+    /// arguments, because `protect` refuses a call that would drop the column or the strictness.
     pub call: String,
 }
 
@@ -40,7 +47,7 @@ impl std::fmt::Display for Protected {
     }
 }
 
-/// Reads the catalog only.
+/// Lists the tables in trigger mode. Reads only the catalog, and calls no installed function.
 pub(super) async fn all(client: &Client) -> Result<Vec<Protected>, Error> {
     let sql = format!(
         "SELECT p.target::text, coalesce(c.judges, p.resource_column), \
@@ -65,7 +72,7 @@ pub(super) async fn all(client: &Client) -> Result<Vec<Protected>, Error> {
     Ok(tables.collect())
 }
 
-/// The advice passes all arguments, because `protect` refuses a call that omits one.
+/// The finding for a table whose triggers are damaged or cannot be inspected.
 pub(super) fn finding(protected: &Protected) -> Option<Finding> {
     let Protected { table, call, .. } = protected;
     let (severity, code, detail, advice) = match (protected.enabled, &protected.misnamed) {

@@ -1,4 +1,12 @@
-//! The statements to race: the kit's, the user's, and an unfenced control.
+//! The sets of SQL statements that `fence test` tries out in PostgreSQL.
+//!
+//! Such a set is called a *schema* here and in the report. It has nothing to do with a PostgreSQL
+//! schema. It says how a lock holder *seals* (records its token), reads a counter and writes it.
+//! There is one schema for each way of using the *kit* (the fence's SQL functions), one without any
+//! fence, and one for the user's own statements.
+//!
+//! In the SQL below, `{t}` stands for the test's table. `:resource`, `:token` and `:value` are
+//! filled in for each holder.
 
 use super::session::{Script, Transactions};
 use super::statement::Statement;
@@ -7,7 +15,7 @@ use crate::races::Race;
 use crate::report::Weight;
 use crate::tally::judged;
 
-/// A set of statements and its races.
+/// A set of statements, and the races (the test's scenarios) that run through them.
 #[derive(Debug, Clone)]
 pub(crate) struct Schema {
     pub(crate) name: &'static str,
@@ -21,11 +29,13 @@ const SETUP: &str = "INSERT INTO {t} VALUES (:resource, 0, 0)
      ON CONFLICT (resource) DO UPDATE SET value = 0, last_token = 0";
 const READ: &str = "SELECT value FROM {t} WHERE resource = :resource";
 const WRITE: &str = "UPDATE {t} SET value = :value WHERE resource = :resource";
-// The casts rule out overloads.
+// With the casts, the arguments match the kit's functions exactly, so no overload can be chosen.
 const SEAL: &str = "SELECT leasehold.seal(:resource::text, :token::bigint)";
 const GUARD: &str = "SELECT leasehold.guard(:resource::text, :token::bigint)";
 
-/// One schema per way of using the kit, on the test's own tables. The last one has no fence.
+/// The built-in schemas, on the test's own tables. `trigger_table` is protected by the kit's
+/// triggers. The last schema has no fence, and must lose writes to show that the test can detect
+/// that.
 pub(crate) fn of_the_kit(table: &str, trigger_table: &str) -> Vec<Schema> {
     let parts = Transactions::Parts;
     let kit = |name, write: &[&str], transactions| {
@@ -52,7 +62,8 @@ pub(crate) fn of_the_kit(table: &str, trigger_table: &str) -> Vec<Schema> {
         built("none", table, &[], &[WRITE], parts, &control),
     ];
     if let Some(trigger) = schemas.iter_mut().find(|schema| schema.name == "trigger") {
-        // Its rows are made before it is protected.
+        // The triggers would refuse the setup, which has no token. So the test inserts this table's
+        // rows before it protects the table.
         trigger.setup.clear();
     }
     schemas
@@ -63,6 +74,7 @@ pub(crate) fn row(table: &str) -> Statement {
     Statement::new(&SETUP.replace("{t}", table))
 }
 
+/// A schema on `table` with the given statements for sealing and writing.
 fn built(
     name: &'static str,
     table: &str,
@@ -90,6 +102,7 @@ fn built(
     }
 }
 
+/// The schema for the statements that the user gave on the command line.
 pub(crate) fn of_the_user(own: &Own) -> Schema {
     let all = |sqls: &[String]| sqls.iter().map(|sql| Statement::new(sql)).collect::<Vec<_>>();
     let transactions = if own.autocommit { Transactions::Statements } else { Transactions::Parts };

@@ -1,29 +1,40 @@
-//! The scripts of the kit, and the queries in them that the commands run as well.
+//! The SQL scripts that install and remove the *kit*, the schema `leasehold` with the fence's
+//! functions and tables.
 //!
-//! The commands do not trust installed functions, so they cut these queries out of the script.
+//! `install.sql` contains three catalog queries that the `leasehold fence` commands need too. The
+//! commands must not call installed functions for that, because another role may own those and
+//! could have changed them. So the queries are cut out of the script at compile time, between
+//! marker comments, and there is only one copy of each.
+//!
+//! The queries do not qualify their names, so run them only with `search_path` set to
+//! `pg_catalog, pg_temp`.
 
-/// Installs or upgrades the kit.
+/// The script that installs or upgrades the kit.
 pub const INSTALL: &str = include_str!("../../postgres/install.sql");
-/// Removes the kit, once [`DEFECTS`] stands in the place of [`GAP`].
+/// The template of the script that removes the kit.
 const REMOVE: &str = include_str!("../../postgres/remove.template.sql");
+/// The placeholder in [`REMOVE`] that is replaced with [`DEFECTS`].
 const GAP: &str = "{the query of install.sql, which `leasehold fence remove --print` puts here}";
 /// The version that [`INSTALL`] installs.
 pub const VERSION: i64 = 4;
 
-/// Foreign and missing objects: description, repair statement, whether installing repairs it, and
-/// whether it is missing. Needs a pinned search path.
+/// The query for objects that the kit did not create, and for missing parts of the kit. Its columns
+/// are a description, the statement that repairs the defect, whether installing again repairs it,
+/// and whether the object is missing.
 pub(super) const DEFECTS: &str = between(
     INSTALL,
     "-- Begin: what the kit has not made, and what it has made and is gone.",
     "-- End.",
 );
 
-/// The rows of `leasehold.protected`. Needs a pinned search path.
+/// The query behind the view `leasehold.protected`, which lists the tables that the kit's triggers
+/// protect.
 pub(super) const PROTECTED: &str =
     between(INSTALL, "-- Begin: the tables in trigger mode.", "-- End.");
 
-/// The resource column of `p.target`, even after a rename, and whether another column now has its
-/// former name.
+/// A lateral subquery for a row `p` of [`PROTECTED`]. `judges` is the current name of the column
+/// from which the triggers read a row's resource, even if that column was renamed. `misnamed` says
+/// whether another column has taken its former name.
 pub(super) const JUDGED: &str =
     between(INSTALL, "-- Begin: the column by which the rows of a table are judged.", "-- End.");
 
@@ -40,6 +51,7 @@ const fn between(script: &'static str, begin: &str, end: &str) -> &'static str {
     text
 }
 
+/// The byte offset of `what` in `text`. `str::find` cannot be used in a `const fn`.
 const fn find(text: &str, what: &str) -> usize {
     let (text, what) = (text.as_bytes(), what.as_bytes());
     let mut at = 0;

@@ -1,4 +1,15 @@
-//! Runs one holder's statements in their transactions.
+//! The PostgreSQL connection of one simulated lock holder in `fence test`.
+//!
+//! A holder *seals* (records its token), reads a counter, and writes it. A [`Script`] has the SQL
+//! for each of these three parts. This module runs that SQL in the right transactions, and
+//! classifies the server's answer:
+//!
+//! - A serialisation failure or a deadlock means that the holder should retry.
+//! - An error of Leasehold's SQL functions (SQLSTATE `LH...`), or one that the user has listed,
+//!   means that the fence refused the token.
+//! - In a seal or a write, a statement that finds no row or returns false is a refusal too. That is
+//!   how `UPDATE ... WHERE last_token <= :token` refuses.
+//! - Any other error is passed on to the caller.
 
 use super::connect::{Database, failure};
 use super::statement::Statement;
@@ -14,7 +25,7 @@ use tokio_postgres::{Client, SimpleQueryMessage};
 pub enum Transactions {
     /// Seal, read and write each have one transaction.
     Parts,
-    /// None: each statement is committed by itself.
+    /// There are no explicit transactions: each statement commits by itself.
     Statements,
     /// Seal, read and write share one transaction.
     Whole,
@@ -68,7 +79,9 @@ impl Connection {
         Ok(Self { client, script: script.clone(), number, open: false })
     }
 
-    /// Runs one statement, and returns its first column.
+    /// Runs `filled`, which is `statement` with its parameters filled in, and returns the first
+    /// column of its first row. `what` names the step in error messages. For `of_rows`, see
+    /// [`judge`].
     async fn run(
         &self,
         what: &str,
@@ -113,7 +126,8 @@ impl Connection {
         }
     }
 
-    /// Runs a seal or a read, and returns its last value.
+    /// Runs the statements of a seal or a read, and returns the last value that one of them
+    /// returned. With `judged`, a statement that finds no row or returns false counts as a refusal.
     async fn part(
         &mut self,
         what: &str,
@@ -139,7 +153,8 @@ impl Connection {
     }
 }
 
-/// With `of_rows`, no row or a single `false` is a refusal.
+/// Extracts the first value of a statement's result. `of_rows` says that the statement must find or
+/// change a row. Then no row, or a single `false`, is a refusal.
 fn judge(messages: &[SimpleQueryMessage], of_rows: bool) -> StepResult<Option<String>> {
     let mut first = None;
     let mut rows = 0;
@@ -192,6 +207,7 @@ impl Session for Connection {
         value: i64,
     ) -> Result<StepResult<()>, Error> {
         let script = self.script.clone();
+        // The step after the last statement is the commit.
         let Some(statement) = script.write.get(number) else { return self.commit().await };
         if script.transactions == Transactions::Parts && number == 0 {
             self.begin().await?;
@@ -219,7 +235,8 @@ impl Session for Connection {
             });
             if !held {
                 self.abandon().await?;
-                // The fence may refuse the last statement on its own, so try the whole write.
+                // The last statement may fail without the earlier ones, which can supply the token.
+                // So try again with the whole write.
                 return if wholly {
                     Ok(false)
                 } else {
@@ -241,6 +258,7 @@ impl Session for Connection {
     }
 }
 
+/// Parses the counter that a read has returned.
 fn whole_number(value: Option<&str>) -> Result<i64, Error> {
     let value = value.ok_or_else(|| {
         Error::Usage(

@@ -1,15 +1,17 @@
-//! Statements with the parameters `:resource`, `:token` and `:value`.
+//! The SQL statements of `fence test`, with the parameters `:resource`, `:token` and `:value`.
 //!
-//! They are filled in as literals: `SET LOCAL` takes no parameters, and a column of any type takes
-//! a literal.
+//! The parameters are inserted into the text as literals, instead of being bound. `SET LOCAL` takes
+//! no bound parameters, and a bound parameter would have to match the type of the user's column.
 
 use crate::error::Error;
 use crate::races::store::Holder;
 
-/// Statements that change or return rows. Zero rows means a refusal.
+/// The first keywords of statements that change or return rows. If such a statement affects no row,
+/// the test takes that as the fence's refusal.
 const OF_ROWS: [&str; 8] =
     ["select", "insert", "update", "delete", "merge", "with", "values", "table"];
 
+/// A statement, split into literal text and parameters.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Statement {
     pieces: Vec<Piece>,
@@ -34,7 +36,8 @@ impl Statement {
         Self { pieces, of_rows: OF_ROWS.contains(&first.as_str()), unknown }
     }
 
-    /// Names an unknown parameter as the likely cause of a syntax error.
+    /// If `error` is a syntax error and the statement has an unknown `:name`, names that as the
+    /// likely cause.
     pub(crate) fn explain(&self, error: Error) -> Error {
         match (&self.unknown, error) {
             (Some(name), Error::Refused(why)) if why.starts_with("42601") => Error::Usage(format!(
@@ -45,11 +48,12 @@ impl Statement {
         }
     }
 
-    /// Whether it has to return or change a row.
+    /// Whether the statement is of a kind that changes or returns rows: see [`OF_ROWS`].
     pub(crate) fn of_rows(&self) -> bool {
         self.of_rows
     }
 
+    /// The SQL with its parameters filled in.
     pub(crate) fn fill(&self, holder: Holder<'_>, value: i64) -> String {
         let mut sql = String::new();
         for piece in &self.pieces {
@@ -68,7 +72,8 @@ impl Statement {
     }
 }
 
-/// Parameters count only outside quotes. `::` is a cast.
+/// Splits SQL into text and parameters. Also returns the first `:name` that is not a known
+/// parameter. A colon in quotes, in a comment or in the cast `::` does not start a parameter.
 fn pieces(sql: &str) -> (Vec<Piece>, Option<String>) {
     let mut pieces = Vec::new();
     let mut unknown = None;
@@ -95,13 +100,15 @@ fn pieces(sql: &str) -> (Vec<Piece>, Option<String>) {
     (pieces, unknown)
 }
 
-/// The name after a colon. A number there is an array slice bound.
+/// The name, if `rest` starts with `:name`. `after_colon` says that this is the second colon of a
+/// cast. A colon before a digit, as in the array slice `a[1:2]`, starts no name either.
 fn named(rest: &str, after_colon: bool) -> Option<&str> {
     let name = rest.strip_prefix(':').filter(|_| !after_colon)?;
     let end = name.find(|c: char| !(c.is_alphanumeric() || c == '_')).unwrap_or(name.len());
     Some(&name[..end]).filter(|name| name.starts_with(|c: char| c.is_alphabetic() || c == '_'))
 }
 
+/// The parameter at the start of `rest`, if there is one, and the text after it.
 fn parameter(rest: &str, after_colon: bool) -> Option<(Piece, &str)> {
     let name = named(rest, after_colon)?;
     let piece = match name {
@@ -113,7 +120,8 @@ fn parameter(rest: &str, after_colon: bool) -> Option<(Piece, &str)> {
     Some((piece, &rest[1 + name.len()..]))
 }
 
-/// The length of the quoted text that starts here, or 0. The server reports an unclosed quote.
+/// The length of the string, quoted name or comment at the start of `rest`, or 0. If it is not
+/// closed, it extends to the end, and the server will report the error.
 fn quoted(rest: &str) -> usize {
     let to_end = |opening: &str, closing: &str| {
         let body = &rest[opening.len()..];
@@ -129,7 +137,8 @@ fn quoted(rest: &str) -> usize {
     }
 }
 
-/// `$$` or `$name$`; `$1` is none.
+/// The opening tag of a dollar-quoted string, `$$` or `$name$`, if `rest` starts with one. `$1` is
+/// not a tag.
 fn dollar_tag(rest: &str) -> Option<&str> {
     let end = rest[1..].find('$')? + 2;
     let name = &rest[1..end - 1];

@@ -1,4 +1,18 @@
-//! `fence test` for PostgreSQL: sets up, races, and always cleans up.
+//! `leasehold fence test` for PostgreSQL: prepares the database, runs the races, and cleans up.
+//!
+//! In a *race*, stale and current lock holders compete to write a counter. They use either the
+//! *kit* (the fence's SQL functions) on tables that the test creates, or the user's own statements.
+//! A set of statements is called a [`Schema`] here, which is not a PostgreSQL schema. Each schema
+//! is raced at each isolation level, on several resources in parallel. A resource with its
+//! connections is a [`Lane`].
+//!
+//! The kit never deletes a token, so every resource that the test uses leaves a row in
+//! `leasehold.fence`. To keep those rows few, each test uses the same resource names, and starts
+//! above the tokens that earlier tests have left. An advisory lock therefore allows only one test
+//! at a time in a database.
+//!
+//! The cleanup also runs after an error or a cancellation, and the report lists whatever it could
+//! not remove.
 
 use super::connect::{
     Database, failure, pin_search_path, reset_search_path, rows, value, value_in_session,
@@ -22,10 +36,12 @@ use std::sync::Arc;
 use tokio_postgres::Client;
 use tokio_postgres::error::SqlState;
 
-/// "lh fence" in ASCII: one test at a time in a database, as its resources have fixed names.
+/// The key of the advisory lock that allows one test at a time. It is "lh fence" in ASCII.
 const LOCK: i64 = 0x6c68_2066_656e_6365;
 const LOCK_TIMEOUT: &str = "5s";
+/// The start of the name of the PostgreSQL schema that holds a test's tables.
 const PREFIX: &str = "leasehold_fence_test_";
+/// The start of the names of the test's own resources.
 const RESOURCE: &str = "leasehold-fence-test";
 
 const REMEDIES: Remedies = Remedies {
@@ -42,16 +58,19 @@ const REMEDIES: Remedies = Remedies {
 struct Test<'a> {
     database: Database,
     plan: &'a TestPlan,
+    /// The session for setup and cleanup. It holds the advisory lock.
     admin: Client,
-    /// The schema with the test's tables.
+    /// The name of the PostgreSQL schema for the test's tables. It is also the `application_name`
+    /// of the test's sessions, by which the cleanup finds them.
     place: String,
     schemas: Vec<Schema>,
-    /// Names and highest used tokens. With `walks`, the last is for `token-widths`.
+    /// Each resource's name, and the highest token that has been used for it.
     resources: Vec<(String, u64)>,
+    /// Whether the race `token-widths` can run. If so, the last of `resources` is reserved for it.
     runs_widths: bool,
-    /// Each resource's T_max before the test.
+    /// The highest token that the kit had for each resource before the test.
     seen: Vec<Option<u64>>,
-    /// Whether the user's setup created anything.
+    /// Whether a setup may have created something that the cleanup must remove.
     made: bool,
 }
 
@@ -75,7 +94,8 @@ pub async fn test(
     };
     let version = match refusal {
         Some(refusal) if version.is_some() && plan.own.is_none() => return Err(refusal),
-        // The user's statements can run without our calling the kit.
+        // The kit is not safe to call, but the user's statements can be tested as if it were
+        // absent.
         Some(_) => None,
         None => version,
     };
@@ -99,10 +119,12 @@ pub async fn test(
     tally::fits(highest, plan.rounds, times)?;
     test.refuse_resources_in_use().await?;
     let mut report = Report::new(kit::store(&test.admin).await?, version);
-    // Other protected tables are not under test.
+    // Pass no tables in trigger mode, because the state of their triggers does not affect this
+    // test.
     for mut finding in findings::of(&test.admin, version, &[]).await? {
         if plan.own.is_some() {
-            // The statements may not use the affected part, so the races decide.
+            // The user's statements might not depend on the faulty part, so only the races may fail
+            // the test.
             finding.severity = finding.severity.min(Severity::Warning);
         }
         report.find(finding);
@@ -119,6 +141,7 @@ pub async fn test(
     Ok(report.conclude())
 }
 
+/// The error for a superuser who tests a kit that the non-superuser `owner` could have changed.
 fn not_ours(owner: &str) -> Error {
     Error::Refused(format!(
         "the fence kit (the schema leasehold) belongs to {owner}, who is not a superuser, and its \
@@ -127,7 +150,8 @@ fn not_ours(owner: &str) -> Error {
     ))
 }
 
-/// Waits briefly, since the session of a finished test may still hold the lock.
+/// Takes the advisory lock for the rest of the session. It waits briefly, because the session of a
+/// test that has just finished may still hold the lock.
 async fn lock_database(admin: &Client) -> Result<(), Error> {
     let lock = format!(
         "BEGIN; SET LOCAL lock_timeout = '{LOCK_TIMEOUT}'; SELECT pg_advisory_lock({LOCK}); COMMIT"
@@ -147,8 +171,9 @@ impl<'a> Test<'a> {
         pooler::require_sessions(&database).await?;
         let admin = database.session().await?;
         lock_database(&admin).await?;
-        // `token-widths` exhausts a resource's tokens, so skip it for named resources. Skip it for
-        // the kit too: its column types are known, and its rows are permanent.
+        // The race `token-widths` raises a resource's token almost to the maximum, so it must not
+        // run on resources that the user has named. It is skipped for the kit too, whose column
+        // types are known to be right, and which would keep the used-up row for ever.
         let runs_widths = plan.resources.is_empty() && plan.own.is_some();
         let mut resources = plan.raced(RESOURCE);
         resources.extend(runs_widths.then(|| (format!("{RESOURCE}/widths"), plan.token_before())));
@@ -213,14 +238,16 @@ impl<'a> Test<'a> {
         Ok(())
     }
 
-    /// Starts above the tokens that earlier tests left.
+    /// Makes each resource start above the token that the kit already has for it, which would
+    /// otherwise refuse the test's holders.
     async fn skip_used_tokens(&mut self) -> Result<(), Error> {
         self.seen = self.highest().await?;
         if let (true, Some(seen), Some((name, _))) =
             (self.runs_widths, self.seen.last_mut(), self.resources.last_mut())
             && seen.take().is_some()
         {
-            // An earlier test exhausted its tokens.
+            // An earlier test has used up the tokens of the resource for `token-widths`, so take a
+            // new name.
             *name = format!("{RESOURCE}/widths/{:08x}", fastrand::u32(..));
         }
         for ((_, token), seen) in self.resources.iter_mut().zip(&self.seen) {
@@ -229,7 +256,7 @@ impl<'a> Test<'a> {
         Ok(())
     }
 
-    /// Each resource's T_max.
+    /// Asks the kit for the highest token of each resource.
     async fn highest(&self) -> Result<Vec<Option<u64>>, Error> {
         let ask = Statement::new("SELECT leasehold.highest_token(:resource::text)");
         let mut seen = Vec::new();
@@ -240,7 +267,9 @@ impl<'a> Test<'a> {
         Ok(seen)
     }
 
-    /// Refuses a named resource in use: the test would overwrite it and lock out its holder.
+    /// Fails if a resource that the user has named already has a token or a value, unless
+    /// `--overwrite` is set. The test would overwrite that value, and the fence would then refuse
+    /// the resource's real holder.
     async fn refuse_resources_in_use(&self) -> Result<(), Error> {
         if self.plan.may_overwrite() {
             return Ok(());
@@ -258,7 +287,8 @@ impl<'a> Test<'a> {
         Ok(())
     }
 
-    /// Ignores errors of the read, which the races report.
+    /// Whether the user's `--read` finds a value for the resource. An error counts as no value,
+    /// because the races will report it.
     async fn finds_a_value(&self, resource: &str, token: u64) -> Result<bool, Error> {
         let Some(own) = &self.plan.own else { return Ok(false) };
         reset_search_path(&self.admin).await?;
@@ -300,6 +330,7 @@ impl<'a> Test<'a> {
         self.execute(&protect).await
     }
 
+    /// Sets up one schema, runs its races at one isolation level, and runs its cleanup.
     async fn race(
         &mut self,
         schema: &Schema,
@@ -323,19 +354,22 @@ impl<'a> Test<'a> {
             *token = lane.widths_resource.token;
         }
         outcome?;
-        // The next isolation level sets up anew.
+        // Clean up now, because the next isolation level runs the setup again.
         self.clean(schema).await
     }
 
     async fn set_up(&mut self, schema: &Schema) -> Result<(), Error> {
         for at in 0..self.resources.len() {
             let done = self.execute_for(at, &schema.setup).await;
+            // Under `--autocommit`, even a failed setup may have committed its earlier statements.
             self.made |= done.is_ok() || (self.each_commits() && schema.setup.len() > 1);
             done.map_err(|error| self.of_an_earlier_test(error).during("setup"))?;
         }
         Ok(())
     }
 
+    /// Adds advice to a unique violation (23505) in the setup, which the rows of an earlier test
+    /// may have caused.
     fn of_an_earlier_test(&self, error: Error) -> Error {
         match error {
             Error::Refused(why) if why.starts_with("23505") => Error::Refused(format!(
@@ -355,12 +389,15 @@ impl<'a> Test<'a> {
         Ok(())
     }
 
+    /// Opens the connections for each raced resource.
     async fn lanes(
         &self,
         schema: &Schema,
         isolation: Isolation,
     ) -> Result<Vec<Lane<Connection>>, Error> {
         let script = Arc::new(schema.script.clone());
+        // The watcher only reads, so it must not begin a transaction that only a write would
+        // commit.
         let mut apart = schema.script.clone();
         if apart.transactions == super::Transactions::Whole {
             apart.transactions = super::Transactions::Parts;
@@ -383,27 +420,31 @@ impl<'a> Test<'a> {
         Ok(lanes)
     }
 
-    /// The number of resources with a lane.
+    /// The number of resources that get a lane, which is all but the one for `token-widths`.
     fn raced(&self) -> usize {
         self.resources.len() - usize::from(self.runs_widths)
     }
 
+    /// Whether each of the user's statements commits by itself (`--autocommit`).
     fn each_commits(&self) -> bool {
         self.plan.own.as_ref().is_some_and(|own| own.autocommit)
     }
 
-    /// Runs statements for one resource, in one transaction unless `--autocommit` is set. Uses a
-    /// fresh token, which protected tables need.
+    /// Runs setup or cleanup statements for the resource at index `at`. The user's statements run
+    /// with the role's own search path.
     async fn execute_for(&mut self, at: usize, statements: &[Statement]) -> Result<(), Error> {
         if self.plan.own.is_none() {
             return self.execute_in_turn(at, statements).await;
         }
         reset_search_path(&self.admin).await?;
         let done = self.execute_in_turn(at, statements).await;
-        // Prefer the statements' error.
+        // Restore our search path even if the statements failed. If both fail, report the
+        // statements' error.
         done.and(pin_search_path(&self.admin).await)
     }
 
+    /// Runs the statements in one transaction, unless `--autocommit` is set. `:token` is a fresh
+    /// token, because the user's table may have triggers that refuse any other.
     async fn execute_in_turn(&mut self, at: usize, statements: &[Statement]) -> Result<(), Error> {
         let Some((resource, token)) = self.resources.get_mut(at) else { return Ok(()) };
         *token += 1;
@@ -417,7 +458,7 @@ impl<'a> Test<'a> {
         for (statement, sql) in &filled {
             if let Err(error) = self.execute(sql).await {
                 if together {
-                    // Report the first error.
+                    // The statement's error matters more than a failure of the rollback.
                     let _ = self.execute("ROLLBACK").await;
                 }
                 return Err(statement.explain(error));
@@ -458,7 +499,8 @@ impl<'a> Test<'a> {
             && (self.made || own.setup.is_empty())
         {
             if version.is_some() {
-                // Aborted races did not report their last tokens.
+                // An aborted race has not reported its last token. Ask the kit, so that the cleanup
+                // does not run with a stale token.
                 let highest = self.highest().await?;
                 for ((_, token), seen) in self.resources.iter_mut().zip(highest) {
                     *token = seen.unwrap_or(0).max(*token);
@@ -469,7 +511,8 @@ impl<'a> Test<'a> {
                 left.push(tally::left_by_setup(&self.resources));
             }
         }
-        // Includes the schemas of killed tests, since only one test runs at a time.
+        // Also drop the PostgreSQL schemas that killed tests have left. None can be in use, because
+        // only one test runs at a time.
         let like =
             format!("SELECT nspname FROM pg_namespace WHERE nspname ~ '^{PREFIX}[0-9a-f]{{8}}$'");
         for place in rows(&self.admin, &like).await?.into_iter().flatten().flatten() {
@@ -483,7 +526,7 @@ impl<'a> Test<'a> {
         Ok(left)
     }
 
-    /// Notes the rows that this test leaves in `leasehold.fence`.
+    /// A note for the report about the tokens that this test leaves in `leasehold.fence`.
     async fn rows_stay(&self) -> Option<Finding> {
         let highest = self.highest().await.ok()?;
         let risen = highest.iter().zip(&self.seen).filter(|(now, before)| now > before).count();

@@ -1,4 +1,5 @@
-//! The counters of a race.
+//! The counters of one race of `fence test`, in which stale and current lock holders compete to
+//! increment a number in the store.
 
 use std::ops::AddAssign;
 
@@ -10,17 +11,19 @@ pub(crate) struct Count {
     pub(crate) refused: u64,
     /// Transactions retried after a serialisation failure or deadlock.
     pub(crate) retries: u64,
-    /// Stale writes that were accepted, and accepted writes that are gone.
+    /// Writes that got through the fence: stale writes that were accepted, plus accepted writes
+    /// that were later lost.
     pub(crate) through: u64,
-    /// Stale writes that were accepted after a newer holder's write: nothing compares the token.
+    /// Stale writes that were accepted even after a newer holder had written. They show that the
+    /// write does not compare tokens at all.
     pub(crate) unchecked: u64,
     /// Refused writes and seals of the current holder.
     pub(crate) denied: u64,
-    /// Failed rounds of `token-widths`.
+    /// The failed rounds of the race `token-widths`, which tries tokens of different sizes.
     pub(crate) wrong: u64,
-    /// The older and the newer token of the first of them.
+    /// The older and the newer token of the first failed round of `token-widths`.
     pub(crate) crossing: Option<(u64, u64)>,
-    /// An example of a refusal's message.
+    /// The store's message for one of the refusals, to quote in the report.
     pub(crate) refusal: Option<String>,
 }
 
@@ -32,7 +35,8 @@ impl Count {
         accepted
     }
 
-    /// Counts lost or extra updates. Each accepted write should have added one.
+    /// Compares the stored number `before` and `after` a round with the round's `accepted` writes.
+    /// Each should have added one, so any difference is counted in `through`.
     pub(crate) fn balance(&mut self, accepted: u64, before: i64, after: i64) {
         let missing = i64::try_from(accepted).unwrap_or(i64::MAX) - (after - before);
         self.through += missing.unsigned_abs();
@@ -51,7 +55,8 @@ impl AddAssign for Count {
         self.wrong += other.wrong;
         if self.crossing.is_none() {
             self.crossing = other.crossing;
-            // The refusal that goes with it.
+            // Keep the message from the same round as `crossing`, because the report quotes them
+            // together.
             self.refusal = other.refusal.or(self.refusal.take());
         }
     }

@@ -1,4 +1,9 @@
-//! One holder's seal, read and write, with retries.
+//! The actions of one simulated lock holder in `fence test`: seal, read and write.
+//!
+//! To *seal* is to record the holder's token in the store. The data is a counter, which each write
+//! raises by one. A store may answer any action with a request to retry, as PostgreSQL does after a
+//! serialisation failure or a deadlock. The functions here retry until the store accepts or refuses
+//! the action, and record what happened in a [`Count`].
 
 use super::count::Count;
 use super::store::{Holder, Session, StepResult};
@@ -6,19 +11,21 @@ use crate::error::Error;
 use std::mem::take;
 use std::time::{Duration, Instant};
 
-/// The limit on consecutive serialisation failures.
+/// How many times in a row the store may ask for a retry before the test gives up.
 const AGAIN_MAX: u32 = 1_000;
 
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 const PAUSE_MAX: Duration = Duration::from_millis(250);
 
+/// A counter beyond this cannot be a count of the test's writes.
 const VALUE_MAX: u64 = 1 << 53;
 
-/// In which order a new holder begins.
+/// Whether a new holder seals or reads first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Order {
     SealFirst,
-    /// The wrong one, to show what it loses.
+    /// The unsafe order, in which an older holder can still write between the read and the seal.
+    /// The test uses it to show that it can detect lost updates.
     ReadFirst,
 }
 
@@ -34,6 +41,7 @@ pub(crate) async fn take_turn(
     Ok(count.writes(accepted))
 }
 
+/// One attempt of [`take_turn`].
 async fn attempt(
     session: &mut impl Session,
     holder: Holder<'_>,
@@ -61,14 +69,16 @@ async fn attempt(
     steps(session, holder, value + 1, 0).await
 }
 
-/// Pauses at random, for long enough that another holder can seal and write meanwhile.
+/// In one of three calls, sleeps between a holder's read and its write, so that another holder can
+/// seal and write meanwhile. The sleep grows with the store's round trip time. A fixed one would be
+/// too short on a slow machine, where the unsafe races would then lose nothing.
 async fn pause(round_trip: Duration) {
     if fastrand::u8(..).is_multiple_of(3) {
         tokio::time::sleep((round_trip * 10).clamp(PAUSE_MIN, PAUSE_MAX)).await;
     }
 }
 
-/// Returns whether the seal was accepted.
+/// Records the holder's token. Returns whether the store accepted it.
 pub(crate) async fn seal(
     session: &mut impl Session,
     holder: Holder<'_>,
@@ -77,6 +87,7 @@ pub(crate) async fn seal(
     with_retries(session, count, async |it| it.seal(holder).await).await
 }
 
+/// Reads the counter. A refusal is an error, because a fence does not check reads.
 pub(crate) async fn read(
     session: &mut impl Session,
     holder: Holder<'_>,
@@ -92,7 +103,7 @@ pub(crate) async fn read(
     Err(too_many_retries())
 }
 
-/// Refuses a value too large to be a count of writes.
+/// Fails if the user's `--read` has returned a number that is too large to be the counter.
 fn counted(value: i64) -> Result<i64, Error> {
     if value.unsigned_abs() <= VALUE_MAX {
         return Ok(value);
@@ -103,7 +114,7 @@ fn counted(value: i64) -> Result<i64, Error> {
     )))
 }
 
-/// Returns whether the write was accepted.
+/// Writes `value`. Returns whether the store accepted the write.
 pub(crate) async fn write(
     session: &mut impl Session,
     holder: Holder<'_>,
@@ -127,6 +138,7 @@ pub(crate) async fn finish(
     Ok(count.writes(accepted))
 }
 
+/// Runs the steps of a write, starting at step `from`, until one does not succeed.
 async fn steps(
     session: &mut impl Session,
     holder: Holder<'_>,
@@ -161,7 +173,8 @@ async fn with_retries<S: Session>(
     Err(too_many_retries())
 }
 
-/// Backs off after repeated failures, so that one contender succeeds.
+/// Rolls back before a retry. After repeated `failures` it also sleeps for a random time, so that
+/// competing holders do not keep aborting each other.
 async fn back_off(
     session: &mut impl Session,
     failures: u32,

@@ -1,4 +1,13 @@
-//! One round of each race, on one resource.
+//! Plays one round of each race of `fence test`, on one resource.
+//!
+//! The resource's value is a counter. A lock holder *seals* (records its token in the store), reads
+//! the counter, and writes it back plus one. These three steps are its *turn*. A round gives rising
+//! tokens to up to three holders, and interleaves their steps. The holder with the highest token is
+//! the current one, and must never be refused.
+//!
+//! With a correct fence, the counter rises by exactly the number of accepted writes. Any difference
+//! is counted as writes that *got through*, and so is a write that is accepted after a newer
+//! holder's seal has completed.
 
 use super::Race;
 use super::count::Count;
@@ -13,23 +22,24 @@ use std::time::Duration;
 /// How often to poll whether a session waits for a lock.
 const ASK_EVERY: Duration = Duration::from_micros(300);
 
-/// A resource and its competing sessions. Its value counts the accepted writes.
+/// A resource, and the sessions that compete for it. Lanes run in parallel.
 #[derive(Debug)]
 pub(crate) struct Lane<S> {
     pub(crate) resource: String,
-    /// The highest token that was given out.
+    /// The highest token that a holder on this lane has had so far.
     pub(crate) token: u64,
     pub(crate) older: S,
     pub(crate) newer: S,
+    /// A third holder. In `on_the_wire`, it holds the database lock that blocks the older write.
     pub(crate) third: S,
-    /// Observes values and lock waits.
+    /// Never writes. It reads the counter, and asks whether another session waits for a lock.
     pub(crate) watcher: S,
-    /// The resource for `token-widths`, on the first lane only.
+    /// The separate resource for the race `token-widths`. Only the first lane has a real one.
     pub(crate) widths_resource: WidthsResource,
 }
 
 impl<S: Session> Lane<S> {
-    /// One round of `race`, the `number`th.
+    /// Plays the round `number` of `race`. Some races vary their order of events with that number.
     pub(crate) async fn round(&mut self, race: Race, number: u64) -> Result<Count, Error> {
         let mut count = Count { rounds: 1, ..Count::default() };
         match race {
@@ -70,7 +80,10 @@ impl<S: Session> Lane<S> {
         Ok(())
     }
 
-    /// The older holder stops between two steps of its write, while the newer one takes its turn.
+    /// The older holder pauses between two steps of its write, for example before its commit. The
+    /// newer holder then takes its turn, until it has finished or is blocked by the older one's
+    /// database locks, and the older holder resumes. The older write may be accepted, as long as no
+    /// update is lost. Successive rounds pause at different steps.
     async fn stopped(&mut self, number: u64, count: &mut Count) -> Result<(), Error> {
         let [old, new] = next_holders(&self.resource, &mut self.token);
         expect_accepted(seal(&mut self.older, old, count).await?, count);
@@ -101,8 +114,10 @@ impl<S: Session> Lane<S> {
         Ok(())
     }
 
-    /// The older write is sent and blocks on a lock, if the store has locks. Then the newer holder
-    /// takes its turn.
+    /// The older holder's write has reached the store, but waits there for a database lock that the
+    /// third session holds. The newer holder takes its turn, and then the lock is released. This
+    /// finds a fence that checks the token before such a wait, and writes after it. In a store
+    /// without locks, the two holders simply run at once.
     async fn on_the_wire(&mut self, number: u64, count: &mut Count) -> Result<(), Error> {
         let [old, new] = next_holders(&self.resource, &mut self.token);
         expect_accepted(seal(&mut self.older, old, count).await?, count);
@@ -134,7 +149,7 @@ impl<S: Session> Lane<S> {
         Ok(())
     }
 
-    /// Three holders at once, each with a token of its own.
+    /// Three holders with different tokens take their turns at once.
     async fn updates(&mut self, order: Order, count: &mut Count) -> Result<(), Error> {
         let [first, second, last] = next_holders(&self.resource, &mut self.token);
         let before = read(&mut self.watcher, first, count).await?;
@@ -155,7 +170,8 @@ impl<S: Session> Lane<S> {
         Ok(())
     }
 
-    /// Two seals at once, the lower one once more after the higher, and then the lower one's write.
+    /// Two holders seal at once. The older one then seals again and writes. If a seal can lower the
+    /// recorded token, that stale write is accepted.
     async fn seals(&mut self, count: &mut Count) -> Result<(), Error> {
         let [old, new] = next_holders(&self.resource, &mut self.token);
         let before = read(&mut self.watcher, old, count).await?;
@@ -165,7 +181,7 @@ impl<S: Session> Lane<S> {
                 .await;
         *count += older_count;
         expect_accepted(newer?, count);
-        // A refusal and a no-op are both fine, as long as T_max does not fall.
+        // This seal may be refused or ignored. It only must not lower the recorded token.
         seal(&mut self.older, old, count).await?;
         let stale = write(&mut self.older, old, before + 1, count).await?;
         let seen = read(&mut self.newer, new, count).await?;
@@ -176,7 +192,7 @@ impl<S: Session> Lane<S> {
         Ok(())
     }
 
-    /// The holder writes three times.
+    /// One holder writes three times with the same token. All three writes must be accepted.
     async fn equal(&mut self, count: &mut Count) -> Result<(), Error> {
         let [new] = next_holders(&self.resource, &mut self.token);
         expect_accepted(seal(&mut self.newer, new, count).await?, count);
@@ -191,7 +207,8 @@ impl<S: Session> Lane<S> {
         Ok(())
     }
 
-    /// Three writes with one token at once, where each token passes once.
+    /// Three sessions write at once with the same token, through a fence that allows one write per
+    /// token. Exactly one write must be accepted.
     async fn once(&mut self, count: &mut Count) -> Result<(), Error> {
         let [new] = next_holders(&self.resource, &mut self.token);
         expect_accepted(seal(&mut self.newer, new, count).await?, count);
@@ -222,7 +239,8 @@ fn next_holders<'a, const N: usize>(resource: &'a str, token: &mut u64) -> [Hold
     })
 }
 
-/// Counts a refusal of the current holder as a fault. Returns 1 if accepted, else 0.
+/// Takes the result of a seal or write of the current holder, and counts a refusal as a fault of
+/// the fence. Returns 1 if it was accepted, and otherwise 0.
 pub(super) fn expect_accepted(accepted: bool, count: &mut Count) -> u64 {
     count.denied += u64::from(!accepted);
     u64::from(accepted)
@@ -255,7 +273,8 @@ async fn begin(
     Ok(Some(until))
 }
 
-/// Drives `work` until it finishes or its session waits for a lock.
+/// Drives `work` until it finishes, or until `watcher` sees that the session with the id `number`
+/// waits for a database lock. Without an id the store has no locks, so `work` runs to its end.
 async fn until_it_waits<F: Future>(
     mut work: Pin<&mut MaybeDone<F>>,
     watcher: &mut impl Session,

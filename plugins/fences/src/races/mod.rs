@@ -1,17 +1,25 @@
-//! Stale and current holders race through a schema. Independent of the store.
+//! The races of `fence test`, in which stale and current lock holders compete to write. They work
+//! with any store that implements [`Session`].
+//!
+//! No real lock is involved: the test makes up rising tokens. A holder *seals* (records its token
+//! in the store), reads a counter, and writes the counter plus one. Each race arranges these steps
+//! of two or three holders in a way that breaks one kind of faulty fence. A race is repeated for
+//! many *rounds*, which are spread over parallel *lanes*. A [`Lane`] is one resource with its own
+//! connections.
 //!
 //! | file | holds |
 //! | --- | --- |
 //! | `store` | the trait that a store implements |
 //! | `holder` | seal, read and write, with retries |
 //! | `lane`, `widths` | one round of each race |
-//! | `count`, `advice` | counters, and the findings from them |
+//! | `count` | the counters of a race |
 //!
 //! Invariants:
 //!
-//! - A resource's value counts its accepted writes, so a difference is a lost update.
-//! - A cancelled race stops between rounds, so its counts add up.
-//! - The order of seals decides which write is stale, never a clock.
+//! - A resource's counter equals the number of its accepted writes, so any difference is a lost
+//!   update.
+//! - Only finished rounds are counted, so the counts of a cancelled race still add up.
+//! - The order of the seals decides which write is stale, never a clock.
 
 pub(crate) mod count;
 mod holder;
@@ -38,20 +46,24 @@ pub enum Race {
     OnTheWire,
     /// Three holders seal, read and write at once.
     Updates,
-    /// Two seals at once, and the lower one once more.
+    /// Two holders seal at once. The older one then seals again, which must not lower the recorded
+    /// token, and writes.
     Seals,
-    /// Tokens of every width, from one digit to the largest.
+    /// Like `Paused`, with tokens at the limits of column types, from one digit to the largest
+    /// token.
     Widths,
     /// A holder writes three times with its token.
     Equal,
-    /// One token writes three times where it may once.
+    /// One token writes three times at once, through a fence that must accept each token only once.
     Once,
-    /// The wrong order, read before seal: shows that the race can lose something.
+    /// Like `Updates`, but the holders read before they seal. That is unsafe, so this race must
+    /// lose writes, which shows that the test can detect a loss.
     ReadFirst,
 }
 
 impl Race {
-    /// All races in running order. The advice for later ones depends on earlier ones.
+    /// All races, in running order. The order matters, because the diagnosis of a failed race uses
+    /// the results of earlier races.
     pub const ALL: [Self; 9] = [
         Self::Equal,
         Self::Once,
@@ -100,13 +112,14 @@ pub(crate) async fn run<S: Session>(
     (total, outcome)
 }
 
-/// Past this many rounds, a control stops once it has lost enough writes.
+/// A control runs in stretches of this many rounds, and may stop early after each.
 const CONTROL_ROUNDS: u64 = 10_000;
-/// The lost writes that prove a race can expose a hole.
+/// How many lost writes are enough for a control to stop early.
 const ENOUGH: u64 = 100;
 
-/// Runs a race that must lose writes. It gets as many rounds as the others, for comparison, up to
-/// [`CONTROL_ROUNDS`].
+/// Runs a *control*, a deliberately unsafe race that must lose writes. It gets as many rounds as
+/// the other races, so that their counts can be compared. After each [`CONTROL_ROUNDS`] rounds, it
+/// stops if it has lost [`ENOUGH`] writes.
 pub(crate) async fn control<S: Session>(
     lanes: &mut [Lane<S>],
     race: Race,
@@ -127,6 +140,8 @@ pub(crate) async fn control<S: Session>(
     (total, outcome)
 }
 
+/// Runs rounds on one lane until all lanes together have `begun` the wanted number of `rounds`.
+/// `stop` is the user's cancellation. A lane that fails sets `broken`, to stop the other lanes.
 async fn run_lane<S: Session>(
     lane: &mut Lane<S>,
     race: Race,

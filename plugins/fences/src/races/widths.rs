@@ -1,4 +1,9 @@
-//! The `token-widths` race: tokens at the boundaries of narrow column types.
+//! The race `token-widths` of `fence test`, which finds a fence that stores tokens in an unsuitable
+//! type, such as text, a 32-bit integer or a real.
+//!
+//! Such a fence works for most tokens, and fails only where they pass a boundary of that type. So
+//! each round takes a *crossing*, a pair of consecutive tokens on either side of such a boundary.
+//! It checks that the higher token is accepted, and that the lower one is then refused.
 
 use super::count::Count;
 use super::holder::{read, seal, write};
@@ -6,7 +11,13 @@ use super::lane::{Lane, expect_accepted};
 use super::store::{Holder, Session};
 use crate::error::Error;
 
-/// An older token and the newer one after it, the lowest first:
+/// The crossings in rising order, each as the older and the newer token. They cross:
+///
+/// - to one more digit, where a comparison as text goes wrong: `"9" > "10"`;
+/// - the limits of signed and unsigned integers of 16 and 32 bits;
+/// - 2^24, above which a real cannot hold odd numbers.
+///
+/// The last pair is near the largest token, 2^53 - 1. It leaves a hundred tokens for the cleanup.
 ///
 /// - one more digit, which text compares wrongly: `"9" > "10"`;
 /// - past signed and unsigned integers of 16 and 32 bits;
@@ -36,17 +47,20 @@ const CROSSINGS: [(u64, u64); 21] = [
     (9_007_199_254_740_890, 9_007_199_254_740_891),
 ];
 
-/// The resource for this race. The race exhausts its tokens, so it is never a user's.
+/// The resource on which this race runs. The race raises its token almost to the maximum, which
+/// makes it useless for real holders. So it is never a resource that the user has named.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct WidthsResource {
     pub(crate) resource: String,
-    /// The highest token that was given out.
+    /// The highest token that has been used on this resource.
     pub(crate) token: u64,
+    /// The crossings to try, one for each round.
     crossings: &'static [(u64, u64)],
 }
 
 impl WidthsResource {
-    /// Uses only tokens above `token`.
+    /// Selects the crossings above `token`, the highest token that the resource may already have
+    /// seen.
     pub(crate) fn new(resource: String, token: u64) -> Self {
         let below = CROSSINGS.partition_point(|&(older, _)| older <= token);
         Self { resource, token, crossings: CROSSINGS.split_at(below).1 }
@@ -58,8 +72,9 @@ impl WidthsResource {
 }
 
 impl<S: Session> Lane<S> {
-    /// The older holder has the lower token of a crossing and is paused. The newer one has the
-    /// higher, seals, reads and writes; then the older one wakes up and writes.
+    /// Plays the round for one crossing. The older holder, with the lower token, seals, reads and
+    /// pauses. The newer holder seals, reads and writes. Then the older holder writes, which must
+    /// be refused.
     pub(super) async fn widths(&mut self, number: u64, count: &mut Count) -> Result<(), Error> {
         let at = usize::try_from(number).unwrap_or(usize::MAX);
         let Some(&(t, u)) = self.widths_resource.crossings.get(at) else { return Ok(()) };
@@ -91,7 +106,9 @@ impl<S: Session> Lane<S> {
     }
 }
 
-/// After the first round, counts a store error as a refusal caused by the token's size.
+/// Turns an error from the store into a refusal, unless this is the `first` round. The same
+/// statements have worked with smaller tokens, so the likely cause is a token that overflows its
+/// column. That should be reported as a fault of the fence, and not abort the test.
 async fn tolerate_overflow(
     outcome: Result<bool, Error>,
     first: bool,

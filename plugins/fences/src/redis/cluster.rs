@@ -1,8 +1,9 @@
-//! What a command covers if its server is one node of a Redis Cluster.
+//! Handles a Redis server that is one node of a Redis Cluster, for the `leasehold fence` commands.
 //!
-//! Each primary has its own functions, settings and keys. The commands stay with the node that they
-//! were given, because the addresses that a cluster announces may be out of reach behind a tunnel or
-//! NAT. They do not fail for that reason, because a script may run them on one primary after another.
+//! Each primary has its own functions, settings and keys, so a command covers only the node that it
+//! was given. It does not go on to the other primaries, because the addresses that a cluster
+//! announces may be unreachable behind a tunnel or NAT. Instead it warns, and lists them. That is
+//! not an error, because a script may be running the command on one primary after another.
 
 use super::connect::{Server, text};
 use crate::error::Error;
@@ -14,7 +15,8 @@ use std::collections::HashMap;
 /// The code of the finding that a command has covered one node of a cluster.
 pub const ONE_NODE: &str = "one_cluster_node";
 
-/// So many names almost surely have one for a primary that serves a hundredth of the slots.
+/// How many names [`served_name`] tries. Even if a primary serves only a hundredth of the hash
+/// slots, one of so many names almost surely belongs to it.
 const NAMES_MAX: usize = 1_000;
 
 /// A warning that names the other primaries, if the server shares a cluster with any.
@@ -37,7 +39,8 @@ pub(super) async fn finding(connection: &mut MultiplexedConnection) -> Option<Fi
     Some(Finding::new(Severity::Warning, ONE_NODE, detail, advice))
 }
 
-/// Asks with `HELLO`, because an ACL can deny `INFO` and `CLUSTER` but not that command.
+/// Whether the server is a node of a cluster. This asks with `HELLO`, because an ACL can deny
+/// `INFO` and `CLUSTER` but not that command.
 pub(super) async fn is_node(connection: &mut MultiplexedConnection) -> bool {
     let reply = cmd("HELLO").query_async::<HashMap<String, Value>>(connection).await;
     let fields = reply.unwrap_or_default();
@@ -59,7 +62,8 @@ fn other_primaries(nodes: &str) -> Vec<&str> {
     addresses
 }
 
-/// The resource name `start` + `end`, with a number between them if another node serves that name.
+/// Finds a resource name for `fence test` whose keys this node serves. It tries `start` followed by
+/// `end`, and then inserts `-1`, `-2` and so on between them, until the node does not redirect.
 pub(super) async fn served_name(
     connection: &mut MultiplexedConnection,
     start: &str,
@@ -69,7 +73,8 @@ pub(super) async fn served_name(
     for number in 1..=NAMES_MAX {
         let fence = format!("fence:{{{name}}}");
         let reply = cmd("EXISTS").arg(fence).query_async::<Value>(connection).await;
-        // The races report every other error.
+        // Only a redirection matters here. Any other error will recur in the test, which reports
+        // it.
         let is_redirected = reply.is_err_and(|error| error.redirect_node().is_some());
         if !is_redirected {
             return Ok(name);

@@ -1,4 +1,8 @@
-//! Command lines as `redis-cli` takes them, with the parameters `:resource`, `:token` and `:value`.
+//! The Redis commands of `fence test`: command lines as `redis-cli` takes them, with the parameters
+//! `:resource`, `:token` and `:value`.
+//!
+//! A line is split into words before the parameters are filled in, so a resource's name may contain
+//! spaces and quotes.
 
 use crate::error::Error;
 use crate::races::store::Holder;
@@ -31,7 +35,8 @@ impl Command {
     }
 }
 
-/// Substitutes in one pass, since a resource may be called `:token`.
+/// Fills in the parameters of one word. It makes a single pass, so that `:token` inside a
+/// resource's name is not replaced too.
 fn filled(word: &str, holder: Holder<'_>, value: i64) -> String {
     let mut text = String::new();
     let mut rest = word;
@@ -52,7 +57,8 @@ fn filled(word: &str, holder: Holder<'_>, value: i64) -> String {
     text
 }
 
-/// Single quotes keep everything, double quotes know `\n`, `\t`, `\"` and `\\`.
+/// Splits a line at white space outside quotes. Text in single quotes is taken literally. In double
+/// quotes, the escapes `\n`, `\t`, `\"` and `\\` are recognised.
 fn words(line: &str) -> Result<Vec<String>, Error> {
     let mut words = Vec::new();
     let mut word: Option<String> = None;
@@ -68,6 +74,7 @@ fn words(line: &str) -> Result<Vec<String>, Error> {
     Ok(words)
 }
 
+/// Appends the text up to the closing `quote` to `word`.
 fn quoted(
     letters: &mut std::str::Chars<'_>,
     quote: char,

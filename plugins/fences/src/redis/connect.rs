@@ -1,4 +1,5 @@
-//! Connections to Redis, and its replies and errors.
+//! Connections to Redis for the `leasehold fence` commands, and the conversion of its replies and
+//! errors.
 
 use crate::error::Error;
 use ::redis::aio::MultiplexedConnection;
@@ -42,12 +43,13 @@ impl Server {
     }
 
     pub(crate) async fn connect(&self) -> Result<MultiplexedConnection, Error> {
-        // The redis crate uses the process-wide crypto provider.
+        // The redis crate takes the process-wide TLS crypto provider, so install one. This fails
+        // only if one is already installed.
         let _ = (*leasehold_util::tls::provider()).clone().install_default();
         let config = AsyncConnectionConfig::new()
             .set_connection_timeout(Some(CONNECT_TIMEOUT))
             .set_response_timeout(Some(ANSWER_TIMEOUT));
-        // A port may accept and never answer.
+        // Limit the whole attempt, because a port may accept the connection and never answer.
         let connecting = self.0.get_multiplexed_async_connection_with_config(&config);
         match tokio::time::timeout(CONNECT_TIMEOUT, connecting).await {
             Ok(Ok(connection)) => Ok(connection),
@@ -67,6 +69,8 @@ fn unconnected(error: Error) -> Error {
     Error::Unreachable(format!("no connection to Redis: {why}{hint}"))
 }
 
+/// Converts a driver error. An error reply counts as a refusal, unless it says that the server is
+/// temporarily unavailable. Everything else means that the server is unreachable.
 pub(crate) fn failure(error: &RedisError) -> Error {
     if let Some((address, _slot)) = error.redirect_node() {
         return Error::Refused(format!(
@@ -93,7 +97,7 @@ pub(crate) fn describe(error: &RedisError) -> String {
     }
 }
 
-/// A text or a number, as text.
+/// A reply as text, if it is a string or an integer.
 pub(crate) fn text(value: &Value) -> Option<String> {
     match value {
         Value::Int(number) => Some(number.to_string()),

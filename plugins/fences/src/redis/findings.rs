@@ -1,4 +1,8 @@
-//! Finds settings that weaken the fence in Redis.
+//! The checks of `fence status` for Redis: finds server settings under which the fence can lose a
+//! token.
+//!
+//! The fence keeps each resource's highest token in an ordinary Redis key. If that key is evicted,
+//! or loses a write in a crash or a failover, stale lock holders can write again.
 
 use super::cluster;
 use super::connect::text;
@@ -8,7 +12,8 @@ use crate::report::{Finding, Severity};
 use ::redis::aio::MultiplexedConnection;
 use ::redis::{Value, cmd};
 
-/// The findings visible to this connection's user.
+/// Runs all checks that the connected user is allowed to make. `version` is that of the installed
+/// function library, if there is one.
 pub(super) async fn of(
     connection: &mut MultiplexedConnection,
     version: Option<i64>,
@@ -24,7 +29,8 @@ pub(super) async fn of(
         found.push(Finding::new(Severity::Warning, "kit_old", detail, advice));
     }
     found.extend(cluster::finding(connection).await);
-    // Hosted servers often hide CONFIG and still answer INFO.
+    // Check the replication before the settings. Hosted servers often deny `CONFIG`, which ends the
+    // checks below, but still answer `INFO`.
     found.extend(of_replicas(connection).await);
     let Some(policy) = setting(connection, "maxmemory-policy").await else {
         found.push(Finding::new(
@@ -51,11 +57,13 @@ pub(super) async fn of(
     Ok(found)
 }
 
+/// The finding for a `maxmemory-policy` that may evict the fence's keys. `limit` is `maxmemory`. If
+/// it is 0, nothing is evicted yet, so the finding is only a note.
 fn of_eviction(policy: &str, limit: &str) -> Option<Finding> {
     if policy == "noeviction" {
         return None;
     }
-    // Keys of fences have no time to live.
+    // The `volatile-` policies evict only keys with a time to live, and the fence's keys have none.
     let volatile = policy.starts_with("volatile-");
     let severity = if volatile || limit == "0" { Severity::Note } else { Severity::Hole };
     let detail = format!(
@@ -67,6 +75,8 @@ fn of_eviction(policy: &str, limit: &str) -> Option<Finding> {
     (!volatile).then(|| Finding::new(severity, "eviction", detail, advice))
 }
 
+/// The finding for a server that acknowledges writes before they are on disk. The arguments are the
+/// settings `appendonly` and `appendfsync`.
 fn of_persistence(appended: &str, synced: &str) -> Option<Finding> {
     if appended == "yes" && synced == "always" {
         return None;
@@ -75,12 +85,14 @@ fn of_persistence(appended: &str, synced: &str) -> Option<Finding> {
         "appendonly is {appended}, appendfsync is {synced}: Redis acknowledges writes before they \
          are on disk"
     );
-    // Redis starts empty if `appendonly` is first turned on by a restart.
+    // Advise `CONFIG SET`, and not an edit of the configuration file. If `appendonly` is first
+    // turned on by a restart, Redis starts empty.
     let advice = "run CONFIG SET appendonly yes and CONFIG SET appendfsync always, and then CONFIG \
                   REWRITE, or a crash loses the most recently recorded tokens";
     Some(Finding::new(Severity::Warning, "not_durable", detail, advice))
 }
 
+/// The finding for a server that is a replica, or has replicas.
 async fn of_replicas(connection: &mut MultiplexedConnection) -> Option<Finding> {
     let mut ask = cmd("INFO");
     ask.arg("replication");
@@ -103,7 +115,7 @@ async fn of_replicas(connection: &mut MultiplexedConnection) -> Option<Finding> 
     })
 }
 
-/// `None` if this user may not read it.
+/// The value of a server setting. `None` if it cannot be read, for example because of an ACL.
 async fn setting(connection: &mut MultiplexedConnection, name: &str) -> Option<String> {
     let mut ask = cmd("CONFIG");
     ask.arg("GET").arg(name);

@@ -1,4 +1,7 @@
-//! Installs, inspects and removes the function library.
+//! Installs, inspects and removes Leasehold's function library in a Redis server.
+//!
+//! The library (`redis/leasehold.lua`) refuses writes with stale fencing tokens. It keeps the
+//! highest token of each resource in a *fence key*, the hash `fence:{RESOURCE}`.
 
 use super::connect::{Server, failure, text};
 use super::{cluster, findings};
@@ -13,12 +16,13 @@ pub const INSTALL: &str = include_str!("../../redis/leasehold.lua");
 /// The library's version.
 pub const VERSION: i64 = 2;
 
+/// The server's name in reports if an ACL denies `INFO`.
 const HIDDEN: &str = "a Redis whose version this user may not see";
 
 /// What an installation did.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Installed {
-    /// The version before.
+    /// The version that was installed before, if any.
     pub before: Option<i64>,
     /// The version now.
     pub version: i64,
@@ -40,7 +44,7 @@ pub struct Status {
 /// What a removal did.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Removed {
-    /// The version before.
+    /// The version that was installed before, if any.
     pub before: Option<i64>,
 }
 
@@ -124,6 +128,7 @@ async fn highest_of(
     Ok(tokens.iter().filter_map(text).filter_map(|token| token.parse().ok()).max())
 }
 
+/// The version of the installed library, or `None` if it is not installed.
 pub(super) async fn version(connection: &mut MultiplexedConnection) -> Result<Option<i64>, Error> {
     let mut ask = cmd("FCALL");
     ask.arg("leasehold_version").arg(0);

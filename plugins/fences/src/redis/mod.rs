@@ -1,11 +1,14 @@
-//! The Redis function library and its test.
+//! `leasehold fence` for Redis: installs, inspects, removes and tests the function *library*.
+//!
+//! The library's Lua functions record the highest fencing token of each resource, and refuse writes
+//! with lower tokens. Its source is `redis/leasehold.lua`.
 //!
 //! | file | holds |
 //! | --- | --- |
 //! | `connect` | connections |
 //! | `cluster` | what a command covers in a Redis Cluster |
 //! | `library`, `findings` | install, status and remove |
-//! | `test`, `schemas`, `session`, `command` | `fence test`, and the commands that it races |
+//! | `test`, `schemas`, `session`, `command` | `fence test`, and the commands that it runs |
 
 mod cluster;
 mod command;

@@ -1,4 +1,11 @@
-//! The commands to race: the library's, the user's, and an unfenced control.
+//! The sets of Redis commands that `fence test` tries out.
+//!
+//! Such a set is called a *schema* here and in the report. It says how a lock holder *seals*
+//! (records its token), reads a counter and writes it. There are schemas for the write functions of
+//! Leasehold's library, one without any fence, and one for the user's own commands.
+//!
+//! `:resource`, `:token` and `:value` are filled in for each holder. The braces around `:resource`
+//! keep all keys of a resource in one slot of a Redis Cluster.
 
 use super::command::Command;
 use super::session::Script;
@@ -8,7 +15,7 @@ use crate::races::Race;
 use crate::report::Weight;
 use crate::tally::judged;
 
-/// A set of commands and its races.
+/// A set of commands, and the races (the test's scenarios) that run through them.
 #[derive(Debug, Clone)]
 pub(crate) struct Schema {
     pub(crate) name: &'static str,
@@ -23,7 +30,8 @@ const SET: &str = "SET {:resource}/number 0";
 const GET: &str = "GET {:resource}/number";
 const CLEANUP: &str = "DEL fence:{:resource} {:resource}/number {:resource}/fields";
 
-/// The calls of the library; the last schema has no fence.
+/// The built-in schemas. The last one has no fence, and must lose writes to show that the test can
+/// detect that.
 pub(crate) fn of_the_library() -> Result<Vec<Schema>, Error> {
     let value = |name, write: &str, once| built(name, [SET, SEAL, GET, write], once);
     let mut none = value("none", "SET {:resource}/number :value", false)?;
@@ -59,6 +67,8 @@ pub(crate) fn of_the_library() -> Result<Vec<Schema>, Error> {
     ])
 }
 
+/// A schema with one command each for setup, seal, read and write. `once` says that the write
+/// accepts each token only once.
 fn built(name: &'static str, lines: [&str; 4], once: bool) -> Result<Schema, Error> {
     let [setup, seal, read, write] = lines;
     let one = |line| Ok(vec![Command::new(line)?]);
@@ -76,6 +86,7 @@ fn built(name: &'static str, lines: [&str; 4], once: bool) -> Result<Schema, Err
     })
 }
 
+/// The schema for the commands that the user gave on the command line.
 pub(crate) fn of_the_user(own: &Own) -> Result<Schema, Error> {
     let all = |lines: &[String]| -> Result<Vec<Command>, Error> {
         lines.iter().map(|line| Command::new(line)).collect()

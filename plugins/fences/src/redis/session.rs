@@ -1,4 +1,8 @@
-//! Runs one holder's Redis commands.
+//! The Redis connection of one simulated lock holder in `fence test`.
+//!
+//! A holder *seals* (records its token), reads a counter, and writes it. A [`Script`] has the
+//! commands for each of these three parts. This module runs them, and decides from each reply
+//! whether the fence has refused the token.
 
 use super::command::Command;
 use super::connect::{describe, failure, text};
@@ -8,7 +12,7 @@ use ::redis::aio::MultiplexedConnection;
 use ::redis::{RedisError, Value};
 use std::sync::Arc;
 
-/// The library's error codes.
+/// The error codes with which Leasehold's function library refuses a call.
 const REFUSALS: [&str; 5] =
     ["STALETOKEN", "TOKENUSED", "TOKENREQUIRED", "INVALIDREQUEST", "SHAREDTOKEN"];
 
@@ -28,7 +32,7 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    /// Runs one command. With `judged`, a null reply is a refusal.
+    /// Runs one command. `what` names the step in error messages. For `judged`, see `judge`.
     async fn run(
         &mut self,
         what: &str,
@@ -45,12 +49,15 @@ impl Connection {
         }
     }
 
+    /// Whether an error code means that the fence has refused the token.
     fn refuses(&self, code: Option<&str>) -> bool {
         code.is_some_and(|code| {
             REFUSALS.contains(&code) || self.script.refusals.iter().any(|word| word == code)
         })
     }
 
+    /// Classifies a reply that is not itself an error. `judged` is set for the commands of a write.
+    /// For those, null, false and the replies that the user has listed count as refusals too.
     fn judge(&self, answer: Value, judged: bool) -> StepResult<Value> {
         let says = text(&answer);
         let theirs = says.is_some_and(|says| self.script.refusals.contains(&says));
@@ -62,7 +69,8 @@ impl Connection {
                     .to_owned(),
             );
         }
-        // The replies of `EXEC`.
+        // In a `MULTI` transaction, a refusal is one of the replies in the array that `EXEC`
+        // returns.
         if let Value::Array(answers) = &answer {
             for one in answers {
                 if let Value::ServerError(error) = one
@@ -80,7 +88,7 @@ impl Session for Connection {
     async fn seal(&mut self, holder: Holder<'_>) -> Result<StepResult<()>, Error> {
         let script = self.script.clone();
         for command in &script.seal {
-            // A first seal returns null, which is no refusal.
+            // The first seal of a resource returns null, so null must not count as a refusal here.
             match self.run("seal", command, holder, 0, false).await? {
                 StepResult::Done(_) => {}
                 StepResult::Refused(why) => return Ok(StepResult::Refused(why)),

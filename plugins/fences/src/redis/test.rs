@@ -1,4 +1,13 @@
-//! `fence test` for Redis: sets up, races, and always cleans up.
+//! `leasehold fence test` for Redis: sets up the keys, runs the races, and cleans up.
+//!
+//! In a *race*, stale and current lock holders compete to write a counter. They use either
+//! Leasehold's function library or the user's own commands. A set of commands is called a
+//! [`Schema`]. Each schema is raced on several resources in parallel, and a resource with its
+//! connections is a [`Lane`].
+//!
+//! Unless the user names the resources, their names have a random part, so that tests do not
+//! collide. The cleanup also runs after an error or a cancellation, and the report lists whatever
+//! it could not remove.
 
 use super::command::Command;
 use super::connect::{Server, failure, text};
@@ -30,13 +39,16 @@ const REMEDIES: Remedies = Remedies {
 struct Test<'a> {
     server: &'a Server,
     plan: &'a TestPlan,
+    /// The connection for setup and cleanup.
     admin: MultiplexedConnection,
     schemas: Vec<Schema>,
-    /// Names and highest used tokens: one per lane, then one per schema for `token-widths`.
+    /// Each resource's name, and the highest token that has been used for it. The first `raced`
+    /// entries get a lane each. They may be followed by one entry per schema, for the race
+    /// `token-widths`.
     resources: Vec<(String, u64)>,
     /// The number of resources with a lane.
     raced: usize,
-    /// Whether a setup has made anything.
+    /// Whether a setup has run, so that there is something to clean up.
     made: bool,
 }
 
@@ -91,9 +103,11 @@ impl<'a> Test<'a> {
         let mut resources = plan.raced("");
         let raced = resources.len();
         if plan.resources.is_empty() {
-            // `token-widths` exhausts a resource's tokens, so skip it for named resources.
+            // The race `token-widths` raises a resource's token almost to the maximum, so it runs
+            // only if the test chooses its own resources.
             resources.extend(schemas.iter().map(|schema| (width_of(schema), plan.token_before())));
-            // So far these are only the ends of the names.
+            // So far, `resources` has only the suffixes of the names. Prefix each in such a way
+            // that, in a cluster, this node serves its keys.
             let run = format!("leasehold-fence-test/{:08x}", fastrand::u32(..));
             for (name, _) in &mut resources {
                 *name = cluster::served_name(&mut admin, &run, name.as_str()).await?;
@@ -127,7 +141,9 @@ impl<'a> Test<'a> {
         }
     }
 
-    /// Refuses a named resource in use: the test would overwrite it and lock out its holder.
+    /// Fails if a resource that the user has named already has a token or a value, unless
+    /// `--overwrite` is set. The test would overwrite that value, and the fence would then refuse
+    /// the resource's real holder.
     async fn refuse_resources_in_use(&mut self, version: Option<i64>) -> Result<(), Error> {
         if self.plan.may_overwrite() {
             return Ok(());
@@ -145,7 +161,7 @@ impl<'a> Test<'a> {
                 asked.push((&seen, "its fence has seen a token"));
             }
             for (command, why) in asked {
-                // The races report errors of the read.
+                // An error counts as no value. If the read is faulty, the races will report that.
                 let reply = command.fill(holder, 0).query_async::<Value>(&mut self.admin).await;
                 if reply.is_ok_and(|reply| text(&reply).is_some()) {
                     return Err(tally::in_use(resource, why));
@@ -170,6 +186,7 @@ impl<'a> Test<'a> {
         Ok(())
     }
 
+    /// Sets up one schema, and runs its races.
     async fn race(
         &mut self,
         schema: &Schema,
@@ -218,7 +235,8 @@ impl<'a> Test<'a> {
         }
     }
 
-    /// Notes the fence keys that the user's cleanup left.
+    /// A note for the report if the user's cleanup has left keys `fence:{RESOURCE}`, in which the
+    /// library keeps the highest tokens.
     async fn keys_stay(&mut self) -> Option<Finding> {
         self.plan.own.as_ref()?;
         let mut there = Vec::new();
@@ -265,7 +283,8 @@ impl<'a> Test<'a> {
         if is_repeat {
             self.admin = self.server.connect().await?;
         }
-        // All the library's schemas share one cleanup.
+        // The first schema's cleanup is enough: the built-in schemas all have the same one, and the
+        // user's commands are a single schema.
         let cleanup = self.schemas.first().map(|schema| schema.cleanup.clone());
         self.for_each_resource(&cleanup.unwrap_or_default()).await
     }

@@ -1,10 +1,15 @@
-//! What a fence counts.
+//! The counters and gauges behind a fence's [`Stats`], and the limits on waiting calls.
+//!
+//! A call that has to wait takes a [`Permit`] for one of two queues. The queues are only counters.
+//! They have separate limits, so that many calls behind one slow write cannot keep out the first
+//! writes to other resources, which only wait for the disk.
 
 use super::options::Stats;
 use super::refused::Refused;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 
+/// Shared by the fence's calls and its store. [`Stats`] describes each field.
 #[derive(Debug, Default)]
 pub(super) struct Counts {
     waiting: AtomicUsize,
@@ -23,16 +28,16 @@ pub(super) struct Counts {
     floor: AtomicU64,
 }
 
-/// The two queues, each with its own bound.
+/// What a waiting call waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Queue {
     /// Calls that wait for older writes.
     Older,
-    /// Calls that wait for a sync.
+    /// Calls that wait for a token to be written to disk.
     Record,
 }
 
-/// A slot in a queue.
+/// A slot in a queue, which is freed on drop.
 #[derive(Debug)]
 pub(super) struct Permit {
     queue: Queue,
@@ -86,14 +91,16 @@ impl Counts {
         counter.fetch_add(1, Relaxed);
     }
 
-    /// Counts a durable transaction.
+    /// Counts a durable transaction that applied `raises` changes, and deleted `folded` rows to
+    /// stay within the store's size limit.
     pub(super) fn committed(&self, raises: u64, folded: u64) {
         self.commits.fetch_add(1, Relaxed);
         self.raises.fetch_add(raises, Relaxed);
         self.folded.fetch_add(folded, Relaxed);
     }
 
-    /// Sets the gauges of the storage.
+    /// Records how many rows the store has, and its floor: the highest token among the deleted
+    /// rows.
     pub(super) fn set_gauges(&self, resources: u64, floor: u64) {
         self.resources.store(resources, Relaxed);
         self.floor.store(floor, Relaxed);
@@ -103,7 +110,7 @@ impl Counts {
         self.floor.load(Relaxed)
     }
 
-    /// The caller fills in the figures of the lanes.
+    /// A snapshot of these counters. The other fields are left at 0 for the caller to fill in.
     pub(super) fn stats(&self) -> Stats {
         let read = |counter: &AtomicU64| counter.load(Relaxed);
         Stats {

@@ -1,4 +1,13 @@
-//! A fence over any storage of rows.
+//! Runs the calls of a fence (`seal`, `admit`, `highest`), independently of where tokens are
+//! stored.
+//!
+//! The stored state of a resource is its [`Row`], which holds the highest token seen (T_max). A
+//! [`Store`] keeps the rows, in memory or in a redb file. The in-memory state of a resource is its
+//! *lane* (see [`Lanes`]): a cached copy of the row, and the writes that are in flight.
+//!
+//! The lane makes all decisions, under a mutex and without I/O. This module does the asynchronous
+//! part. In a loop, it asks the lane for the call's next step, and then either stores a change of
+//! the row, waits, or returns a [`Pass`], the permission for one write.
 
 use super::counts::Counts;
 use super::lanes::{Aim, Call, Job, LaneUser, Lanes, Next, Pass, Wait, storage_timed_out};
@@ -11,25 +20,31 @@ use std::time::Duration;
 use tokio::sync::futures::Notified;
 use tokio::time::{Instant, timeout, timeout_at};
 
-/// The timeout for the storage. A slower disk counts as failed.
+/// How long a call waits for a change to become durable. After that it fails with a storage error,
+/// so that a hung disk does not block callers for ever.
 const STORAGE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Where rows are kept.
 pub(super) trait Store: Send + Sync + 'static {
-    /// Reads the row of a resource, as it is durable.
+    /// Reads the last durable row of a resource.
     fn load(&self, resource: &str) -> impl Future<Output = Result<Row, StorageFault>> + Send;
 
-    /// The permanent fault, if any. It refuses all calls.
+    /// The fault that has made this store unusable for good, if any. While there is one, every seal
+    /// and write is refused.
     fn failed(&self) -> Option<StorageFault> {
         None
     }
 
-    /// Rises whenever rows may change in another way than by a job's known outcome or by folding.
+    /// A counter that invalidates cached rows. It must rise whenever rows may have changed without
+    /// the lanes learning of it, for example after a commit with an unknown outcome. It need not
+    /// rise when old rows are deleted to bound the store's size, because the lanes detect that
+    /// themselves.
     fn epoch(&self) -> u64 {
         0
     }
 
-    /// Makes changes durable in call order, then calls [`Job::done`].
+    /// Makes the job's change durable, and then calls [`Job::done`]. Changes are applied in the
+    /// order in which they were submitted.
     fn submit(&self, job: Job);
 }
 
@@ -84,7 +99,8 @@ impl<S: Store> Engine<S> {
         }
     }
 
-    /// Runs a call through its lane. Returns the pass and the previous T_max.
+    /// Takes a seal or a write through all its steps, until it is admitted or refused. Returns the
+    /// pass and the resource's previous T_max.
     async fn run(
         &self,
         resource: &str,
@@ -98,10 +114,12 @@ impl<S: Store> Engine<S> {
         }
         let mut call = Call::new(token, aim);
         let notify = user.changed();
-        // Starts at the first wait, so that a slow disk does not use up `wait_max`.
+        // When the call began to wait. The time for loading the row and recording the token before
+        // that does not count, so that a slow disk does not use up `wait_max`.
         let mut since = None;
         loop {
-            // Subscribe before checking, so that no change is missed.
+            // Subscribe before looking at the lane. Otherwise a change between the look and the
+            // wait would not wake this call.
             let changed = std::pin::pin!(notify.notified());
             if let Some(fault) = self.store.failed() {
                 return Err(Refused::Storage(fault));
@@ -128,7 +146,8 @@ impl<S: Store> Engine<S> {
         }
     }
 
-    /// Waits for a change in the lane or for a deadline.
+    /// Waits until the lane changes, a hold on newer tokens ends, or the call's deadline passes.
+    /// Fails if the deadline, which counts from `since`, had already passed.
     async fn wait(
         &self,
         user: &LaneUser,

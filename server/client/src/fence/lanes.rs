@@ -1,21 +1,31 @@
-//! One lane per busy or recently used resource: its row, its passes and its waiting calls.
+//! Decides when a token may write, given the other writes to the same resource.
 //!
-//! The steps of a newer token:
+//! Comparing tokens is not enough if writes take time: a write that was admitted with token 33 may
+//! still be running when the holder of 34 starts to read. So the fence keeps a *lane* for each busy
+//! or recently used resource. The lane caches the resource's stored [`Row`], which has the highest
+//! token seen (T_max), and counts the live [`Pass`]es. A pass is the permission for one write,
+//! which is *in flight* until the pass is dropped.
 //!
-//! ```text
-//! arrives ── recorded, durable ───── older passes are over ── passes
-//!        older ones wait for      older ones are refused,
-//!        the record               this one waits
-//! ```
+//! A call with a newer token takes three steps:
+//!
+//! 1. The token is written to the store. Meanwhile, calls with older tokens wait for the outcome.
+//! 2. Once the token is durable, older tokens are refused. The call waits until the passes of older
+//!    tokens are dropped.
+//! 3. The call gets its pass, and the token is marked as *cleared*: no older write is in flight.
+//!
+//! After a crash, writes that the previous process admitted may still be running, and no lane knows
+//! them. The application can then start a *hold*, a period during which every token that is not yet
+//! cleared has to wait in step 2.
 //!
 //! Invariants:
 //!
-//! - A token passes only while no older one is in flight and no newer one is recorded.
-//! - Decisions use the last durable row, under one lock. A new durable row is published under that
-//!   lock, even if its caller is gone.
-//! - A lane without a call, a pass or a pending change is idle, and only an idle lane is removed. So
-//!   a slow load keeps its lane, and cannot hide a token that was recorded meanwhile.
-//! - The row of an idle lane is used again only if the storage cannot have changed it.
+//! - A token gets a pass only while no older token is in flight and no newer token is recorded.
+//! - Decisions use the last durable row, under one mutex. A new durable row is put into the lane
+//!   under that mutex, even if the call that stored it has been cancelled.
+//! - A lane without a call, a pass or a pending change is *idle*, and only an idle lane is evicted.
+//!   So the lane stays while a call slowly loads its row, and that outdated row cannot replace a
+//!   token that another call has recorded meanwhile.
+//! - The cached row of an idle lane is used again only if the store cannot have changed it.
 
 use super::counts::{Counts, Permit, Queue};
 use super::options::Options;
@@ -30,8 +40,8 @@ use tokio::time::Instant;
 
 /// The suggested retry delay when the end of older writes is unknown.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
-/// So many idle lanes are kept, which spares their next call a read of the storage. Each takes at
-/// most 1 KiB.
+/// How many idle lanes are kept, so that the next call for their resource need not read the store.
+/// Each takes at most 1 KiB. Above this number, all idle lanes are evicted.
 pub(super) const IDLE_MAX: usize = 4_096;
 
 /// All lanes of a fence.
@@ -45,53 +55,64 @@ pub(super) struct Lanes {
 #[derive(Debug, Default)]
 struct LaneTable {
     lanes: HashMap<Arc<str>, Lane>,
-    /// How many of them have no user.
+    /// How many of the lanes are idle.
     idle: usize,
-    /// Until then, writes of an earlier process may be in flight.
+    /// The end of the hold. Until then, writes that an earlier process admitted may be in flight.
     hold_until: Option<Instant>,
-    /// Passes of all lanes.
+    /// The number of live passes in all lanes.
     passes: u64,
     closed: bool,
 }
 
-/// One resource.
+/// The in-memory state of one resource.
 #[derive(Debug, Default)]
 struct Lane {
     /// Reference count: calls, passes and pending changes.
     users: usize,
     /// The last durable row; `None` until loaded.
     row: Option<Row>,
-    /// The storage's epoch before the row was loaded.
+    /// The store's epoch from before `row` was loaded. The store raises its epoch when cached rows
+    /// may be out of date.
     epoch: u64,
-    /// Passes, by token.
+    /// The number of live passes for each token.
     in_flight: BTreeMap<u64, usize>,
     /// Tokens of changes that are not durable yet.
     pending: Vec<u64>,
+    /// Wakes the waiting calls when a change has ended, the last pass of a token is dropped, or the
+    /// fence is closed.
     changed: Arc<Notify>,
 }
 
+/// What a call asks for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Aim {
+    /// To record the token and wait for older writes, without writing.
     Seal,
+    /// To write with a token that may write any number of times.
     Many,
+    /// To write with a token that may write only once.
     Once,
 }
 
+/// The progress of one call of `seal` or `admit`.
 #[derive(Debug)]
 pub(super) struct Call {
     pub(super) token: u64,
     pub(super) aim: Aim,
-    /// T_max before this call changed it.
+    /// T_max before this call's first change, where `Some(None)` means that the resource had no
+    /// token. `None` until the call has stored a change.
     pub(super) before: Option<Option<u64>>,
     /// This call consumed the token's single use.
     pub(super) used_up: bool,
+    /// The call's slot in one of the two bounded queues of waiting calls.
     permit: Option<Permit>,
 }
 
 /// What a call does next.
 #[derive(Debug)]
 pub(super) enum Next {
-    /// Admitted. The job marks the token as cleared; the call does not wait for it.
+    /// The call is admitted. If there is a job, it records that the token is cleared. The caller
+    /// submits that job, but does not wait for it.
     Done(Pass, Option<Job>),
     /// Submit a change to the storage.
     Store(Job, oneshot::Receiver<StoreReply>),
@@ -102,15 +123,15 @@ pub(super) enum Next {
 /// What a call waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Wait {
-    /// The storage, on behalf of another call.
+    /// A change that another call is writing to the store.
     Storage,
-    /// Older passes.
+    /// The end of the writes with older tokens.
     Older,
-    /// The end of the time for which newer tokens are held.
+    /// The end of the hold, at this instant.
     Hold(Instant),
 }
 
-/// The row before the change.
+/// What a call learns from the store: the row before its change, or why the change failed.
 pub(super) type StoreReply = Result<Row, Refused>;
 
 impl Call {
@@ -132,7 +153,8 @@ impl Lanes {
         &self.counts
     }
 
-    /// Enters the lane of a resource. `epoch` is the storage's present one.
+    /// Returns a reference to the lane of a resource, and creates the lane if necessary. `epoch` is
+    /// the store's current epoch.
     pub(super) fn enter(self: &Arc<Self>, resource: &str, epoch: u64) -> Result<LaneUser, Refused> {
         let mut state = self.state.lock();
         if state.closed {
@@ -153,12 +175,13 @@ impl Lanes {
         Ok(LaneUser { lanes: Arc::clone(self), resource, changed })
     }
 
-    /// The row of a lane, where it is in memory. `epoch` is the storage's present one.
+    /// The cached row of a resource, if it has one that is still valid. `epoch` is the store's
+    /// current epoch.
     pub(super) fn peek(&self, resource: &str, epoch: u64) -> Option<Row> {
         self.state.lock().lanes.get(resource)?.current_row(epoch, self.counts.floor())
     }
 
-    /// Makes uncleared tokens wait for `span` from now.
+    /// Starts or extends the hold, so that tokens that are not cleared wait for `span` from now.
     #[cfg_attr(not(feature = "redb"), expect(dead_code, reason = "memory is not closed"))]
     pub(super) fn hold(&self, span: Duration) {
         let mut state = self.state.lock();
@@ -202,7 +225,8 @@ impl LaneTable {
     }
 }
 
-/// A counted reference to a lane.
+/// A counted reference to a lane, which keeps the lane from being evicted. Each call, pass and job
+/// has one.
 #[derive(Debug)]
 pub(super) struct LaneUser {
     lanes: Arc<Lanes>,
@@ -217,11 +241,12 @@ impl LaneUser {
 
     fn with<T>(&self, change: impl FnOnce(&mut Lane) -> T) -> T {
         let mut state = self.lanes.state.lock();
-        // A user keeps its lane, so there always is one.
+        // This reference keeps the lane from being evicted, so `or_default` never creates one.
         change(state.lanes.entry(Arc::clone(&self.resource)).or_default())
     }
 
-    /// The caller must have incremented `users`.
+    /// Makes another reference to the lane. The caller, which holds the mutex, must already have
+    /// counted that reference in `users`.
     fn copied(&self) -> Self {
         let (lanes, changed) = (Arc::clone(&self.lanes), Arc::clone(&self.changed));
         Self { lanes, resource: Arc::clone(&self.resource), changed }
@@ -231,12 +256,15 @@ impl LaneUser {
         self.with(|lane| lane.row.is_some())
     }
 
-    /// Caches a loaded row. A cached row wins: changes start only after a load, and the lane has
-    /// existed since.
+    /// Caches a row that was read from the store, unless another call has cached one meanwhile.
+    /// That cached row is at least as recent: changes start only after a load, and each has updated
+    /// this lane.
     pub(super) fn loaded(&self, row: Row) {
         self.with(|lane| _ = lane.row.get_or_insert(row));
     }
 
+    /// Decides what the call does next, and registers the resulting pass or pending change in the
+    /// lane. Fails if the token is stale or used, the queue is full, or the fence is closed.
     pub(super) fn advance(&self, call: &mut Call) -> Result<Next, Refused> {
         let mut state = self.lanes.state.lock();
         if state.closed {
@@ -254,7 +282,8 @@ impl LaneUser {
                 Ok(Next::Wait(wait))
             }
             Step::Store(change) => {
-                // Take the slot to wait for older writes before recording the token.
+                // A call that will have to wait for older writes takes its slot in that queue now.
+                // So if the queue is full, the call is refused before its token is recorded.
                 let older = !change.clear;
                 self.permit(call, if older { Queue::Older } else { Queue::Record })?;
                 lane.pending.push(change.token);
@@ -273,7 +302,8 @@ impl LaneUser {
         }
     }
 
-    /// Moves the call's slot to `queue`.
+    /// Gives the call a slot in `queue`, and frees its slot in the other queue. Fails if `queue` is
+    /// full.
     fn permit(&self, call: &mut Call, queue: Queue) -> Result<(), Refused> {
         if call.permit.as_ref().is_some_and(|permit| permit.queue() == queue) {
             return Ok(());
@@ -287,6 +317,7 @@ impl LaneUser {
         Ok(())
     }
 
+    /// The error for a call whose deadline has passed while it waited for `wait`.
     pub(super) fn too_long(&self, call: &Call, wait: Wait) -> Refused {
         let retry_after = match wait {
             Wait::Storage => return storage_timed_out(),
@@ -321,6 +352,8 @@ impl Drop for LaneUser {
     }
 }
 
+/// A lane's decision about a call, which [`LaneUser::advance`] turns into a [`Next`]. `Enter`
+/// admits the call, and its `mark` says that the store must be told that the token is cleared.
 enum Step {
     Enter { mark: bool },
     Store(Change),
@@ -328,16 +361,22 @@ enum Step {
 }
 
 impl Lane {
-    /// The row, unless the storage may have changed it while the lane was idle. A row that is not
-    /// above the floor may have been folded, and then its T_max rises with the floor.
+    /// The cached row, unless the store may have changed it while the lane was idle.
+    ///
+    /// The store has a size limit, and enforces it by deleting the rows with the lowest tokens. The
+    /// highest deleted token, the `floor`, then counts as T_max of every resource without a row. So
+    /// a cached row whose token is not above the floor may have been deleted, and its real T_max
+    /// may be higher.
     fn current_row(&self, epoch: u64, floor: u64) -> Option<Row> {
         self.row.filter(|row| self.users > 0 || (self.epoch == epoch && row.token > floor))
     }
 
+    /// Decides what `call` does next. `hold` is the end of the hold, if one is active.
     fn step(&mut self, call: &Call, hold: Option<Instant>) -> Result<Step, Rejection> {
         let Call { token, aim, .. } = *call;
         let once = aim == Aim::Once && !call.used_up;
         let row = self.row.unwrap_or_default();
+        // Only checks the token: this refuses a stale or used one, and changes nothing.
         row.changed(Change { token, clear: false, use_up: once })?;
         if self.pending.iter().any(|pending| *pending > token) {
             // Admitting this token now could let the pending newer one be recorded as cleared while
@@ -347,6 +386,9 @@ impl Lane {
         let older = self.in_flight.range(..token).next().is_some();
         let hold = hold.filter(|_| row.cleared < token);
         let clear = !older && hold.is_none();
+        // A new highest token must be stored first. So must the one use of a single-use token, but
+        // only when nothing else is left to wait for. If another call is storing the same token,
+        // this call waits for that change and then looks again.
         if token > row.token || (once && clear) {
             let shared = self.pending.contains(&token);
             let change = Change { token, clear, use_up: once && clear };
@@ -359,7 +401,7 @@ impl Lane {
         })
     }
 
-    /// Marks the token as cleared. Returns whether that is new.
+    /// Marks the token as cleared in the cached row. Returns whether it was not cleared before.
     fn clear(&mut self, token: u64) -> bool {
         let row = self.row.get_or_insert_default();
         let new = row.cleared < token;
@@ -367,20 +409,25 @@ impl Lane {
         new
     }
 
+    /// Updates the cached row with a row that the store has reported.
     fn learn(&mut self, row: Row) {
         self.row = Some(self.row.unwrap_or_default().merged(row));
     }
 }
 
-/// A pending change. It updates its lane even if the call is gone. Dropping it fails the call.
+/// A change of a row on its way to the store. When it ends, it updates its lane, even if the call
+/// that started it has been cancelled. If it is dropped unfinished, that call fails.
 #[derive(Debug)]
 pub(super) struct Job {
     user: LaneUser,
     pub(super) change: Change,
+    /// Wakes the call that waits for this change. `None` for a job that only marks a token as
+    /// cleared: nobody waits for such a job, and it is not listed in [`Lane::pending`].
     answer: Option<oneshot::Sender<StoreReply>>,
 }
 
-/// The rows before and after a change, or the rejection with the current row.
+/// How a job ended: with the rows before and after the change, with a rejection and the unchanged
+/// row, or with a failure of the store.
 pub(super) type Outcome = Result<Result<(Row, Row), (Rejection, Row)>, StorageFault>;
 
 impl Job {
@@ -388,7 +435,7 @@ impl Job {
         &self.user.resource
     }
 
-    /// The change is durable, or will never be made.
+    /// Reports that the change is durable, was rejected, or has failed.
     pub(super) fn done(mut self, outcome: Outcome) {
         self.settle(outcome);
     }
@@ -446,7 +493,7 @@ impl Pass {
         &self.user.resource
     }
 
-    /// The token that it is written under.
+    /// The token with which the write was admitted.
     #[must_use]
     pub const fn token(&self) -> u64 {
         self.token

@@ -1,4 +1,7 @@
-//! A fence that lives as long as the process.
+//! A fence that keeps the highest token of each resource (T_max) in memory.
+//!
+//! This file only stores the tokens. The checks and the waiting for older writes are done by the
+//! [`Engine`], which the redb fence uses too.
 
 use super::counts::Counts;
 use super::engine::{Engine, Store};
@@ -13,7 +16,8 @@ use std::sync::Arc;
 
 /// A fence for storage that ends with the process: a cache, a map, a test.
 ///
-/// Durable storage needs a durable T_max: [`RedbFence`](super::RedbFence).
+/// Storage that survives a restart needs a fence whose tokens survive too, or stale holders could
+/// write again. Use [`RedbFence`](super::RedbFence) for such storage.
 ///
 /// ```
 /// use leasehold_client::fence::{Fence, MemoryFence, Refused, Usage};
@@ -49,19 +53,20 @@ struct Memory {
 #[derive(Debug, Default)]
 struct Rows {
     rows: HashMap<Arc<str>, Row>,
-    /// The lowest tokens first: those are folded.
+    /// The same resources, ordered by token, so that `fold` finds those with the lowest tokens.
     by_token: BTreeSet<(u64, Arc<str>)>,
+    /// The highest token that `fold` has removed. It is the T_max of every resource without a row.
     floor: u64,
 }
 
 impl MemoryFence {
-    /// A fence that has seen nothing, with the default bounds.
+    /// An empty fence with the default limits.
     #[must_use]
     pub fn new() -> Self {
         Self::with_options(Options::default())
     }
 
-    /// A fence that has seen nothing.
+    /// An empty fence with the given limits.
     #[must_use]
     pub fn with_options(options: Options) -> Self {
         let counts = Arc::new(Counts::default());
@@ -70,7 +75,7 @@ impl MemoryFence {
         Self(Arc::new(Engine::new(options, counts, memory)))
     }
 
-    /// Its counters and gauges.
+    /// The fence's current counters and gauges.
     #[must_use]
     pub fn stats(&self) -> Stats {
         self.0.stats()
@@ -109,6 +114,8 @@ impl Rows {
         self.by_token.insert((row.token, resource));
     }
 
+    /// Removes the rows with the lowest tokens until `resources_max` are left, and returns how many
+    /// it removed. The floor rises to the highest removed token, so a stale token stays refused.
     fn fold(&mut self, resources_max: u64) -> u64 {
         let mut folded = 0;
         while self.rows.len() as u64 > resources_max

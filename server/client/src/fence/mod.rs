@@ -1,7 +1,8 @@
 //! Fencing for storage written in Rust: refuses a holder that has lost its lock.
 //!
 //! Storage keeps the highest token of each resource, T_max, and refuses a write with a lower one.
-//! It asks a [`Fence`] for a [`Pass`] before each write and drops the pass afterwards.
+//! It asks a [`Fence`] for a [`Pass`] before each write and drops the pass afterwards. A write
+//! counts as *in flight* for as long as its pass exists.
 //!
 //! ```
 //! use leasehold_client::fence::{Fence, MemoryFence, Refused, Usage};
@@ -15,8 +16,8 @@
 //! }
 //!
 //! impl<F: Fence> Texts<F> {
-//!     /// What a new holder does first: from here on nothing older is written, so what it reads
-//!     /// stays what it read.
+//!     /// A new holder calls this first. After the seal no older token can write, so the text
+//!     /// that it reads cannot be changed by the previous holder.
 //!     async fn seal_and_read(&self, name: &str, token: u64) -> Result<Option<String>, Refused> {
 //!         self.fence.seal(name, token).await?;
 //!         Ok(self.texts.lock().unwrap().get(name).cloned())
@@ -50,13 +51,14 @@
 //!
 //! T_max rises only when storage sees a token. If a new holder reads first, a late write of the old
 //! holder can land after that read and be overwritten. So call [`Fence::seal`] before reading.
+//! It records the token without writing data.
 //!
-//! # Which one
+//! # Choosing a fence
 //!
 //! | storage | fence |
 //! | --- | --- |
-//! | forgets when the process ends | [`MemoryFence`] |
-//! | keeps, and writes take time (files, another server) | `RedbFence`, feature `redb` |
+//! | loses its data when the process ends | [`MemoryFence`] |
+//! | keeps its data, in files or on another server | `RedbFence`, feature `redb` |
 //! | is itself in a redb file | `fence::redb::guard`, feature `redb`: check and write in one transaction |
 //!
 //! Use one fence per storage. Two fences would each see only some of the tokens.
@@ -65,21 +67,23 @@
 //!
 //! A newer token is recorded durably on arrival. From then on older tokens are refused, including
 //! waiting ones. It then waits up to [`Options::wait_max`] for older passes to be dropped. Equal
-//! tokens pass concurrently. A call that is dropped while waiting leaves only its token.
+//! tokens pass concurrently. If a call is cancelled while it waits, its token stays recorded.
 //!
 //! Only exclusive grants fence. Do not seal or admit the token of a shared grant: the next reader's
 //! token would make it stale.
 //!
 //! # Bounds
 //!
-//! T_max is kept for [`Options::resources_max`] resources. Beyond that, the lowest tokens are
-//! folded into one floor, which is the T_max of every resource without a row. Tokens grow across
-//! the cluster, so the folded ones are the oldest. A valid holder whose token is below the floor is
-//! refused and must acquire again. [`Stats::folded`] counts the folded rows.
+//! A fence stores one row, with its T_max, for each of up to [`Options::resources_max`] resources.
+//! Beyond that, the rows with the lowest tokens are *folded*: they are deleted, and the highest of
+//! their tokens becomes the *floor*, which is the T_max of every resource without a row. The
+//! service numbers the tokens of all locks from one counter, so the folded rows are the oldest. A
+//! valid holder whose token is below the floor is refused and must acquire again.
+//! [`Stats::folded`] counts the folded rows.
 //!
 //! | file | holds |
 //! | --- | --- |
-//! | `row` | the stored row and the pure rule |
+//! | `row` | the stored row, and the rule that changes it |
 //! | `lanes`, `engine` | passes, waiting, calls to the storage |
 //! | [`MemoryFence`], `redb` | the storage of rows |
 //! | [`Refused`], [`Options`], [`Stats`] | errors, limits, counters |
@@ -107,7 +111,8 @@ pub enum Usage {
     /// Any number of times, also concurrently.
     #[default]
     Many,
-    /// Once. A call that is dropped just before it passes may also consume the use.
+    /// At most once. The use is recorded before the write is admitted, so a call that is cancelled
+    /// at that moment can use the token up without any write.
     Once,
 }
 
@@ -122,7 +127,8 @@ impl From<Usage> for lanes::Aim {
 
 /// Keeps stale writes from reaching storage.
 ///
-/// Its calls need a tokio runtime with time. See the [module](self) for when to use which.
+/// The methods need a tokio runtime with timers enabled. The [module](self) says which
+/// implementation suits which storage.
 pub trait Fence: Send + Sync {
     /// Records a token before its holder reads, and waits for older writes to end. Returns the
     /// previous T_max, if any.
@@ -147,7 +153,7 @@ pub trait Fence: Send + Sync {
         usage: Usage,
     ) -> impl Future<Output = Result<Pass, Refused>> + Send;
 
-    /// T_max of a resource, as far as this fence has seen it.
+    /// The highest token that this fence has seen for a resource (T_max), if any.
     ///
     /// # Errors
     /// [`Refused::Invalid`], and [`Refused::Storage`] if it cannot be read.

@@ -1,4 +1,8 @@
-//! The bounds of a fence, and what it counts.
+//! The limits of a fence, and its statistics.
+//!
+//! A fence records the highest token of each resource, and makes a call with a newer token wait
+//! until the writes with older tokens have ended. The limits bound that waiting, and the number of
+//! recorded tokens.
 
 use std::time::Duration;
 
@@ -20,8 +24,9 @@ pub struct Options {
     pub waiting_max: usize,
     /// The most calls that may wait for the disk at one time. Default 16,384.
     pub recording_max: usize,
-    /// The most resources whose T_max is kept apart. Beyond, those with the lowest tokens share
-    /// one floor. Default 1,000,000.
+    /// The most resources that have a highest token of their own. Beyond this number, the resources
+    /// with the lowest tokens are *folded*: they share one minimum token, the *floor*. Default
+    /// 1,000,000.
     pub resources_max: u64,
 }
 
@@ -50,23 +55,23 @@ impl Options {
         self
     }
 
-    /// Sets how many calls may wait for older writes at one time. With 0 a newer token passes only
-    /// where no older write is in flight.
+    /// Sets how many calls may wait for older writes at one time. With 0, a newer token is refused
+    /// whenever a write with an older token is in flight on its resource.
     #[must_use]
     pub const fn waiting_max(mut self, waiting_max: usize) -> Self {
         self.waiting_max = waiting_max;
         self
     }
 
-    /// Sets how many calls may wait for the disk at one time. With 0 only writes with a known token
-    /// pass.
+    /// Sets how many calls may wait for the disk at one time. With 0, only writes whose token is
+    /// already recorded are admitted.
     #[must_use]
     pub const fn recording_max(mut self, recording_max: usize) -> Self {
         self.recording_max = recording_max;
         self
     }
 
-    /// Sets for how many resources T_max is kept apart; at least 1.
+    /// Sets how many resources have a highest token of their own. 0 counts as 1.
     #[must_use]
     pub const fn resources_max(mut self, resources_max: u64) -> Self {
         self.resources_max = if resources_max == 0 { 1 } else { resources_max };
@@ -74,15 +79,17 @@ impl Options {
     }
 }
 
-/// What a fence has counted since it was made, and what it holds at this moment.
+/// A fence's counters since it was created, and its current gauges.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Stats {
-    /// Passes that are not dropped yet.
+    /// Writes that were admitted, and whose pass has not been dropped yet.
     pub in_flight: u64,
-    /// Resources with a pass or a call. The rows of up to 4,096 others stay in memory too.
+    /// Resources with a write in flight or a call in progress. The tokens of up to 4,096 other
+    /// resources are cached in memory too.
     pub resources_busy: u64,
-    /// The remaining hold on newer tokens, for writes that an earlier process may have admitted.
+    /// How much longer newer tokens must wait, because writes that an earlier process admitted may
+    /// still be running. See `RedbFence::hold_newer_for`.
     pub held_for: Duration,
     /// Calls that wait for older writes at this moment.
     pub waiting: u64,
@@ -92,11 +99,12 @@ pub struct Stats {
     pub recording: u64,
     /// The limit of `recording`.
     pub recording_max: u64,
-    /// Resources whose T_max is kept apart.
+    /// Resources that have a highest token of their own.
     pub resources: u64,
     /// The limit of `resources`.
     pub resources_max: u64,
-    /// The T_max of every resource that has none of its own; 0 if nothing was folded.
+    /// The token that counts as the highest for every resource that has none of its own. It is 0
+    /// until the limit `resources_max` is first exceeded.
     pub floor: u64,
     /// Writes that were let through.
     pub passes: u64,
@@ -112,10 +120,10 @@ pub struct Stats {
     pub full: u64,
     /// Refused: the storage failed.
     pub failed: u64,
-    /// Changes of T_max or of its use that are durable.
+    /// Changes that were stored, such as a new highest token or the use of a single-use token.
     pub raises: u64,
-    /// Transactions. Several raises can share one.
+    /// Transactions in the fence's store. Several of the `raises` can share one.
     pub commits: u64,
-    /// Resources that were folded into the floor.
+    /// Resources whose own token was dropped in favour of `floor`, because of `resources_max`.
     pub folded: u64,
 }

@@ -1,4 +1,6 @@
-//! Why a fence refuses a write.
+//! Why a fence refuses a write or a seal, and the JSON form of that refusal.
+//!
+//! T_max is the highest token that the fence has seen for a resource.
 
 use std::error::Error;
 use std::fmt;
@@ -11,8 +13,9 @@ use std::time::Duration;
 pub enum Refused {
     /// A newer token was seen, so this writer has lost the lock.
     ///
-    /// If fresh grants are refused too, a new service may be in front of used storage. It has to be
-    /// founded with `leasehold serve --token-floor N`, at or above the highest token of the old one.
+    /// If the tokens of fresh grants are refused too, the storage may remember higher tokens from
+    /// an earlier lock service. Start the new service with `leasehold serve --token-floor N`, where
+    /// N is at least the highest token of the old one.
     #[error("token {token} is stale: {resource} has seen token {highest}")]
     Stale {
         /// The resource of the write.
@@ -29,13 +32,13 @@ pub enum Refused {
         resource: String,
         /// The token of the write.
         token: u64,
-        /// T_max: the same token, as a lower one would be stale.
+        /// T_max. It equals `token`, because a lower token would be refused as stale.
         highest: u64,
     },
     /// The resource or the token is invalid.
     #[error("{detail}")]
     Invalid {
-        /// Which one, and why.
+        /// Says which of the two is invalid, and why.
         detail: String,
     },
     /// The write of an older token is in flight, or may be, and did not end within
@@ -44,6 +47,9 @@ pub enum Refused {
         "token {token} is refused for now, because writes to {resource} with an older token may \
          still be in flight: retry later"
     )]
+    /// A write with an older token is in flight, or may be, and did not end within
+    /// [`Options::wait_max`](super::Options::wait_max). The new token has been recorded
+    /// nevertheless, so older tokens are refused.
     OlderInFlight {
         /// The resource of the write.
         resource: String,
@@ -61,7 +67,7 @@ pub enum Refused {
         /// When to ask again.
         retry_after: Duration,
     },
-    /// T_max could not be read, or not be made durable.
+    /// The fence could not read T_max or write it to disk, or has been closed.
     #[error(transparent)]
     Storage(StorageFault),
 }
@@ -74,7 +80,8 @@ pub struct StorageFault {
 }
 
 impl Refused {
-    /// A code that is stable across releases and stores.
+    /// The error code, such as `stale_token`. It is stable across releases, and the fences for
+    /// PostgreSQL and Redis use the same codes for the same refusals.
     #[must_use]
     pub const fn code(&self) -> &'static str {
         match self {
@@ -109,7 +116,8 @@ impl Refused {
         serde_json::to_string(&document).unwrap_or_default()
     }
 
-    /// When to ask again, where that can help.
+    /// How long to wait before a retry. Only [`Refused::OlderInFlight`] and [`Refused::Full`] have
+    /// such a delay.
     #[must_use]
     pub const fn retry_after(&self) -> Option<Duration> {
         match self {
@@ -121,7 +129,8 @@ impl Refused {
     }
 }
 
-/// The field order is the same in every store.
+/// The JSON form of a refusal. Its fields are in the same order as in the errors of the fences for
+/// PostgreSQL and Redis, so that the texts can be compared.
 #[derive(Default, serde::Serialize)]
 struct Document<'a> {
     code: &'static str,
@@ -142,11 +151,13 @@ fn millis(span: Duration) -> u64 {
 }
 
 impl StorageFault {
+    /// A fault with an underlying error. `doing` says what failed.
     #[cfg_attr(not(feature = "redb"), expect(dead_code, reason = "memory does not fail"))]
     pub(super) fn new(doing: &'static str, cause: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
         Self { doing, cause: Some(Arc::from(cause.into())) }
     }
 
+    /// A fault that consists only of a message.
     pub(super) const fn plain(doing: &'static str) -> Self {
         Self { doing, cause: None }
     }
@@ -164,7 +175,7 @@ impl fmt::Display for StorageFault {
 
 impl Error for StorageFault {
     fn source(&self) -> Option<&(dyn Error + 'static)> {
-        // The cause itself is part of the text already.
+        // Skip the cause, which `Display` already prints. An error chain would show it twice.
         self.cause.as_deref().and_then(Error::source)
     }
 }

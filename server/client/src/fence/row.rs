@@ -1,41 +1,43 @@
-//! The stored row of a resource, and the pure rule that changes it.
+//! What a fence stores for one resource (its [`Row`]), and the rule by which a token changes that.
 //!
-//! | | |
-//! | --- | --- |
-//! | `token` | T_max |
-//! | `used` | the newest token that wrote under [`Usage::Once`](super::Usage::Once) |
-//! | `cleared` | the newest token before which no write of an older one can be in flight |
+//! The rule does no I/O, so the in-memory fence and both redb fences share it. A token below the
+//! highest token seen, called T_max, is refused. Any other token becomes the new T_max.
 //!
-//! `cleared` makes a crash safe. A token is recorded first and waits for older writes afterwards.
-//! Without `cleared`, a restart would admit T_max while older writes may still be in flight.
+//! A newer token is first recorded, and only then waits for the writes of older tokens to end. If
+//! the process crashes during that wait, the row must show that the wait was not over. That is the
+//! purpose of [`Row::cleared`]. Without it, the restarted process would admit T_max at once, while
+//! older writes may still be in flight.
 
 use super::Refused;
 
-/// The largest integer that every JSON reader gets right: the bound of tokens.
+/// The largest valid token. It is the largest integer that every JSON parser reads exactly.
 pub(super) const TOKEN_MAX: u64 = (1 << 53) - 1;
 
 /// The longest resource, in bytes of UTF-8.
 const RESOURCE_BYTES_MAX: usize = 512;
 
-/// All zero if no token was seen.
+/// The fence's state for one resource. All fields are 0 if no token was seen.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Row {
+    /// The highest token seen, T_max.
     pub(super) token: u64,
+    /// The highest token that has written under [`Usage::Once`](super::Usage::Once).
     pub(super) used: u64,
+    /// The highest token for which all writes with older tokens are known to have ended.
     pub(super) cleared: u64,
 }
 
-/// A change that must be durable before it admits a write.
+/// A request to record a token in a row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Change {
     pub(super) token: u64,
-    /// No older write is in flight.
+    /// Whether to mark the token as cleared, because no write with an older token is in flight.
     pub(super) clear: bool,
-    /// It is the one write of this token.
+    /// Whether the token may write only once, and this change records that one use.
     pub(super) use_up: bool,
 }
 
-/// Why a change was not made.
+/// Why a change was not made: its token is below T_max (`highest`), or has used its one write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Rejection {
     Stale { highest: u64 },
@@ -43,8 +45,12 @@ pub(super) enum Rejection {
 }
 
 impl Row {
-    /// The row of an unknown resource. It may have been folded, so the floor counts as used and as
-    /// not cleared.
+    /// The row to assume for a resource that has no stored row.
+    ///
+    /// To bound its size, a fence deletes the rows with the lowest tokens, and keeps only the
+    /// highest deleted token, the *floor*. This resource's row may have been among them. So we
+    /// assume the worst: the resource has seen the floor, that token is used up, and older writes
+    /// may be in flight.
     pub(super) const fn at_floor(floor: u64) -> Self {
         Self { token: floor, used: floor, cleared: 0 }
     }
@@ -54,7 +60,7 @@ impl Row {
         if self.token == 0 { None } else { Some(self.token) }
     }
 
-    /// The row after a change.
+    /// Applies the fencing rule, and returns the row after the change.
     pub(super) fn changed(self, change: Change) -> Result<Self, Rejection> {
         let Change { token, clear, use_up } = change;
         if token < self.token {
@@ -70,7 +76,8 @@ impl Row {
         })
     }
 
-    /// Merges two readings of one row, in any order.
+    /// Combines two versions of the same row into the most recent state. Each field only ever
+    /// rises, so it does not matter which version is newer.
     pub(super) fn merged(self, other: Self) -> Self {
         Self {
             token: self.token.max(other.token),
@@ -90,7 +97,7 @@ impl Rejection {
     }
 }
 
-/// Checks a resource as the service does.
+/// Refuses a resource name that the lock service would refuse too.
 pub(super) fn check_resource(resource: &str) -> Result<(), Refused> {
     let detail = if resource.is_empty() {
         "the resource must not be empty".to_owned()
@@ -104,6 +111,7 @@ pub(super) fn check_resource(resource: &str) -> Result<(), Refused> {
     Err(Refused::Invalid { detail })
 }
 
+/// Refuses a resource name or a token that the lock service cannot have issued.
 pub(super) fn check(resource: &str, token: u64) -> Result<(), Refused> {
     check_resource(resource)?;
     if (1..=TOKEN_MAX).contains(&token) {

@@ -1,4 +1,12 @@
-//! Making and opening the file.
+//! Creates and opens the redb file in which a `RedbFence` keeps the highest token of each resource.
+//!
+//! An empty fence accepts every stale token, so a damaged, truncated or foreign file must never be
+//! taken for a new one. A new file is therefore built under a temporary name, and gets its real
+//! name only when it is complete. Any file under the real name that is not a valid fence is an
+//! error.
+//!
+//! The file also holds the *clean-shutdown mark*. Opening removes the mark, and an orderly close
+//! sets it again. So the next process can tell whether writes may have been left in flight.
 
 use super::tables::{self, FORMAT, Tables};
 use super::watched::Watched;
@@ -12,7 +20,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-/// Enough for the upper levels of a million rows; redb's own default is a gigabyte.
+/// The size of redb's page cache. It is enough for the upper levels of a B-tree with a million
+/// rows. redb's default would be a gigabyte.
 const CACHE_BYTES: usize = 64 << 20;
 
 /// Why a file cannot be used.
@@ -45,7 +54,7 @@ pub enum OpenError {
         #[source]
         cause: Option<Box<dyn Error + Send + Sync>>,
     },
-    /// Another release wrote it.
+    /// The file was written by a release with another file format.
     #[error("{}: the fence file has format {found}, and this release reads format {reads}", path.display())]
     Format {
         /// The file.
@@ -66,9 +75,10 @@ pub enum OpenError {
     },
 }
 
-/// Opens or reopens the file and marks it as in use.
+/// Opens or reopens the file. Returns the database, and whether it had the clean-shutdown mark.
 pub(super) type Opener = Box<dyn Fn() -> Result<(Database, bool), OpenError> + Send + Sync>;
 
+/// The [`Opener`] for `path`. The databases that it opens set `sync_failed` if a sync fails.
 pub(super) fn opener(path: &Path, sync_failed: Arc<AtomicBool>) -> Opener {
     let path = path.to_owned();
     Box::new(move || {
@@ -76,7 +86,7 @@ pub(super) fn opener(path: &Path, sync_failed: Arc<AtomicBool>) -> Opener {
         let file = File::options().read(true).write(true).open(&path);
         let file = file.map_err(|cause| io_error(&path, doing, cause))?;
         if file.metadata().map_err(|cause| io_error(&path, doing, cause))?.len() == 0 {
-            // redb would initialise an empty file, which would silently reset T_max.
+            // redb would treat an empty file as a new database, whose tokens are all gone.
             return Err(OpenError::Foreign { path: path.clone(), cause: None });
         }
         let backend = FileBackend::new(file).map_err(|cause| open_error(&path, cause))?;
@@ -100,6 +110,7 @@ pub(super) fn ensure(path: &Path) -> Result<(), OpenError> {
     made.and(removed).map_err(|cause| io_error(path, "could not create the fence file", cause))
 }
 
+/// Writes a fence file without tokens, marked as closed cleanly.
 fn build(path: &Path) -> io::Result<()> {
     let run = || -> Result<(), ::redb::Error> {
         let db = Database::create(path)?;
@@ -114,16 +125,19 @@ fn build(path: &Path) -> io::Result<()> {
     run().map_err(io::Error::other)
 }
 
+/// Gives the finished file its real name. Unlike a rename, a hard link never replaces a file that
+/// another process has created meanwhile.
 fn link(unfinished: &Path, path: &Path) -> io::Result<()> {
     match fs::hard_link(unfinished, path) {
-        // Another process was quicker, and made the same.
+        // `AlreadyExists` is no error: another process has created the fence file first.
         Err(cause) if cause.kind() != io::ErrorKind::AlreadyExists => return Err(cause),
         _ => {}
     }
     leasehold_util::durable::sync_parent(path)
 }
 
-/// Opens the database, checks its integrity, and clears the clean-shutdown mark.
+/// Opens the database, checks its integrity, and removes the clean-shutdown mark. Also returns
+/// whether the mark was there.
 pub(super) fn open(
     path: &Path,
     backend: impl StorageBackend,
@@ -142,6 +156,8 @@ pub(super) fn open(
         .unwrap_or_else(|_| Err(OpenError::Damaged { path: path.to_owned(), cause: None }))
 }
 
+/// Checks that the database is a fence in this release's format. Then removes the clean-shutdown
+/// mark, and returns whether it was there.
 fn begin(path: &Path, db: &Database) -> Result<bool, OpenError> {
     let fail = |cause: ::redb::Error| failed(path, cause);
     let found = db.begin_read().map_err(Into::into).and_then(|txn| tables::format(&txn));

@@ -1,4 +1,5 @@
-//! The rule inside the caller's own transaction.
+//! Fencing for data that is itself in a redb file: the token is checked and recorded inside the
+//! transaction that writes the data.
 
 use super::tables::{FORMAT, Tables};
 use crate::fence::Usage;
@@ -9,9 +10,10 @@ use ::redb::WriteTransaction;
 /// Checks and records a token in the transaction that writes: both become durable together, or
 /// neither. For storage that is itself in a redb file.
 ///
-/// redb has one write transaction at a time, so nothing waits here, and nothing is in flight. The
-/// tables are made beside the caller's, under names that start with `leasehold_fence`; they grow
-/// with the resources, as the caller's own rows do. A transaction that was refused is dropped.
+/// redb runs one write transaction at a time, so no older write can be in flight, and this function
+/// never waits. It creates its tables in the caller's database, under names that start with
+/// `leasehold_fence`. They get one row for each resource, and have no size limit. If the token is
+/// refused, drop the transaction without committing it.
 ///
 /// ```
 /// use leasehold_client::fence::{Refused, Usage};
@@ -51,12 +53,15 @@ pub fn guard(
     raise(txn, resource, token, usage == Usage::Once).map(drop)
 }
 
-/// Records a token in the caller's transaction before its holder reads, and returns the previous
-/// T_max. Takes effect on commit. Fails like [`guard`].
+/// Records a token in the caller's transaction, without writing data. A new holder calls this
+/// before it reads, so that no older holder can change what it has read. Returns the resource's
+/// previous highest token. Takes effect on commit, and fails like [`guard`].
 pub fn seal(txn: &WriteTransaction, resource: &str, token: u64) -> Result<Option<u64>, Refused> {
     raise(txn, resource, token, false).map(Row::highest)
 }
 
+/// Records `token` as the resource's highest, and returns the row as it was before. With `use_up`,
+/// this is the only write that the token may make.
 fn raise(txn: &WriteTransaction, resource: &str, token: u64, use_up: bool) -> Result<Row, Refused> {
     row::check(resource, token)?;
     let failed = |cause: ::redb::Error| {

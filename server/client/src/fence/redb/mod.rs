@@ -1,11 +1,18 @@
-//! T_max in redb, either in its own file or in the caller's transactions.
+//! Fences that keep the highest token of each resource (T_max) on disk, in the database redb.
+//!
+//! [`RedbFence`] has a file of its own, and protects storage that is somewhere else. One thread
+//! makes all changes to that file, so that concurrent changes share a sync. If the data is itself
+//! in a redb file, use [`guard`] and [`seal`] instead, which check the token inside the caller's
+//! transaction.
 //!
 //! | file | holds |
 //! | --- | --- |
-//! | [`RedbFence`] | the fence with a file of its own |
-//! | [`guard`], [`seal`] | the rule inside the caller's transaction |
-//! | `writer`, `storage` | one sync for many; opening again after a failure |
-//! | `file`, `tables`, `watched` | making and opening; the layout; failed syncs |
+//! | `guard` | the check inside the caller's transaction |
+//! | `writer` | the thread that commits changes in batches |
+//! | `storage` | the open database, which is reopened after an I/O error |
+//! | `file` | creating and opening the file |
+//! | `tables` | the layout of the tables |
+//! | `watched` | detecting a failed sync |
 
 mod file;
 mod guard;
@@ -37,10 +44,10 @@ use storage::Storage;
 use tokio::sync::oneshot;
 use writer::{Message, Writer};
 
-/// A fence whose T_max is in a redb file: it is durable before a write is let through.
+/// A fence that keeps T_max in a redb file. A token is on disk before its write is admitted.
 ///
-/// Many newer tokens at one time share one sync; a token that was seen before costs no write. One
-/// process has the file at a time. Clones share the fence.
+/// New tokens that arrive together share one sync, and a token that was seen before needs no disk
+/// write. Only one process can have the file open. Clones share the fence.
 ///
 /// ```
 /// use leasehold_client::fence::{Fence, Options, RedbFence, Usage};
@@ -77,10 +84,11 @@ pub enum CloseError {
     /// Writes may be in flight. The fence is closed, and the file is marked as unclean.
     #[error("{}", unclean(*in_flight))]
     Unclean {
-        /// Live passes; 0 if only a hold was still active.
+        /// The number of passes that were not yet dropped. It is 0 if the only reason is that the
+        /// period of [`RedbFence::hold_newer_for`] was not over.
         in_flight: u64,
     },
-    /// The mark could not be made durable.
+    /// The record of the clean close could not be written to disk.
     #[error("the fence could not be closed cleanly")]
     Storage(#[source] StorageFault),
 }
@@ -94,9 +102,11 @@ fn unclean(in_flight: u64) -> String {
     }
 }
 
+/// The [`Store`] behind a [`RedbFence`]. It reads on tokio's blocking threads, and sends changes to
+/// the writer thread.
 struct File {
     storage: Arc<Storage>,
-    /// Taken on drop, which ends the writer.
+    /// The channel to the writer thread. `drop` closes it, which ends that thread.
     messages: Option<mpsc::Sender<Message>>,
     writer: Option<JoinHandle<()>>,
     was_clean: bool,
@@ -144,22 +154,24 @@ impl RedbFence {
         Ok(Self(Arc::new(Engine::new(options, counts, file))))
     }
 
-    /// Whether the last process closed the file with nothing in flight; yes for a new file.
+    /// Whether the last process called [`RedbFence::close`] with no write in flight. True for a new
+    /// file.
     #[must_use]
     pub fn was_closed_cleanly(&self) -> bool {
         self.0.store.was_clean
     }
 
-    /// Holds newer tokens for `span`, because writes of an earlier process may be in flight. The
-    /// current holder passes. A newer token is recorded at once and then waits.
+    /// Makes newer tokens wait for `span`. Call it after an unclean close, when writes that the
+    /// last process admitted may still be running in the storage.
     ///
-    /// T_max itself also waits if it was still waiting for older writes when the last process
-    /// ended.
+    /// A newer token is recorded at once, and then waits. A resource's current holder, whose token
+    /// is T_max, can go on writing, unless that token was itself still waiting for older writes
+    /// when the last process ended.
     pub fn hold_newer_for(&self, span: Duration) {
         self.0.lanes.hold(span);
     }
 
-    /// Its counters and gauges.
+    /// The fence's current counters and gauges.
     #[must_use]
     pub fn stats(&self) -> Stats {
         self.0.stats()
@@ -224,7 +236,8 @@ impl File {
 
     fn send(&self, message: Message) {
         if let Some(messages) = &self.messages {
-            // A dropped message fails its call.
+            // If the writer has ended, the message is dropped, which fails the call that waits for
+            // it.
             drop(messages.send(message));
         }
     }
@@ -253,7 +266,8 @@ impl Drop for File {
     fn drop(&mut self) {
         drop(self.messages.take());
         if let Some(writer) = self.writer.take() {
-            // Waits for at most one sync, so that the file can be reopened.
+            // Wait until the writer has finished its queued changes and closed the file, so that
+            // the caller can open the file again at once.
             drop(writer.join());
         }
     }

@@ -1,4 +1,9 @@
-//! The open database, and opening it again after a failure.
+//! The handle to the fence's open redb database, which recovers from I/O errors.
+//!
+//! After an I/O error, such as a full disk, redb needs its file to be reopened. So the thread that
+//! got the error *gives up* the database, and the next reader or writer opens it again. The
+//! exception is a failed sync, after which the fence stays out of service: see
+//! [`Storage::sync_failed`].
 
 use super::file::{OpenError, Opener};
 use crate::fence::refused::StorageFault;
@@ -8,23 +13,25 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 
-/// Shared by the writer and the readers.
+/// The database, shared by the writer thread and the readers.
 pub(super) struct Storage {
     state: Mutex<Handle>,
     opener: Opener,
+    /// Set by the file backend when a sync fails, and never reset.
     sync_failed: Arc<AtomicBool>,
     closings: AtomicU64,
 }
 
 enum Handle {
     Open(Arc<Database>),
-    /// After a failure. The next access reopens the file.
+    /// The database was dropped after an error. The next access reopens the file.
     GivenUp,
+    /// The fence was shut down, and the file is not opened again.
     Closed,
 }
 
 impl Storage {
-    /// Also returns whether the database was closed cleanly.
+    /// Opens the database. Also returns whether the last process closed it cleanly.
     pub(super) fn open(
         opener: Opener,
         sync_failed: Arc<AtomicBool>,
@@ -34,7 +41,7 @@ impl Storage {
         Ok((Self { state, opener, sync_failed, closings: AtomicU64::new(0) }, clean))
     }
 
-    /// The database. Blocks while it is opened again.
+    /// Returns the database, and first reopens the file if it was given up. Blocks meanwhile.
     pub(super) fn database(&self) -> Result<Arc<Database>, StorageFault> {
         let mut state = self.state.lock();
         match &*state {
@@ -47,7 +54,7 @@ impl Storage {
             Handle::GivenUp => {}
         }
         if let Some(fault) = self.sync_failed() {
-            // Reads may now return data that is not durable.
+            // Do not reopen: reads could return data from the page cache that is not on the disk.
             return Err(fault);
         }
         let opened = (self.opener)();
@@ -59,21 +66,25 @@ impl Storage {
         Ok(db)
     }
 
-    /// After a failed sync, a newer token may or may not be on disk. So neither it nor an older one
-    /// may pass.
+    /// The error with which every call is refused once a sync has failed.
+    ///
+    /// The newer token of the failed commit may or may not be on the disk. It must not be admitted,
+    /// because a crash could lose it. Nor may an older token, because the next process may find the
+    /// newer token and admit it beside the older write.
     pub(super) fn sync_failed(&self) -> Option<StorageFault> {
         let what = "an earlier fsync of the fence file failed: check the disk and restart the \
                     process";
         self.sync_failed.load(SeqCst).then(|| StorageFault::plain(what))
     }
 
-    /// How often the database was given up or closed. A row that was read before may be outdated:
-    /// a failed commit may have reached the file, and another process may have opened the file.
+    /// How often the database was given up or closed. When this number rises, cached rows may be
+    /// out of date: a failed commit may have reached the file, and another process may have opened
+    /// the file meanwhile.
     pub(super) fn closings(&self) -> u64 {
         self.closings.load(SeqCst)
     }
 
-    /// After an I/O error, redb needs the file reopened.
+    /// Drops the database after an error, so that the next access reopens the file.
     pub(super) fn give_up(&self) {
         let mut state = self.state.lock();
         self.closings.fetch_add(1, SeqCst);

@@ -1,10 +1,17 @@
-//! The tables, in the fence's own file or beside the caller's in the caller's.
+//! The layout of the fence's three redb tables, and the reads and writes on them.
+//!
+//! The tables are either in the fence's own file, or next to the caller's tables in the caller's
+//! file.
 //!
 //! ```text
-//! leasehold_fence_meta      name of a number -> the number
-//! leasehold_fence           resource -> (token, used, cleared)
-//! leasehold_fence_by_token  (token, resource): the lowest are folded first
+//! leasehold_fence_meta      name -> number: format, floor, clean, opened
+//! leasehold_fence           resource -> (token, used, cleared), the fields of a `Row`
+//! leasehold_fence_by_token  (token, resource), an index of the rows by their highest token
 //! ```
+//!
+//! The number of rows can be limited by *folding*: the rows with the lowest tokens are deleted, and
+//! the highest deleted token is kept as the *floor*. The floor counts as the highest token of every
+//! resource without a row, so a token that was stale stays stale.
 
 use crate::fence::row::{Change, Rejection, Row};
 use ::redb::{
@@ -22,11 +29,13 @@ const BY_TOKEN: TableDefinition<'_, (u64, &str), ()> =
 
 const FORMAT_KEY: &str = "format";
 const FLOOR: &str = "floor";
+/// The key of the clean-shutdown mark, which is 1 if the file was closed with no write in flight.
 const CLEAN: &str = "clean";
-/// Counts openings. That forces a commit, which syncs anything an earlier process left unsynced.
+/// The key of a counter that rises each time the file is opened. It ensures that opening changes
+/// something, so that its commit syncs whatever an earlier process left unsynced.
 const OPENED: &str = "opened";
 
-/// All tables, to be written to.
+/// The three tables, opened in a write transaction.
 pub(super) struct Tables<'t> {
     meta: Table<'t, &'static str, u64>,
     rows: Table<'t, &'static str, (u64, u64, u64)>,
@@ -45,7 +54,7 @@ impl<'t> Tables<'t> {
         Ok(Self { meta, rows, by_token, floor })
     }
 
-    /// The format, written if there is none yet.
+    /// Returns the format of the tables. If they are new, first records [`FORMAT`] in them.
     pub(super) fn format(&mut self) -> Result<u64, ::redb::Error> {
         let found = number(&self.meta, FORMAT_KEY)?;
         if found.is_none() {
@@ -63,6 +72,7 @@ impl<'t> Tables<'t> {
         Ok(clean)
     }
 
+    /// Sets or removes the clean-shutdown mark.
     pub(super) fn mark(&mut self, clean: bool) -> Result<(), ::redb::Error> {
         self.meta.insert(CLEAN, u64::from(clean))?;
         Ok(())
@@ -72,6 +82,8 @@ impl<'t> Tables<'t> {
         row(&self.rows, self.floor, resource)
     }
 
+    /// Applies a change to a resource's row, unless its token is stale or used, and updates the
+    /// index.
     pub(super) fn apply(
         &mut self,
         resource: &str,
@@ -93,8 +105,8 @@ impl<'t> Tables<'t> {
         Ok(Ok((before, after)))
     }
 
-    /// Folds the lowest tokens into the floor until `resources_max` rows are left. Returns how
-    /// many.
+    /// Deletes the rows with the lowest tokens until `resources_max` rows are left, and raises the
+    /// floor accordingly. Returns how many rows it deleted.
     pub(super) fn fold(&mut self, resources_max: u64) -> Result<u64, ::redb::Error> {
         let mut folded = 0;
         while self.rows.len()? > resources_max {
@@ -116,7 +128,7 @@ impl<'t> Tables<'t> {
     }
 }
 
-/// The format of a file; nothing if it is not the file of a fence.
+/// The format of a file, or `None` if the file has no fence tables.
 pub(super) fn format(txn: &ReadTransaction) -> Result<Option<u64>, ::redb::Error> {
     match txn.open_table(META) {
         Ok(meta) => number(&meta, FORMAT_KEY),
@@ -130,7 +142,8 @@ pub(super) fn read(txn: &ReadTransaction, resource: &str) -> Result<Row, ::redb:
     row(&txn.open_table(ROWS)?, floor, resource)
 }
 
-/// The highest token of any resource, which is never folded; nothing if none was recorded.
+/// The highest token of any resource, if one was recorded. Folding always leaves the row with the
+/// highest token, so the floor need not be read.
 pub(super) fn highest(txn: &ReadTransaction) -> Result<Option<u64>, ::redb::Error> {
     let by_token = txn.open_table(BY_TOKEN)?;
     Ok(by_token.last()?.map(|(key, _)| key.value().0))

@@ -1,4 +1,9 @@
-//! A backend that remembers whether a sync has failed.
+//! A wrapper around redb's file backend that remembers whether a sync has failed.
+//!
+//! After a failed sync, the kernel's page cache may hold data that the disk lacks, and a later sync
+//! succeeds without writing that data. A token that is read back from the file is then not
+//! necessarily durable. So the fence must tell this error from others, such as a full disk, from
+//! which it can recover by reopening the file.
 
 use ::redb::{BackendError, StorageBackend};
 use std::io;
@@ -6,8 +11,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
-/// After a failed sync, the page cache may hold data that the disk lacks, and a later sync succeeds
-/// without writing it. Reads then prove nothing, unlike after a full disk.
+/// Passes every call on to `backend`, and sets `sync_failed` if a sync fails.
 #[derive(Debug)]
 pub(super) struct Watched<B> {
     pub(super) backend: B,

@@ -1,6 +1,11 @@
-//! The thread that makes changes durable. All that wait become one transaction and one sync.
+//! The thread that writes new highest tokens to the fence's redb file.
 //!
-//! No timer collects a batch: while one sync runs, the next batch gathers by itself.
+//! The thread takes all queued changes (each is a [`Job`]), applies them in one transaction, and
+//! tells their callers only after the commit. So concurrent changes share one sync. No timer is
+//! needed to collect a batch: while one sync runs, the next batch builds up in the channel.
+//!
+//! Each transaction also enforces `resources_max`. It *folds* the rows with the lowest tokens,
+//! which means that it deletes them and keeps only the highest of their tokens, the *floor*.
 
 use super::storage::Storage;
 use super::tables::{Changed, Tables};
@@ -11,14 +16,16 @@ use std::sync::Arc;
 use std::sync::mpsc::Receiver;
 use tokio::sync::oneshot;
 
-/// Bounds the latency of the first change in a transaction.
+/// The most messages in one transaction. Without a limit, a steady stream of changes could delay
+/// the commit of the first one indefinitely.
 const BATCH_MAX: usize = 4096;
 
 const WRITING: &str = "the fence could not write its file";
 
 pub(super) enum Message {
     Change(Job),
-    /// Writes the shutdown mark and ends the thread.
+    /// Records in the file whether the shutdown was `clean`, answers on `closed`, and ends the
+    /// thread.
     Close {
         clean: bool,
         closed: oneshot::Sender<Result<(), StorageFault>>,
@@ -32,13 +39,14 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    /// Initialises the gauges.
+    /// Reads the number of rows and the floor into the gauges, without changing the file.
     pub(super) fn init_gauges(&self) {
         // The next write updates them again and reports any failure.
         let nothing = |tables: &mut Tables<'_>| Ok(((), Effect::none(tables)?));
         drop(self.transact(nothing));
     }
 
+    /// The thread's main loop. It ends on [`Message::Close`], or when the channel is closed.
     pub(super) fn run(self, messages: &Receiver<Message>) {
         while let Ok(first) = messages.recv() {
             let mut jobs = Vec::new();
@@ -88,14 +96,17 @@ impl Writer {
         Ok((outcomes, Effect { raises, folded, ..Effect::none(tables)? }))
     }
 
+    /// Records whether the fence was closed with no write in flight.
     fn mark(&self, clean: bool) -> Result<(), StorageFault> {
         self.transact(|tables| {
             tables.mark(clean)?;
+            // `transact` commits only if `raises` is above 0.
             Ok(((), Effect { raises: 1, ..Effect::none(tables)? }))
         })
     }
 
-    /// Runs one transaction. After a failure, the next access reopens the database.
+    /// Runs `work` in a transaction, and commits if it has changed something. After a failure, the
+    /// next access reopens the database.
     fn transact<T>(
         &self,
         work: impl FnOnce(&mut Tables<'_>) -> Result<(T, Effect), ::redb::Error>,
@@ -124,13 +135,17 @@ impl Writer {
 
 /// What a transaction did.
 struct Effect {
+    /// How many changes were accepted.
     raises: u64,
+    /// How many rows were folded into the floor.
     folded: u64,
+    /// How many rows there are afterwards.
     resources: u64,
     floor: u64,
 }
 
 impl Effect {
+    /// The effect of a transaction that has changed nothing.
     fn none(tables: &Tables<'_>) -> Result<Self, ::redb::Error> {
         let (resources, floor) = tables.gauges()?;
         Ok(Self { raises: 0, folded: 0, resources, floor })
