@@ -15,15 +15,15 @@ use std::fmt::Display;
 
 const READ_MS: u64 = 2_000;
 /// For reads while the leader is away, so that a page does not wait for it block by block.
-const HURRIED_MS: u64 = 250;
-/// For [`LOCAL`] reads, which wait up to two seconds for silent nodes and then name them.
-const LOCAL_MS: u64 = 4_000;
+const SHORT_READ_MS: u64 = 250;
+/// For [`LEADERLESS_ROUTES`] reads, which wait up to two seconds for silent nodes and then name them.
+const LEADERLESS_READ_MS: u64 = 4_000;
 /// An upload compiles, and a new voter catches up.
 const ACTION_MS: u64 = 60_000;
 /// The routes that take `consistency=stale`.
-const COPIED: [&str; 4] = ["/v1/lock", "/v1/locks", "/v1/leases", "/v1/clients"];
+const STALE_READ_ROUTES: [&str; 4] = ["/v1/lock", "/v1/locks", "/v1/leases", "/v1/clients"];
 /// The routes that need no leader.
-const LOCAL: [&str; 8] = [
+const LEADERLESS_ROUTES: [&str; 8] = [
     "/v1/access",
     "/v1/attention",
     "/v1/cluster",
@@ -42,7 +42,7 @@ const PAGES_MAX: usize = 200;
 /// The API, and what the calls of one page have learnt about it.
 pub(crate) struct Client<'a> {
     api: Block<&'a dyn Api>,
-    hurried: Cell<bool>,
+    is_leader_missing: Cell<bool>,
     pub(crate) stale: Cell<bool>,
     /// What the API has warned of in its answers.
     pub(crate) warnings: RefCell<Vec<String>>,
@@ -54,7 +54,7 @@ impl<'a> Client<'a> {
     pub(crate) fn new(api: Block<&'a dyn Api>) -> Self {
         Self {
             api,
-            hurried: Cell::new(false),
+            is_leader_missing: Cell::new(false),
             stale: Cell::new(false),
             warnings: RefCell::default(),
             cookie: Cell::new(None),
@@ -64,7 +64,7 @@ impl<'a> Client<'a> {
     /// Reads the node's statistics, which every page shows.
     pub(crate) async fn stats(&self) -> Block<Stats<'static>> {
         let stats: Block<Stats<'_>> = self.read("/v1/stats").await;
-        self.hurried.set(stats.as_ref().is_ok_and(|stats| stats.leader.is_none()));
+        self.is_leader_missing.set(stats.as_ref().is_ok_and(|stats| stats.leader.is_none()));
         stats
     }
 
@@ -155,7 +155,7 @@ impl<'a> Call<'a> {
     }
 
     /// Copies fields of the page's query or form.
-    pub(crate) fn pass(self, keys: &[&str]) -> Self {
+    pub(crate) fn copy_fields(self, keys: &[&str]) -> Self {
         let input = self.input;
         keys.iter().fold(self, |call, key| call.query(key, input.value(key)))
     }
@@ -180,7 +180,7 @@ impl<'a> Call<'a> {
     }
 
     /// Marks a POST that changes nothing, so that it has no outcome to be unsure of.
-    pub(crate) fn harmless(self) -> Self {
+    pub(crate) fn read_only(self) -> Self {
         Self { writes: false, ..self }
     }
 
@@ -190,21 +190,21 @@ impl<'a> Call<'a> {
     }
 
     /// Reads something that the page can do without. A silent node then does not delay the page.
-    pub(crate) async fn send_hurried<T: DeserializeOwned>(self) -> Block<T> {
-        self.send_within(HURRIED_MS).boxed_local().await?.parse()
+    pub(crate) async fn send_with_short_timeout<T: DeserializeOwned>(self) -> Block<T> {
+        self.send_within(SHORT_READ_MS).boxed_local().await?.parse()
     }
 
     async fn fetch(self) -> Block<Body> {
         if self.request.method != "GET" {
             return self.send_within(ACTION_MS).await;
         }
-        let Client { hurried, stale, .. } = self.client;
+        let Client { is_leader_missing, stale, .. } = self.client;
         let read = self.send_within(self.read_ms()).await;
         if !matches!(read, Err(Failure { status: 503, .. })) {
             return read;
         }
-        hurried.set(true);
-        if !COPIED.contains(&self.request.path.as_str()) {
+        is_leader_missing.set(true);
+        if !STALE_READ_ROUTES.contains(&self.request.path.as_str()) {
             return read;
         }
         let copy = self.query("consistency", "stale").send_within(READ_MS).await;
@@ -212,10 +212,10 @@ impl<'a> Call<'a> {
     }
 
     fn read_ms(&self) -> u64 {
-        if LOCAL.contains(&self.request.path.as_str()) {
-            return LOCAL_MS;
+        if LEADERLESS_ROUTES.contains(&self.request.path.as_str()) {
+            return LEADERLESS_READ_MS;
         }
-        if self.client.hurried.get() { HURRIED_MS } else { READ_MS }
+        if self.client.is_leader_missing.get() { SHORT_READ_MS } else { READ_MS }
     }
 
     async fn send_within(&self, timeout_ms: u64) -> Block<Body> {
@@ -227,7 +227,7 @@ impl<'a> Call<'a> {
     pub(crate) async fn list<T: DeserializeOwned>(self) -> Block<List<T>> {
         let (input, here) = (self.input, self.here.clone());
         let limit = input.number("limit")?.unwrap_or(PAGE_SIZE_DEFAULT);
-        let page: Page<'_, T> = self.query("limit", limit).pass(&["cursor"]).send().await?;
+        let page: Page<'_, T> = self.query("limit", limit).copy_fields(&["cursor"]).send().await?;
         Ok(List {
             items: page.items,
             total: page.total,

@@ -61,7 +61,7 @@ pub(crate) struct Frame<'a> {
 impl<'a> Frame<'a> {
     pub(crate) fn of(cx: &'a Context<'_>, outages: &'a [Range<Time>]) -> Self {
         let journal = link("journal").with("domain", cx.value("domain"));
-        Self { zone: &cx.zone, zoom: cx.timeless(), journal, outages }
+        Self { zone: &cx.zone, zoom: cx.here_without_period(), journal, outages }
     }
 }
 

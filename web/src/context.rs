@@ -72,7 +72,10 @@ impl Context<'_> {
     }
 
     /// Runs `action` if the form was posted. A failure is kept for the form to show.
-    pub(crate) async fn attempt<T>(&self, action: impl Future<Output = Block<T>>) -> Option<T> {
+    pub(crate) async fn run_if_posted<T>(
+        &self,
+        action: impl Future<Output = Block<T>>,
+    ) -> Option<T> {
         if !self.is_post() {
             return None;
         }
@@ -112,7 +115,7 @@ impl Context<'_> {
     }
 
     /// Whether the visitor has a use for a link to this page.
-    pub(crate) fn may(&self, page: &str) -> bool {
+    pub(crate) fn may_open(&self, page: &str) -> bool {
         self.who.as_ref().map_or(true, |caller| crate::pages::lacks(caller, page).is_none())
     }
 
@@ -177,12 +180,12 @@ impl Context<'_> {
     }
 
     /// This page with its filters, but without its period.
-    pub(crate) fn timeless(&self) -> Link {
+    pub(crate) fn here_without_period(&self) -> Link {
         self.here().with("window_ms", "").with("from", "").with("to", "")
     }
 
     /// Another page with this page's period, if the visitor has chosen one.
-    pub(crate) fn timed(&self, page: &str) -> Link {
+    pub(crate) fn link_with_period(&self, page: &str) -> Link {
         // A wrong period would make every page of the menu fail.
         if self.failure().is_some_and(|failure| failure.status == 400) {
             return link(page);
@@ -194,7 +197,7 @@ impl Context<'_> {
     }
 
     /// A page that leads back to this one.
-    pub(crate) fn detour(&self, page: &str) -> Link {
+    pub(crate) fn link_and_return(&self, page: &str) -> Link {
         let here = self.here();
         link(page).with("next", format!("{}?{}", here.page, here.query()))
     }

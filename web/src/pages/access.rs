@@ -1,6 +1,6 @@
 //! Signing in and out, the credentials, and who was denied.
 
-use super::entries::Told;
+use super::entries::EntryText;
 use super::period::Period;
 use super::prelude::*;
 use crate::message::{Response, SignInStep};
@@ -88,7 +88,7 @@ pub(super) async fn create(cx: &Context<'_>) -> Reply {
         call.send().await.map_err(|failure: Failure| failure.of_field(cx.value("kind"), "subject"))
     };
     let once = cx.value_or("once", secret::to_hex(&secret::random::<16>()));
-    cx.page(Create { cx, made: cx.attempt(create).await, once })
+    cx.page(Create { cx, made: cx.run_if_posted(create).await, once })
 }
 
 /// An empty list means all locks, so only an empty field may give one.
@@ -115,7 +115,7 @@ pub(super) async fn revoke(cx: &Context<'_>) -> Reply {
         let call = cx.delete(format!("/v1/credentials/{}", segment(id)));
         call.query("reason", cx.required("reason")?).send::<IgnoredAny>().await
     };
-    if cx.attempt(revoke).await.is_some() {
+    if cx.run_if_posted(revoke).await.is_some() {
         return cx.done(link("access"), Notice::CredentialRevoked);
     }
     let credential =
@@ -156,9 +156,9 @@ pub(super) async fn sign_in(cx: &Context<'_>) -> Reply {
         if let Some(scheme) = origin.map(|(scheme, _)| scheme).or(cx.header("x-forwarded-proto")) {
             call = call.header("x-forwarded-proto", scheme);
         }
-        call.harmless().send::<IgnoredAny>().await
+        call.read_only().send::<IgnoredAny>().await
     };
-    if cx.attempt(sign_in).await.is_none() {
+    if cx.run_if_posted(sign_in).await.is_none() {
         return cx.page(SignIn { cx, next: cx.value("next").to_owned() });
     }
     Ok(with_cookie(cx, Response::redirect(super::next_page(cx))))
@@ -167,7 +167,7 @@ pub(super) async fn sign_in(cx: &Context<'_>) -> Reply {
 /// A link and no form, because the content security policy keeps a form from leading to another site.
 pub(super) async fn begin_sso(cx: &Context<'_>) -> Reply {
     let Some(sso) = cx.sso else { return sign_in(cx).await };
-    go_on(cx, sso.begin(cx.value("next")).await)
+    follow_step(cx, sso.begin(cx.value("next")).await)
 }
 
 pub(super) async fn finish_sso(cx: &Context<'_>) -> Reply {
@@ -175,10 +175,10 @@ pub(super) async fn finish_sso(cx: &Context<'_>) -> Reply {
     let error = format!("{} {}", cx.value("error"), cx.value("error_description"));
     let code = if cx.has_any(&["error"]) { Err(error.trim()) } else { Ok(cx.value("code")) };
     let step = sso.finish(cx.value("state"), code).await;
-    go_on(cx, step.map(|(next, cookies)| (super::own_page(&next).to_string(), cookies)))
+    follow_step(cx, step.map(|(next, cookies)| (super::own_page(&next).to_string(), cookies)))
 }
 
-fn go_on(cx: &Context<'_>, step: SignInStep) -> Reply {
+fn follow_step(cx: &Context<'_>, step: SignInStep) -> Reply {
     match step {
         Ok((to, cookies)) => Ok(cookies
             .iter()
@@ -198,7 +198,7 @@ struct SignOut<'a> {
 }
 
 pub(super) async fn sign_out(cx: &Context<'_>) -> Reply {
-    match cx.attempt(cx.post("/v1/sign-out").harmless().send::<IgnoredAny>()).await {
+    match cx.run_if_posted(cx.post("/v1/sign-out").read_only().send::<IgnoredAny>()).await {
         Some(_) => Ok(with_cookie(cx, cx.done(link("sign-in"), Notice::SignedOut)?)),
         None => cx.page(SignOut { cx }),
     }

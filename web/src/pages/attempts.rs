@@ -1,6 +1,6 @@
 //! A job's story: each attempt at a lock, from the history if it was granted and else from the journal.
 
-use super::entries::{REFUSALS, Told, giving_up, has_code};
+use super::entries::{EntryText, REFUSALS, giving_up, has_code};
 use super::grants::{Grant, Grants, behind};
 use super::period::{Period, notable_gaps};
 use super::prelude::*;
@@ -67,7 +67,7 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
 
 /// The newest attempts of the page's resource and client.
 pub(super) async fn read(cx: &Context<'_>, period: Period, limit: usize) -> Attempts {
-    let journal = period.get(cx, "/v1/journal").pass(&NAMES).query("limit", ROWS);
+    let journal = period.get(cx, "/v1/journal").copy_fields(&NAMES).query("limit", ROWS);
     let (grants, journal) = join!(
         Grants::read(cx, &NAMES, period, limit),
         journal.query("kind", format!("wait,{REFUSALS}")).send::<Journal>()

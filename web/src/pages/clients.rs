@@ -19,7 +19,7 @@ struct Clients<'a> {
 pub(super) async fn list(cx: &Context<'_>) -> Reply {
     cx.page(Clients {
         cx,
-        clients: cx.get("/v1/clients").pass(&["client_id", "search"]).list().await,
+        clients: cx.get("/v1/clients").copy_fields(&["client_id", "search"]).list().await,
     })
 }
 

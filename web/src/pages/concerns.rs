@@ -10,7 +10,7 @@ pub(super) struct Concern {
 
 impl Concern {
     pub(super) fn of_cluster(cx: &Context<'_>, text: String) -> Self {
-        let links = cx.may("cluster").then(|| ("Cluster", link("cluster")));
+        let links = cx.may_open("cluster").then(|| ("Cluster", link("cluster")));
         Self { text, links: links.into_iter().collect() }
     }
 
@@ -84,7 +84,7 @@ impl Concern {
             of_node.then(|| ("Cluster", link("cluster"))),
             by_code,
         ];
-        let links = links.into_iter().flatten().filter(|(_, to)| cx.may(&to.page));
+        let links = links.into_iter().flatten().filter(|(_, to)| cx.may_open(&to.page));
         Self { text, links: links.collect() }
     }
 }

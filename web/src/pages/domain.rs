@@ -1,7 +1,7 @@
 //! One domain: its locks, its figures, what happened in it, and its policies.
 
 use super::domains;
-use super::entries::{self, Told};
+use super::entries::{self, EntryText};
 use super::figures::Figures;
 use super::holders::{self, Holders};
 use super::holds::{self, Protection};

@@ -170,14 +170,14 @@ pub(super) async fn set(cx: &Context<'_>) -> Reply {
         }
         change(cx, cx.put("/v1/domains").json(body), false).await
     };
-    match cx.attempt(save).await {
+    match cx.run_if_posted(save).await {
         Some(_) => cx.done(link("domains"), Notice::DomainSet),
         None => form(cx, false).await,
     }
 }
 
 pub(super) async fn reset(cx: &Context<'_>) -> Reply {
-    match cx.attempt(change(cx, cx.delete("/v1/domains"), true)).await {
+    match cx.run_if_posted(change(cx, cx.delete("/v1/domains"), true)).await {
         Some(_) => cx.done(link("domains"), Notice::DomainReset),
         None => form(cx, true).await,
     }

@@ -123,7 +123,7 @@ pub(super) fn around(cx: &Context<'_>, page: &str, from: Time, to: Time) -> Link
 }
 
 /// What templates ask of an entry.
-pub(super) trait Told {
+pub(super) trait EntryText {
     /// The name of its kind, and the tone of that.
     fn title(&self) -> (&'static str, &'static str);
 
@@ -143,16 +143,16 @@ pub(super) trait Told {
     fn is_unconfirmed(&self) -> bool;
 
     /// Whether one of its names stands for several, as `report-*` does.
-    fn is_form(&self, name: &str) -> bool;
+    fn is_pattern(&self, name: &str) -> bool;
 
     /// Where it leads, and the label of that link.
-    fn lead(&self, cx: &Context<'_>) -> Option<(&'static str, Link)>;
+    fn details_link(&self, cx: &Context<'_>) -> Option<(&'static str, Link)>;
 
     /// It stays the same while the entry grows.
     fn key(&self) -> String;
 }
 
-impl Told for JournalEntry {
+impl EntryText for JournalEntry {
     fn title(&self) -> (&'static str, &'static str) {
         if has_code(self, Code::OutcomeUnknown) {
             return ("Unknown", "warn");
@@ -246,18 +246,18 @@ impl Told for JournalEntry {
         self.reason.as_deref() == Some("unconfirmed")
     }
 
-    fn is_form(&self, name: &str) -> bool {
+    fn is_pattern(&self, name: &str) -> bool {
         (self.others || self.kind == JournalKind::Concern) && name.contains(ANY)
     }
 
-    fn lead(&self, cx: &Context<'_>) -> Option<(&'static str, Link)> {
+    fn details_link(&self, cx: &Context<'_>) -> Option<(&'static str, Link)> {
         let began = Time(self.at.0.saturating_sub(self.waited_ms.unwrap_or_default()));
         let then = |page| around(cx, page, began, self.until);
         match (self.kind, self.token, &self.resource) {
             (_, Some(token), _) if self.count == 1 || self.late_ms.is_some() => {
                 Some(("Token", link("history").with("token", token)))
             }
-            (_, _, Some(resource)) if self.waited_ms.is_some() && !self.is_form(resource) => {
+            (_, _, Some(resource)) if self.waited_ms.is_some() && !self.is_pattern(resource) => {
                 Some(("Timeline", then("lock").with("resource", resource)))
             }
             (JournalKind::Outage | JournalKind::Crash, ..) => Some(("Zoom in", then("journal"))),

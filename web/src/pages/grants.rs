@@ -61,7 +61,7 @@ impl Grants<'_> {
         let (from, to) = period.times(cx.now);
         // The leader's clock may be ahead of this node's.
         let to = Some(to).filter(|to| *to < cx.now);
-        let named = cx.get("/v1/grants").pass(names);
+        let named = cx.get("/v1/grants").copy_fields(names);
         let timed = named.clone().query("from", from).query("to", cell(to));
         let mut page: Block<Page<'_, GrantRecord<'_>>> = timed.query("limit", limit).send().await;
         let is_thinned = page.as_ref().is_err_and(Failure::is_forgotten);

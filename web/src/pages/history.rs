@@ -72,7 +72,7 @@ pub(super) async fn list(cx: &Context<'_>) -> Reply {
     let (Some(end), None, Ok(found)) = (at.or(until), token, &page.grants) else {
         return cx.page(page);
     };
-    let named = cx.get("/v1/grants").pass(NAMES);
+    let named = cx.get("/v1/grants").copy_fields(NAMES);
     if found.items.is_empty() {
         let (earlier, any) =
             join!(finds_none(cx.get("/v1/grants").query("to", end)), finds_none(named.clone()));
@@ -124,10 +124,12 @@ fn search<'a>(cx: &'a Context<'_>) -> Block<Call<'a>> {
                 "The time in the field Until is before the start of the period.",
             ));
         }
-        None if cx.has_any(&["until", "how"]) => {
-            call.query("from", cell(at)).query("to", cell(until)).pass(&["how"]).pass(NAMES)
-        }
-        None => call.query("at", cell(at)).pass(NAMES),
+        None if cx.has_any(&["until", "how"]) => call
+            .query("from", cell(at))
+            .query("to", cell(until))
+            .copy_fields(&["how"])
+            .copy_fields(NAMES),
+        None => call.query("at", cell(at)).copy_fields(NAMES),
     })
 }
 

@@ -5,7 +5,7 @@
 //! line would tell of one row what happened in another.
 
 use super::audit;
-use super::entries::{self, Told, is_pause};
+use super::entries::{self, EntryText, is_pause};
 use super::prelude::*;
 use api::{JournalEntry, JournalKind, Time};
 use std::cmp::Reverse;
@@ -60,7 +60,7 @@ pub(super) fn of(rows: &[JournalEntry]) -> (Vec<Incident<'_>>, Vec<Incident<'_>>
             continue;
         }
         let topic = topic(row, rows);
-        if let Some(incident) = incidents.iter_mut().rfind(|it| it.goes_on(&topic, row)) {
+        if let Some(incident) = incidents.iter_mut().rfind(|it| it.is_continued_by(&topic, row)) {
             incident.to = incident.to.max(row.until);
             incident.rows.push(row.clone());
         } else {
@@ -128,14 +128,14 @@ fn shared<'a, T: PartialEq>(
 
 /// What joins two steps of a story. Of a crash only two enclosing times are known, so a step between
 /// them may have come first. An election is the exception, because a crash is what causes it.
-fn joint(step: &JournalEntry, next: &JournalEntry) -> &'static str {
+fn separator(step: &JournalEntry, next: &JournalEntry) -> &'static str {
     let may_be_later = step.kind == JournalKind::Crash && next.at < step.until;
     if may_be_later && next.kind != JournalKind::Leader { ", " } else { " → " }
 }
 
 impl Incident<'_> {
     /// Whether a later row continues this incident.
-    fn goes_on(&self, topic: &Topic<'_>, row: &JournalEntry) -> bool {
+    fn is_continued_by(&self, topic: &Topic<'_>, row: &JournalEntry) -> bool {
         let pause_ms = match topic {
             Topic::Scattered => return false,
             Topic::Cluster => CLUSTER_PAUSE_MS,
@@ -143,11 +143,11 @@ impl Incident<'_> {
         };
         // The start of a cluster ends with its first leader, and is no cause of what follows.
         let has = |kind| self.rows.iter().any(|it| it.kind == kind);
-        let is_upward =
+        let is_start_or_election =
             |it: &JournalEntry| matches!(it.kind, JournalKind::Start | JournalKind::Leader);
-        let is_start = has(JournalKind::Start) && self.rows.iter().all(is_upward);
+        let is_start = has(JournalKind::Start) && self.rows.iter().all(is_start_or_election);
         let is_later_leader = row.kind == JournalKind::Leader && has(JournalKind::Leader);
-        let is_new = is_start && (is_later_leader || !is_upward(row));
+        let is_new = is_start && (is_later_leader || !is_start_or_election(row));
         self.topic == *topic && row.at.0 <= self.to.0 + pause_ms && !is_new
     }
 
@@ -261,7 +261,7 @@ impl Incident<'_> {
                 _ => None,
             }
         };
-        let words = shared(self.alike(), Told::summary)
+        let words = shared(self.alike(), EntryText::summary)
             .or_else(by_reason)
             .unwrap_or_else(|| entries::plural(worst).to_owned());
         match self.topic {
@@ -274,8 +274,15 @@ impl Incident<'_> {
     pub(super) fn story(&self) -> String {
         match self.topic {
             Topic::Cluster => {}
-            Topic::LostLock(_) => return shared(self.alike(), Told::summary).unwrap_or_default(),
-            _ => return shared(self.alike(), Told::words).flatten().unwrap_or_default().to_owned(),
+            Topic::LostLock(_) => {
+                return shared(self.alike(), EntryText::summary).unwrap_or_default();
+            }
+            _ => {
+                return shared(self.alike(), EntryText::words)
+                    .flatten()
+                    .unwrap_or_default()
+                    .to_owned();
+            }
         }
         // A silence is noticed only after the election that it has caused, so it is no step.
         let is_step = |row: &&JournalEntry| is_of_cluster(row) && row.kind != JournalKind::Outage;
@@ -285,7 +292,7 @@ impl Incident<'_> {
             return String::new();
         }
         for (step, pair) in steps.iter_mut().zip(rows.windows(2)) {
-            step.push_str(joint(pair[0], pair[1]));
+            step.push_str(separator(pair[0], pair[1]));
         }
         if steps.len() > 2 * NAMES_SHOWN {
             steps.splice(NAMES_SHOWN..=steps.len() - NAMES_SHOWN, ["… → ".to_owned()]);
@@ -350,6 +357,6 @@ impl Incident<'_> {
 
     /// It stays the same while the incident grows.
     pub(super) fn key(&self) -> String {
-        self.rows.first().map(Told::key).unwrap_or_default()
+        self.rows.first().map(EntryText::key).unwrap_or_default()
     }
 }

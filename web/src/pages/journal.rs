@@ -1,6 +1,6 @@
 //! What happened in a period: its incidents, or the events of one kind or name as a list.
 
-use super::entries::{self, Told};
+use super::entries::{self, EntryText};
 use super::period::Period;
 use super::prelude::*;
 use super::{incidents, strip};
@@ -34,9 +34,9 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
             return cx.page(Page { cx, period, journal, refusals: None, limit });
         }
     };
-    let call = period.get(cx, "/v1/journal").pass(&FILTERS).query("limit", limit);
+    let call = period.get(cx, "/v1/journal").copy_fields(&FILTERS).query("limit", limit);
     let refusals = async {
-        let call = period.get(cx, "/v1/refusals").pass(&["domain"]).query("limit", 1);
+        let call = period.get(cx, "/v1/refusals").copy_fields(&["domain"]).query("limit", 1);
         if cx.has_any(&["kind"]) || cx.has_any(&NAMES) { None } else { call.send().await.ok() }
     };
     let (journal, refusals) = join!(call.send(), refusals);

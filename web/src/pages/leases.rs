@@ -12,7 +12,7 @@ struct Leases<'a> {
 }
 
 pub(super) async fn list(cx: &Context<'_>) -> Reply {
-    cx.page(Leases { cx, leases: cx.get("/v1/leases").pass(&["client_id"]).list().await })
+    cx.page(Leases { cx, leases: cx.get("/v1/leases").copy_fields(&["client_id"]).list().await })
 }
 
 #[derive(Template)]
@@ -32,7 +32,7 @@ pub(super) async fn revoke(cx: &Context<'_>) -> Reply {
         // The form has told the operator that the locks pass on at once.
         call.query("now", true).send::<api::LeaseEnded>().await
     };
-    if cx.attempt(action).await.is_some() {
+    if cx.run_if_posted(action).await.is_some() {
         return cx.done(link("leases"), Notice::Revoked);
     }
     let lease = cx.get(&path).send().await;

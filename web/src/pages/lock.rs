@@ -1,6 +1,6 @@
 //! One lock with its holders, queue and timeline, and the forced release.
 
-use super::entries::{REFUSALS, Told};
+use super::entries::{EntryText, REFUSALS};
 use super::grants::{Grant, Grants};
 use super::period::Period;
 use super::policies;
@@ -74,7 +74,7 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
     let chosen = Period::given(cx)?;
     let period = chosen.unwrap_or(Period::Last(api::Journal::KEPT_MS));
     let rows = if chosen.is_some() { PERIOD_ROWS } else { TIMELINE_ROWS };
-    let journal = period.get(cx, "/v1/journal").pass(&["resource", "client_id"]);
+    let journal = period.get(cx, "/v1/journal").copy_fields(&["resource", "client_id"]);
     let journal = journal.query("kind", format!("stale_holder,{REFUSALS}"));
     let (lock, timeline, journal, bindings) = join!(
         get("/v1/lock").send::<api::Lock<'_>>(),
@@ -152,7 +152,7 @@ pub(super) async fn force_release(cx: &Context<'_>) -> Reply {
         let body = json!({"resource": resource, "token": token, "reason": reason, "when": when});
         cx.post("/v1/lock/force-release").json(body).send::<api::ForceReleased>().await
     };
-    if let Some(answer) = cx.attempt(action).await {
+    if let Some(answer) = cx.run_if_posted(action).await {
         // The lock's page marks a draining holder by itself, and only for as long as it drains.
         return if answer.ended {
             cx.done(back, Notice::Released)

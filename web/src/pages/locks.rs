@@ -53,10 +53,10 @@ impl Locks<'_> {
 }
 
 pub(super) async fn list(cx: &Context<'_>) -> Reply {
-    let call = cx.get("/v1/locks").pass(FILTERS).pass(&["sort"]);
+    let call = cx.get("/v1/locks").copy_fields(FILTERS).copy_fields(&["sort"]);
     let (locks, attention) = join!(
         call.list::<api::LockSummary<'_>>(),
-        cx.get("/v1/attention").send_hurried::<api::Attention<'_>>(),
+        cx.get("/v1/attention").send_with_short_timeout::<api::Attention<'_>>(),
     );
     let concerns = attention.map(|attention| attention.items).unwrap_or_default();
     let is_by_name = cx.has_any(&["search"]) || !cx.has_any(&["client_id"]);
@@ -67,7 +67,7 @@ pub(super) async fn list(cx: &Context<'_>) -> Reply {
 /// One row a lock. The API lists only some holders of a shared lock, so the row names the first
 /// and counts all.
 pub(super) async fn export(cx: &Context<'_>) -> Reply {
-    let call = cx.get("/v1/locks").pass(FILTERS).pass(&["sort"]);
+    let call = cx.get("/v1/locks").copy_fields(FILTERS).copy_fields(&["sort"]);
     let rows = call.all::<api::LockSummary<'_>>(ROWS_MAX).await?.into_iter().map(|lock| {
         let first = lock.holders.first();
         [

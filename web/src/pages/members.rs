@@ -90,7 +90,7 @@ async fn act(cx: &Context<'_>, path: &str, body: impl Fn() -> Block<serde_json::
         body["reason"] = cx.required("reason")?.into();
         cx.post(path).json(body).send::<serde_json::Value>().await
     };
-    cx.attempt(call).await.is_some()
+    cx.run_if_posted(call).await.is_some()
 }
 
 /// `change` is a node's id, and whether it votes afterwards.

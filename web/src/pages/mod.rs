@@ -241,7 +241,7 @@ pub(crate) async fn serve(request: &Request, api: &dyn Api) -> Response {
         cx.live = false;
         return access::ask_to_sign_in(&cx).unwrap_or_else(|failure| error_page(&cx, failure));
     }
-    if cx.who.is_ok() && cx.may("cluster") {
+    if cx.who.is_ok() && cx.may_open("cluster") {
         cx.other_nodes = api.other_nodes();
     }
     let route = find(name);

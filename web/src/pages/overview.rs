@@ -2,7 +2,7 @@
 
 use super::cluster::{Quorum, warnings};
 use super::concerns::Concern;
-use super::entries::{self, Told};
+use super::entries::{self, EntryText};
 use super::figures::Figures;
 use super::holders::{self, Holders};
 use super::period::{HOUR_MS, Period};

@@ -86,7 +86,7 @@ impl Period {
         let (from_ms, length_ms) = self.in_whole_minutes(cx.now);
         let is_kept = cx.now.0.saturating_sub(from_ms) < Journal::KEPT_MS;
         let before = Self::Between(Time(from_ms.saturating_sub(length_ms)), Some(Time(from_ms)));
-        is_kept.then(|| before.added_to(cx, &cx.timeless()))
+        is_kept.then(|| before.added_to(cx, &cx.here_without_period()))
     }
 
     /// This page for the period after, unless this one reaches the present.
@@ -130,7 +130,7 @@ fn moved(cx: &Context<'_>, from_ms: u64, length_ms: u64) -> Link {
     } else {
         Period::Between(Time(from_ms), Some(Time(to_ms)))
     };
-    period.added_to(cx, &cx.timeless())
+    period.added_to(cx, &cx.here_without_period())
 }
 
 /// The gaps of a journal that are long enough to mention.

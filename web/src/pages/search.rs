@@ -1,6 +1,6 @@
 //! One search for locks, clients and tokens.
 
-use super::entries::{REFUSALS, Told};
+use super::entries::{EntryText, REFUSALS};
 use super::grants::Grant;
 use super::prelude::*;
 use crate::call::Call;
@@ -84,12 +84,13 @@ async fn named<'a>(cx: &Context<'_>, name: &'a str) -> Vec<Exact<'a>> {
     };
     let is_client = async {
         finds_any(get("/v1/locks", "client_id")).await
-            || (cx.may("clients") && finds_any(get("/v1/clients", "client_id")).await)
+            || (cx.may_open("clients") && finds_any(get("/v1/clients", "client_id")).await)
             || is_on_record("client_id").await
     };
     let (is_lock, is_client) = join!(is_lock, is_client);
-    let lock = is_lock.then(|| ("Lock", name, cx.timed("lock").with("resource", name)));
-    let client = is_client.then(|| ("Client", name, cx.timed("client").with("client_id", name)));
+    let lock = is_lock.then(|| ("Lock", name, cx.link_with_period("lock").with("resource", name)));
+    let client =
+        is_client.then(|| ("Client", name, cx.link_with_period("client").with("client_id", name)));
     lock.into_iter().chain(client).collect()
 }
 

@@ -1,6 +1,6 @@
 //! The strip above the Journal: where in the period the trouble lies.
 
-use super::entries::Told;
+use super::entries::EntryText;
 use super::prelude::*;
 use super::shedding;
 use api::{Journal, JournalEntry, JournalKind, RefusalKind, Refusals, Time};
@@ -39,7 +39,10 @@ pub(super) fn cells(cx: &Context<'_>, journal: &Journal, refusals: Option<&Refus
             x: 100.0 * index as f64 / CELLS as f64,
             tone,
             title: format!("{time}: {}", Vec::from_iter(names).join(", ")),
-            zoom: cx.timeless().with("from", cx.zone.pinned(from)).with("to", cx.zone.pinned(to)),
+            zoom: cx
+                .here_without_period()
+                .with("from", cx.zone.pinned(from))
+                .with("to", cx.zone.pinned(to)),
         })
     };
     (0..CELLS).filter_map(cell).collect()

@@ -1,7 +1,7 @@
 //! The waits and grants of a lock as a picture: lanes for each client, and one for the times when the
 //! lock was free.
 
-use super::entries::Told;
+use super::entries::EntryText;
 use super::grants::Grant;
 use super::prelude::*;
 use api::{GrantRecord, JournalEntry, JournalKind, Time, Waiter};
@@ -10,8 +10,8 @@ use api::{GrantRecord, JournalEntry, JournalKind, Time, Waiter};
 const WIDTH_MIN: f64 = 0.5;
 /// The width of one sign of a label, and of the margin before it, in percent of the lanes on a phone
 /// and on a wide screen. A clipped token would read as another.
-const SIGN_ON_PHONE: f64 = 3.6;
-const SIGN_ON_DESK: f64 = 1.0;
+const CHAR_WIDTH_ON_PHONE: f64 = 3.6;
+const CHAR_WIDTH_ON_DESKTOP: f64 = 1.0;
 /// A picture with more lanes shows nothing.
 const WAITERS_DRAWN: usize = 10;
 
@@ -60,7 +60,7 @@ struct Bar {
 }
 
 /// One attempt: a wait, a grant, or one after the other.
-struct Stay<'a> {
+struct Attempt<'a> {
     client: &'a str,
     bars: Vec<Bar>,
     mark: Option<(Time, String)>,
@@ -94,17 +94,17 @@ impl Bar {
 }
 
 impl<'a> Sources<'a> {
-    fn stays(&self, now: Time) -> Vec<Stay<'a>> {
-        let mut stays = Vec::new();
+    fn attempts(&self, now: Time) -> Vec<Attempt<'a>> {
+        let mut attempts = Vec::new();
         for grant in self.grants {
             let wait = Bar::wait(grant.granted_at, grant.waited_ms(), "", "");
             let wait = Some(wait).filter(|_bar| grant.waited_ms() > 0);
             let bars = wait.into_iter().chain([Bar::grant(grant, now)]).collect();
-            stays.push(Stay { client: &grant.client_id, bars, mark: self.late_use(grant) });
+            attempts.push(Attempt { client: &grant.client_id, bars, mark: self.late_use(grant) });
         }
         for waiter in self.queue.iter().take(WAITERS_DRAWN) {
             let bars = vec![Bar::wait(now, waiter.waiting_ms, " so far", "")];
-            stays.push(Stay { client: &waiter.client_id, bars, mark: None });
+            attempts.push(Attempt { client: &waiter.client_id, bars, mark: None });
         }
         let is_in_vain = |it: &&JournalEntry| it.kind != JournalKind::Wait && it.count == 1;
         for entry in self.entries.iter().filter(is_in_vain) {
@@ -113,13 +113,13 @@ impl<'a> Sources<'a> {
             };
             let (outcome, tone) = entry.title();
             let ending = format!(": {}", outcome.to_lowercase());
-            stays.push(Stay {
+            attempts.push(Attempt {
                 client,
                 bars: vec![Bar::wait(entry.at, waited_ms, &ending, tone)],
                 mark: None,
             });
         }
-        stays
+        attempts
     }
 
     /// The last use of a grant after its end. The time is on the leader's clock, like the bars.
@@ -186,13 +186,15 @@ impl<'a> Timeline<'a> {
             Some((from, to)) => (sources.extent(cx.now).0.max(from), to),
             None => sources.extent(cx.now),
         };
-        let mut stays = sources.stays(cx.now);
-        stays.iter_mut().for_each(|stay| stay.bars.retain(|bar| bar.to >= from && bar.from <= to));
-        stays.retain(|stay| !stay.bars.is_empty());
-        stays.sort_by_key(|stay| stay.bars[0].from);
+        let mut attempts = sources.attempts(cx.now);
+        attempts
+            .iter_mut()
+            .for_each(|attempt| attempt.bars.retain(|bar| bar.to >= from && bar.from <= to));
+        attempts.retain(|attempt| !attempt.bars.is_empty());
+        attempts.sort_by_key(|attempt| attempt.bars[0].from);
 
         let mut lanes: Vec<Lane<'_>> = Vec::new();
-        for Stay { client, bars, mark } in stays {
+        for Attempt { client, bars, mark } in attempts {
             let has_room = |lane: &Lane<'_>| {
                 lane.client == client && lane.bars.iter().all(|bar| bar.to <= bars[0].from)
             };
@@ -225,8 +227,8 @@ impl<'a> Timeline<'a> {
     fn fit(&self, bar: &Bar) -> Option<&'static str> {
         let room = self.width(bar) / (bar.label.len() + 1) as f64;
         match room {
-            SIGN_ON_PHONE.. => Some(""),
-            SIGN_ON_DESK.. => Some("on-desk"),
+            CHAR_WIDTH_ON_PHONE.. => Some(""),
+            CHAR_WIDTH_ON_DESKTOP.. => Some("on-desk"),
             _ => None,
         }
     }

@@ -17,7 +17,7 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
         Zone::named(name).ok_or_else(|| Failure::invalid("zone", detail))
     };
     let back = super::next_page(cx);
-    match cx.attempt(read).await {
+    match cx.run_if_posted(read).await {
         Some(zone) => Ok(cx.done(back, Notice::ZoneSet)?.with("set-cookie", zone.cookie())),
         None => cx.page(Page { cx, back }),
     }

@@ -67,7 +67,7 @@ pub(super) fn revision<'a>(
 }
 
 /// Whether the binding has changed while its form was open.
-pub(super) fn is_overtaken(cx: &Context<'_>, binding: &api::Binding) -> bool {
+pub(super) fn is_changed_meanwhile(cx: &Context<'_>, binding: &api::Binding) -> bool {
     matches!(cx.number("seen"), Ok(Some(seen)) if seen != binding.current.revision)
 }
 
@@ -81,8 +81,8 @@ struct Bind<'a> {
 
 pub(crate) async fn bind(cx: &Context<'_>) -> Reply {
     let mut subject = Subject::read(cx).await?;
-    if let Some(rule) = subject.attempt(cx, async { typed(cx, &subject) }).await {
-        if let Some(name) = cx.attempt(save(cx, &rule)).await {
+    if let Some(rule) = subject.run_if_posted(cx, async { typed(cx, &subject) }).await {
+        if let Some(name) = cx.run_if_posted(save(cx, &rule)).await {
             return cx.done(link("binding").with("name", name), Notice::Bound);
         }
         subject = subject.edited(cx, rule).await?;
@@ -130,7 +130,7 @@ pub(crate) async fn mode(cx: &Context<'_>) -> Reply {
     let said = binding.activity.as_ref().map(|did| did.verdicts).unwrap_or_default();
     let mut rule = api::SetBinding::from(binding.current.clone());
     rule.mode = Some(mode);
-    match cx.attempt(put(cx, name, &rule)).await {
+    match cx.run_if_posted(put(cx, name, &rule)).await {
         Some(()) => cx.done(link("binding").with("name", name), Notice::Bound),
         None => cx.page(Mode { cx, binding, mode, verb, said }),
     }
@@ -154,7 +154,7 @@ pub(crate) async fn rollback(cx: &Context<'_>) -> Reply {
         || Failure::not_found(format!("The binding `{name}` has no earlier revision {typed}."));
     let target = revision(cx, binding, "revision").ok_or_else(missing)?;
     let call = cx.post(binding_path(name) + "/rollback").json(json!({"revision": target.revision}));
-    match cx.attempt(change(cx, name, call, Some(target))).await {
+    match cx.run_if_posted(change(cx, name, call, Some(target))).await {
         Some(()) => cx.done(link("binding").with("name", name), Notice::RolledBack),
         None => {
             cx.page(Rollback { cx, binding, target, is_possible: !is_deleted(&policies, target) })
@@ -172,7 +172,7 @@ struct Unbind<'a> {
 pub(crate) async fn unbind(cx: &Context<'_>) -> Reply {
     let name = cx.required("name")?;
     let path = binding_path(name);
-    let deleted = cx.attempt(change(cx, name, cx.delete(&path), None)).await;
+    let deleted = cx.run_if_posted(change(cx, name, cx.delete(&path), None)).await;
     // A form that is sent twice finds the binding gone.
     if deleted.is_some() || cx.failure().is_some_and(|failure| failure.status == 404) {
         return cx.done(link("policies"), Notice::Unbound);

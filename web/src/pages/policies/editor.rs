@@ -21,15 +21,15 @@ pub(crate) async fn editor(cx: &Context<'_>) -> Reply {
         if cx.is_post() { Rules::typed(cx) } else { Rules::stored(&subject.rule.settings) };
     let mut report = None;
     let typed = async { subject.typed(cx, rules.applied_to(subject.rule.settings.clone())?) };
-    if let Some(rule) = subject.attempt(cx, typed).await {
+    if let Some(rule) = subject.run_if_posted(cx, typed).await {
         let is_check = cx.has_any(&["check"]);
-        if !is_check && let Some(name) = cx.attempt(save(cx, &rule)).await {
+        if !is_check && let Some(name) = cx.run_if_posted(save(cx, &rule)).await {
             return cx.done(link("binding").with("name", name), Notice::Bound);
         }
         subject = subject.edited(cx, rule).await?;
         rules = Rules::stored(&subject.rule.settings);
         if is_check {
-            report = cx.attempt(replay(cx, &subject, &subject.rule)).await;
+            report = cx.run_if_posted(replay(cx, &subject, &subject.rule)).await;
         }
     }
     if let Some(failure) = cx.failure() {

@@ -1,6 +1,6 @@
 //! The version that a form binds or tries, with the settings that it describes.
 
-use super::changes::{is_overtaken, revision};
+use super::changes::{is_changed_meanwhile, revision};
 use super::{all_policies, binding_path, builtin_policies, fields, merge, policy_path};
 use crate::pages::prelude::*;
 
@@ -71,13 +71,13 @@ impl Subject {
         Ok(Self { binding, rule, is_merged: false, policy, version, summary, is_large, fields })
     }
 
-    /// As [`Context::attempt`], but a version's tab only sends the form to keep what was typed.
-    pub(super) async fn attempt<T>(
+    /// As [`Context::run_if_posted`], but a version's tab only sends the form to keep what was typed.
+    pub(super) async fn run_if_posted<T>(
         &self,
         cx: &Context<'_>,
         action: impl Future<Output = Block<T>>,
     ) -> Option<T> {
-        if cx.has_any(&["switch"]) { None } else { cx.attempt(action).await }
+        if cx.has_any(&["switch"]) { None } else { cx.run_if_posted(action).await }
     }
 
     /// The binding with these settings, and with the fields that say which requests it evaluates.
@@ -107,7 +107,7 @@ impl Subject {
 
     /// Takes an edit that is not saved, and adds what others have changed since the form was opened.
     pub(super) async fn edited(self, cx: &Context<'_>, mine: api::SetBinding) -> Block<Self> {
-        let Some(binding) = self.binding.as_ref().filter(|it| is_overtaken(cx, it)) else {
+        let Some(binding) = self.binding.as_ref().filter(|it| is_changed_meanwhile(cx, it)) else {
             return Ok(Self { rule: mine, ..self });
         };
         let base = revision(cx, binding, "seen").unwrap_or(&binding.current).clone();

@@ -68,10 +68,10 @@ pub(crate) async fn test(cx: &Context<'_>) -> Reply {
     let run = async {
         let mut body = input::read(cx)?;
         body["settings"] = json!(subject.settings(cx)?);
-        let result = cx.post(subject.path("test")).json(&body).harmless().send().await?;
+        let result = cx.post(subject.path("test")).json(&body).read_only().send().await?;
         Ok((body, result))
     };
-    let tested = subject.attempt(cx, run).await;
+    let tested = subject.run_if_posted(cx, run).await;
     let mut kept = subject.binding.iter().flat_map(|binding| &binding.denials);
     let denial = kept.find(|denial| denial.id == cx.value("denial"));
     let caveat = match denial {
@@ -94,7 +94,7 @@ struct Backtest<'a> {
 pub(crate) async fn backtest(cx: &Context<'_>) -> Reply {
     let subject = Subject::read(cx).await?;
     let run = async { replay(cx, &subject, &subject.typed(cx, subject.settings(cx)?)?).await };
-    let report = subject.attempt(cx, run).await;
+    let report = subject.run_if_posted(cx, run).await;
     cx.page(Backtest { cx, subject, report })
 }
 
@@ -106,5 +106,5 @@ pub(super) async fn replay(
 ) -> Block<api::Backtested> {
     let mut body = api::Backtest::of(rule, subject.binding.as_ref());
     body.pattern.take_if(|typed| typed.is_empty());
-    cx.post(subject.path("backtest")).json(body).harmless().send().await
+    cx.post(subject.path("backtest")).json(body).read_only().send().await
 }

@@ -28,10 +28,10 @@ pub(crate) async fn upload(cx: &Context<'_>) -> Reply {
             Ok(name) => policy_path(name) + "/versions",
             Err(_) => "/v1/policies".to_owned(),
         };
-        let call = cx.post(path).pass(&["reason"]);
+        let call = cx.post(path).copy_fields(&["reason"]);
         call.bytes("application/wasm", file.bytes.clone()).send::<api::PolicyUploaded>().await
     };
-    let Some(new) = cx.attempt(upload).await else { return upload_page(cx) };
+    let Some(new) = cx.run_if_posted(upload).await else { return upload_page(cx) };
     let mut behind = all_bindings(cx).await.unwrap_or_default();
     behind.retain(|it| it.current.policy == new.name && it.current.version != new.version);
     cx.page(Upload { cx, uploaded: Some(new), behind, rejected: None })
@@ -71,7 +71,7 @@ pub(crate) async fn delete(cx: &Context<'_>) -> Reply {
         let call = cx.delete(format!("{}/versions/{}", policy_path(name), version.version));
         call.query("reason", cx.required("reason")?).send::<api::PolicyDeleted>().await
     };
-    match cx.attempt(delete).await {
+    match cx.run_if_posted(delete).await {
         Some(_) if policy.versions.len() == 1 => cx.done(link("policies"), Notice::Deleted),
         Some(_) => cx.done(link("policy").with("name", name), Notice::Deleted),
         None => cx.page(Delete { cx, policy, version }),
