@@ -14,7 +14,8 @@ fn no_source_is_newer_than_the_builtin_policies() {
         .output()
         .expect("a shell");
     let changed = String::from_utf8_lossy(&compared.stdout);
-    assert!(compared.status.success(), "run plugins/build --ready:\n{changed}");
+    let advice = "run plugins/build --ready, or --same if only comments have changed";
+    assert!(compared.status.success(), "{advice}:\n{changed}");
 }
 
 /// `cargo install --git` reads the manifests in any order, and gives a crate to the nearest
