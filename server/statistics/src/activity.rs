@@ -1,4 +1,8 @@
-//! What the current revision of a binding has decided since it was made, as far as the journal knows.
+//! Counts the verdicts that the current revision of a binding has given since it was made.
+//!
+//! The counts come from the journal (the stored statistics of the last week), so they survive
+//! restarts. They may be incomplete, and the binding's *coverage* then says why. An operator who
+//! judges a binding in shadow mode must not take missing counts for an absence of denials.
 
 use crate::journal::period::Grid;
 use crate::journal::store::View;
@@ -6,16 +10,18 @@ use crate::verdicts::{REVISIONS_MAX, Revision, Verdicts};
 use leasehold_node::JournalFault;
 use leasehold_wire::api::{Binding, BindingMode, CoverageGap, JournalGap, Time};
 
-/// The verdicts of all revisions from some time on, and what they lack.
+/// The verdicts of all revisions of all bindings from some time on, and the reasons why they may be
+/// incomplete.
 #[derive(Debug, Default)]
 pub struct Activity {
     verdicts: Verdicts,
-    /// `None` if the journal could not be read.
+    /// The start of the journal, or `None` if the journal could not be read.
     kept_since: Option<Time>,
     /// The times for which the leader's record is missing.
     lost: Vec<JournalGap>,
-    /// The ends of the last rows that lack the verdicts of an earlier release, or of some revisions.
+    /// The end of the last time in which a release that counts no verdicts has run policies.
     uncounted_until: Option<Time>,
+    /// The end of the last time in which there were too many revisions to count each separately.
     capped_until: Option<Time>,
 }
 
@@ -38,7 +44,8 @@ impl Activity {
         Ok(found)
     }
 
-    /// Fills in the counts of a binding that runs, and their coverage.
+    /// Fills in the verdict counts of a binding, and their coverage. Does nothing if the binding
+    /// has no `activity`.
     pub fn add_to(&self, binding: &mut Binding) {
         let Binding { name, current, activity: Some(activity), coverage, .. } = binding else {
             return;
@@ -54,6 +61,7 @@ impl Activity {
         coverage.gaps = self.gaps(current.changed_at);
     }
 
+    /// The reasons why the counts from `since` on may be incomplete.
     fn gaps(&self, since: Time) -> Vec<CoverageGap> {
         let mut gaps = Vec::new();
         if self.kept_since.is_none() {

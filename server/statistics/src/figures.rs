@@ -1,6 +1,10 @@
-//! What is counted in a span of time. All of it can be added up, over time and over nodes.
+//! The *figures*: the counts and latency histograms that are recorded for a span of time. They can
+//! all be merged, over time and over nodes.
 //!
-//! The journal stores these types, so the order of their fields is its format.
+//! Requests are counted by domain, in a [`Tally`] each. Clients choose the names of domains, so
+//! only [`DOMAINS_MAX`] domains get their own tally, and the rest share one.
+//!
+//! The journal stores these types with postcard, so do not reorder their fields.
 
 use super::histogram::Histogram;
 use super::places::Configured;
@@ -11,28 +15,29 @@ use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 
-/// The domains that have figures of their own at one time, and in one answer.
+/// The most domains that have figures of their own at one time, and in one response.
 pub(crate) const DOMAINS_MAX: usize = 32;
-/// So many of the busiest come before the configured domains, so that a flood keeps its name.
+/// This many of the busiest domains keep their own figures even if domains with settings would take
+/// all the room. Otherwise an operator could not see which domain floods the service.
 const BUSIEST_KEPT: usize = 4;
-/// Stands for all other domains. No domain has this name.
+/// The key under which all other domains are counted together. No domain has this name.
 pub(crate) const OTHER: &str = "";
 
 /// A duration that is measured by domain.
 #[derive(Debug, Clone, Copy)]
 #[non_exhaustive]
 pub enum Measure {
-    /// An acquire, without its wait.
+    /// The latency of an acquire, without its time in the queue.
     Acquire,
-    /// A release.
+    /// The latency of a release.
     Release,
-    /// A renewal.
+    /// The latency of a renewal.
     Renew,
     /// The time in a queue.
     Wait,
 }
 
-/// One of a closed set of words, with its kind.
+/// Why a request was refused: the kind of refusal, and one of a fixed set of reasons.
 pub(crate) type Reason = (RefusalKind, Cow<'static, str>);
 
 /// The requests of one domain, or of several.
@@ -41,22 +46,25 @@ pub(crate) struct Tally {
     pub(crate) requests: u64,
     pub(crate) expired: u64,
     pub(crate) refused: BTreeMap<Reason, u64>,
-    /// By [`Measure`].
+    /// Indexed by [`Measure`].
     pub(crate) timings: [Histogram; 4],
-    /// They follow all other figures, where release 0.7.0 neither writes nor reads them.
+    /// These are encoded separately, after all other figures, because release 0.7.0 ignores
+    /// trailing bytes but not a new field.
     #[serde(skip)]
     pub(crate) holds: Holds,
 }
 
-/// The holders of a domain, apart from elections. The leader samples them once a second.
+/// The hold times and the number of holders in a domain, without the locks of leader elections. The
+/// leader samples the holders once a second.
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct Holds {
     /// The hold times of released grants.
     pub(crate) times: Histogram,
     /// The sum of the samples of the number of holders.
     pub(crate) holder_seconds: u64,
-    /// How many samples found the domain limited, and the sum of their limits.
+    /// In how many samples the domain's hold target limited the number of holders.
     pub(crate) limited_seconds: u64,
+    /// The sum of the limits in those samples.
     pub(crate) limit_sum: u64,
 }
 
@@ -68,7 +76,7 @@ impl Holds {
         self.limit_sum = self.limit_sum.saturating_add(other.limit_sum);
     }
 
-    /// The mean limit of the seconds in which there was one.
+    /// The mean limit on the holders, over the seconds in which there was a limit.
     pub(crate) fn limit(&self) -> Option<u64> {
         self.limit_sum.checked_div(self.limited_seconds)
     }
@@ -88,7 +96,7 @@ impl Tally {
         self.add_refused(other);
     }
 
-    /// Merges all but the timings.
+    /// Merges only the number of requests and the refusals.
     pub(crate) fn merge_counts(&mut self, other: &Self) {
         self.requests = self.requests.saturating_add(other.requests);
         self.add_refused(other);
@@ -113,12 +121,16 @@ impl Tally {
 /// The figures that belong to no domain.
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct Service {
+    /// The durations of the stages of a write, indexed by [`Stage`].
     pub(crate) stages: [Histogram; Stage::ALL.len()],
+    /// The highest number of locks that the leader has sampled.
     pub(crate) locks: Option<u64>,
+    /// The highest number of waiters that the leader has sampled.
     pub(crate) waiters: Option<u64>,
 }
 
 impl Service {
+    /// Whether policies have evaluated any request in this time.
     pub(crate) fn has_evaluated(&self) -> bool {
         self.stages[Stage::Policy as usize].count() > 0
     }
@@ -146,7 +158,9 @@ impl Domains {
         }
     }
 
-    /// Counts all but the configured and the busiest domains as [`OTHER`].
+    /// If there are more than [`DOMAINS_MAX`] domains, merges the surplus into [`OTHER`]. The few
+    /// busiest domains are kept first, then the `configured` ones (those with settings of their
+    /// own), and then the busiest of the rest.
     pub(crate) fn cap(&mut self, configured: &Configured) {
         let mut ranked = self.busiest_first();
         if ranked.len() <= DOMAINS_MAX {
@@ -160,8 +174,11 @@ impl Domains {
         self.capped = true;
     }
 
-    /// Among names that differ only in numbers and ids, the requests of the second count half, those
-    /// of the third a third, and so on. So many ids do not outweigh one rare job.
+    /// The domains, sorted by their number of requests.
+    ///
+    /// Among domains whose names differ only in numbers and ids, the requests of the second count
+    /// half, those of the third a third, and so on. So many domains such as `job-1` and `job-2` do
+    /// not push out one rare domain with a name of its own.
     fn busiest_first(&self) -> Vec<String> {
         let mut named: Vec<_> = self.tallies.iter().filter(|(name, _)| *name != OTHER).collect();
         named.sort_by_key(|(_, tally)| Reverse(tally.requests));

@@ -1,7 +1,8 @@
-//! The latency of recent acquires, as policies see it.
+//! The latency of recent acquires, which policies get as input, for example to shed load.
 //!
-//! Samples leave by age. So a policy that sheds everything sees 0 after the window, and admits again.
-//! Unlike the acquires on the charts, they leave out the time that a client or a policy takes.
+//! Samples expire by age, and not by the arrival of newer ones. So a policy that sheds every
+//! request sees a latency of 0 after ten seconds, and admits requests again. Unlike the latency on
+//! the charts, the samples leave out the time that a slow client or a policy takes.
 
 use crate::histogram::Histogram;
 use crate::ring::Ring;
@@ -9,9 +10,10 @@ use parking_lot::Mutex;
 use std::time::{Duration, Instant};
 
 const WINDOW_SECONDS: usize = 10;
+/// How long computed percentiles are reused, so that not every request merges the histograms.
 const REFRESH: Duration = Duration::from_millis(100);
 
-/// The percentiles of the last ten seconds.
+/// The percentiles of the latency of acquires in the last ten seconds.
 #[expect(missing_debug_implementations, reason = "it holds histograms")]
 pub struct LatencyForPolicies(Mutex<Window>);
 
@@ -23,13 +25,13 @@ struct Window {
 }
 
 impl LatencyForPolicies {
-    /// Without samples.
+    /// Creates a window without samples, whose seconds are counted from `started`.
     pub fn new(started: Instant) -> Self {
         let seconds = Ring::default();
         Self(Mutex::new(Window { started, seconds, refreshed: started, percentiles: [0; 2] }))
     }
 
-    /// Adds a sample.
+    /// Adds the latency of an acquire that has ended at `now`.
     pub fn record(&self, took: Duration, now: Instant) {
         let Window { started, seconds, .. } = &mut *self.0.lock();
         seconds.advance((now - *started).as_secs()).record(took);

@@ -1,4 +1,9 @@
-//! The gate of the last hour, sampled each second while this node leads.
+//! The recent history of admission control (the *gate*), which refuses requests when the leader is
+//! overloaded.
+//!
+//! The leader samples the gate's state once a second, and keeps the last hour in memory. A chart
+//! has fewer steps than there are samples, and each step shows its worst sample, so that a short
+//! overload stays visible.
 
 use super::journal::tier::MINUTE_MS;
 use super::report::short_step_ms;
@@ -6,9 +11,10 @@ use leasehold_gate::{DomainStatus, Request, State, Status};
 use leasehold_wire::api::{Gate, GateDomain, GatePoint, GateState, Time, Window};
 use std::collections::VecDeque;
 
+/// The most domains that one sample names as held back for exceeding their share of the capacity.
 const THROTTLED_MAX: usize = 4;
 
-/// Oldest first, on the recorder's steady clock.
+/// The samples with their times, oldest first. The times are from a monotonic clock.
 #[derive(Default)]
 pub(crate) struct Samples(VecDeque<(u64, GatePoint)>);
 
@@ -20,7 +26,10 @@ impl Samples {
         self.0.push_back((now_ms, point(status)));
     }
 
-    /// `now` is the wall clock at `now_ms`.
+    /// Builds the API's response from the current `status` and the samples of the last `window_ms`.
+    ///
+    /// `now_ms` is the present on the samples' clock, and `now` is the present on the wall clock. A
+    /// step in which this node did not lead has no point.
     pub(crate) fn shape(
         &self,
         status: &Status,
@@ -70,6 +79,7 @@ impl Samples {
     }
 }
 
+/// The name of the domain, or `None` for the requests that have no domain.
 fn name(domain: &DomainStatus) -> Option<String> {
     (&*domain.domain != Request::NO_DOMAIN).then(|| domain.domain.to_string())
 }

@@ -1,6 +1,8 @@
-//! A log-linear histogram of microseconds. Merging two loses nothing.
+//! A log-linear histogram of durations in microseconds. All histograms have the same buckets, so
+//! merging two loses no precision.
 //!
-//! It stores only the range of buckets in use: a node keeps thousands, and most are narrow or empty.
+//! It stores only the range of buckets in use, because a node keeps thousands of histograms, and
+//! most are narrow or empty.
 
 use leasehold_wire::api::Percentiles;
 use serde::{Deserialize, Serialize};
@@ -8,24 +10,29 @@ use std::time::Duration;
 
 /// Each power of two has 16 buckets, so the middle of a bucket is within 1/32 of its values.
 const BITS: u32 = 4;
-/// Over two minutes, and twice the longest request. Longer durations count as this.
+/// The longest latency, over two minutes and twice the longest request. Longer ones are recorded as
+/// this.
 const MICROS_MAX: u64 = (1 << 27) - 1;
-/// Over 50 days, because a wait can span many requests. A report has no room for this range in
-/// every histogram.
+/// The longest wait or hold time, over 50 days, because a wait can span many requests. Latencies
+/// have a lower limit, because a message between nodes has no room for this range in every
+/// histogram.
 const WAIT_MICROS_MAX: u64 = (1 << 42) - 1;
 const BUCKETS: usize = bucket(WAIT_MICROS_MAX) + 1;
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Histogram {
+    /// The bucket that `counts[0]` stands for.
     first: usize,
     counts: Vec<u32>,
 }
 
+/// The index of the bucket that contains `micros`.
 const fn bucket(micros: u64) -> usize {
     let shift = (micros | 1 << BITS).ilog2() - BITS;
     (shift << BITS) as usize + (micros >> shift) as usize
 }
 
+/// The duration in the middle of a bucket, in microseconds.
 fn middle(bucket: usize) -> u64 {
     let shift = (bucket >> BITS).saturating_sub(1);
     (((bucket - (shift << BITS)) as u64) << shift) + (1 << shift) / 2
@@ -37,6 +44,7 @@ impl Histogram {
         self.add_to(bucket(micros), 1);
     }
 
+    /// As [`Self::record`], for a wait or a hold time, which can be far longer than a request.
     pub(crate) fn record_wait(&mut self, waited: Duration) {
         let micros = waited.as_micros().clamp(1, WAIT_MICROS_MAX.into()) as u64;
         self.add_to(bucket(micros), 1);

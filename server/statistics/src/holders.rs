@@ -1,4 +1,9 @@
-//! Samples each domain's holders on the leader, and keeps the watch on their hold times.
+//! Runs two periodic tasks about the holders of locks, whose results only the leader has.
+//!
+//! Once a second it samples the number of holders in each domain. Every [`STEP_MS`], a *step*, it
+//! gives each domain's hold times to that domain's monitor, which learns the usual hold time and
+//! detects a slowdown (see `slow_holders`). Slow holders usually mean that the database behind the
+//! locks is slow.
 
 use crate::histogram::Histogram;
 use crate::slow_holders::{self, STEP_MS};
@@ -9,15 +14,17 @@ use leasehold_wire::api::Concern;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Every hold includes the commit of its release. While a commit takes longer than this, slow holds
-/// may be Leasehold's own fault, and other concerns tell of that.
+/// Holders are not judged while a commit takes longer than this. Every hold time includes the
+/// commit of its release, so slow holds may then be Leasehold's own fault, which other concerns
+/// report.
 const COMMIT_MAX: Duration = Duration::from_millis(200);
 
-/// More concerns would bury the others.
+/// The most domains that are reported as slow. More concerns would bury the others.
 const CONCERNS_MAX: usize = 16;
 
 impl Statistics {
-    /// Counts the holders of this second. Call it once a second.
+    /// Samples the number of holders, and updates the gauges of slow domains. Call it once a
+    /// second.
     pub(crate) fn sample_holders(&self, is_leading: bool) {
         let node = &self.node;
         let holders = |domain: Option<&str>| if is_leading { node.holders_in(domain) } else { 0 };
@@ -27,7 +34,8 @@ impl Statistics {
         self.gauges.set_slow_holders(&slow);
     }
 
-    /// Judges the hold times of each step while this node leads. It never returns.
+    /// Judges the hold times of each step while this node leads, and sends the monitors to the
+    /// other members. It never returns.
     pub(crate) async fn monitor_holders(&self) {
         let Self { node, recorder, .. } = self;
         loop {
@@ -40,6 +48,8 @@ impl Statistics {
             }
             let mut monitors = recorder.health.monitors.lock().clone();
             let had_any = !monitors.is_empty();
+            // A monitored domain without any release is judged too, because all its holders may be
+            // stuck.
             for domain in monitors.keys() {
                 released.entry(domain.clone()).or_insert_with(Histogram::default);
             }
@@ -55,10 +65,13 @@ impl Statistics {
         }
     }
 
-    /// The domains in `scope` whose holders are slow. Only the leader reports them.
+    /// The concerns about the domains in `scope` whose holders are slow, or are limited by a hold
+    /// target. Only the leader reports them.
     pub(crate) fn holder_concerns(&self, scope: &Scope) -> Vec<Concern<'static>> {
         let Some(commit) = self.own_commit() else { return Vec::new() };
         let mut slowdowns = BTreeMap::new();
+        // A domain with settings may have a hold target that limits its holders, even if no monitor
+        // has found a slowdown.
         slowdowns.extend(self.recorder.configured().iter().map(|name| (name.to_string(), None)));
         let monitors = self.recorder.health.monitors.lock();
         slowdowns.extend(monitors.iter().map(|(name, monitor)| (name.clone(), monitor.slowdown)));
@@ -70,7 +83,8 @@ impl Statistics {
         concerns.take(CONCERNS_MAX).collect()
     }
 
-    /// How long a commit takes. `None` unless this node leads, and commits quickly.
+    /// How long a commit takes, or `None` if this node does not lead or its commits are too slow to
+    /// judge the holders.
     fn own_commit(&self) -> Option<Duration> {
         let gate = self.node.gate()?;
         (gate.state != State::Stalled && gate.batch_cost <= COMMIT_MAX).then_some(gate.batch_cost)

@@ -1,23 +1,30 @@
-//! The statistics and the health of a cluster.
+//! The statistics and the health of a cluster: what the dashboard, the Prometheus metrics and
+//! `leasehold attention` show. [`Statistics`] is the entry point.
 //!
-//! | module | answers |
+//! Every node records *figures* (counts and latency histograms) and notable events. They go into
+//! the *journal*, which covers the last week and which the members copy to each other, so any node
+//! can answer for the whole cluster. A *concern* is a problem that needs an operator.
+//!
+//! | modules | subject |
 //! | --- | --- |
 //! | `recorder` | what this node counts |
-//! | `journal` | how fast requests were in the last week, why some were refused, and what else happened |
-//! | `report`, `merge` | the figures of a period, and those of the last minutes in shorter steps |
+//! | `journal`, `keeper` | the figures and events of the last week, saved and copied |
+//! | `merge`, `report` | the figures of a period, and those of the last minutes in shorter steps |
 //! | `verdicts`, `activity` | what bindings have decided in a period, and since their last change |
 //! | `places` | which domains have figures of their own |
 //! | `series` | the figures for Prometheus |
 //! | `health` | which locks, clients and domains keep failing |
-//! | `holders`, `slow_holders` | how many hold in each domain, and whether they have become slow |
+//! | `holders`, `slow_holders` | how many holders each domain has, and whether they are slow |
 //! | `stale` | who has used a grant after its end |
-//! | `attention`, `strain` | what needs an operator |
-//! | `gate`, `for_policies` | the state of admission control, and the latency that policies are told |
+//! | `attention`, `strain` | the concerns |
+//! | `gate` | the recent state of admission control |
+//! | `for_policies` | the latency that policies get as input |
 //!
 //! A request is counted once. The leader counts what it answers with 200, operation by operation.
-//! Any other answer is counted by the node that sends it to the client: only that node knows which
-//! of several attempts was the last. A request whose client hangs up is not counted, nor is a part of a
-//! wait that keeps its place.
+//! Any other response is counted by the node that sends it to the client, because only that node
+//! knows which of several attempts to forward the request was the last. A request whose client
+//! hangs up is not counted. Nor is a part of a long wait, after which the client keeps its place in
+//! the queue and asks again.
 
 mod activity;
 mod attention;
@@ -77,17 +84,23 @@ use std::time::{Duration, Instant};
 use tokio::sync::Mutex;
 use verdicts::Revision;
 
-/// How long readers share a result. Less than the dashboard's tick, so that each shows news.
+/// How long a computed result is cached for other readers. It is less than the 2 s at which the
+/// dashboard refreshes, so that each refresh shows new data.
 const SHARED_FOR: Duration = Duration::from_millis(1_800);
+/// The most results in one cache.
 const SHARED_MAX: usize = 16;
-/// How long a refusal's client is looked for: a follower may learn late that the grant has ended.
+/// For how long the history is searched for the client of a refusal that names none. A follower may
+/// learn only after a delay that the grant has ended.
 const NAMING_MS: u64 = 10_000;
-/// A read of the journal that takes longer hangs on its disk. Silent members delay it less.
+/// A read of the journal that takes longer than this is taken to hang on the disk. Members that do
+/// not answer delay a read by less.
 const JOURNAL_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Results, newest first. Locked during a collection, so that only one runs.
+/// A cache of results by their query, newest first. It stays locked while a result is computed, so
+/// that concurrent readers do not repeat the work.
 type Results<T> = Mutex<VecDeque<((Period, Selection), Instant, Arc<T>)>>;
 
+/// When dropped, tells the recorder to expect no further tick.
 struct NoMoreTicks<'a>(&'a Recorder);
 
 impl Drop for NoMoreTicks<'_> {
@@ -96,7 +109,7 @@ impl Drop for NoMoreTicks<'_> {
     }
 }
 
-/// The figures of one node.
+/// Records this node's figures and events, and answers queries about the whole cluster.
 #[expect(missing_debug_implementations, reason = "it holds thousands of histograms")]
 pub struct Statistics {
     journal: Keeper,
@@ -111,7 +124,8 @@ pub struct Statistics {
 }
 
 impl Statistics {
-    /// Subscribes to the node's stages, and reports to the other members.
+    /// Registers the metrics, subscribes to the node's events, and starts to open the journal. Call
+    /// [`Self::run`] next.
     pub fn new(node: Node, registry: &Registry) -> prometheus::Result<Self> {
         let store = Arc::new(Store::new(node.journal_file()));
         let metrics = Operations::new(registry)?;
@@ -146,7 +160,7 @@ impl Statistics {
         })
     }
 
-    /// Lets the other members read this node's health.
+    /// Begins to answer the other members' messages about the health of workloads.
     pub fn report_to_members(self: &Arc<Self>) {
         let weak = Arc::downgrade(self);
         self.node.report_with(Topic::Health, move |message| {
@@ -157,7 +171,8 @@ impl Statistics {
 
     /// Does the periodic work. It never returns.
     pub async fn run(&self) {
-        // The ticks end with the start of a drain, which is no freeze.
+        // This future is dropped when the node begins to shut down. The ticks stop then, and the
+        // recorder must not mistake that for a frozen process.
         let _no_more_ticks = NoMoreTicks(&self.recorder);
         tokio::join!(
             self.keep_ticking(),
@@ -177,7 +192,8 @@ impl Statistics {
         self.journal.close().await;
     }
 
-    /// Ticks at the start of every second. It never returns.
+    /// At the start of every second, corrects the journal's clock, and samples this node's role,
+    /// the holders and the state of admission control. It never returns.
     async fn keep_ticking(&self) {
         let Self { recorder, node, .. } = self;
         loop {
@@ -204,12 +220,16 @@ impl Statistics {
             }
             let now_ms = recorder.now_ms();
             let wait_ms = 1_000 - now_ms % 1_000;
-            // A lone node stays the leader, and notes its freeze as a standstill.
+            // A member whose tick is late records the delay as a time without a leader. A lone node
+            // stays the leader even if it is frozen, so its freeze is recorded as a standstill
+            // instead.
             recorder.expect_tick((!node.other_members().is_empty()).then_some(now_ms + wait_ms));
             tokio::time::sleep(Duration::from_millis(wait_ms)).await;
         }
     }
 
+    /// Adds the leader's latest standstill to the journal: a time in which it was frozen, or
+    /// committed nothing.
     fn note_standstill(&self) {
         let Some(ages) = self.node.take_standstill() else { return };
         let now_ms = self.recorder.now_ms();
@@ -217,12 +237,13 @@ impl Statistics {
         self.recorder.note(Entry::of_standstill(self.node.id(), from_ms..to_ms));
     }
 
-    /// Folds a flood, and ends the idleness of the journal, between two ticks. It never returns.
+    /// Flushes the recorder between two ticks when it asks for that: in a flood of events, or when
+    /// an idle node gets a request. It never returns.
     async fn flush_on_demand(&self) {
         loop {
             self.recorder.needs_flush.notified().await;
             let recorder = Arc::clone(&self.recorder);
-            // It fails only when the runtime ends.
+            // The task fails only when the runtime shuts down.
             let _ = tokio::task::spawn_blocking(move || recorder.flush_now()).await;
         }
     }
@@ -230,7 +251,8 @@ impl Statistics {
     /// Notes each new leader at once, because it may be gone by the next tick. It never returns.
     async fn note_elections(&self) {
         let mut leader = self.first_leader().await;
-        // Another leader that a node finds at its start may be an old one.
+        // If the first leader that we see is another node, it may have been elected long ago, so
+        // that is no election to note.
         if leader == self.node.id() {
             self.note_leader(leader);
         }
@@ -244,7 +266,8 @@ impl Statistics {
     fn note_leader(&self, leader: u64) {
         let role = if leader == self.node.id() { Role::Leader } else { Role::FollowerOf(leader) };
         self.recorder.take_role(role, self.recorder.now_ms());
-        // Only the winner knows the time. Another node may learn of an election much later.
+        // Only the winner records the election, because only it knows the time. Another node may
+        // learn of an election much later.
         if role == Role::Leader {
             self.recorder.elected(self.recorder.now_ms());
         }
@@ -252,7 +275,8 @@ impl Statistics {
 
     /// Waits for a confirmed leader: after a restart, Raft still names the one that it last knew.
     async fn first_leader(&self) -> u64 {
-        /// No event announces the confirmation. This is well below a tick.
+        /// No event announces the confirmation, so we poll, much more often than the statistics
+        /// tick.
         const POLL_EVERY: Duration = Duration::from_millis(50);
         loop {
             if let Some(leader) = self.node.leader() {
@@ -262,8 +286,9 @@ impl Statistics {
         }
     }
 
-    /// A renewal or a release need not name its client. Once a second, this adds the client from the
-    /// history to those that came too late. It never returns.
+    /// Once a second, adds the client's name to the refusals of renewals and releases that came
+    /// after their grant had ended. Such a request need not name its client, but the history has
+    /// it. It never returns.
     async fn name_late_clients(&self) {
         loop {
             tokio::time::sleep(Duration::from_secs(1)).await;
@@ -277,7 +302,8 @@ impl Statistics {
         }
     }
 
-    /// Counts a granted acquire. Its wait ends when the entry that grants it is proposed.
+    /// Counts a granted acquire. Its time in the queue is subtracted from `took`, up to the moment
+    /// when the log entry that grants it was proposed.
     pub fn granted(&self, granted: &Granted, took: Duration) {
         let took =
             if granted.grant.ticket.is_some() { took.saturating_sub(granted.waited) } else { took };
@@ -285,17 +311,19 @@ impl Statistics {
         self.recorder.health.granted(&granted.grant.resource, &granted.grant.owner.client);
     }
 
-    /// Counts any other request that was served.
+    /// Counts a successful request other than an acquire.
     pub fn served(&self, domain: Option<&str>, timings: &[(Measure, Duration)]) {
         self.recorder.served(domain, timings);
     }
 
-    /// Notes on the leader that a client got a lock in a batch, which ends its streaks of trouble.
+    /// Notes on the leader that a client got a lock in a batch. That ends the series of consecutive
+    /// refusals that are counted for its lock, client, job and domain.
     pub fn note_grant(&self, resource: &ResourceName, client: &ClientId) {
         self.recorder.health.granted(resource, client);
     }
 
-    /// Notes on the leader that a client's operation was refused, which may extend a streak.
+    /// Notes on the leader that an operation was refused, to count consecutive failures. This does
+    /// not add the refusal to the figures, which [`Self::refused`] or [`Self::operated`] does.
     pub fn note_refusal(&self, subject: &Subject, cause: &Cause<'_>) {
         if let Subject { resource: Some(resource), client: Some(client), .. } = subject {
             self.recorder.health.refused(resource, client, cause);
@@ -312,8 +340,9 @@ impl Statistics {
         self.recorder.stage(Stage::Policy, took);
     }
 
-    /// Returns what counts a binding's last verdict on an attempt. It takes the binding's name, its
-    /// revision, whether that is in shadow mode, and the verdict or `None` for a failure.
+    /// Returns a callback that counts a binding's last verdict on one attempt of a request. Its
+    /// arguments are the binding's name, its revision, whether that revision is in shadow mode, and
+    /// the verdict, or `None` if the policy failed.
     pub fn verdict_counter(&self) -> impl Fn(&Arc<str>, u64, bool, Option<Verdict>) + use<> {
         let recorder = Arc::clone(&self.recorder);
         move |binding, number, is_shadow, verdict| {
@@ -321,7 +350,8 @@ impl Statistics {
         }
     }
 
-    /// Counts one operation of many.
+    /// Counts one operation of a batch or of a keep-alive, as served or as refused. `measure` tells
+    /// from a successful result which latency `took` is.
     pub fn operated<T>(
         &self,
         subject: &Subject,
@@ -335,8 +365,10 @@ impl Statistics {
         }
     }
 
-    /// Counts every operation of a request that was refused as a whole. A caller cannot put its names
-    /// among those of another scope.
+    /// Counts every operation of a request that was refused as a whole.
+    ///
+    /// An operation on a lock outside the caller's `scope` is counted without its names. Otherwise
+    /// a caller could put names of its choice into another team's statistics.
     pub fn refused(&self, subjects: &[Subject], cause: &Cause<'_>, scope: Option<&Scope>) {
         let nameless = Subject::default();
         for subject in subjects {
@@ -345,8 +377,9 @@ impl Statistics {
         }
     }
 
-    /// Notes a 401 or a 403 in the journal, once for a whole request. It is in no figure, where it
-    /// would crowd out the domains that are served.
+    /// Notes in the journal that a request failed authentication or authorisation (401 or 403),
+    /// once for the whole request. It is not counted in the figures, where its domains could crowd
+    /// out those that are served.
     pub fn kept_out(
         &self,
         subjects: &[Subject],
@@ -371,7 +404,8 @@ impl Statistics {
         report
     }
 
-    /// Reads the refusals of the last [`WINDOW_MS`], and tells which members did not answer.
+    /// Reads the refusals of the last [`WINDOW_MS`], and also returns the members that did not
+    /// answer. Returns `None` if the journal could not be read in time.
     async fn last_refusals(
         &self,
         scope: &Scope,
@@ -392,7 +426,8 @@ impl Statistics {
         Time(self.recorder.now_ms())
     }
 
-    /// The events of a period that are of these kinds, or of any, in no order and without sums.
+    /// The events of a period that are of these `kinds`, or of any kind if that is empty. They are
+    /// neither sorted nor totalled, which `Journal::merged` does.
     pub async fn journal(
         &self,
         period: Period,
@@ -460,10 +495,13 @@ impl Statistics {
         self.collect(&self.verdicts, (period, selection), Merged::into_verdicts).await
     }
 
-    /// The verdicts of the revisions that were made from this time on. A disk that hangs does not
-    /// hold it up for long, because a rollback reads its binding first.
+    /// The verdicts of the binding revisions that were made at `since` or later.
+    ///
+    /// If the journal cannot be read within a few seconds, the result is empty. The rollback of a
+    /// binding reads that binding with its activity first, and a hanging disk must not block it.
     pub async fn activity(&self, since: Time) -> Activity {
-        // A revision has the leader's date, which the journal's clock only follows.
+        // Begin a minute early, because a revision is dated by the leader's clock, and the
+        // journal's clock can differ a little from that.
         let from = Time(since.0.saturating_sub(MINUTE_MS));
         let period = Period::Between(from, Time(u64::MAX));
         let read = self.journal.read(period, |view, grid, _| Activity::read(view, &grid));
@@ -471,6 +509,8 @@ impl Statistics {
         read.ok().and_then(Result::ok).unwrap_or_default()
     }
 
+    /// Returns the cached result for `question`, or else reads the figures and converts them with
+    /// `shape`.
     async fn collect<T>(
         &self,
         results: &Results<T>,

@@ -1,4 +1,8 @@
-//! Adds up the figures of all nodes by step, and turns them into the API's shapes.
+//! Adds up the figures (counts and latencies) of all nodes for each step of a period, and converts
+//! the result into the responses of `/v1/performance`, `/v1/refusals` and `/v1/verdicts`.
+//!
+//! The figures come from one of two sources. The journal's rows have steps of a minute or more. For
+//! the last minutes, each member can also report steps of seconds from its memory.
 
 use super::figures::{Domains, Measure, OTHER, Tally};
 use super::histogram::Histogram;
@@ -15,18 +19,24 @@ use leasehold_wire::api::{
 };
 use std::cmp::Reverse;
 
+/// The figures of all nodes for one period.
 pub(crate) struct Merged {
+    /// The period and its steps.
     pub(crate) grid: Grid,
-    /// Who has answered.
+    /// Which members have answered, and which have not.
     round: Round,
     pub(crate) changes: Vec<Change>,
-    /// A process that has ended had requests in it, which no ring has any more.
+    /// Whether the period may have requests of a process that has since ended. The members' memory
+    /// lacks those requests, so only the journal's figures are complete.
     pub(crate) has_ended_run: bool,
-    /// These keep their rows if there are too many domains.
+    /// The domains with settings of their own, which are preferred if there are too many domains to
+    /// list each.
     pub(crate) configured: Configured,
     /// Oldest first.
     steps: Vec<Step>,
+    /// The verdicts of the bindings in each step, oldest first.
     verdicts: Vec<Verdicts>,
+    /// The sum of all steps. [`Self::finish`] computes it.
     total: Step,
     domains: Domains,
 }
@@ -46,6 +56,7 @@ impl Merged {
         }
     }
 
+    /// Adds up the selected figures of the journal's rows in the period of `grid`.
     pub(crate) fn of_rows(
         view: &View<'_>,
         grid: Grid,
@@ -72,7 +83,8 @@ impl Merged {
         Ok(merged)
     }
 
-    /// The last `window_ms`, from the members' reports of steps of this length.
+    /// Replaces the figures with those of the last `window_ms` from the members' `reports`, whose
+    /// steps have the length `step_ms`.
     pub(crate) fn refined(
         self,
         window_ms: u64,
@@ -101,7 +113,8 @@ impl Merged {
         merged
     }
 
-    /// Completes the sums, and describes their time.
+    /// Computes the totals and limits the number of domains. Returns the description of the period,
+    /// with the changes in the cluster that a chart marks.
     fn finish(&mut self) -> Window {
         self.steps.iter().for_each(|step| self.total.merge(step));
         self.domains.cap(&self.configured);
@@ -176,7 +189,8 @@ impl Merged {
         VerdictHistory { window, steps: self.verdicts }
     }
 
-    /// Without examples.
+    /// The counts of the refusals. The list of recent examples is left empty for the caller to
+    /// fill.
     pub(crate) fn into_refusals(mut self) -> Refusals {
         let window = self.finish();
         let (mut reasons, mut domains) = (Vec::new(), Vec::new());
@@ -203,7 +217,8 @@ impl Merged {
     }
 }
 
-/// The mark of a change on a chart. A restart gets only that of its start.
+/// The mark for a change on a chart. A stop has none, so a restart is marked only once, at its
+/// start.
 fn mark(Change { at_ms, what }: Change) -> Option<api::Change> {
     let (kind, name) = match what {
         Changed::Start(node) => (ChangeKind::Start, node.to_string()),

@@ -1,8 +1,13 @@
-//! Which domains have figures of their own.
+//! Decides which domains get statistics of their own. Clients choose the names of domains, so only
+//! a fixed number of *places* exists, and the caller counts all other domains together.
 //!
-//! A domain takes a free place with its first request. Names that begin with an id make a domain
-//! each, and soon leave none free. Then a domain takes the place of one with a lower [`Standing`].
-//! Equals never displace each other, so a flood of names makes no flood of series.
+//! A domain takes a free place with its first request. But lock names that begin with an id make a
+//! domain each, and soon leave no place free. A new domain then takes the place of one with a lower
+//! [`Standing`]. Domains of equal standing never displace each other, so a flood of names does not
+//! create a flood of Prometheus series.
+//!
+//! The *form* of a name is the name without its numbers and ids, so `job-1` and `job-2` have the
+//! same form.
 
 use crate::keys::key;
 use leasehold_util::name_form::hash_form;
@@ -10,9 +15,11 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::mem::take;
 use std::sync::Arc;
 
-/// Use is steady once it has lasted this long, which the few requests of one id rarely do.
+/// A domain is *steady* once it has been used for this long without a pause. The few requests for
+/// one id rarely last that long.
 const STEADY_AFTER_MS: u64 = 180_000;
-/// A pause of this length ends a spell of use. A job that runs each minute makes none.
+/// A pause of this length ends a [`Spell`] of use. It is longer than a minute, so that a job that
+/// runs each minute becomes steady.
 pub(crate) const PAUSE_MS: u64 = 90_000;
 /// How many domains without a place are watched for steady use. They take 200 KiB.
 const WATCHED_MAX: u64 = 4_096;
@@ -20,13 +27,15 @@ const WATCHED_MAX: u64 = 4_096;
 /// The domains that have settings of their own.
 pub(crate) type Configured = Arc<BTreeSet<Arc<str>>>;
 
-/// A domain's claim to a place. An earlier field outweighs the later ones.
+/// How strong a domain's claim to a place is. The fields are compared in order, so an earlier one
+/// outweighs all later ones.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Standing {
+    /// Whether the domain has settings of its own.
     is_configured: bool,
-    /// It has had a steady spell.
+    /// Whether the domain has been used for [`STEADY_AFTER_MS`] without a pause.
     is_steady: bool,
-    /// When it came, no domain with a place differed from it only in numbers and ids.
+    /// Whether no other domain with a place had the same form when this one got its place.
     is_distinct: bool,
 }
 
@@ -39,10 +48,11 @@ struct Spell {
 
 struct Place<T> {
     figures: T,
+    /// The hash of the form of the domain's name.
     form: u64,
     standing: Standing,
     spell: Spell,
-    /// Since the last tick.
+    /// Whether the domain has had a request since the last tick.
     is_used: bool,
 }
 
@@ -52,10 +62,12 @@ pub(crate) struct Places<T> {
     places_max: usize,
     /// A domain without a request for this long gives up its place.
     idle_ms: u64,
-    /// By slot, the key and the spell of a domain without a place.
+    /// The domains without a place that are watched for steady use. A domain's hash selects one of
+    /// [`WATCHED_MAX`] slots, and the slot holds that hash and the domain's spell.
     watched: HashMap<u64, (u64, Spell)>,
-    /// This and the time are those of the last tick.
+    /// The domains that had settings at the last tick.
     configured: Configured,
+    /// The time of the last tick.
     now_ms: u64,
 }
 
@@ -64,7 +76,8 @@ impl Spell {
         Self { from_ms: now_ms, last_ms: now_ms }
     }
 
-    /// The clock may have been set back.
+    /// The time since the last use. It is an absolute difference, because the clock may have been
+    /// set back.
     fn pause_ms(self, now_ms: u64) -> u64 {
         now_ms.abs_diff(self.last_ms)
     }
@@ -100,8 +113,9 @@ impl<T> Places<T> {
         Some(&mut place.figures)
     }
 
-    /// Notes a request of a domain that has no place, and returns its figures if it gets one.
-    /// `displaced` is given the domain that had to make room.
+    /// Notes a request of a domain that has no place, and returns its figures if it gets one. `new`
+    /// creates those figures. If another domain has to make room, `displaced` is called with its
+    /// name and figures.
     pub(crate) fn claim(
         &mut self,
         domain: &str,
@@ -126,8 +140,11 @@ impl<T> Places<T> {
         Some(&mut self.places.entry(domain.to_owned()).or_insert(place).figures)
     }
 
-    /// Returns whether this request completes a steady spell. A domain keeps its slot until then,
-    /// or until it pauses. So a flood can delay the start of a watch, but cannot break one off.
+    /// Tracks the use of a domain without a place, and returns whether this request makes it
+    /// steady.
+    ///
+    /// A domain keeps its slot until it is steady or pauses. So a flood of other names can delay
+    /// the start of the watching, but cannot interrupt it.
     fn watch(&mut self, domain: &str) -> bool {
         let own = key(domain);
         let slot = own % WATCHED_MAX;
@@ -145,15 +162,19 @@ impl<T> Places<T> {
         is_steady
     }
 
-    /// An id is steady too while its lock is renewed. So domains that are not distinct count as
-    /// steady in only half of the places.
+    /// How many more domains may count as steady although they are not distinct.
+    ///
+    /// A domain that is only an id looks steady too, for as long as its lock is renewed. Such
+    /// domains count as steady in at most half of the places, or they would leave none for rare
+    /// domains.
     fn room_for_steady_alike(&self) -> usize {
         let standings = self.places.values().map(|place| place.standing);
         let taken = standings.filter(|it| it.is_steady && !it.is_distinct).count();
         (self.places_max / 2).saturating_sub(taken)
     }
 
-    /// Moves on in time. Returns the idle domains, which have given up their places.
+    /// Advances the time, and updates each domain's standing. Returns the domains that have been
+    /// idle for too long, and have lost their places.
     pub(crate) fn tick(&mut self, now_ms: u64, configured: Configured) -> Vec<String> {
         let mut room = self.room_for_steady_alike();
         for (domain, Place { standing, spell, is_used, .. }) in &mut self.places {

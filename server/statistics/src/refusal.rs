@@ -1,4 +1,6 @@
-//! Who was refused, and why.
+//! Describes a refused request for the statistics: the [`Subject`] says who was refused, and the
+//! [`Cause`] says why. The metrics, the journal and the health of workloads all use this one
+//! classification, so their counts agree.
 
 use crate::journal::entry::{
     Entry, Kind, NOT_PERMITTED, Names, OUT_OF_SCOPE, Rule, UNAUTHENTICATED,
@@ -8,16 +10,17 @@ use leasehold_wire::api::journal::JournalOperation;
 use leasehold_wire::api::{Code, Problem, RefusalKind};
 use std::borrow::Cow;
 
-/// Enough for a sentence. A policy chooses its own words.
+/// The longest explanation that the journal stores, enough for a sentence. A policy writes its own
+/// explanations, which could be much longer.
 const WORDS_BYTES_MAX: usize = 256;
 
-/// The valid names in one operation of a request.
+/// The lock and the client that one operation of a request names, as far as they are valid.
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct Subject {
-    /// The lock.
+    /// The lock, or `None` if the operation names no valid one.
     pub resource: Option<ResourceName>,
-    /// The client id.
+    /// The client id, or `None` if the operation names no valid one.
     pub client: Option<ClientId>,
     /// What was asked for, if that is known.
     pub operation: Option<JournalOperation>,
@@ -35,7 +38,7 @@ impl Subject {
         Self { resource, client: ClientId::parse(client).ok(), operation: None }
     }
 
-    /// Names the operation.
+    /// Adds which operation was asked for.
     #[must_use]
     pub fn doing(self, operation: JournalOperation) -> Self {
         Self { operation: Some(operation), ..self }
@@ -50,7 +53,7 @@ impl Subject {
     }
 }
 
-/// Why a request was shed.
+/// Why a request was shed, that is, refused because of load.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Shed {
     QueueFull,
@@ -61,7 +64,8 @@ pub(crate) enum Shed {
     Domain,
     Timeout,
     Wait,
-    /// The resource behind the locks is slow, and not the service.
+    /// The domain's hold target limits its holders. So the database behind the locks is slow, and
+    /// not this service.
     Holders,
     /// Any other 429.
     Unspecified,
@@ -70,7 +74,8 @@ pub(crate) enum Shed {
 }
 
 impl Shed {
-    /// Each with its word in problems, metrics and the journal, in the order of the variants.
+    /// Each reason with its name in error responses, metrics and the journal. It is indexed by the
+    /// variant, so keep the two in the same order.
     pub(crate) const ALL: [(Self, &str); 11] = [
         (Self::QueueFull, "queue_full"),
         (Self::Client, "client"),
@@ -87,6 +92,8 @@ impl Shed {
 
     fn of(problem: &Problem<'_>) -> Option<Self> {
         let otherwise = match problem.code {
+            // A policy's pause ("not yet") is a denial. It only has the form of shedding so that
+            // clients retry.
             _ if problem.is_not_yet() => return None,
             Code::Shed => Some(Self::Unspecified),
             Code::Overloaded => Some(Self::Overloaded),
@@ -98,7 +105,7 @@ impl Shed {
     }
 }
 
-/// A problem, classified once for the metrics, the journal and the streaks.
+/// The error response to a refused request, with the kind of refusal that it counts as.
 #[derive(Debug)]
 pub struct Cause<'a> {
     pub(crate) problem: &'a Problem<'a>,
@@ -133,7 +140,7 @@ impl<'a> Cause<'a> {
         self.problem.code == Code::Shed && self.shed == Some(Shed::QueueFull)
     }
 
-    /// The word under which it is counted.
+    /// The reason under which the refusal is counted.
     pub(crate) fn reason(&self) -> &'static str {
         if self.problem.is_not_yet() {
             return Problem::NOT_YET;
@@ -141,7 +148,8 @@ impl<'a> Cause<'a> {
         self.shed.map_or(self.problem.code.as_str(), |shed| Shed::ALL[shed as usize].1)
     }
 
-    /// The refusal as the journal keeps it. Its token is that of a grant that it came too late for.
+    /// The refusal as the journal stores it. If the request came after its grant had ended, the
+    /// entry has that grant's token.
     pub(crate) fn entry(&self, subject: &Subject, at_ms: u64) -> Entry {
         let problem = self.problem;
         let Subject { resource, client, operation } = subject.clone();
@@ -167,7 +175,8 @@ impl<'a> Cause<'a> {
         entry
     }
 
-    /// A failed access as the journal keeps it. An unknown caller's has no names.
+    /// A failed authentication or authorisation as the journal stores it. Without a known `caller`,
+    /// the entry has no names.
     pub(crate) fn access_entry(
         &self,
         subjects: &[Subject],
@@ -183,7 +192,8 @@ impl<'a> Cause<'a> {
         let foreign = subjects.iter().find(|subject| subject.is_outside(scope));
         let Subject { mut resource, client, operation } =
             foreign.or(subjects.first()).cloned().unwrap_or_default();
-        // Among the names, it would take the room of another team.
+        // A lock outside the caller's scope is stored in the entry's text. In `names`, it would use
+        // up the room for the events of the team that owns the lock.
         if let Some(lock) = resource.take_if(|_lock| foreign.is_some()) {
             entry.reason = OUT_OF_SCOPE.into();
             entry.push_name(lock.as_str());
@@ -193,7 +203,8 @@ impl<'a> Cause<'a> {
         entry
     }
 
-    /// The explanation for people.
+    /// The explanation for people: the policy's own reason for a denial, or else the error's
+    /// detail.
     fn words(&self) -> &str {
         let Problem { code, reason, detail, .. } = self.problem;
         let words: &str = match reason {

@@ -1,4 +1,10 @@
-//! The short steps of the last minutes, which each node has only in its memory.
+//! The figures (counts and latencies) of the last minutes, in steps of seconds.
+//!
+//! The journal's shortest step is a minute. Each node keeps shorter steps only in its memory, in
+//! one ring buffer for each step length. To chart a short period, a node sends a [`Question`] to
+//! all members, and adds up their [`Report`]s.
+//!
+//! These types are sent with postcard, so do not reorder their fields.
 
 use super::figures::{Domains, Service, Tally};
 use super::journal::row::{decode_with_holds, encode, encode_with_holds};
@@ -7,22 +13,26 @@ use super::verdicts::VerdictSeries;
 use leasehold_node::REPORT_BYTES_MAX;
 use serde::{Deserialize, Serialize};
 
-/// The step of each ring.
+/// The step length of each ring buffer.
 pub(crate) const STEPS_MS: [u64; 3] = [1_000, 5_000, 15_000];
-/// Sixty whole steps and the running one.
+/// The steps in each ring buffer: sixty whole ones, and the one that has not ended yet.
 pub(crate) const STEPS_MAX: usize = 61;
 
 /// The figures that a reader wants.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Selection {
+    /// Restricts the steps to this domain. The totals by domain still cover all domains.
     pub(crate) domain: Option<String>,
-    /// Asks for durations instead of refusals. Both would not fit into one report.
+    /// Whether the reader wants the latencies or the counts of refusals. Both together would not
+    /// fit into one message.
     pub(crate) timings: bool,
-    /// Asks for the verdicts of bindings, which have a message of their own.
+    /// Whether the reader wants the verdicts of bindings. This is not sent, because another kind of
+    /// message asks for verdicts.
     #[serde(skip)]
     pub(crate) verdicts: bool,
 }
 
+/// Asks a member for its newest `steps` steps of the length `step_ms`.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Question {
     pub(crate) step_ms: u64,
@@ -37,24 +47,28 @@ pub(crate) struct Step {
     pub(crate) service: Service,
 }
 
+/// One member's response to a [`Question`].
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct Report {
     /// A time in the newest step.
     pub(crate) now_ms: u64,
     /// Newest first.
     pub(crate) steps: Vec<Step>,
+    /// The totals of all steps, by domain.
     pub(crate) domains: Domains,
+    /// Filled in by the receiver, from the separate response about verdicts.
     #[serde(skip)]
     pub(crate) verdicts: VerdictSeries,
 }
 
-/// The step of the finest ring that covers a window, if one does.
+/// The step length of the finest ring buffer that covers `window_ms`, if any does.
 pub(crate) fn short_step_ms(window_ms: u64) -> Option<u64> {
     STEPS_MS.into_iter().find(|step_ms| window_ms.div_ceil(*step_ms) < STEPS_MAX as u64)
 }
 
 impl Selection {
-    /// Adds the figures of a time to its step, and to the sums by domain.
+    /// Adds the selected figures of some time to the `step` that contains it, and to the totals
+    /// `by_domain`.
     pub(crate) fn add(
         &self,
         (domains, service): &(Domains, Service),
@@ -75,6 +89,7 @@ impl Selection {
 }
 
 impl Question {
+    /// The question for the last `window_ms`, or `None` if no ring buffer reaches back that far.
     pub(crate) fn new(window_ms: u64, selection: Selection) -> Option<Self> {
         let step_ms = short_step_ms(window_ms)?;
         Some(Self { step_ms, steps: window_ms.div_ceil(step_ms) as usize + 1, selection })
@@ -105,7 +120,8 @@ impl Report {
         report
     }
 
-    /// Leaves out the holds if every histogram is so wide that they do not fit.
+    /// Encodes the report. If the histograms are so wide that it would not fit into a message, the
+    /// hold times and holder counts are left out.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let steps = self.steps.iter().map(|step| &step.tally);
         let whole = encode_with_holds(self, steps.chain(self.domains.tallies.values()));

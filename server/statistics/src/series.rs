@@ -1,4 +1,9 @@
-//! The metrics of operations, in all and by domain. Only the recorder feeds them.
+//! The Prometheus metrics of operations on locks and leases, in total and by domain. Only the
+//! recorder updates them.
+//!
+//! Clients choose the names of domains, and each name would create dozens of series. So only
+//! [`DOMAINS_MAX`] domains get a label of their own, as [`Places`] decides, and the rest share the
+//! label `other`. A domain's series are removed when it loses its label.
 
 use crate::places::{Configured, Places};
 use crate::refusal::Shed;
@@ -12,6 +17,8 @@ const SECONDS: &[f64] =
     &[0.000_1, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 2.5];
 const HOLD_SECONDS: &[f64] = &[0.005, 0.025, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 300.0];
 const DOMAINS_MAX: usize = 16;
+/// The label of all domains without a label of their own. A domain that is really named `other` is
+/// counted among them.
 const OTHER: &str = "other";
 /// A domain without operations for this long gives up its label.
 const IDLE_MS: u64 = 3_600_000;
@@ -26,7 +33,7 @@ pub(crate) enum Outcome {
 pub(crate) struct Operations {
     pub(crate) release: Histogram,
     pub(crate) renew: Histogram,
-    /// By [`Stage`].
+    /// Indexed by [`Stage`].
     pub(crate) stages: Vec<Histogram>,
     all: Series,
     other: Series,
@@ -34,16 +41,19 @@ pub(crate) struct Operations {
     domains: Mutex<Places<Series>>,
 }
 
-/// The series of one domain or of all, looked up once.
+/// The series of one domain, or of all together. They are looked up once, so that counting an
+/// operation needs no lookup by label.
 struct Series {
     /// In the order of [`outcomes`].
     outcomes: Vec<IntCounter>,
     shed: [IntCounter; Shed::ALL.len()],
     acquire: Histogram,
-    /// The series of all domains has none, because the node exports that histogram.
+    /// The hold times. It is `None` for the total of all domains, because the node exports that
+    /// histogram itself.
     hold: Option<Histogram>,
 }
 
+/// The metric families that have the label `domain`.
 struct DomainFamilies {
     outcomes: IntCounterVec,
     shed: IntCounterVec,
@@ -116,20 +126,23 @@ impl Operations {
         }
     }
 
-    /// Counts a hold under its domain's label. Its acquire has claimed that label, if any was free.
+    /// Records a hold time under its domain's label, or under `other`. It claims no label, because
+    /// the grant's acquire has tried that already.
     pub(crate) fn count_hold(&self, domain: &str, held: Duration) {
         let mut domains = self.domains.lock();
         let series = domains.get_mut(domain).map_or(&self.other, |series| series);
         series.hold.iter().for_each(|hold| hold.observe(held.as_secs_f64()));
     }
 
-    /// Sets the gauges from the `holders` of one domain or of all, and from each domain's `limit`.
+    /// Sets the gauges of each domain's holders, and of the limit that its hold target puts on
+    /// them. `holders` returns the count for one domain, or for all domains if given `None`.
     pub(crate) fn set_holders(
         &self,
         holders: &impl Fn(Option<&str>) -> u64,
         limit: &impl Fn(&str) -> Option<u64>,
     ) {
-        // The node is asked without the lock, because the node counts holds under its own locks.
+        // Call `holders` and `limit` without holding `domains`. They take the node's locks, and the
+        // node records hold times here while it holds those, so that could deadlock.
         let names = self.domains.lock().names();
         let mut others = holders(None);
         let DomainFamilies { holders: counts, holders_limit: limits, .. } = &self.by_domain;
@@ -149,8 +162,10 @@ impl Operations {
         counts.with_label_values(&[OTHER]).set(others.cast_signed());
     }
 
+    /// Removes the series of the domains that have been idle for [`IDLE_MS`].
     pub(crate) fn tick(&self, now_ms: u64, configured: Configured) {
-        // Held throughout, or a domain that returns at once would lose its new series.
+        // Hold the lock until the series are removed. Otherwise a domain that gets a request in
+        // between would create its series again, and then lose them.
         let mut domains = self.domains.lock();
         for idle in domains.tick(now_ms, configured) {
             self.by_domain.remove(&idle);
@@ -226,7 +241,8 @@ impl DomainFamilies {
         }
     }
 
-    /// Removal fails only if there is no such series.
+    /// Removes all series of a domain. Errors are ignored, because a removal fails only if there is
+    /// no such series.
     fn remove(&self, name: &str) {
         for outcome in outcomes() {
             let _ = self.outcomes.remove_label_values(&[name, outcome]);

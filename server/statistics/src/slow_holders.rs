@@ -1,11 +1,15 @@
-//! Notices that the holders in a domain have become slow, with no setting.
+//! Detects that the holders of a domain's locks have become slow, without needing any setting. A
+//! *hold* is the time from a grant to its release.
 //!
-//! Long holds alone say nothing, because many jobs are long. The sign of a slow resource is that a
-//! domain's usual quick holds have *vanished*, and slow holds have taken their place. So a nightly
-//! batch beside the usual traffic raises nothing, and neither does a mix of short and long jobs.
+//! Long holds alone say nothing, because many jobs are long. The sign of a slow database behind the
+//! locks is that a domain's usual quick holds have *vanished*, and slow holds have taken their
+//! place. So a nightly batch beside the usual traffic raises no concern, and neither does a mix of
+//! short and long jobs.
 //!
-//! What is usual is learnt only from unbroken use, and never from a step that looks slow. So a domain
-//! that wakes from idle has nothing to be compared with, and a slowdown does not become the norm.
+//! Time is cut into *steps* of [`STEP_MS`], and a [`HoldMonitor`] compares each step with the usual
+//! ones. It learns what is usual only from unbroken use, and not from steps that look slow. So a
+//! domain that wakes from idle has nothing to be compared with, and a slowdown does not become the
+//! norm unless it lasts an hour.
 
 use crate::histogram::Histogram;
 use leasehold_gate::HolderStatus;
@@ -18,17 +22,20 @@ pub(crate) const CODE: &str = "holders_slow";
 /// The holds are judged in steps of this length.
 pub(crate) const STEP_MS: u64 = 10_000;
 
-/// What is usual comes from the last five minutes, and needs a whole minute.
+/// What is usual is learnt from this many steps, which is five minutes.
 const HISTORY_MAX: usize = 30;
+/// Nothing is judged until this many steps are known, which is one minute.
 const HISTORY_MIN: usize = 6;
-/// With fewer releases in a step, their absence can be chance.
+/// A domain is judged only if it usually has this many releases in a step. With fewer, a step
+/// without quick releases can be chance.
 const RELEASES_MIN: u64 = 10;
-/// A hold is slow if it takes so many times the usual, and at least [`SLOW_MIN`].
+/// A hold is slow if it takes over this many times the usual median, and over [`SLOW_MIN`].
 const SLOW_TIMES: u32 = 10;
 const SLOW_MIN: Duration = Duration::from_millis(250);
-/// Fewer slow holds can be a few long jobs.
+/// The fewest slow holds in a step that looks slow. Fewer can be a few long jobs.
 const SLOW_HOLDS_MIN: u64 = 4;
-/// After an hour, slow holds are the domain's new norm.
+/// After this many slow steps in a row, which is an hour, the monitor starts to learn afresh, and
+/// slow holds become the domain's new norm.
 const SLOW_STEPS_MAX: u32 = 360;
 
 /// The released holds of a step that did not look slow.
@@ -39,26 +46,32 @@ struct Step {
     longest: Duration,
 }
 
-/// What is known of one domain's holds. The leader copies it to the other members.
+/// The usual hold times of one domain, and whether its holders are slow at present. The leader
+/// sends it to the other members with postcard, so do not reorder its fields.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct HoldMonitor {
+    /// The recent steps that did not look slow, newest first.
     history: VecDeque<Step>,
-    /// Grants below this token were made before the last step of the history, and may live long.
+    /// The first token of the last step that did not look slow. Grants with lower tokens were held
+    /// while all was well, so they may be long by design and never count as stuck.
     pub(crate) since_token: u64,
     /// How many steps in a row have looked slow.
     slow_steps: u32,
     pub(crate) slowdown: Option<Slowdown>,
 }
 
-/// The watches of the domains that are in steady use.
+/// The monitor of each domain that is in unbroken use, by the domain's name.
 pub(crate) type HoldMonitors = BTreeMap<String, HoldMonitor>;
 
 /// How slow the holders are.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Slowdown {
     pub(crate) usual: Duration,
-    /// The median of the holds that have ended, or else the age of the oldest that has not.
+    /// The median of the holds that have ended in the step. If `is_frozen`, it is the age of the
+    /// oldest stuck grant instead.
     pub(crate) now: Duration,
+    /// Whether the holders have nearly stopped releasing, so that the evidence is the age of their
+    /// live grants.
     pub(crate) is_frozen: bool,
 }
 
@@ -67,8 +80,12 @@ impl HoldMonitor {
         self.history.is_empty()
     }
 
-    /// Judges a step. `released` has its hold times, and `first_token` was the next token when it
-    /// began. `live` lists the ages of the domain's live grants from a token on, oldest first.
+    /// Judges one step, and sets `slowdown` if it is at least the second in a row that looks slow,
+    /// and long jobs cannot explain it.
+    ///
+    /// `released` has the step's hold times, and `first_token` was the next token when the step
+    /// began. `live` returns the ages of the domain's live grants from a given token on, oldest
+    /// first.
     pub(crate) fn judge(
         &mut self,
         released: &Histogram,
@@ -95,7 +112,11 @@ impl HoldMonitor {
         }
     }
 
-    /// `None` unless the step looks slow. The flag tells whether long jobs cannot explain that.
+    /// Returns the slowdown if the step looks slow, and with it whether we are sure that long jobs
+    /// cannot explain it.
+    ///
+    /// A step looks slow if its quick releases are fewer than a quarter of the usual releases, and
+    /// are outnumbered by the slow holds, both ended and live.
     fn compare(
         &self,
         released: &Histogram,
@@ -115,11 +136,14 @@ impl HoldMonitor {
         }
         let is_frozen = slow < SLOW_HOLDS_MIN.max(quick + 1);
         let now = if is_frozen { *stuck.first()? } else { released.median_and_longest()?.0 };
-        // A few workers can all be in long jobs at the same time.
+        // A few workers can all be in long jobs at the same time. So we are sure only if the holds
+        // are far longer than any usual one, or if many slow holds have ended.
         let is_sure = now > 2 * usual.longest || (!is_frozen && slow >= RELEASES_MIN);
         Some((Slowdown { usual: usual.median, now, is_frozen }, is_sure))
     }
 
+    /// A typical step of the history, or `None` if the history is too short or has too few
+    /// releases.
     fn usual(&self) -> Option<Step> {
         let longest = self.history.iter().map(|step| step.longest).max()?;
         let releases = middle(self.history.iter().map(|step| step.releases));
@@ -142,7 +166,10 @@ impl Slowdown {
     }
 }
 
-/// The concern about a domain whose holders are slow or limited. `commit` is Leasehold's own latency.
+/// The concern about a domain whose holders are slow, or are limited by its hold target.
+///
+/// `status` is `None` if the domain has no hold target. `commit` is Leasehold's own latency, which
+/// the message quotes to show that the service is not the cause.
 pub(crate) fn concern(
     domain: &str,
     slowdown: Option<Slowdown>,
@@ -186,7 +213,8 @@ pub(crate) fn concern(
     Some(concern.about(About { domain: Some(domain.to_owned()), ..About::default() }))
 }
 
-/// Any client can name a domain, and an operator may paste the command into a shell.
+/// Whether a domain's name is safe to put into a suggested command. Any client can choose such a
+/// name, and an operator may paste the command into a shell.
 fn is_plain_word(name: &str) -> bool {
     !name.starts_with('-')
         && name.chars().all(|it| it.is_ascii_alphanumeric() || "-_.".contains(it))

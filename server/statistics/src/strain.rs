@@ -1,4 +1,6 @@
-//! The concerns about this node's last five minutes. The alerts share the thresholds.
+//! The concerns (warnings for an operator) about the strain on this node in the last five minutes:
+//! a slow disk, many expired grants, and many requests that were refused because of load. The
+//! Prometheus alerts use the same thresholds.
 
 use crate::health;
 use crate::histogram::Histogram;
@@ -7,16 +9,20 @@ use leasehold_wire::api::{About, Concern, Severity};
 use std::collections::HashMap;
 use std::time::Duration;
 
+/// A sync of the Raft log is slow if it takes longer than this.
 const SLOW_SYNC: Duration = Duration::from_millis(100);
-/// Below this, one hiccup of an idle node's disk would be more than 1 %.
+/// Slow syncs are a concern if they are over 1 % of all syncs, and at least this many. Without the
+/// minimum, one slow sync on a nearly idle node would raise the concern.
 const SLOW_SYNCS_MIN: u64 = 10;
-/// So many expiries are a concern, if they are also over a twentieth of the grants that end.
+/// Expiries are a concern if they are over 5 % of the grants that end, and at least this many.
 const EXPIRIES_MIN: u64 = 10;
 
-/// A view of the recorder's memory.
+/// What this node has recorded in the last five minutes.
 #[derive(Default)]
 pub(crate) struct Strain<'a> {
+    /// The notable events, such as refusals and expiries.
     pub(crate) entries: Vec<&'a Entry>,
+    /// The durations of the syncs of the Raft log.
     pub(crate) syncs: Histogram,
     pub(crate) expired: u64,
     pub(crate) released: u64,
@@ -28,7 +34,7 @@ impl Strain<'_> {
         [self.slow_disk(), self.expiries(), shedding].into_iter().flatten().collect()
     }
 
-    /// The newest expiry of the client that has most.
+    /// The newest expiry of the client that has had the most expiries.
     fn typical_expiry(&self) -> Option<&Entry> {
         let is_named_expiry = |entry: &&Entry| entry.kind == Kind::Expiry && !entry.is_others();
         let expiries = self.entries.iter().copied().filter(is_named_expiry);

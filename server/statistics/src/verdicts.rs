@@ -1,6 +1,7 @@
-//! The verdicts of bindings in a span of time. They can be added up, over time and over nodes.
+//! Counts the verdicts (allow, deny and so on) that each revision of each policy binding has given
+//! in a span of time. The counts can be merged, over time and over nodes.
 //!
-//! The journal stores these types, so the order of their fields is its format.
+//! The journal stores these types with postcard, so do not reorder their fields.
 
 use leasehold_wire::api::{self, BindingVerdicts, VerdictCounts, Window};
 use serde::{Deserialize, Serialize};
@@ -8,19 +9,21 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The revisions that have counts of their own in one span. With the longest names they take 12 KiB.
+/// The most revisions that have counts of their own in one span of time. With the longest names
+/// they take 12 KiB.
 pub(crate) const REVISIONS_MAX: usize = 128;
 
 /// One revision of a binding.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Revision {
-    /// It is empty for all revisions that have found no room.
+    /// The binding's name. The empty name stands for all revisions beyond [`REVISIONS_MAX`].
     pub(crate) binding: Arc<str>,
     pub(crate) number: u64,
     pub(crate) is_shadow: bool,
 }
 
 impl Revision {
+    /// The key under which this revision is counted if it has no room for counts of its own.
     fn others(&self) -> Self {
         Self { binding: "".into(), number: 0, is_shadow: self.is_shadow }
     }
@@ -33,11 +36,11 @@ impl Revision {
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Verdicts {
     pub(crate) counts: BTreeMap<Revision, VerdictCounts>,
-    /// A release that counts no verdicts has evaluated requests in this time.
+    /// Whether an earlier release, which counts no verdicts, has evaluated requests in this time.
     pub(crate) has_uncounted: bool,
 }
 
-/// The counts of each revision in the short steps of a ring, newest first.
+/// For each revision, its counts in consecutive steps of time, newest first.
 pub(crate) type VerdictSeries = BTreeMap<Revision, Vec<VerdictCounts>>;
 
 impl Verdicts {
@@ -50,7 +53,8 @@ impl Verdicts {
         other.counts.iter().for_each(|(revision, counts)| self.add(revision, counts));
     }
 
-    /// Keeps the revisions that have refused anybody, and then the busiest. The rest is added up.
+    /// If there are more than [`REVISIONS_MAX`] revisions, counts the surplus together. Revisions
+    /// that have refused a request are kept first, and then the busiest.
     pub(crate) fn cap(&mut self) {
         if self.counts.len() <= REVISIONS_MAX {
             return;
@@ -66,7 +70,8 @@ impl Verdicts {
         self.counts.keys().any(Revision::is_others)
     }
 
-    /// Names each revision once, so that all steps fit into one report.
+    /// Regroups the counts of consecutive `steps` by revision. Each revision is then named only
+    /// once, so that all steps fit into one message to another member.
     pub(crate) fn series(steps: &[&Self]) -> VerdictSeries {
         let mut kept = Self::default();
         steps.iter().for_each(|step| kept.merge(step));
@@ -84,7 +89,8 @@ impl Verdicts {
     }
 }
 
-/// The verdicts in each step of a window, which readers with different scopes share.
+/// The verdicts of all bindings in each step of a period. It is not filtered, so readers with
+/// different scopes can share one cached copy.
 #[derive(Debug)]
 pub struct VerdictHistory {
     pub(crate) window: Window,
@@ -92,8 +98,8 @@ pub struct VerdictHistory {
 }
 
 impl VerdictHistory {
-    /// The verdicts of some revisions, by the name of their binding and their number. The empty name
-    /// stands for those that have no counts of their own.
+    /// The API's response for the revisions that `is_wanted` accepts, given the binding's name and
+    /// the revision's number. The empty name stands for the revisions that were counted together.
     pub fn of(&self, is_wanted: impl Fn(&str, u64) -> bool) -> api::Verdicts {
         let mut shape = api::Verdicts::new(self.window.clone());
         let mut bindings: BTreeMap<&str, BindingVerdicts> = BTreeMap::new();

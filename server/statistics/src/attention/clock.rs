@@ -1,4 +1,5 @@
-//! The concerns about a wall clock that is or was wrong.
+//! Writes the concerns (the warnings of `leasehold attention`) about a wall clock that is or was
+//! wrong. The node detects the signs, and this file only puts them into words.
 
 use super::concerns::roughly;
 use leasehold_core::restore::InterimFloor;
@@ -15,6 +16,7 @@ pub(super) fn concerns(signs: ClockSigns) -> impl Iterator<Item = Concern<'stati
         .flatten()
 }
 
+/// This node's wall clock has jumped recently.
 fn clock_jumped(ClockJump { by_ms, effect }: ClockJump) -> Concern<'static> {
     let value = by_ms.unsigned_abs();
     let off = format!("{} {}", roughly(value), if by_ms < 0 { "behind" } else { "ahead" });
@@ -38,6 +40,7 @@ fn clock_jumped(ClockJump { by_ms, effect }: ClockJump) -> Concern<'static> {
     Concern::new(Severity::Warning, "clock_jumped", message, value, 0)
 }
 
+/// The cluster's newest record is dated in this node's future.
 fn records_ahead(ahead_ms: u64) -> Concern<'static> {
     let message = format!(
         "The cluster's newest record is dated {} ahead of this node's clock: this clock is behind, \
@@ -49,6 +52,7 @@ fn records_ahead(ahead_ms: u64) -> Concern<'static> {
     Concern::new(Severity::Warning, "stamps_ahead", message, ahead_ms, 0)
 }
 
+/// The cluster's clock was set back recently.
 fn was_set_back(by_ms: u64) -> Concern<'static> {
     let message = format!(
         "The cluster's clock was set back by {}: the leader's clock was ahead before, or is \
@@ -61,6 +65,8 @@ fn was_set_back(by_ms: u64) -> Concern<'static> {
     Concern::new(Severity::Warning, "stamps_ahead", message, by_ms, 0)
 }
 
+/// A clock that was ahead may have made the tokens jump beyond the token floor that a restore of an
+/// earlier backup would choose by itself. Such a restore could issue tokens twice.
 fn backups_outrun(InterimFloor { floor, until_ms, .. }: InterimFloor) -> Concern<'static> {
     let message = format!(
         "If a leader started with its clock ahead, tokens have jumped further than `--token-floor \

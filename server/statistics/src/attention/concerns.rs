@@ -1,16 +1,26 @@
-//! Derives what needs an operator's attention. Pure functions.
+//! Turns facts about this node into *concerns*, the problems that `leasehold attention` lists for
+//! an operator, and merges the concerns of several members.
+//!
+//! Each function looks for one condition and writes its message. They read nothing but their
+//! arguments, so they can be tested without a node. A new concern's code must also be listed in
+//! `gauges.rs`.
 
 use leasehold_node::{OtherCluster, Retention, Surroundings, Usage, WHICH_IS_REAL};
 use leasehold_wire::api::{About, Concern, Severity, Time};
 use std::time::Duration;
 
-/// The facts to look at.
+/// What this node knows about itself and the cluster at one moment.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Seen<'a> {
+    /// Whether this node knows of a leader.
     pub(crate) leader: bool,
+    /// What an admin should do, if this node is waiting for its move to a new address to be
+    /// confirmed. It replaces the general advice in the concern `no_leader`.
     pub(crate) move_advice: Option<&'a str>,
     pub(crate) storage_full: bool,
+    /// Whether the disk is too full to reserve the space that releases may need.
     pub(crate) reserve_incomplete: bool,
+    /// How long the current grant pause lasts at most, or 0 without one.
     pub(crate) pause_ms: u64,
     pub(crate) last_token: u64,
     /// The highest token that storage or a token floor is known to have.
@@ -19,25 +29,27 @@ pub(crate) struct Seen<'a> {
     pub(crate) unreachable: &'a [u64],
     /// Other voters that answer and could not help to form a quorum, with the reason.
     pub(crate) unhealthy: &'a [(u64, &'static str)],
-    /// A member under whose identity a second process called, and where that one is.
+    /// The id of a member as which a second process has connected, and that process's address.
     pub(crate) twin: Option<&'a (u64, String)>,
     pub(crate) panics: u64,
     pub(crate) oldest_waiter_ms: u64,
-    /// Its resource and its client.
+    /// The lock and the client of the oldest waiter.
     pub(crate) oldest_waiter: (&'a str, &'a str),
     pub(crate) usage: &'a [Usage],
 }
 
-/// Usage of a bound, in percent, from which it is reported.
+/// A bound is reported once this percentage of it is in use.
 const NEAR: u64 = 80;
 
-/// The age of a ticket above which it is reported. The alert has the same threshold.
+/// A waiter is reported once it has waited longer than this. The Prometheus alert has the same
+/// threshold.
 const OLD_WAITER_MS: u64 = 900_000;
 
-/// Bounds that are meant to be reached: what is above them is dropped, oldest first.
+/// The bounds that are meant to be reached, and so are never reported. At such a bound the oldest
+/// items are dropped, and no request is refused.
 const ROLLING: &[&str] = &["history_max", "remembered_max"];
 
-/// The concerns for which it does not matter which node saw them.
+/// The concerns about the clients' requests, for which it does not matter which node saw them.
 const OF_TRAFFIC: &[&str] = &[
     "always_shed",
     "expiries",
@@ -49,17 +61,20 @@ const OF_TRAFFIC: &[&str] = &[
     "policy_failing",
 ];
 
-/// Records go in steps, so the concern has to last from one to the next.
+/// How long `history_truncated` is reported after records were last dropped early. The history
+/// drops records in batches, and the concern must not disappear between two of them.
 const TRUNCATED_FOR: Duration = Duration::from_secs(3_600);
 
 const STATUS: &str = "leasehold cluster status";
 
-/// Whether every node that has this concern means the same by it.
+/// Whether a concern with this code is about the whole cluster, and not about the node that reports
+/// it.
 pub(crate) fn is_of_cluster(code: &str) -> bool {
     OF_TRAFFIC.contains(&code) || matches!(code, "on_hold" | "backups_outrun")
 }
 
-/// Adds to `concerns` and sorts them, worst first.
+/// Adds the concerns that follow from `seen` to the given `concerns`, and sorts them all, worst
+/// first.
 pub(crate) fn concerns(
     seen: &Seen<'_>,
     mut concerns: Vec<Concern<'static>>,
@@ -80,8 +95,11 @@ pub(crate) fn concerns(
     concerns
 }
 
-/// Adds the concerns of another member under its name, unless their like is listed already. Whom
-/// that member can reach says nothing about the cluster, and is left out.
+/// Adds the concerns of the member `node` to `listed`, marked with that member's id.
+///
+/// A concern is left out if the same one is listed already, with at least the same severity.
+/// Concerns about whom that member can reach are left out too, because they say nothing about the
+/// cluster.
 pub(crate) fn add_remote<'a>(listed: &mut Vec<Concern<'a>>, node: u64, mut more: Vec<Concern<'a>>) {
     let says = |old: &Concern<'_>, new: &Concern<'_>| {
         old.code == new.code
@@ -103,7 +121,7 @@ pub(crate) fn add_remote<'a>(listed: &mut Vec<Concern<'a>>, node: u64, mut more:
     sort(listed);
 }
 
-/// Puts a concern of the whole cluster in the place of those of single members.
+/// Replaces all listed concerns that have the code of `concern` with that one.
 pub(crate) fn replace<'a>(listed: &mut Vec<Concern<'a>>, concern: Concern<'a>) {
     listed.retain(|old| old.code != concern.code);
     listed.push(concern);
@@ -200,6 +218,8 @@ pub(crate) fn learners_waiting(ids: &[u64]) -> Concern<'static> {
     Concern::new(Severity::Warning, "learners_waiting", message, ids.len() as u64, 0).see(STATUS)
 }
 
+/// The concern that this node is in contact with another cluster, or else that it is a cluster of
+/// one although its settings list other nodes.
 pub(crate) fn surroundings(found: &Surroundings) -> Option<Concern<'static>> {
     if let Some(OtherCluster { address, may_stop_a_start, .. }) = &found.other_cluster {
         let threat = match may_stop_a_start {
@@ -276,17 +296,19 @@ fn old_waiter(seen: &Seen<'_>) -> Option<Concern<'static>> {
     })
 }
 
+/// Formats a duration in the largest unit of which it has at least two, such as "3 hours".
 pub(super) fn roughly(ms: u64) -> String {
     let units = [(86_400_000, "days"), (3_600_000, "hours"), (60_000, "minutes")];
     let unit = units.into_iter().find(|(unit, _)| ms >= 2 * unit);
     let (unit, name) = unit.unwrap_or((1_000, "seconds"));
     match ms.saturating_add(unit / 2) / unit {
-        // The larger units begin at two.
+        // Only seconds can have a count of 1, because the larger units are used from 2 on.
         1 => "1 second".to_owned(),
         count => format!("{count} {name}"),
     }
 }
 
+/// The concern that a bound is reached, or nearly so.
 fn near(usage: &Usage) -> Option<Concern<'static>> {
     let percent = u128::from(usage.used) * 100 / u128::from(usage.max.max(1));
     if percent < u128::from(NEAR) || ROLLING.contains(&usage.name) {

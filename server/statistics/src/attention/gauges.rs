@@ -1,4 +1,8 @@
-//! The answers of `/v1/attention` and the bounds of `/v1/stats`, as gauges.
+//! Exports the concerns of `/v1/attention` (the problems that need an operator) and the usage of
+//! the bounds in `/v1/stats` as Prometheus gauges.
+//!
+//! Every concern has a series from the start, which is 0 until the concern is raised. So the lists
+//! below must have the code of every concern, and a debug assertion checks that.
 
 use leasehold_node::Usage;
 use leasehold_util::metrics::Maker;
@@ -6,6 +10,7 @@ use leasehold_wire::api::{Concern, Severity};
 use parking_lot::Mutex;
 use prometheus::IntGaugeVec;
 
+/// The codes of the concerns that are always critical.
 const CRITICAL: &[&str] = &[
     "no_leader",
     "commit_stalled",
@@ -15,6 +20,7 @@ const CRITICAL: &[&str] = &[
     "storage_full",
     "policy_unreadable",
 ];
+/// The codes of the concerns that are always warnings.
 const WARNING: &[&str] = &[
     "storage_low",
     "history_truncated",
@@ -51,6 +57,7 @@ const WARNING: &[&str] = &[
     "auth_overridden",
     "credential_expires",
 ];
+/// The codes of the concerns that can have either severity.
 const EITHER: &[&str] = &[
     "issuer_unreachable",
     "certificate_expires",
@@ -62,7 +69,8 @@ const EITHER: &[&str] = &[
     "metadata_max_bytes",
     "tokens",
 ];
-/// The bounds of one node. All others bound the replicated state.
+/// The bounds that apply to each node separately. All other bounds limit the replicated state. Each
+/// name is also the code of a concern, with either severity.
 const NODE_BOUNDS: &[&str] =
     &["connections_max", "watch_streams_max", "propose_queue_max", "memory_max_bytes"];
 
@@ -130,7 +138,8 @@ impl AttentionGauges {
         }
     }
 
-    /// Takes the concerns about slow holders.
+    /// Exports the slowdown of each domain in these `holders_slow` concerns, and removes the series
+    /// of the domains that have recovered.
     pub(crate) fn set_slow_holders(&self, concerns: &[Concern<'_>]) {
         let mut slow_domains = Vec::new();
         for concern in concerns {
@@ -146,6 +155,8 @@ impl AttentionGauges {
         *before = slow_domains;
     }
 
+    /// Exports the usage and the limit of each bound. Only the leader exports the bounds on the
+    /// replicated state.
     pub(crate) fn set_bounds(&self, usage: &[Usage], leading: bool) {
         for &Usage { name, used, max } in usage {
             for (gauges, value) in [(&self.used, used), (&self.max, max)] {

@@ -1,4 +1,11 @@
-//! What needs an operator: the concerns of this node, and those of the whole cluster.
+//! Collects the *concerns* for `/v1/attention`: the problems that need an operator.
+//!
+//! Each node computes its own concerns from its memory. The node that gets the request asks all
+//! members for theirs, and merges them. Once a second, each node also exports its own concerns to
+//! Prometheus, and notes them in the journal, so that they can be looked up later.
+//!
+//! A caller's *scope* is the locks that its credential covers. A *team* is a caller with a limited
+//! scope, and sees only some concerns.
 
 mod clock;
 mod concerns;
@@ -15,20 +22,21 @@ use leasehold_core::{ClientId, ResourceName, Scope};
 use leasehold_node::{Stats, Topic, Usage};
 use leasehold_wire::api;
 
-/// What only the server around the node knows.
+/// The facts for concerns that the HTTP server knows, and the node does not.
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct ServerFacts {
-    /// Those of its bounds, of access and of the policies.
+    /// The concerns about the server's bounds, about access control and about the policies.
     pub concerns: Vec<api::Concern<'static>>,
-    /// How much of its own bounds is in use.
+    /// How much of the server's own bounds, such as the number of connections, is in use.
     pub usage: Vec<Usage>,
     /// How many handlers have panicked.
     pub panics: u64,
 }
 
 impl Statistics {
-    /// The concerns of all members. A team sees only those that stop its locks or name them.
+    /// The concerns of all members. A team sees only those that affect everybody's locks, or name a
+    /// lock or domain in its `scope`.
     pub async fn attention(
         &self,
         scope: &Scope,
@@ -64,7 +72,8 @@ impl Statistics {
         api::Attention { items }
     }
 
-    /// The concern about what all nodes have shed, including those that have ended since.
+    /// The concern about the requests that the whole cluster has shed (refused because of load). It
+    /// is computed from the journal, so it includes nodes that have stopped since.
     async fn shedding(&self) -> Option<api::Concern<'static>> {
         let (found, _) = self.last_refusals(&Scope::default(), &[api::RefusalKind::Shed]).await?;
         health::shedding(&found.entries)
@@ -77,25 +86,28 @@ impl Statistics {
         serde_json::to_vec(&api::Attention { items }).ok()
     }
 
-    /// Copies concerns and bounds into their gauges, so that a scrape takes no lock of the node, and
-    /// notes the concerns in the journal. Call it once a second.
+    /// Copies the concerns and bounds into their gauges, so that a Prometheus scrape takes no lock
+    /// of the node. Also notes the concerns in the journal. Call it once a second.
     pub fn export_attention(&self, server: ServerFacts) {
         let stats = self.node.stats_in_memory();
         self.gauges.set_bounds(&[&stats.usage[..], &server.usage].concat(), stats.leading);
         let concerns = self.own_concerns(&stats, &Scope::default(), server);
         self.gauges.set_concerns(&concerns);
-        // A cluster that has not been founded yet has no outage.
+        // A node whose cluster is not bootstrapped yet has no leader, but that is no outage to
+        // record.
         if self.node.cluster().is_some() {
             concerns.iter().for_each(|concern| self.note_concern(concern));
         }
     }
 
+    /// Notes in the journal that the concern is present at this moment.
     fn note_concern(&self, concern: &api::Concern<'static>) {
         let now_ms = self.recorder.now_ms();
         match &*concern.code {
-            // The journal has the refusals themselves, and this counts only those of one node.
+            // The journal has the refusals themselves, and this concern counts only one node's.
             "shedding" => {}
-            // A node without a leader may be the one that is cut off, so it blames nobody.
+            // Record each member that does not answer, but only if this node has a leader.
+            // Otherwise this node may be the one that is cut off.
             "members_unreachable" if self.node.leader().is_some() => {
                 for id in self.node.silent_members() {
                     self.recorder.note(Entry::of_silence(id, now_ms));
@@ -105,7 +117,10 @@ impl Statistics {
         }
     }
 
-    /// The scope selects only among the streaks, so that other teams' cannot fill their short list.
+    /// The concerns of this node.
+    ///
+    /// `scope` filters only the concerns about failing workloads and slow holders. Only a few of
+    /// those are listed, so without the filter other teams' concerns could push out the caller's.
     fn own_concerns(
         &self,
         stats: &Stats,
@@ -150,11 +165,15 @@ impl Statistics {
     }
 }
 
-/// A concern that is seen now. Only names that stay the same while it lasts become its own.
+/// The journal entry for a concern that is present at `now_ms`.
+///
+/// Only the concerns that a team may see for its own locks get a lock and a client. Only the
+/// concerns about a single node get that node's id.
 fn entry(concern: &api::Concern<'static>, now_ms: u64) -> Entry {
     let about = &concern.about;
     let is_of_lock = CONCERN_OWNER.contains(&&*concern.code);
-    // The journal finds the events of a domain by the names of their locks.
+    // An entry has no field for a domain, and the journal takes the domain from the lock's name. So
+    // a concern about a whole domain gets a made-up lock in that domain.
     let whole_domain = about.domain.as_ref().map(|domain| format!("{domain}/*"));
     let resource = if is_of_lock { about.resource.clone().or(whole_domain) } else { None };
     let client = if is_of_lock { about.client_id.as_deref() } else { None };

@@ -1,4 +1,8 @@
-//! Decides which streaks and how much shedding need attention, and puts them into words.
+//! Decides which failing workloads need an operator's attention, and writes those *concerns*.
+//!
+//! Most come from a [`Streak`]: the failures of one kind that a lock, a client, a job or a domain
+//! has had in a row. A *job* is the requests whose names differ only in numbers and ids. One more
+//! concern, [`shedding`], is about the total of the requests that were refused because of load.
 
 use super::lists::{WINDOW_MS, summary};
 use super::streaks::{MINUTE_MS, Streak, Streaks, Trouble, Unit};
@@ -9,30 +13,38 @@ use leasehold_wire::api::{About, Concern, Problem, Severity};
 use std::cmp::Reverse;
 use std::collections::HashSet;
 
-/// Twice can be chance.
+/// The fewest failures in a row that raise a concern. Two can be chance.
 const STREAK_MIN: u64 = 3;
-/// Within a minute, fewer refusals can be the retries of one call, or somebody who tries a rule out.
+/// The fewest refusals that raise a concern if they all come within a minute. Fewer can be the
+/// retries of one call, or somebody who tries a rule out.
 const BURST_MIN: u64 = 10;
-/// A rival that polls is judged by the same time as a rival that waits.
+/// How long a holder must have blocked others to count as stuck. It equals the threshold of
+/// `old_waiter`, so the time is the same whether the blocked client polls for the lock or waits for
+/// it.
 const STUCK_MS: u64 = 15 * MINUTE_MS;
-/// The concern of a nightly job lasts until its next run.
+/// The longest time that a concern stays after the last failure. It is over a day, so that the
+/// concern about a nightly job lasts until its next run.
 const LASTS_MS_MAX: u64 = 25 * 60 * MINUTE_MS;
-/// More concerns of one kind would bury the others.
+/// The most concerns of one kind that are listed. More would bury the other kinds.
 const LISTED_MAX: usize = 5;
-/// So many shed operations are a concern however many were served. The alert has the same threshold.
+/// This many shed operations in five minutes are a concern, however many were served. The
+/// Prometheus alert has the same threshold.
 const SHED_MIN: u64 = 100;
 
+/// Whether the streak is long enough and recent enough to be reported.
 pub(super) fn is_concern(trouble: Trouble, streak: &Streak, now_ms: u64) -> bool {
     let is_long = match trouble {
         Trouble::Expired => true,
         Trouble::Denied | Trouble::Shed => streak.count >= BURST_MIN || streak.span_ms >= MINUTE_MS,
         Trouble::Held => streak.span_ms >= STUCK_MS,
     };
-    // A job that has missed two runs was probably stopped.
+    // The concern ends after twice the longest gap between two failures, because a job that has
+    // missed two runs was probably stopped.
     let lasts_ms = streak.gap_ms.saturating_mul(2).clamp(WINDOW_MS, LASTS_MS_MAX);
     streak.count >= STREAK_MIN && is_long && streak.idle_ms(now_ms) < lasts_ms
 }
 
+/// The concerns for all streaks in `scope`. `oldest_grant` looks up a lock's longest holder.
 pub(super) fn of_streaks(
     streaks: &Streaks,
     scope: &Scope,
@@ -55,6 +67,8 @@ pub(super) fn of_streaks(
     all
 }
 
+/// Whether a reader with this scope may see the streak. A streak that spans several locks needs a
+/// scope that covers their whole domain.
 fn is_within(streak: &Streak, scope: &Scope) -> bool {
     match streak.unit {
         Unit::Lock => scope.covers(streak.resource.as_str()),
@@ -62,7 +76,9 @@ fn is_within(streak: &Streak, scope: &Scope) -> bool {
     }
 }
 
-/// One event extends several streaks. Of those that end with the same names, the longest remains.
+/// Sorts the streaks by their length, and removes duplicates. One failure extends the streaks of
+/// its lock, client, job and domain, which would otherwise be up to four concerns. So of the
+/// streaks whose last failure had the same lock and client, only the longest is kept.
 fn longest_first(trouble: Trouble, mut streaks: Vec<Streak>) -> Vec<Streak> {
     streaks.sort_by_cached_key(|it| {
         let unit = trouble.units().iter().position(|unit| *unit == it.unit);
@@ -73,18 +89,21 @@ fn longest_first(trouble: Trouble, mut streaks: Vec<Streak>) -> Vec<Streak> {
     streaks
 }
 
+/// Keeps the first [`LISTED_MAX`] concerns, and says in the last one if there were more.
 fn shorten(mut concerns: Vec<Concern<'static>>) -> Vec<Concern<'static>> {
     let total = concerns.len();
     concerns.truncate(LISTED_MAX);
     if let Some(last) = concerns.last_mut().filter(|_| total > LISTED_MAX) {
-        // It names no total, because the journal shows this text to the lock's team.
+        // The note gives no total, because that would count other teams' concerns, and the journal
+        // shows this text to the lock's team.
         let note = format!(" Only {LISTED_MAX} such concerns are listed.");
         last.message.to_mut().push_str(&note);
     }
     concerns
 }
 
-/// Says that the `things` of a streak all met the same `fate`.
+/// Writes a message such as "The last 3 grants for `a/b` all expired", where `things` is "3 grants"
+/// and `fate` is "all expired". It then names the latest client or lock.
 fn sentence(streak: &Streak, things: &str, fate: &str) -> String {
     let Streak { resource, client, .. } = streak;
     let domain = resource.domain();
@@ -128,7 +147,7 @@ fn always_denied(streak: &Streak) -> Concern<'static> {
     warning("policy_denies", sentence(streak, &requests, "were all denied"), streak)
 }
 
-/// Its words have no count, which would read as a rival to that of [`shedding`].
+/// The message has no count, which would seem to contradict the count in that of [`shedding`].
 fn always_shed(streak: &Streak) -> Concern<'static> {
     let mut concern = warning(
         "always_shed",
@@ -139,6 +158,8 @@ fn always_shed(streak: &Streak) -> Concern<'static> {
     concern
 }
 
+/// The concern for a lock that keeps being refused, if its holder `grant` has had it for long, and
+/// is not expected to.
 fn holder_stuck(streak: &Streak, grant: &OldestGrant) -> Option<Concern<'static>> {
     if grant.is_long_by_design || grant.held_ms < STUCK_MS {
         return None;
@@ -157,8 +178,9 @@ fn holder_stuck(streak: &Streak, grant: &OldestGrant) -> Option<Concern<'static>
     Some(concern.see("leasehold locks --sort oldest"))
 }
 
-/// The concern about the amount of shedding, by the entries of one node or of all. What is shed for
-/// slow holders is no sign of load on the service.
+/// The concern about the number of shed operations in `entries`, which are the journal entries of
+/// the last five minutes, of one node or of all. Operations that were shed because a domain's
+/// holders are slow do not count, because they are no sign of load on this service.
 pub(crate) fn shedding<'a>(
     entries: impl IntoIterator<Item = &'a Entry>,
 ) -> Option<Concern<'static>> {

@@ -1,13 +1,19 @@
-//! Adds up the journal's refusals by lock, client and domain.
+//! Builds the lists of `/v1/health` from the journal's recent refusals: the most refused locks, the
+//! most denied clients, and the domains with the most shed requests (those refused because of
+//! load).
+//!
+//! In a flood the journal counts some refusals without their names, in entries for which
+//! `Entry::is_others` is true. Those add to the totals, but may be missing from the lists.
 
 use crate::journal::entry::{Entry, Kind};
 use leasehold_wire::api::{Code, DeniedClient, HealthReport, RefusalKind, RefusedLock, ShedDomain};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-/// How far back the lists and the concerns about amounts reach. The alerts look as far.
+/// How far back the lists reach, and the concerns that count recent events. The Prometheus alerts
+/// use the same window.
 pub(crate) const WINDOW_MS: u64 = 300_000;
-/// The rows of each list: as many as can be read at a glance.
+/// The most rows in each list: as many as can be read at a glance.
 pub(super) const LISTED: usize = 10;
 
 fn is_shed(entry: &Entry) -> bool {
@@ -34,7 +40,7 @@ fn client(entry: &Entry) -> Option<&str> {
     Some(entry.shared_names().1).filter(|name| !name.is_empty())
 }
 
-/// A report with the totals and the shed domains alone.
+/// A report with only the totals and the list of shed domains.
 pub(crate) fn summary(entries: &[&Entry]) -> HealthReport {
     let mut report = HealthReport::default();
     report.window_ms = WINDOW_MS;
@@ -51,7 +57,7 @@ pub(crate) fn summary(entries: &[&Entry]) -> HealthReport {
     report
 }
 
-/// A report with all that the entries tell.
+/// A report with the totals and all three lists.
 pub(crate) fn report(entries: &[&Entry]) -> HealthReport {
     let mut report = summary(entries);
     report.capped = entries.iter().any(|entry| entry.is_others() && is_listed(entry));
@@ -89,7 +95,8 @@ fn binding(entry: &Entry) -> Option<String> {
     entry.rule.as_ref()?.binding.clone()
 }
 
-/// Groups the wanted entries by a name. Each group begins with its newest entry that has names.
+/// Groups the wanted entries by `name_of`, and returns the [`LISTED`] groups with the most events.
+/// Each group begins with its newest entry that has its own names, if there is one.
 fn largest_groups<'a>(
     entries: &[&'a Entry],
     is_wanted: fn(&Entry) -> bool,

@@ -1,8 +1,14 @@
-//! The health of each lock, client, job and domain.
+//! The health of single workloads: finds the lock, client, job or domain that keeps failing among
+//! healthy traffic. A *job* is the requests whose names differ only in numbers and ids.
 //!
-//! The leader sees every grant and every verdict, so it keeps the streaks that become concerns. It
-//! copies them to the other members, so that they outlive it. The lists of `/v1/health` add up the
-//! journal's refusals.
+//! The leader sees every grant and every refusal, so it counts the *streaks*: the failures in a row
+//! that no success has interrupted. A long streak becomes a concern in `leasehold attention`. The
+//! streaks are not in the Raft log. The leader sends a copy, the [`Handover`], to the other members
+//! every few seconds, so that the next leader can continue them. The monitors that detect slow
+//! holders are copied in the same way.
+//!
+//! The lists of `/v1/health` are added up from the journal's refusals instead, and the leader adds
+//! what only it knows.
 
 mod concerns;
 mod lists;
@@ -25,15 +31,17 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 use streaks::{Event, Handover, MINUTE_MS, Streaks, Trouble, Unit};
 
-/// Where the clock starts. It leaves room for the streaks of a leader that started earlier.
+/// The first value of this module's clock. It is far above 0, so that a streak from a leader that
+/// has run for longer than this process can be dated before this process began.
 const START_MS: u64 = 1 << 40;
-/// A crash of the leader loses the events of this time.
+/// How often the leader sends its streaks. If it crashes, the failures since then are lost.
 const HAND_OVER_EVERY: Duration = Duration::from_secs(2);
-/// Longer than an election. A follower's streaks that are older may have ended long ago.
+/// A follower drops its copy of the streaks if it has got no new one for this long, because they
+/// may have ended meanwhile. It is longer than an election takes.
 const HANDOVER_VALID_MS: u64 = MINUTE_MS;
 
-/// The first byte of a message; postcard follows. Raise it when their fields or variants change. A
-/// member with another format counts as missing.
+/// The first byte of a message, which postcard data follows. Raise it when the fields or variants
+/// of the messages change. A member with another format counts as missing.
 const FORMAT: u8 = 2;
 
 fn encode(message: &impl Serialize) -> Vec<u8> {
@@ -44,7 +52,8 @@ fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     postcard::from_bytes(bytes.strip_prefix(&[FORMAT])?).ok()
 }
 
-/// A scope as one node names it to another. The whole scope takes no bytes.
+/// Encodes a caller's scope (the locks that it may see) for another member. The scope of all locks
+/// is encoded as no bytes.
 pub(crate) fn encode_scope(scope: &Scope) -> Vec<u8> {
     if scope.is_whole() { Vec::new() } else { encode(&scope.parts().collect::<Vec<_>>()) }
 }
@@ -63,7 +72,8 @@ enum Message {
     Report(Vec<u8>),
     /// Brings the streaks of the leader with this id.
     Handover(u64, Handover),
-    /// Brings what the leader with this id knows of hold times. Release 0.7.0 ignores it.
+    /// Brings the usual hold times that the leader with this id has learnt. Release 0.7.0 ignores
+    /// it.
     HoldMonitors(u64, HoldMonitors),
 }
 
@@ -89,23 +99,27 @@ impl Health {
         START_MS + self.started.elapsed().as_millis() as u64
     }
 
+    /// Ends the streaks of refusals that this grant interrupts.
     pub(crate) fn granted(&self, resource: &ResourceName, client: &ClientId) {
         self.streaks.end(&[Trouble::Denied, Trouble::Shed, Trouble::Held], resource, client);
     }
 
+    /// Ends the streaks that a release interrupts: those of expiries, and of finding the lock held.
     pub(super) fn released(&self, resource: &ResourceName, client: &ClientId) {
         self.streaks.end(&[Trouble::Expired, Trouble::Held], resource, client);
     }
 
+    /// Counts the expiry of a grant that was `held` for this long.
     pub(super) fn expired(&self, resource: &ResourceName, client: &ClientId, held: Duration) {
-        // One crash ends many grants, so only one that began after the last expiry counts. The
-        // margin is for a waiter that got the lock by that very expiry.
+        // One crash makes many grants expire, which must count as one failure. So an expiry counts
+        // only if its grant began after the previous expiry. We require only 90 % of the hold time
+        // to have passed, so that a waiter that got the lock through that very expiry counts.
         let apart_ms = held.as_millis() as u64 / 10 * 9;
         let event = Event { resource, client, binding: None, apart_ms };
         self.streaks.count(Trouble::Expired, &event, self.now_ms());
     }
 
-    /// Notes a refusal on the leader, whichever node sends it.
+    /// Counts a refusal on the leader, even if a follower sends the response to the client.
     pub(crate) fn refused(&self, resource: &ResourceName, client: &ClientId, cause: &Cause<'_>) {
         let trouble = match cause.problem.code {
             Code::PolicyDenied => Trouble::Denied,
@@ -116,7 +130,8 @@ impl Health {
         };
         let mut event = Event { resource, client, binding: None, apart_ms: 0 };
         if trouble == Trouble::Held {
-            // The request has passed the policies, and was not shed.
+            // The request has got as far as the lock, so it was neither denied nor shed, and ends
+            // those streaks.
             self.streaks.end(&[Trouble::Denied, Trouble::Shed], resource, client);
         } else {
             event.binding = cause.problem.binding.as_deref();
@@ -124,7 +139,7 @@ impl Health {
         self.streaks.count(trouble, &event, self.now_ms());
     }
 
-    /// Call it once a second.
+    /// Drops the streaks that are outdated or too many. Call it once a second.
     pub(super) fn tick(&self, is_leading: bool) {
         let now_ms = self.now_ms();
         if is_leading {
@@ -135,7 +150,8 @@ impl Health {
         self.streaks.trim(now_ms);
     }
 
-    /// Sends the streaks to the other members while this node leads and has any. It never returns.
+    /// Sends the streaks to the other members while this node leads and has any. After the last
+    /// streak has ended, one empty list clears the members' copies. It never returns.
     pub(crate) async fn keep_handing_over(&self, node: &Node) {
         let mut had_any = false;
         loop {
@@ -150,7 +166,8 @@ impl Health {
         }
     }
 
-    /// Lets the other members know the usual hold times, so that a slowdown outlives this leader.
+    /// Sends the usual hold times to the other members, so that the next leader can still tell that
+    /// a domain's holders are slow.
     pub(crate) async fn share_monitors(node: &Node, monitors: HoldMonitors) {
         node.reports(Topic::Health, encode(&Message::HoldMonitors(node.id(), monitors))).await;
     }
@@ -198,6 +215,8 @@ impl Health {
         }
     }
 
+    /// Adds what only the leader knows: the longest holders, and the domains that are shed
+    /// entirely.
     fn add_leaders_part(&self, report: &mut HealthReport, node: &Node, scope: &Scope) {
         let LongestHeld { locks, elections, is_complete } = node.longest_held(scope, LISTED);
         let holder = |lock| Some(long_holder(lock, &node.oldest_grant(lock)?));
@@ -207,7 +226,8 @@ impl Health {
         report.shedding.extend(self.wholly_shed(scope, self.now_ms()));
     }
 
-    /// Rows without counts, for the domains that get no grant at all.
+    /// A row for each domain whose recent acquires were all shed (refused because of load). The
+    /// rows have no counts, because those come from the journal.
     fn wholly_shed(&self, scope: &Scope, now_ms: u64) -> Vec<ShedDomain> {
         let mut streaks = self.streaks.select(Trouble::Shed, |it| {
             it.unit == Unit::Domain
@@ -225,7 +245,7 @@ impl Health {
     }
 }
 
-/// Joins the refusals of all nodes with what only the leader knows.
+/// Builds the report from the journal's refusals of all nodes, and from the leader's report.
 pub(crate) fn of_cluster(entries: &[&Entry], of_leader: HealthReport) -> HealthReport {
     let mut report = report(entries);
     report.capped |= of_leader.capped;

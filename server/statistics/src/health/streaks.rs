@@ -1,7 +1,11 @@
-//! Trouble that no success has interrupted, for each lock, client, job and domain.
+//! Counts *streaks*: the failures of one kind in a row that no success has interrupted.
 //!
-//! Only trouble adds a row, and a success removes it. So healthy names take no memory, and a streak
-//! does not depend on the traffic beside it.
+//! A failure (a [`Trouble`]) can extend four streaks, one for each [`Unit`]: its lock, its client,
+//! its job and its domain. A *job* is the requests whose lock and client names differ only in
+//! numbers and ids.
+//!
+//! Only a failure adds a row, and a success removes it. So healthy workloads take no memory, and
+//! one job's streak is not hidden by the successes of others.
 
 use super::table::{RowGroups, Table};
 use crate::keys::{job, key};
@@ -11,18 +15,24 @@ use serde::{Deserialize, Serialize};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 pub(super) const MINUTE_MS: u64 = 60_000;
-/// Long enough for a weekly job to continue its streak.
+/// How long a streak is kept after its last failure: long enough for a weekly job to continue it.
 const MEMORY_MS: u64 = 8 * 24 * 60 * MINUTE_MS;
-/// What each kind of trouble may take of a [`Handover`], so that it fits into a frame.
+/// The most bytes that each kind of trouble takes in a [`Handover`], so that the whole fits into
+/// one frame of the peer protocol.
 const HANDOVER_BYTES_MAX: usize = 12 << 10;
-/// More than the numbers of a streak take when they are encoded.
+/// An upper estimate of the encoded size of a streak without its names.
 const NUMBERS_BYTES: usize = 40;
 
+/// A kind of failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Trouble {
+    /// A grant has expired instead of being released.
     Expired,
+    /// A policy has denied a request.
     Denied,
+    /// A request was refused because of load.
     Shed,
+    /// An acquire has found the lock held, or its wait has timed out.
     Held,
 }
 
@@ -38,11 +48,13 @@ pub(super) enum Unit {
 impl Trouble {
     pub(super) const ALL: [Self; 4] = [Self::Expired, Self::Denied, Self::Shed, Self::Held];
 
-    /// Of equally long streaks, that of the first unit describes the trouble best.
+    /// The units for which streaks of this trouble are counted. If two streaks are equally long,
+    /// the one whose unit comes first here is reported.
     pub(super) fn units(self) -> &'static [Unit] {
         match self {
             Self::Expired | Self::Denied => &[Unit::Lock, Unit::Client, Unit::Job, Unit::Domain],
-            // A flood has many names, and comes when there is no time for them.
+            // An overload has many lock and client names, and the leader then has no time to keep a
+            // streak for each.
             Self::Shed => &[Unit::Domain, Unit::Job],
             Self::Held => &[Unit::Lock],
         }
@@ -65,11 +77,12 @@ pub(super) struct Event<'a> {
     pub(super) resource: &'a ResourceName,
     pub(super) client: &'a ClientId,
     pub(super) binding: Option<&'a str>,
-    /// If the last event of a streak is more recent than this, the two count as one.
+    /// If a streak's last event is less than this long ago, this event is not counted in it.
     pub(super) apart_ms: u64,
 }
 
-/// Its names are those of its last event.
+/// The failures in a row of one lock, client, job or domain. The lock, client and binding are those
+/// of the last failure.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Streak {
     pub(super) unit: Unit,
@@ -77,7 +90,7 @@ pub(super) struct Streak {
     pub(super) client: ClientId,
     pub(super) binding: Option<String>,
     pub(super) count: u64,
-    /// From the first event to the last.
+    /// The time from the first event to the last.
     pub(super) span_ms: u64,
     /// The longest time between two events.
     pub(super) gap_ms: u64,
@@ -118,7 +131,8 @@ impl Streak {
         now_ms.saturating_sub(self.last_ms)
     }
 
-    /// It fades, or old streaks would leave no room for new ones of the same job.
+    /// How much the streak is worth keeping when the table is full. The weight falls with the time
+    /// since the last failure, or old streaks would leave no room for new ones of the same job.
     fn weight(&self, now_ms: u64) -> u64 {
         self.count.saturating_mul(MEMORY_MS) / (MINUTE_MS + self.idle_ms(now_ms))
     }
@@ -129,7 +143,8 @@ impl Streak {
     }
 }
 
-/// The leader's streaks, for whichever node leads next.
+/// A copy of the leader's streaks, which it sends to the other members so that the next leader can
+/// continue them.
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct Handover {
     /// The time on the sender's clock.
@@ -137,14 +152,17 @@ pub(super) struct Handover {
     pub(super) streaks: Vec<(Trouble, Streak)>,
 }
 
+/// The streaks of one kind of trouble.
 #[derive(Default)]
 struct OfTrouble {
     table: Mutex<Table<Streak>>,
-    /// Has the [`bit`] of each domain in the table. It changes only under the table's lock.
+    /// A bit set with the [`bit`] of each domain in the table, so that a success in a healthy
+    /// domain need not lock the table. It is changed only while the table is locked.
     domains: AtomicU64,
 }
 
-/// Domains may share a bit, which only costs their successes a lookup.
+/// The bit for the domain of `resource`. Two domains may share a bit, which only costs a needless
+/// lookup after a success.
 fn bit(resource: &ResourceName) -> u64 {
     let sum: u32 = resource.domain().bytes().map(u32::from).sum();
     1 << (sum % u64::BITS)
@@ -154,6 +172,7 @@ fn bit(resource: &ResourceName) -> u64 {
 pub(super) struct Streaks([OfTrouble; Trouble::ALL.len()]);
 
 impl Streaks {
+    /// Extends or begins the streak of each unit, as far as the table has room.
     pub(super) fn count(&self, trouble: Trouble, event: &Event<'_>, now_ms: u64) {
         let OfTrouble { table, domains } = &self.0[trouble as usize];
         let groups = RowGroups::of(event.resource, event.client);
@@ -167,7 +186,7 @@ impl Streaks {
         }
     }
 
-    /// Ends the streaks that a success interrupts. In a domain without any, it takes no lock.
+    /// Ends the streaks of these `troubles` that a success of `client` on `resource` interrupts.
     pub(super) fn end(&self, troubles: &[Trouble], resource: &ResourceName, client: &ClientId) {
         for &trouble in troubles {
             let OfTrouble { table, domains } = &self.0[trouble as usize];
@@ -197,13 +216,15 @@ impl Streaks {
         }
     }
 
+    /// Copies the streaks that are most worth keeping, as many as fit into a message.
     pub(super) fn hand_over(&self, now_ms: u64) -> Handover {
         let mut streaks = Vec::new();
         for trouble in Trouble::ALL {
             let table = self.0[trouble as usize].table.lock();
             let mut bytes = 0;
             for streak in table.ranked(|it| it.weight(now_ms)) {
-                // Ordinary contention is not worth a message.
+                // A lock that was refused for less than a minute is ordinary contention, which is
+                // not worth a message.
                 if trouble == Trouble::Held && streak.span_ms < MINUTE_MS {
                     continue;
                 }
@@ -217,7 +238,8 @@ impl Streaks {
         Handover { now_ms, streaks }
     }
 
-    /// Replaces all streaks. Their times move to this node's clock by their age.
+    /// Replaces all streaks with the leader's copy. The two nodes' clocks are not comparable, so
+    /// each streak is dated on this node's clock by its age.
     pub(super) fn take_over(&self, handover: Handover, now_ms: u64) {
         for OfTrouble { table, .. } in &self.0 {
             *table.lock() = Table::default();

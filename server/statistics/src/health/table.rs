@@ -1,7 +1,10 @@
-//! A bounded map in which a crowd of similar names cannot displace a rare one.
+//! A map of limited size, in which many similar names cannot displace a rare one.
 //!
-//! Rows are dropped once a second, and never by a request. In between, a full table takes only a few
-//! new rows from each crowd.
+//! Each row belongs to a domain and to a *job*: the requests whose lock and client names differ
+//! only in numbers and ids. Once a second, a *trim* cuts the table down to [`KEPT`] rows, which it
+//! picks round robin among the domains and jobs. A request never evicts a row, so it never has to
+//! sort the table. Between two trims the table can grow into *spare* rows, of which each domain and
+//! each job gets only a part.
 
 use crate::keys::job;
 use leasehold_core::{ClientId, ResourceName};
@@ -9,14 +12,16 @@ use leasehold_util::name_form::hash_form;
 use std::cmp::Reverse;
 use std::collections::HashMap;
 
-/// The rows that a trim keeps. Sorting twice as many does not hold up requests for long.
+/// How many rows a trim keeps. A trim sorts up to twice as many, which does not hold up requests
+/// for long.
 pub(super) const KEPT: usize = 512;
 pub(super) const ROWS_MAX: usize = 2 * KEPT;
-/// Between two trims, one domain gets a quarter of the spare rows, and one job a quarter of that.
+/// Between two trims, one domain gets at most a quarter of the spare rows.
 const NEW_PER_DOMAIN: usize = KEPT / 4;
+/// Between two trims, one job gets at most a quarter of its domain's spare rows.
 const NEW_PER_JOB: usize = NEW_PER_DOMAIN / 4;
 
-/// The rows with which a row shares its room.
+/// The hashes of a row's domain and job, without the numbers and ids in their names.
 #[derive(Clone, Copy)]
 pub(super) struct RowGroups {
     domain: u64,
@@ -85,12 +90,12 @@ impl<T> Table<T> {
         self.rows.values().map(|row| &row.value)
     }
 
-    /// The rows, those most worth keeping first.
+    /// All rows, in the order in which a trim would keep them.
     pub(super) fn ranked(&self, weight: impl Fn(&T) -> u64) -> Vec<&T> {
         self.rank(weight).into_iter().map(|(_, row)| &row.value).collect()
     }
 
-    /// Drops the rows that are over, then those above the bound.
+    /// Drops the rows that are not live, and then the lowest-ranked rows beyond [`KEPT`].
     pub(super) fn trim(&mut self, is_live: impl Fn(&T) -> bool, weight: impl Fn(&T) -> u64) {
         self.taken.clear();
         self.rows.retain(|_, row| is_live(&row.value));
@@ -102,7 +107,8 @@ impl<T> Table<T> {
         }
     }
 
-    /// The domains take turns, within a domain its jobs do, and a job begins with its heaviest row.
+    /// Orders the rows round robin among the domains, and within a domain among its jobs. A job's
+    /// rows are in the order of their `weight`, highest first.
     fn rank(&self, weight: impl Fn(&T) -> u64) -> Vec<(u64, &Row<T>)> {
         let mut rows: Vec<_> = self.rows.iter().map(|(key, row)| (*key, row)).collect();
         rows.sort_by_cached_key(|(_, row)| Reverse(weight(&row.value)));

@@ -1,17 +1,23 @@
-//! The time of the journal. It is the leader's, like that of the history, so that the minutes of all
-//! nodes are the same minutes. Within a run it is monotonic.
+//! The clock that dates the journal's records. It follows the leader's wall clock, like the history
+//! of grants, so that the records of all nodes for one minute can be added up.
+//!
+//! The clock runs on this node's monotonic clock, plus a shift. Once a second the statistics ask
+//! for a [`Clock::correction`], and make the clock jump if it is too far from the leader's time.
+//! Each jump begins a new *run*, the stretch of a node's record within which time never goes back.
 
 use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 use std::time::Instant;
 
-/// A smaller difference is not worth a new run, and may be the delay of an answer.
+/// The clock jumps only if it is wrong by more than this. Each jump begins a new run, and a smaller
+/// difference may be only the delay of the leader's response.
 const TOLERANCE_MS: u64 = 1_500;
 
 pub(crate) struct Clock {
     started: Instant,
+    /// The wall clock at the instant `started`.
     started_ms: u64,
-    /// The sum of its jumps.
+    /// The sum of all jumps of this clock.
     shift_ms: AtomicI64,
     /// How far the leader's clock is ahead of this node's wall clock.
     leader_ahead_ms: AtomicI64,
@@ -27,7 +33,7 @@ impl Clock {
         }
     }
 
-    /// It never jumps, and is not comparable between nodes.
+    /// The *steady time*: this clock without its jumps. It is not comparable between nodes.
     pub(crate) fn steady_ms(&self) -> u64 {
         self.started_ms + self.started.elapsed().as_millis() as u64
     }
@@ -36,12 +42,17 @@ impl Clock {
         self.at(self.steady_ms())
     }
 
-    /// What it shows at a steady time.
+    /// Converts a steady time into the journal's time.
     pub(crate) fn at(&self, steady_ms: u64) -> u64 {
         steady_ms.saturating_add_signed(self.shift_ms.load(Relaxed))
     }
 
-    /// Notes the leader's time, which it has read while this node's wall clock was in `during_ms`.
+    /// Updates the estimate of how far the leader's clock is ahead. The leader read `leader_ms` at
+    /// some moment between our request and its response, which were at the two ends of `during_ms`
+    /// on this node's wall clock.
+    ///
+    /// The estimate moves only as far as it must to agree with that, so a slow response does not
+    /// move the clock.
     pub(crate) fn hear_leader(&self, leader_ms: u64, during_ms: RangeInclusive<u64>) {
         let ahead_of = |own_ms: &u64| leader_ms.cast_signed().wrapping_sub(own_ms.cast_signed());
         let at_least = ahead_of(during_ms.end());
@@ -50,11 +61,12 @@ impl Clock {
         self.leader_ahead_ms.store(ahead_ms, Relaxed);
     }
 
+    /// Makes this node's own wall clock the reference, because this node leads.
     pub(crate) fn lead(&self) {
         self.leader_ahead_ms.store(0, Relaxed);
     }
 
-    /// The time that it should show, if it is too far from that.
+    /// The time to which this clock should be set, if it is off by more than [`TOLERANCE_MS`].
     pub(crate) fn correction(&self, wall_clock_ms: u64) -> Option<u64> {
         let right_ms = wall_clock_ms.saturating_add_signed(self.leader_ahead_ms.load(Relaxed));
         (right_ms.abs_diff(self.now_ms()) > TOLERANCE_MS).then_some(right_ms)

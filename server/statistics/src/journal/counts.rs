@@ -1,7 +1,13 @@
-//! The entries that count the events which have found no room for their own names.
+//! Counts the events for which the journal has no room to keep an entry with names. The module
+//! `fold` decides which events those are.
 //!
-//! An entry takes only events that are near it in time, so the events must come in the order of
-//! their times. The one exception says so: a *scattered* entry counts whatever is left.
+//! [`Floods`] counts them by *job*: the requests whose lock and client names differ only in numbers
+//! and ids. [`Others`] counts the rest by kind, reason and domain.
+//!
+//! A counting entry covers one *spell*: a series of like events without a long pause, or *calm*,
+//! between them. Otherwise a reader would see two separate incidents as one. The pauses can be
+//! found only if the events are passed in the order of their times. When there are too many spells,
+//! the remaining events go into an entry that is marked as *scattered*, which may span calms.
 
 use super::entry::Entry;
 use crate::figures::DOMAINS_MAX;
@@ -9,15 +15,18 @@ use crate::keys::key;
 use leasehold_util::name_form::hash_form;
 use std::collections::{HashMap, HashSet};
 
-/// Further places among the [`Others`] for names of a new form, which ids cannot use up.
+/// Extra room in [`Others`] for domains whose name differs from the known ones in more than numbers
+/// and ids. Without it, a flood of domains such as `job-1` and `job-2` would leave `payments` no
+/// count of its own.
 const DISTINCT_SPARE: usize = 8;
-/// Further places among the [`Others`] for events that follow a calm.
+/// The most entries that [`Others`] adds for spells that follow a calm.
 pub(super) const SPELLS_MAX: usize = 32;
 
-/// Counts the events of jobs beyond their examples: one entry for each cause, job and spell.
+/// Counts the events of jobs that have more events than examples are kept. There is one entry for
+/// each cause (see `Entry::cause`), job and spell.
 pub(super) struct Floods {
     pub(super) entries: Vec<Entry>,
-    /// The entries of each cause and job.
+    /// The indexes in `entries`, by a hash of the cause and the job.
     places: HashMap<u64, Vec<usize>>,
     entries_max: usize,
 }
@@ -27,7 +36,8 @@ impl Floods {
         Self { entries: Vec::new(), places: HashMap::new(), entries_max }
     }
 
-    /// Returns false if the event belongs to no known job, or if its job finds no room.
+    /// Counts `event` in the entry of its job. Returns false, and counts nothing, if the event's
+    /// job is unknown or there is no room for another entry.
     pub(super) fn count(&mut self, event: &Entry) -> bool {
         let Some((lock, client)) = event.patterns() else { return false };
         let key = key((event.cause(), event.domain(), hash_form(lock), hash_form(client)));
@@ -52,11 +62,12 @@ impl Floods {
 #[derive(Default)]
 pub(crate) struct Others {
     pub(crate) entries: Vec<Entry>,
-    /// For each kind, reason and domain, the entry of the latest spell and the scattered entry.
+    /// By a hash of the kind, reason and domain, two indexes in `entries`: that of the spell that
+    /// is being counted, and that of the scattered entry.
     places: HashMap<u64, [Option<usize>; 2]>,
-    /// The keys of `places`, without the numbers and ids in their domains.
+    /// The same hashes as in `places`, but computed without the numbers and ids in the domains.
     forms: HashSet<u64>,
-    /// The entries that follow a calm.
+    /// How many entries were added for spells that follow a calm.
     later_spells: usize,
     /// Whether all events belong together, whatever the pauses between them.
     is_one_spell: bool,
@@ -67,6 +78,7 @@ impl Others {
         Self { is_one_spell: true, ..Self::default() }
     }
 
+    /// Counts `event`. If there is no room for its domain, it is counted without a domain.
     pub(crate) fn count(&mut self, event: &Entry) {
         let key_in = |domain: Option<&str>| key((event.kind, &event.reason, domain));
         let form_in =

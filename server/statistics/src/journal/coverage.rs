@@ -1,18 +1,34 @@
-//! Which times of which nodes are on record. That tells a copy from a new segment, and a quiet time
-//! from a lost one. The order of fields and variants is the format.
+//! Tracks which times of which nodes the journal has on record.
+//!
+//! Each node records its statistics in *segments* of at most a minute, and the members copy each
+//! other's segments. A segment covers a [`Span`] of time within one [`Run`], which is the life of
+//! one process. The [`Coverage`] is the set of the spans that this node has. It answers three
+//! questions:
+//!
+//! - Is a segment new? Adding a segment twice would count its events twice.
+//! - Where are the *gaps*, the times whose record is lost, for example in a crash? Without them, a
+//!   reader would take such a time for a quiet one. A gap of the leader matters most, because the
+//!   leader counts the requests that succeed.
+//! - Where are the *outages*, the times in which no node led?
+//!
+//! These types are stored and sent with postcard, so do not reorder their fields or variants.
 
 use super::pace::Pace;
 use leasehold_wire::api::{JournalGap, Time};
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
 
-/// A node that crashes in a loop leaves two spans each time. So many fit into a question.
+/// The most spans that are kept. A node that crashes in a loop adds two spans each time, and the
+/// whole coverage must fit into one message to the other members.
 const SPANS_MAX: usize = 4_096;
-/// A follower notices within this time that its leader has gone.
+/// A follower notices within this time that its leader has gone. So a shorter time in which it
+/// followed a leader that has no record is not reported as a gap.
 const FOLLOWS_ON_MS: u64 = 10_000;
-/// A node goes on serving while it seals and saves the segment that has just ended.
+/// The time allowed for sealing and saving a segment after its end. The node goes on serving
+/// meanwhile, so a crash can come this long after the unsaved segment was due.
 const SAVING_MS: u64 = 3_000;
-/// Leaders are sampled each second, so a shorter time without one may be an ordinary handover.
+/// The shortest outage that is reported. A node samples its role once a second, so a shorter time
+/// without a leader may be an ordinary change of leader.
 pub(super) const OUTAGE_MS_MIN: u64 = 1_500;
 
 /// One process of a node, from its start to its end. A jump of its clock begins a new run.
@@ -29,11 +45,12 @@ pub(crate) enum Role {
     Leader,
 }
 
-/// Why nothing follows a span in its run.
+/// Why a run has ended with this span.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum End {
     Shutdown,
-    /// The times of the run were wrong, so the time after it is not known to have been quiet.
+    /// The journal's clock was set. The run's times were wrong, so we do not know whether the
+    /// cluster served in the time that the clock has skipped.
     ClockSet,
 }
 
@@ -46,18 +63,21 @@ pub(crate) struct Span {
     pub(crate) role: Role,
     /// `None` if the run goes on, or has crashed.
     pub(crate) end: Option<End>,
-    /// It follows the row or the contents, where release 0.7.0 neither writes nor reads it.
+    /// When the run's next segment was due. It is encoded separately, after the row or the file's
+    /// table of contents, because release 0.7.0 ignores trailing bytes but not a new field.
     #[serde(skip)]
     pub(crate) pace: Pace,
 }
 
+/// The spans of all nodes that are on record.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Coverage {
-    /// By run, then by time. Those that touch are joined.
+    /// Sorted by run, then by time. Adjacent spans of the same run and role are joined.
     spans: Vec<Span>,
     /// The start of the oldest record.
     since_ms: Option<u64>,
-    /// The spans before this time are forgotten, so no segment of that time is taken any more.
+    /// The spans before this time are forgotten. Segments from before it are refused, because we
+    /// could not tell whether they have been counted already.
     settled_ms: u64,
 }
 
@@ -74,12 +94,12 @@ impl Coverage {
         self.spans.iter_mut().map(|span| &mut span.pace)
     }
 
-    /// Where a span of this run and start is, or would be.
+    /// The index of the first span that sorts after this run and start time.
     fn place(&self, run: Run, from_ms: u64) -> usize {
         self.spans.partition_point(|span| (span.run, span.from_ms) <= (run, from_ms))
     }
 
-    /// The parts of a time that this run's record lacks, and that are not too old for it.
+    /// The parts of `time` that are not on record for `run`, leaving out those before `settled_ms`.
     fn lacks(&self, run: Run, time: Range<u64>) -> Vec<Range<u64>> {
         let later = &self.spans[self.place(run, time.start).saturating_sub(1)..];
         let own = later.iter().take_while(|span| span.run <= run).filter(|it| it.run == run);
@@ -87,13 +107,14 @@ impl Coverage {
         outside_of(&recorded, time.start.max(self.settled_ms)..time.end)
     }
 
-    /// Whether a segment can be taken. If any of its time is on record, events would count twice.
+    /// Whether a segment with this span may be added. That requires that none of its time is on
+    /// record, because otherwise some events would count twice.
     pub(crate) fn is_new(&self, span: &Span) -> bool {
         let time = span.from_ms..span.to_ms;
         self.lacks(span.run, time.clone()) == [time]
     }
 
-    /// The times in which this has a record that `other` lacks, by their start.
+    /// The times that are on record here but not in `other`, sorted by their start.
     pub(crate) fn missing_in(&self, other: &Self) -> Vec<Range<u64>> {
         let missing = self.spans.iter().flat_map(|it| other.lacks(it.run, it.from_ms..it.to_ms));
         let mut missing = Vec::from_iter(missing);
@@ -101,7 +122,7 @@ impl Coverage {
         missing
     }
 
-    /// Whether a record begins, ends or changes its role in this time.
+    /// Whether some node's record begins, ends or changes its role within `time`.
     pub(super) fn changes_in(&self, time: &Range<u64>) -> bool {
         self.spans.iter().any(|span| time.contains(&span.from_ms) || time.contains(&span.to_ms))
     }
@@ -124,7 +145,7 @@ impl Coverage {
         }
     }
 
-    /// Takes no more segments from before this time.
+    /// Forgets the spans before `before_ms`, and refuses segments of that time from now on.
     pub(crate) fn settle(&mut self, before_ms: u64) {
         self.settled_ms = self.settled_ms.max(before_ms);
         self.spans.retain(|span| span.to_ms > self.settled_ms);
@@ -133,18 +154,22 @@ impl Coverage {
         }
     }
 
-    /// Notes that the record before this time is deleted.
+    /// As [`Self::settle`], for a time whose rows are deleted too. The journal then begins at
+    /// `before_ms`, so the earlier time is not reported as a gap.
     pub(crate) fn forget(&mut self, before_ms: u64) {
         self.settle(before_ms);
         self.since_ms = self.since_ms.map(|since_ms| since_ms.max(before_ms));
     }
 
-    /// The times up to `now_ms` whose record is lost. The `live` runs have more to tell.
+    /// The times up to `now_ms` whose record is lost, oldest first. The `live` runs are known not
+    /// to have crashed, so no gap follows their last span.
     pub(crate) fn gaps(&self, live: &[Run], now_ms: u64) -> Vec<JournalGap> {
         let mut gaps = Vec::new();
+        // Spans were dropped because there were too many, so we cannot vouch for their time.
         if let Some(since_ms) = self.since_ms.filter(|since_ms| *since_ms < self.settled_ms) {
             gaps.push(JournalGap::new(Time(since_ms), Time(self.settled_ms)));
         }
+        // Segments are missing in the middle of a run, or at its start.
         for spans in self.spans.chunk_by(|one, next| one.run == next.run) {
             let mut before = &spans[0];
             let mut reached_ms = before.run.started_ms.max(self.settled_ms);
@@ -154,6 +179,7 @@ impl Coverage {
                 reached_ms = span.to_ms;
             }
         }
+        // A run has crashed, and lost the segment that it had not saved yet.
         for last in self.broken_off(live) {
             gaps.extend(self.gap_after(last, last.to_ms, self.latest_end(last).min(now_ms)));
         }
@@ -163,8 +189,11 @@ impl Coverage {
         gaps
     }
 
-    /// The times up to `now_ms` in which no node led, oldest first. None lies before the first leader.
-    /// A leader may have served in its gap, unless some node has recorded that it had none.
+    /// The times up to `now_ms` in which no node led, oldest first. The time before the first
+    /// leader is no outage.
+    ///
+    /// A node that led or followed proves that there was a leader. During a leader's gap we assume
+    /// that the leader served, unless some node has recorded that it had no leader.
     pub(crate) fn outages(&self, gaps: &[JournalGap], now_ms: u64) -> Vec<Range<u64>> {
         let mut led = self.times_as(|role| role != Role::Leaderless);
         let first_ms = led.first().map_or(now_ms, |time| time.start);
@@ -179,8 +208,8 @@ impl Coverage {
         outages
     }
 
-    /// The times in a leader's gap after which a node found that same leader again. So it was only
-    /// that node which had none.
+    /// The times within a leader's gap in which a node had no leader, but then followed that same
+    /// leader again. That node was only cut off, so these times are no outages.
     fn cut_off_in(&self, gap: &JournalGap) -> impl Iterator<Item = Range<u64>> {
         self.spans.iter().zip(self.spans.iter().skip(1)).filter_map(|(before, next)| {
             let was_alone = before.run == next.run && before.role == Role::Leaderless;
@@ -196,25 +225,33 @@ impl Coverage {
         self.spans.chunk_by(|one, next| one.run == next.run).filter_map(<[Span]>::last)
     }
 
-    /// The last span of each run that has no end on record, and is not `live`.
+    /// The last span of each run that has no recorded end and is not `live`. Such a run has
+    /// crashed, or its node cannot be reached.
     pub(crate) fn broken_off(&self, live: &[Run]) -> Vec<&Span> {
         self.lasts().filter(|last| last.end.is_none() && !live.contains(&last.run)).collect()
     }
 
-    /// When the node of this run started again.
+    /// When the next run of the same node began, if there is one.
     pub(crate) fn next_start_ms(&self, run: Run) -> Option<u64> {
         let next = self.spans.get(self.place(run, u64::MAX))?.run;
         (next.node == run.node).then_some(next.started_ms)
     }
 
-    /// A run that had lived longer would have saved its next segment, and its node runs only once.
+    /// The latest time at which the run can have crashed whose last span is `last`.
+    ///
+    /// If the run had lived longer, it would have saved its next segment. It also cannot have
+    /// outlived the start of its node's next run.
     pub(crate) fn latest_end(&self, last: &Span) -> u64 {
         let saved_ms = last.pace.due_ms(last.to_ms).saturating_add(SAVING_MS);
         saved_ms.min(self.next_start_ms(last.run).unwrap_or(u64::MAX))
     }
 
-    /// If a node has led at `led_ms`, well after the end of its record, the two spans between which
-    /// that time is a leader's gap.
+    /// Returns two made-up spans that turn an unrecorded time into a leader's gap.
+    ///
+    /// `led_ms` is a time at which the Raft log shows that this node led. If the record ends well
+    /// before it, the node went on serving without saving its journal, and that time would look
+    /// like an outage. The spans are 1 ms long, have the leader's role, and lie at the end of the
+    /// record and at `led_ms`, so [`Self::gaps`] reports the time between them.
     pub(crate) fn around_unsaved(&self, led_ms: u64) -> Option<[Span; 2]> {
         let earlier = self.lasts().filter(|last| last.run.started_ms <= led_ms);
         let last = earlier.max_by_key(|last| last.to_ms)?;
@@ -232,7 +269,8 @@ impl Coverage {
         later.map(|span| span.from_ms.max(at_ms)).min()
     }
 
-    /// What a leader has served ends where another leader's record begins.
+    /// The gap from `from_ms` to `to_ms` in the record of the run of `span`, unless it is empty. If
+    /// the run was leading, the gap ends where the next leader's record begins.
     fn gap_after(&self, span: &Span, from_ms: u64, to_ms: u64) -> Option<JournalGap> {
         if from_ms >= to_ms {
             return None;
@@ -242,7 +280,8 @@ impl Coverage {
         let successors = leaders.map(|it| it.from_ms).filter(|began_ms| *began_ms > from_ms);
         let mut gap = JournalGap::new(Time(from_ms), Time(successors.fold(to_ms, u64::min)));
         gap.node = Some(span.run.node);
-        // A node may crash before its new role is saved. Its followers have saved theirs.
+        // A new leader may crash before it has saved its role. Its followers' records then show
+        // that it led.
         let is_follower = |it: &Span| {
             it.role == Role::FollowerOf(span.run.node) && it.from_ms < to_ms && from_ms < it.to_ms
         };
@@ -250,7 +289,7 @@ impl Coverage {
         Some(gap)
     }
 
-    /// The times in which some node had such a role, by their start.
+    /// The times in which some node had a wanted role, sorted by their start.
     fn times_as(&self, is_wanted: fn(Role) -> bool) -> Vec<Range<u64>> {
         let spans = self.spans.iter().filter(|span| is_wanted(span.role));
         let mut times: Vec<_> = spans.map(|span| span.from_ms..span.to_ms).collect();
@@ -258,7 +297,8 @@ impl Coverage {
         times
     }
 
-    /// The times in which nodes followed a leader that has left no record, as one of release 0.4 does.
+    /// The gaps in which nodes followed a leader that has left no record, as a leader of release
+    /// 0.4 does. The leaders' gaps among `known` are not reported again.
     fn unrecorded_leaders(&self, known: &[JournalGap]) -> Vec<JournalGap> {
         let mut told = self.times_as(|role| role == Role::Leader);
         told.extend(known.iter().filter(|gap| gap.leader).map(|gap| gap.from.0..gap.to.0));
@@ -278,7 +318,8 @@ impl Coverage {
         gaps
     }
 
-    /// The times between records in which the cluster may have served. In the others, no node ran.
+    /// The gaps in which no node has a record, although the cluster may have served. Any other time
+    /// without a record is taken as a time in which no node ran.
     fn unrecorded(&self) -> Vec<JournalGap> {
         let recorded = self.times_as(|_| true);
         let first_ms = recorded.first().map_or(0, |time| time.start);
@@ -291,7 +332,9 @@ impl Coverage {
         holes.into_iter().map(|hole| JournalGap::new(Time(hole.start), Time(hole.end))).collect()
     }
 
-    /// Whether only the clock has jumped, or a follower has left a leader whose end is not known.
+    /// Whether the cluster may have gone on serving after the span `last`. That is so if the run
+    /// ended only because its clock was set, or if a follower shut down and we know of no end or
+    /// restart of its leader.
     fn may_serve_after(&self, last: &Span) -> bool {
         let (Some(End::Shutdown), Role::FollowerOf(leader)) = (last.end, last.role) else {
             return last.end == Some(End::ClockSet);

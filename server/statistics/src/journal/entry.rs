@@ -1,4 +1,14 @@
-//! The notable events, as they are stored. The order of fields and variants is the format.
+//! A notable event as the journal stores it, such as a refusal, an expiry or a concern (a problem
+//! that needs an operator).
+//!
+//! An [`Entry`] is one event, or several like events with their count. An entry with
+//! [`Names::Others`] is a *counting entry*: it stands for events whose own names the journal had no
+//! room for. Like events are merged only within a *spell*, a series without a long pause. A *job*
+//! is the requests whose lock and client names differ only in numbers and ids.
+//!
+//! Entries are stored and sent with postcard, and earlier releases must be able to read them. So do
+//! not add or reorder fields or variants. For the same reason the fields `code`, `detail` and
+//! `ended_at_ms` have several meanings, which the methods of [`Entry`] tell apart.
 
 use leasehold_core::{ClientId, ResourceName};
 use leasehold_util::name_form::{common_name, hash_form};
@@ -12,33 +22,41 @@ use std::ops::Range;
 /// The code of the concern of a node that has no leader.
 pub(crate) const NO_LEADER: &str = "no_leader";
 
-// The reasons of a failed access. Stored journals have no kind for it, only these reasons.
+// The reasons of a failed access (a 401 or a 403). The stored format has no `Kind` for that, so it
+// is stored as a refusal with one of these reasons.
 pub(crate) const UNAUTHENTICATED: &str = "unauthenticated";
 pub(crate) const NOT_PERMITTED: &str = "not_permitted";
 pub(crate) const OUT_OF_SCOPE: &str = "out_of_scope";
-/// Marks a concern whose node is the silent member. In release 0.5 it is the node that asked.
+/// The `code` of a `members_unreachable` concern whose node is the member that did not answer.
+/// Release 0.5 stored the node that asked instead, without this code.
 const SILENT: &str = "silent";
-/// The reason of an outage in which the leader stood still. Such an outage is stored as a concern,
-/// because release 0.6.0 could not read a new kind.
+/// The reason of an outage in which the leader was frozen or committed nothing. Such an outage is
+/// stored as a concern, because release 0.6.0 could not read a new kind.
 pub(crate) const STANDSTILL: &str = "standstill";
-/// An entry that counts others keeps no longer name. Two full segments must fit into one message.
+/// The longest lock or client name that a counting entry keeps. It bounds the size of a node's
+/// records (segments), two of which must fit into one message.
 const NAME_BYTES_MAX: usize = 80;
-/// A concern is noted each second, and nodes tick apart. Two that are closer than this are one.
+/// Two sightings of a concern that are at most this far apart belong to one spell. A concern is
+/// noted once a second, and the nodes do not do that at the same moment.
 pub(super) const SAME_SPELL_MS: u64 = 3_000;
-/// The operation of a refusal is stored as its place in this list.
+/// The operation of a refusal is stored as its index in this list, so do not reorder it.
 const OPERATIONS: [JournalOperation; 4] = {
     use JournalOperation::{Acquire, Other, Release, Renew};
     [Acquire, Renew, Release, Other]
 };
-/// The stored mark of a scattered entry.
+/// The value of `ended_at_ms` that marks a scattered entry (see [`Entry::is_scattered`]).
 const SCATTERED: u64 = u64::MAX;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) enum Kind {
     Concern,
+    /// A client has used a grant after its end.
     StaleHolder,
+    /// A grant has expired.
     Expiry,
+    /// A long wait has ended with a grant.
     Wait,
+    /// A waiter has left its queue because it cancelled, disconnected or lost its lease.
     GaveUp,
     Refusal(RefusalKind),
 }
@@ -47,25 +65,34 @@ pub(crate) enum Kind {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Entry {
     pub(crate) kind: Kind,
-    /// One of a closed set of words, or empty.
+    /// Why it happened, as one of a fixed set of words such as `wait_timeout`, or empty. For a
+    /// concern, it is the concern's code.
     pub(crate) reason: Cow<'static, str>,
+    /// The time of the first event.
     pub(crate) at_ms: u64,
+    /// The time of the last event.
     pub(crate) until_ms: u64,
     pub(crate) count: u64,
     pub(crate) names: Names,
-    /// The wait, the hold before an expiry, or the lateness of a stale holder. Of several, the longest.
+    /// How long the request waited, how long an expired grant was held, or how late a stale holder
+    /// was. For several events, it is the longest of their times.
     pub(crate) took_ms: Option<u64>,
-    /// The holder that was in the way.
+    /// The holder that blocked the request.
     pub(crate) behind: Option<ClientId>,
-    /// The code of a refusal, or how the grant of a stale holder ended. For [`Names::Others`], the
-    /// lock and the client that all its events share, each on a line that may be empty.
+    /// The error code of a refusal, or how the grant of a stale holder ended.
+    ///
+    /// In a counting entry, it holds two lines instead: the lock and the client that all events
+    /// share. A line is empty if the events differ in that name.
     pub(crate) code: Cow<'static, str>,
-    /// The words for people. For [`Names::Others`] that count one job, the patterns of its locks
-    /// and of its clients, each on a line. Earlier releases drop them when they read the entry.
+    /// The explanation for people. A failed access appends further names to it (see
+    /// [`Entry::push_name`]).
+    ///
+    /// In an entry that counts one job, it holds two lines instead: the patterns of the job's locks
+    /// and of its clients, such as `report-*`. Earlier releases drop these patterns.
     pub(crate) detail: String,
     pub(crate) token: Option<u64>,
-    /// When the grant of a stale holder ended. Earlier releases could not read a new field, so this
-    /// one also holds the operation of a refusal, and the mark of a scattered entry.
+    /// When the grant of a stale holder ended. Earlier releases could not read a new field, so in
+    /// other entries this field holds the operation of a refusal, or the mark [`SCATTERED`].
     pub(crate) ended_at_ms: Option<u64>,
     pub(crate) rule: Option<Box<Rule>>,
 }
@@ -73,13 +100,14 @@ pub(crate) struct Entry {
 /// Whom an entry is about.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) enum Names {
-    /// As far as they are known.
+    /// The lock, the client and the node, as far as they are known.
     Of { resource: Option<ResourceName>, client: Option<ClientId>, node: Option<u64> },
-    /// All who have found no room for an entry of their own, in this domain or in any.
+    /// Everybody in this domain for whom there was no room for an entry with names. With `None`,
+    /// the events may be of any domain.
     Others(Option<String>),
 }
 
-/// What has refused a request.
+/// The binding, and the policy with its version, that has refused a request.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct Rule {
     pub(crate) binding: Option<String>,
@@ -88,6 +116,7 @@ pub(crate) struct Rule {
 }
 
 impl Kind {
+    /// The kind under which the API lists an entry of this kind and `reason`.
     pub(crate) fn listed(self, reason: &str) -> JournalKind {
         match self {
             Self::Concern => JournalKind::Concern,
@@ -144,7 +173,7 @@ impl Entry {
         }
     }
 
-    /// The outage of a leader that has stood still.
+    /// The outage of a leader that was frozen, or committed nothing, during `time_ms`.
     pub(crate) fn of_standstill(leader: u64, time_ms: Range<u64>) -> Self {
         let names = Names::Of { resource: None, client: None, node: Some(leader) };
         Self {
@@ -155,13 +184,13 @@ impl Entry {
         }
     }
 
-    /// An entry that will count events of this kind and reason in `domain`, and has none yet.
+    /// A new counting entry, with a count of 0, for events of this kind and reason in `domain`.
     pub(crate) fn empty_count(&self, domain: Option<&str>) -> Self {
         let names = Names::Others(domain.map(str::to_owned));
         Self { reason: self.reason.clone(), count: 0, ..Self::new(self.kind, names, self.at_ms) }
     }
 
-    /// What its events have in common, apart from their names.
+    /// What happened, without to whom. Events with the same cause are like events.
     pub(super) fn cause(&self) -> impl Hash {
         (self.kind, &self.reason, &self.rule, self.operation())
     }
@@ -177,7 +206,7 @@ impl Entry {
         self.ended_at_ms = place.map(|place| place as u64);
     }
 
-    /// Whether calms may lie between its events.
+    /// Whether this is a counting entry whose events may belong to several spells.
     pub(super) fn is_scattered(&self) -> bool {
         self.ended_at_ms == Some(SCATTERED)
     }
@@ -186,26 +215,27 @@ impl Entry {
         self.ended_at_ms = Some(SCATTERED);
     }
 
-    /// Whether the cluster has refused it for want of a working leader.
+    /// Whether this is a refusal because the cluster had no working leader.
     pub(super) fn is_unavailable(&self) -> bool {
         self.kind == Kind::Refusal(RefusalKind::Unavailable)
             && JournalEntry::UNAVAILABLE.contains(&&*self.reason)
     }
 
-    /// The longest pause within one spell of such events. It is short for the troubles of the
-    /// cluster, because two of those would read as one long trouble.
+    /// The longest pause within one spell of such events. It is short for concerns and for refusals
+    /// without a leader, because otherwise two brief outages would read as one long one.
     pub(super) fn pause_max_ms(&self) -> u64 {
         let is_of_cluster = self.kind == Kind::Concern || self.is_unavailable();
         if is_of_cluster { SAME_SPELL_MS } else { JournalEntry::CALM_MS }
     }
 
-    /// Whether no calm lies between the two.
+    /// Whether the two entries are close enough in time to belong to one spell.
     pub(super) fn is_near(&self, other: &Self) -> bool {
         let pause_ms =
             self.at_ms.max(other.at_ms).saturating_sub(self.until_ms.min(other.until_ms));
         pause_ms <= self.pause_max_ms()
     }
 
+    /// The member that did not answer, if this entry comes from [`Self::of_silence`].
     pub(crate) fn silent_node(&self) -> Option<u64> {
         let Names::Of { node, .. } = self.names else { return None };
         if self.code == SILENT { node } else { None }
@@ -228,11 +258,13 @@ impl Entry {
         }
     }
 
+    /// Whether this is a counting entry.
     pub(crate) fn is_others(&self) -> bool {
         matches!(self.names, Names::Others(_))
     }
 
-    /// The lock and the client of all its events. A name that they do not share is empty.
+    /// The lock and the client that all events of this entry have. A name is empty if it is
+    /// unknown, or if the events differ in it.
     pub(crate) fn shared_names(&self) -> (&str, &str) {
         if self.is_others() {
             return self.code.split_once('\n').unwrap_or_default();
@@ -243,7 +275,7 @@ impl Entry {
         )
     }
 
-    /// Counts an event among the others, and keeps the names that all of them share.
+    /// Adds `event` to this counting entry, which keeps only the names that all its events share.
     pub(crate) fn absorb_other(&mut self, event: &Self) {
         let (lock, client) = event.shared_names();
         let own = self.shared_names();
@@ -258,7 +290,8 @@ impl Entry {
         self.absorb(event);
     }
 
-    /// The patterns of its locks and of its clients, if all of its events belong to one job.
+    /// The patterns of this entry's locks and clients, if all its events belong to one job. For an
+    /// entry with names, the patterns are those names, unless they are too long.
     pub(crate) fn patterns(&self) -> Option<(&str, &str)> {
         if self.is_others() {
             return self.detail.split_once('\n');
@@ -268,7 +301,8 @@ impl Entry {
         (!lock.is_empty() && fits).then_some((lock, client))
     }
 
-    /// Counts an event of the job that this entry counts, and widens its patterns to cover the event.
+    /// Counts an event of the job that this entry counts, and widens the entry's patterns to cover
+    /// the event.
     pub(crate) fn absorb_of_job(&mut self, event: &Self) {
         if let Some((lock, client)) = event.patterns() {
             let (own_lock, own_client) = self.patterns().unwrap_or((lock, client));
@@ -277,7 +311,9 @@ impl Entry {
         self.absorb_other(event);
     }
 
-    /// Stores a name for which the format has no field, as a further line of `detail`.
+    /// Stores a name for which the format has no field, as a further line of `detail`. A failed
+    /// access stores its principal this way, and then the lock if that is outside the caller's
+    /// scope.
     pub(crate) fn push_name(&mut self, name: &str) {
         self.detail.push('\n');
         self.detail.push_str(name);
@@ -289,7 +325,9 @@ impl Entry {
         Some(name)
     }
 
-    /// Moves the lock of an access outside the caller's scope among the names, for a reader.
+    /// For an access outside the caller's scope, moves the lock from `detail` into `names`, so that
+    /// a reader can filter by it. It is not stored in `names`, because there it would use up the
+    /// room for the events of the team that owns the lock.
     pub(crate) fn name_foreign_lock(&mut self) {
         if self.reason == OUT_OF_SCOPE
             && let Some(lock) = self.pop_name()
@@ -299,9 +337,11 @@ impl Entry {
         }
     }
 
-    /// Counts the events of `other` as its own, and drops what is not true of all of them.
+    /// Adds the events of `other` to this entry. Parts of the explanation and the blocking holder
+    /// are dropped if the two entries differ in them.
     pub(crate) fn absorb(&mut self, other: &Self) {
-        // One binding can have several rules, and only their words tell them apart.
+        // One binding can have several rules, and only their explanations tell them apart. Keeping
+        // one explanation would blame that rule for the denials of another.
         if !self.is_others() && self.detail != other.detail {
             let is_same_form = hash_form(&self.detail) == hash_form(&other.detail);
             self.detail =
@@ -314,6 +354,7 @@ impl Entry {
         self.took_ms = self.took_ms.max(other.took_ms);
     }
 
+    /// Converts the entry into the type that the API returns.
     pub(crate) fn into_shape(mut self) -> JournalEntry {
         let unless_empty = |text: String| (!text.is_empty()).then_some(text);
         let mut shape = JournalEntry::new(self.kind.listed(&self.reason), Time(self.at_ms));

@@ -1,4 +1,9 @@
-//! Which entries a reader asks for, and may see.
+//! Finds the journal entries that a reader asks for, and leaves out those that it may not see.
+//!
+//! A reader's *scope* is the set of locks that its credential covers, and a *team* is the callers
+//! that share a limited scope. The journal stores its entries in rows of a minute, a quarter of an
+//! hour and two hours. The longer rows are fewer to read, but keep fewer names. Events whose names
+//! were dropped are only counted, in entries with `Names::Others`.
 
 use super::entry::{Entry, Kind, Names, OUT_OF_SCOPE};
 use super::period::{Ahead, Grid};
@@ -11,7 +16,8 @@ use leasehold_node::JournalFault;
 use memchr::memmem;
 use std::sync::Arc;
 
-/// The concerns that stop every team's locks, and name nothing of another's.
+/// The concerns that every team sees. They affect the locks of all teams, and contain no team's
+/// names.
 pub(crate) const CONCERN_ALL: [&str; 4] =
     ["no_leader", "storage_full", "on_hold", "members_unreachable"];
 /// The concerns that a team sees if they name one of its locks.
@@ -23,31 +29,33 @@ pub(crate) const CONCERN_OWNER: [&str; 6] =
 #[non_exhaustive]
 pub struct Filter {
     pub(crate) scope: Scope,
-    /// A team sees only the concerns that stop its locks or name them.
+    /// Whether the reader is a team. A team sees only the concerns that affect everybody's locks or
+    /// name one of its own.
     pub is_team: bool,
-    /// Only those of this domain.
+    /// Selects only the events of this domain.
     pub domain: Option<Arc<str>>,
-    /// Only those of this lock.
+    /// Selects only the events of this lock.
     pub resource: Option<ResourceName>,
-    /// Only those of this client.
+    /// Selects only the events of this client.
     pub client: Option<ClientId>,
-    /// Only those whose lock or client contains this text, in any case.
+    /// Selects only the events whose lock or client contains this text, ignoring case.
     pub search: Option<String>,
-    /// So many entries have names.
+    /// The most entries with names that a response lists.
     pub limit: usize,
 }
 
-/// What a period has for a filter.
+/// The result of [`Filter::find`].
 #[derive(Default)]
 pub(crate) struct Found {
     pub(crate) entries: Vec<Entry>,
+    /// The starts, stops and elections in the rows that were read. They are not filtered.
     pub(crate) changes: Vec<Change>,
-    /// An entry without names may count events that match.
+    /// Whether matching events may be missing, because they were counted without their names.
     pub(crate) is_capped: bool,
 }
 
 impl Filter {
-    /// At most `limit` of all events in a scope.
+    /// A filter that selects all events in `scope`, and lists at most `limit` of them by name.
     #[must_use]
     pub fn new(scope: Scope, limit: usize) -> Self {
         Self {
@@ -65,13 +73,16 @@ impl Filter {
         self.resource.is_some() || self.client.is_some() || self.search.is_some()
     }
 
-    /// Whether the changes of nodes belong in the answer.
+    /// Whether the reader asks about the whole cluster, so that the starts, stops, crashes and
+    /// elections of nodes belong in the response.
     pub(crate) fn is_of_cluster(&self) -> bool {
         !self.has_name() && self.domain.is_none()
     }
 
-    /// The entries of the `wanted` kinds. With `is_detailed`, they come from the short rows that
-    /// have room for each job's attempts.
+    /// Reads the entries in the period of `grid` that match this filter and are of a `wanted` kind.
+    ///
+    /// With `is_detailed`, rows of two hours are read only where the shorter rows have been
+    /// deleted. That is slower, but the shorter rows list each attempt of a job.
     pub(crate) fn find(
         &self,
         view: &View<'_>,
@@ -100,7 +111,7 @@ impl Filter {
             }
             Ok(())
         };
-        // Long rows fill the middle of the period, and short ones its ends.
+        // Rows of two hours are read for `middle_ms`, and shorter rows for the rest of the period.
         let long_ms = Tier::TwoHours.step_ms();
         let quarters_from_ms = view.contents.floors_ms[Tier::Quarter.index()];
         let middle_ms = match (grid.tier, is_detailed) {
@@ -120,7 +131,10 @@ impl Filter {
         if let Some(Ahead { from_ms, date_ms }) = grid.ahead
             && times_ms.contains(&date_ms)
         {
-            // Two hours of short rows bound the work. A long row above may have had the first of them.
+            // Some rows are dated in the future, because the clock was ahead when they were
+            // written. Their events are listed at the time when the clock was set back. At most two
+            // hours of them are read, to bound the work. The read begins after the last step of the
+            // period, because that step's row may already include the first of them.
             let unread_ms = from_ms.max(times_ms.end.next_multiple_of(grid.tier.step_ms()));
             view.visit(Tier::Minute, unread_ms..unread_ms.saturating_add(long_ms), &mut take)?;
             for entry in found.entries.iter_mut().filter(|entry| entry.at_ms >= from_ms) {
@@ -131,7 +145,8 @@ impl Filter {
         Ok(found)
     }
 
-    /// Names are stored as they are, so most rows need not be decoded.
+    /// Whether the encoded entries of a row may contain the wanted names. Names are stored as plain
+    /// bytes, so this search saves decoding most rows.
     fn may_be_in(&self, bytes: &[u8], search: Option<&str>) -> bool {
         let has = |bytes: &[u8], name: &str| memmem::find(bytes, name.as_bytes()).is_some();
         let has_text = |text: &str| !text.is_ascii() || has(&bytes.to_ascii_lowercase(), text);
@@ -140,7 +155,8 @@ impl Filter {
             && search.is_none_or(has_text)
     }
 
-    /// Whether events of this domain, or of any, may be among those asked for.
+    /// Whether events that were counted without names in `domain` could match this filter. `None`
+    /// stands for any domain.
     fn meets(&self, domain: Option<&str>) -> bool {
         let Some(domain) = domain else { return true };
         let is_in_scope = self.scope.covers_domain(domain)
@@ -150,6 +166,7 @@ impl Filter {
             && self.resource.as_ref().is_none_or(|asked| asked.domain() == domain)
     }
 
+    /// Whether the entry matches this filter. `search` must be in lower case.
     fn takes(&self, entry: &Entry, search: Option<&str>) -> bool {
         let contains = |name: &str| search.is_none_or(|text| lower_case(name).contains(text));
         let is_found = search.is_none()
@@ -162,14 +179,17 @@ impl Filter {
             && self.client.as_ref().is_none_or(|asked| entry.client() == Some(asked))
     }
 
+    /// Whether the reader is allowed to see the entry.
     pub(crate) fn may_see(&self, entry: &Entry) -> bool {
         let has_domain = entry.domain().is_some_and(|domain| self.scope.covers_domain(domain));
         match (&entry.names, entry.kind) {
             (_, Kind::Concern) if CONCERN_ALL.contains(&&*entry.reason) => true,
-            // Its words may count other locks of the domain.
+            // The concern's text may count other locks of the domain, so the reader's scope must
+            // cover the whole domain.
             (_, Kind::Concern) if CONCERN_OWNER.contains(&&*entry.reason) => has_domain,
             (_, Kind::Concern) => !self.is_team && self.scope.is_whole(),
-            // Otherwise one team could put names on the pages of another.
+            // A caller has named a lock outside its scope. If the lock's team saw the entry, one
+            // team could put names of its choice on the pages of another.
             _ if entry.reason == OUT_OF_SCOPE => !self.is_team && self.scope.is_whole(),
             (Names::Of { resource: Some(name), .. }, _) => self.scope.covers(name.as_str()),
             _ => has_domain || self.scope.is_whole(),

@@ -1,12 +1,19 @@
-//! Makes many entries few. A flood is counted and not listed, and pushes out nothing rare.
+//! *Folds* a list of journal entries into a short one, so that a flood of events neither fills the
+//! journal nor pushes out a rare event.
 //!
-//! Causes take turns, within them domains, within those jobs, then clients and locks. So the one
-//! refusal of a nightly job comes before the second of any flood, even if the flood has new names
-//! in each request. An entry without room is counted in another, so the sum of the counts stays.
-//! That other entry names a rule or a job only if all of its events belong to that rule or job.
+//! Some entries are kept with their lock and client names, as examples. Every other entry is added
+//! to the count of a kept one, or of a *counting entry* without names, so the total count stays the
+//! same. A counting entry names a binding or a job only if all its events belong to that binding or
+//! job.
 //!
-//! Nothing folds across a calm, because no reader could tell the two troubles apart again. So like
-//! events are first cut into *spells* at each calm, and each spell has its own examples and counts.
+//! The examples are chosen round robin: among causes, within a cause among domains, then among
+//! jobs, spells, clients and locks. So the one refusal of a nightly job is kept before the second
+//! refusal of any flood, even if the flood has new names in each request.
+//!
+//! - A *cause* is what happened: an entry's kind, reason, binding and operation.
+//! - A *job* is the requests whose lock and client names differ only in numbers and ids.
+//! - A *spell* is a series of like events without a long pause. Each spell has its own examples and
+//!   counts, because a reader could not tell two incidents apart again once they were merged.
 
 use super::counts::{Floods, Others};
 use super::entry::{Entry, Kind, Names};
@@ -16,25 +23,28 @@ use leasehold_wire::api::JournalKind;
 use std::cmp::Reverse;
 use std::collections::HashMap;
 
-/// How many entries keep their names.
+/// The limits on the result of a [`fold`].
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Room {
+    /// The most entries that keep their names.
     pub(crate) entries: usize,
-    /// Their size when they are stored.
+    /// No further entry keeps its names once the kept entries take this many bytes when encoded.
     pub(crate) bytes: usize,
-    /// Of one cause and spell, and with names that differ only in numbers and ids. A whole fleet can
-    /// become stale at once, and an operator needs each of those, so they are not held to it.
+    /// The most examples of one cause, job and spell. Concerns and stale holders are exempt: a
+    /// whole fleet can become stale at once, and an operator needs to see each of its grants.
     pub(crate) per_job: usize,
-    /// Of one cause and spell, and with the same names.
+    /// The most examples of one cause and spell that have exactly the same names.
     pub(crate) repeats: usize,
-    /// So many jobs get an entry of their own that counts their events beyond `per_job`.
+    /// The most entries that each count one job's events beyond `per_job`.
     pub(crate) floods: usize,
-    /// Whether a job also gets such an entry if all `entries` are taken before it has its examples.
+    /// Whether a job also gets such a counting entry if its events were left out because `entries`
+    /// or `bytes` was used up.
     pub(crate) counts_by_job: bool,
 }
 
 impl Room {
-    /// A row of a minute or a quarter of an hour. It lists each attempt of an ordinary job.
+    /// The limits for a stored row of a minute or a quarter of an hour. They are wide enough to
+    /// list each attempt of an ordinary job.
     pub(crate) const DETAILED: Self = Self {
         entries: 256,
         bytes: 24 << 10,
@@ -43,10 +53,11 @@ impl Room {
         floods: 6,
         counts_by_job: false,
     };
-    /// A row of two hours. The list of a week reads 85 of them.
+    /// The limits for a stored row of two hours. They are tighter, because a query for a week reads
+    /// 85 such rows.
     pub(crate) const BRIEF: Self = Self { per_job: 4, repeats: 1, ..Self::DETAILED };
 
-    /// An answer in which each event may have an entry.
+    /// The limits for a response with up to `entries` named entries, however alike those are.
     pub(crate) fn for_each(entries: usize) -> Self {
         Self {
             entries,
@@ -59,7 +70,8 @@ impl Room {
     }
 }
 
-/// The groups that an entry is in, from the narrowest to the widest.
+/// The hashes of the groups that an entry is in, from the narrowest to the widest. Each includes
+/// the entry's cause.
 #[derive(Clone, Copy)]
 struct Groups {
     /// The repeats of one event within one spell.
@@ -74,6 +86,7 @@ struct Groups {
 }
 
 impl Groups {
+    /// The groups of each of the `entries`, in the same order.
     fn of_each(entries: &[Entry]) -> Vec<Self> {
         let mut groups = Vec::from_iter(entries.iter().map(Self::of_all_times));
         let mut oldest_first = Vec::from_iter(entries.iter().zip(&mut groups));
@@ -86,6 +99,7 @@ impl Groups {
         groups
     }
 
+    /// The groups of an entry before they are split into spells.
     fn of_all_times(entry: &Entry) -> Self {
         let cause = key(entry.cause());
         let job = key((cause, entry.resource().map(|resource| job(resource, entry.client()))));
@@ -101,7 +115,8 @@ impl Groups {
     }
 }
 
-/// The key of the latest spell of each group, and the end of that spell.
+/// Splits groups into spells. For each group, it holds the key and the end time of the latest
+/// spell.
 #[derive(Default)]
 struct Spells(HashMap<u64, (u64, u64)>);
 
@@ -117,24 +132,28 @@ impl Spells {
     }
 }
 
-/// Equal for the repeats of one event. Each grant of a stale holder is a subject of its own.
+/// A hash that is equal for the repeats of one event, which have the same cause and names. The uses
+/// of two different ended grants are no repeats, even if their names are the same.
 fn subject(entry: &Entry) -> u64 {
     if entry.kind == Kind::Concern
         && let Names::Of { node, .. } = &entry.names
     {
-        // A concern names its latest lock and client, which change while it lasts.
+        // A concern names its latest lock and client. Those change while it lasts, so they are left
+        // out of the hash.
         return key((entry.cause(), &entry.code, entry.domain(), node));
     }
     let grant = entry.token.filter(|_token| entry.kind == Kind::StaleHolder);
-    // The detail of a failed access names its principal.
+    // The `detail` of a failed access names its principal, and the failures of two principals are
+    // no repeats.
     let is_access = entry.kind.listed(&entry.reason) == JournalKind::Access;
     key((entry.cause(), &entry.names, grant, is_access.then_some(&entry.detail)))
 }
 
-/// Returns the entries that have room, and after them those that count the others.
+/// Returns the entries that keep their names, followed by the entries that count all the rest.
 pub(crate) fn fold(entries: Vec<Entry>, room: Room) -> Vec<Entry> {
     let (counts, named): (Vec<_>, Vec<_>) = entries.into_iter().partition(Entry::is_others);
-    // Each entry without room, and whether it is part of a flood.
+    // The entries that will only be counted. The flag is set for those that belong to a flood:
+    // their job has more than `per_job` events, or an earlier fold has made them counts.
     let mut unlisted = Vec::from_iter(counts.into_iter().map(|count| (count, true)));
 
     let mut kept: Vec<Entry> = Vec::new();
@@ -160,7 +179,8 @@ pub(crate) fn fold(entries: Vec<Entry>, room: Room) -> Vec<Entry> {
 
     let mut floods = Floods::new(room.floods);
     let mut rest = Others::default();
-    // Floods get the room first, and then the newest spells.
+    // Floods get the entries that count by job first, or a job that fails once every few minutes
+    // could take them all. Apart from that, the newest spells go first.
     unlisted.sort_by_key(|(entry, _)| Reverse(entry.until_ms));
     unlisted.retain(|(entry, is_in_flood)| !(*is_in_flood && floods.count(entry)));
     for (entry, _) in &unlisted {
@@ -173,19 +193,21 @@ pub(crate) fn fold(entries: Vec<Entry>, room: Room) -> Vec<Entry> {
     kept
 }
 
+/// Whether the entry reports a state that is seen again and again, and not a single event.
 fn is_lasting(entry: &Entry) -> bool {
     matches!(entry.kind, Kind::Concern | Kind::StaleHolder)
 }
 
-/// The first `limit` entries by turns, newest first.
+/// Chooses `limit` entries round robin, as [`fold`] does, and drops the rest. Returns the chosen
+/// entries newest first.
 pub(crate) fn choose(entries: Vec<Entry>, limit: usize) -> Vec<Entry> {
     let mut chosen: Vec<_> = in_turns(entries).into_iter().take(limit).map(|it| it.1).collect();
     chosen.sort_by_key(|entry| Reverse((entry.until_ms, entry.token)));
     chosen
 }
 
-/// Puts the first of each group before the second of any. Within a group, the longest wait comes
-/// first, and then the newest event.
+/// Sorts the entries round robin: the first of each group comes before the second of any. Within a
+/// group, the longest wait comes first, and then the newest event.
 fn in_turns(entries: Vec<Entry>) -> Vec<(Groups, Entry)> {
     let groups = Groups::of_each(&entries);
     let mut order: Vec<usize> = (0..entries.len()).collect();
@@ -194,6 +216,8 @@ fn in_turns(entries: Vec<Entry>) -> Vec<(Groups, Entry)> {
         let waited_ms = entry.took_ms.filter(|_ms| entry.kind != Kind::StaleHolder);
         Reverse((waited_ms, entry.until_ms, *index))
     });
+    // Each pass numbers the entries within their groups and sorts by that number. The sort is
+    // stable, so the last pass, by cause, has the most weight.
     let levels: [fn(&Groups) -> u64; 6] = [
         |it| it.resource,
         |it| it.client,
@@ -217,7 +241,8 @@ fn in_turns(entries: Vec<Entry>) -> Vec<(Groups, Entry)> {
     order.into_iter().filter_map(|index| Some((groups[index], entries[index].take()?))).collect()
 }
 
-/// Leaves one entry for each spell of a concern, or of the like uses of one ended grant.
+/// Merges the repeated sightings of a concern into one entry for each spell, with the latest names
+/// and text. Also merges the like uses of one ended grant within a spell.
 fn join_lasting(entries: Vec<Entry>) -> Vec<Entry> {
     let (lasting, mut joined): (Vec<_>, Vec<_>) = entries.into_iter().partition(is_lasting);
     let mut lasting: Vec<_> = lasting.into_iter().map(|entry| (subject(&entry), entry)).collect();

@@ -1,4 +1,14 @@
-//! The answer of `/v1/journal`: changes, outages and events in one list.
+//! Builds the response of `/v1/journal`, which lists three things together:
+//!
+//! - Stored events, such as refusals, expiries and concerns. Frequent ones are *folded*: a few are
+//!   listed as examples, and the rest are counted without their names.
+//! - Stored changes: the starts, stops and elections of nodes.
+//! - Outages (times without a working leader) and crashes. A dead node cannot record those, so they
+//!   are mostly derived from the [`Coverage`], which says which times each *run* (one process of a
+//!   node) has recorded, and in which role.
+//!
+//! The [`Grid`] is the period that is asked for, and the [`Round`] says which members have just
+//! answered this node. A *spell* is an unbroken stretch of time in which a concern was seen.
 
 use super::counts::Others;
 use super::coverage::{Coverage, End, OUTAGE_MS_MIN, Span, outside_of};
@@ -17,14 +27,17 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-/// So many examples show what a flood was.
+/// How many events of one job are listed to show what a flood was. A job is the requests whose
+/// names differ only in numbers and ids.
 const EXAMPLES_PER_JOB: usize = 5;
-/// These concerns would repeat what is listed as a refusal or as an outage.
+/// The concerns that are not listed, because they would repeat what is already listed as a refusal
+/// or as an outage.
 const RESTATING: [&str; 3] = ["shedding", "always_shed", STANDSTILL];
-/// So many of the newest outages have counts of their own for the requests that they refused.
+/// How many of the newest outages get entries of their own that count the requests they refused.
 const OUTAGES_COUNTED: usize = 20;
 
-/// The events of a period, in no order and without their sums.
+/// The events of a period that are of these `kinds`, or of any kind if that is empty. They are
+/// neither sorted nor totalled, which `Journal::merged` does.
 pub(crate) fn events(
     view: &View<'_>,
     grid: &Grid,
@@ -33,7 +46,7 @@ pub(crate) fn events(
     kinds: &[JournalKind],
 ) -> Result<Journal, JournalFault> {
     let is_wanted = |kind: JournalKind| kinds.is_empty() || kinds.contains(&kind);
-    // Refusals are listed under several kinds.
+    // One stored kind of refusal can be listed under two kinds, depending on its reason.
     let is_read = |kind| match kind {
         Kind::Refusal(RefusalKind::Contention) => {
             is_wanted(JournalKind::Timeout) || is_wanted(JournalKind::Refusal)
@@ -82,7 +95,9 @@ pub(crate) fn events(
     Ok(journal)
 }
 
-/// The spells of concerns that have lasted and say something new, each once for all nodes.
+/// Selects the spells of concerns that are worth listing: those that have lasted a few seconds, and
+/// do not repeat an outage or a refusal. If several nodes had the same concern at the same time,
+/// their spells are merged into one.
 fn notable(mut spells: Vec<Entry>, outages: &[Range<u64>]) -> Vec<Entry> {
     spells.retain(|spell| {
         let overlaps = |time: &Range<u64>| time.start <= spell.until_ms && spell.at_ms <= time.end;
@@ -104,7 +119,10 @@ fn notable(mut spells: Vec<Entry>, outages: &[Range<u64>]) -> Vec<Entry> {
     spells
 }
 
-/// An outage that goes on is unconfirmed while the silent members could be serving without the others.
+/// The entries for the times without a leader.
+///
+/// An outage that still goes on is marked `unconfirmed` if a majority of the members does not
+/// answer and is not known to have stopped. That majority could be serving without this node.
 fn outages(coverage: &Coverage, grid: &Grid, round: &Round) -> Vec<JournalEntry> {
     let may_run = |node: &&u64| {
         coverage
@@ -124,7 +142,8 @@ fn outages(coverage: &Coverage, grid: &Grid, round: &Round) -> Vec<JournalEntry>
     grid.outages.iter().map(entry).collect()
 }
 
-/// The outages in which a leader stood still. They hit everybody, so no filter applies.
+/// The outages in which a leader was frozen or committed nothing. They affect every client, so the
+/// reader's filter does not apply.
 fn standstills(view: &View<'_>, grid: &Grid) -> Result<Vec<JournalEntry>, JournalFault> {
     // A frozen process notes its standstill when it runs again, which may be after the period.
     let resumed_ms = view.contents.coverage.resumes_ms(grid.to_ms).unwrap_or(grid.to_ms);
@@ -173,8 +192,10 @@ fn nodes_down(coverage: &Coverage, round: &Round, time: Range<u64>) -> Option<St
     nodes.into_iter().map(sentence).reduce(|text, next| format!("{text} {next}"))
 }
 
-/// The runs that have ended without a stop, each between its last record and the time when the next
-/// was overdue. The times come from the coverage alone, so that no period can change them.
+/// The entries for the runs that have ended without a shutdown.
+///
+/// A crash is dated between the run's last record and the time when its next record was overdue.
+/// These times come from the coverage alone, so they are the same whichever period is asked for.
 fn crashes(view: &View<'_>, grid: &Grid, round: &Round) -> Result<Vec<JournalEntry>, JournalFault> {
     let coverage = &view.contents.coverage;
     let mut crashes = Vec::new();
@@ -194,8 +215,10 @@ fn crashes(view: &View<'_>, grid: &Grid, round: &Round) -> Result<Vec<JournalEnt
     Ok(crashes)
 }
 
-/// The record of a healthy member also breaks off when it is removed. But only a dead member is
-/// noted as silent after its last record.
+/// Whether the node of the span `last` had died before it was removed from the cluster.
+///
+/// The record of a healthy member also breaks off when it is removed. But only for a dead member
+/// have the others noted, after its last record, that it did not answer.
 fn was_removed_dead(
     view: &View<'_>,
     grid: &Grid,
@@ -217,13 +240,15 @@ fn all_concerns(view: &View<'_>, grid: &Grid) -> Result<Vec<Entry>, JournalFault
     Ok(everything.find(view, grid, false, &|kind| kind == Kind::Concern)?.entries)
 }
 
+/// An entry of this kind that lasts for `time`.
 fn lasting(kind: JournalKind, time: &Range<u64>) -> JournalEntry {
     let mut entry = JournalEntry::new(kind, Time(time.start));
     entry.until = Time(time.end);
     entry
 }
 
-/// The newest `limit` of these single events of one kind, and an entry that counts the older.
+/// Keeps the newest `limit` of the `entries`, and adds one entry that counts the older ones. The
+/// entries must be single events of one kind.
 #[must_use]
 pub fn newest_entries(mut entries: Vec<JournalEntry>, limit: usize) -> Vec<JournalEntry> {
     entries.sort_by_key(|entry| Reverse(entry.at));
@@ -238,21 +263,24 @@ pub fn newest_entries(mut entries: Vec<JournalEntry>, limit: usize) -> Vec<Journ
     entries
 }
 
-/// A few events of each job, and counts of the others.
+/// Folds the events for a reader that asks for no particular name: a few examples of each job, and
+/// counts of the rest. `outages` are the times whose refusals are counted separately.
 fn examples(
     mut entries: Vec<Entry>,
     limit: usize,
     kinds: &[JournalKind],
     outages: &[Range<u64>],
 ) -> Vec<Entry> {
-    // An outage refuses everybody, and their names would bury it in a list of all kinds.
+    // An outage refuses every client, and all their names would bury the outage in a list of all
+    // kinds. So those refusals are only counted.
     let is_nameless = |entry: &mut Entry| {
         kinds.is_empty() && entry.kind == Kind::Refusal(RefusalKind::Unavailable)
     };
     let mut by_outage = Vec::from_iter(outages.iter().map(|_| Others::of_one_spell()));
     let mut beside_outages = Vec::new();
     for refusal in entries.extract_if(.., is_nameless) {
-        // A node samples its role, so refusals can come just before and after their outage's record.
+        // A node samples its role once a second, so an outage's refusals can lie just before or
+        // after its recorded time.
         let encloses = |outage: &Range<u64>| {
             outage.start <= refusal.at_ms.saturating_add(OUTAGE_MS_MIN)
                 && refusal.until_ms <= outage.end.saturating_add(OUTAGE_MS_MIN)
@@ -263,7 +291,8 @@ fn examples(
         }
     }
     let room = Room { repeats: 1, per_job: EXAMPLES_PER_JOB, ..Room::for_each(limit) };
-    // A concern without its words says nothing, so other events do not take its room.
+    // Concerns are folded apart, so that other events cannot take their room. A concern that is
+    // only counted loses its text, and then says nothing.
     let (concerns, events) = entries.into_iter().partition(|entry| entry.kind == Kind::Concern);
     let mut listed = [fold(events, room), fold(concerns, room)].concat();
     listed.extend(by_outage.into_iter().flat_map(|counts| counts.entries));
@@ -271,8 +300,9 @@ fn examples(
     listed
 }
 
-/// The story of one name is read from its end. The kinds take turns, so that many refusals hide no
-/// timeout. The older events are counted as others.
+/// Folds the events for a reader that asks about one lock, client or search text. It lists the
+/// newest `limit` events, and counts the older ones. The kinds are picked round robin, so that many
+/// refusals cannot hide one timeout.
 fn newest(entries: Vec<Entry>, limit: usize) -> Vec<Entry> {
     let mut entries = fold(entries, Room::for_each(usize::MAX));
     entries.sort_by_key(|entry| Reverse(entry.until_ms));

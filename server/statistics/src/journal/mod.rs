@@ -1,17 +1,23 @@
-//! The journal: a week of figures by the minute, and of notable events, on every node.
+//! The journal: a week of *figures* (counts and latency histograms) and of notable events, kept on
+//! every node.
 //!
-//! A node records into a *segment*. It seals the segment every 5 s, or every minute while it is idle,
-//! and also when the leader changes and when it stops. Every member keeps a copy of every segment,
-//! and adds it to a sum for its quarter of an hour and one for its two hours. So a reader needs only
-//! its own node's file and the members' unsealed segments, and a crash loses seconds of one node.
+//! Each node records what it sees into a *segment*. It *seals* the segment, which closes it for
+//! good and begins the next, every 5 s, or every minute while the node is idle. It also seals when
+//! the leader changes and when it stops. Every member keeps a copy of every node's segments, and
+//! adds each one to a sum for its quarter of an hour and to a sum for its two hours. So a reader
+//! needs only its own node's file and the members' unsealed segments, and a crash loses only what
+//! one node has recorded since its last saved segment.
 //!
-//! Nothing here passes through Raft, and no request waits for any of it. The module `keeper` runs it.
+//! Nothing here passes through Raft, and no request for a lock waits for the journal. The module
+//! `recorder` fills the segments, and `keeper` saves them and exchanges them with the members.
 //!
-//! | module | holds |
+//! | modules | subject |
 //! | --- | --- |
-//! | `entry`, `row`, `coverage`, `pace`, `tier` | what is stored |
-//! | `fold`, `counts` | how a flood is counted |
-//! | `store`, `writer` | the file and its budget |
+//! | `entry`, `row` | the stored form of an event, and of a segment or a sum |
+//! | `coverage`, `pace` | which times are on record, and when a node's next segment is due |
+//! | `tier` | the three resolutions in which time is stored |
+//! | `fold`, `counts` | how a flood of events is reduced to examples and counts |
+//! | `store`, `writer` | the file and its size limit |
 //! | `clock` | the time that the members share |
 //! | `period`, `filter`, `list` | the answers to readers |
 

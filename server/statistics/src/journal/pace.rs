@@ -1,7 +1,10 @@
-//! When a node's next segment is due. Each segment says so, and that is how a reader dates a crash:
-//! a node that had lived longer would have saved that next segment.
+//! When a node's next segment is due.
 //!
-//! The order of the variants is the format.
+//! A node records its journal in *segments*, and seals (closes) and saves one at fixed intervals.
+//! The *pace* is that interval, and each segment states the pace for the next. So a reader can date
+//! a crash: a node that had lived longer would have saved the next segment.
+//!
+//! The enum is stored with postcard, so do not reorder its variants.
 
 use super::tier::MINUTE_MS;
 use serde::{Deserialize, Serialize};
@@ -14,11 +17,12 @@ pub(crate) enum Pace {
     /// Releases before 0.8.0 store no pace. They seal each minute.
     #[default]
     Unmarked,
-    /// The node has had no request for a minute.
+    /// The node has had no request for a minute. It seals each minute.
     Idle,
+    /// The node is in use, and seals every [`BUSY_STEP_MS`].
     Busy,
-    /// As `Busy`, and the node is being removed. Members take no segment from a removed node, so a
-    /// record that breaks off here is complete.
+    /// As `Busy`, and the node is being removed from the cluster. Members accept no segment from a
+    /// removed node, so a record that breaks off at this pace is not reported as a gap.
     Leaving,
 }
 

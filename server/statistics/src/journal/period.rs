@@ -1,4 +1,10 @@
-//! Turns the period that a reader asks for into steps that the journal has.
+//! Turns the [`Period`] that a reader asks for into a [`Grid`]: equal steps of time for which the
+//! journal has rows.
+//!
+//! The journal stores rows of a minute, a quarter of an hour and two hours, which are its three
+//! *tiers*. A grid uses the finest tier that is still kept and needs few enough steps. It also
+//! lists the period's *gaps* (times whose record is lost) and *outages* (times without a leader).
+//! Those depend on which members still run, which a [`Round`] tells.
 
 use super::coverage::{Role, Run, Span};
 use super::pace::Pace;
@@ -9,45 +15,50 @@ use leasehold_node::date_of;
 use leasehold_wire::api::{Journal, JournalGap, Time, Window};
 use std::ops::Range;
 
-/// A chart has no room for more, and a reader's work grows with them.
+/// The most steps in a grid. A chart has no room for more, and each step adds to a reader's work.
 const STEPS_MAX: u64 = 121;
-/// A leader notes within this time of its election that the clock was set back.
+/// A leader notes within this time of its election that the clock was set back. So an outage that
+/// ends this close to a set-back is taken to be an effect of the wrong clock.
 const SET_BACK_NOTED_MS: u64 = 10_000;
 
 /// The time that a reader asks about.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Period {
-    /// So many milliseconds up to now.
+    /// This many milliseconds up to now.
     Last(u64),
     /// From one time up to another.
     Between(Time, Time),
 }
 
-/// The journal does not reach back to any part of a period.
+/// The error for a period that lies wholly before the journal's oldest record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Forgotten {
-    /// How far it reaches.
+    /// The time from which the journal has records.
     pub kept_since: Time,
 }
 
-/// What one round of questions to the members has brought, beside the sealed segments.
+/// The result of asking every member once for its journal records, or *segments*. The finished
+/// segments go straight into the store, so they are not in here.
 #[derive(Clone, Default)]
 pub(crate) struct Round {
+    /// A copy of the segment that each member is still recording into.
     pub(crate) drafts: Vec<Segment>,
+    /// The members that have answered.
     pub(crate) nodes: Vec<u64>,
     pub(crate) missing_nodes: Vec<u64>,
     /// The leader, if it is among the missing nodes.
     pub(crate) silent_leader: Option<u64>,
-    /// The order that saves the new segments, if there were any.
+    /// The number of the request to save the new segments, if there were any (see `Saver::save`).
     pub(crate) saving: Option<u64>,
-    /// A member has sent several segments, and may have more.
+    /// Whether a member has sent several segments. The size of a response is limited, so that
+    /// member may have more that this node lacks.
     pub(crate) was_behind: bool,
 }
 
 impl Round {
-    /// The runs that have answered.
+    /// The processes that have answered with a draft, and so have not crashed.
     pub(crate) fn live_runs(&self) -> Vec<Run> {
         self.drafts.iter().map(|draft| draft.span.run).collect()
     }
@@ -60,14 +71,15 @@ pub(crate) struct Grid {
     pub(crate) step_ms: u64,
     pub(crate) from_ms: u64,
     pub(crate) steps: usize,
-    /// The present, if the last step is still running.
+    /// The end of the last step, or the present if that step has not ended yet.
     pub(crate) to_ms: u64,
+    /// Whether the last step has not ended yet.
     pub(crate) is_running: bool,
     pub(crate) now_ms: u64,
     pub(crate) kept_since_ms: u64,
-    /// Those within it, oldest first.
+    /// The gaps, cut to the grid's period, oldest first.
     pub(crate) gaps: Vec<JournalGap>,
-    /// Those that reach into it, in their full length, oldest first.
+    /// The outages that overlap the grid's period, in their full length, oldest first.
     pub(crate) outages: Vec<Range<u64>>,
     pub(crate) ahead: Option<Ahead>,
 }
@@ -75,8 +87,10 @@ pub(crate) struct Grid {
 /// Rows that lie in the future, because the clock was ahead when they were written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Ahead {
+    /// The time at which those rows begin.
     pub(crate) from_ms: u64,
-    /// When the clock was set back. Their events get this date, as the history's grants do.
+    /// When the clock was set back. The rows' events are listed with this date, as the grants in
+    /// the history are.
     pub(crate) date_ms: u64,
 }
 
@@ -89,7 +103,8 @@ impl Ahead {
 }
 
 impl Grid {
-    /// The finest steps that are few enough, and are still kept.
+    /// The grid for `period`, in the finest tier that is still kept for its start and needs at most
+    /// [`STEPS_MAX`] steps.
     pub(crate) fn of(
         period: Period,
         view: &View<'_>,
@@ -112,12 +127,14 @@ impl Grid {
         };
         let tier = Tier::ALL.into_iter().find(fits).unwrap_or(Tier::TwoHours);
         let mut gaps = gaps(view, round, kept_since_ms, now_ms);
-        // The time since a node with a leader has answered is on no record yet.
+        // Look for outages only up to the newest draft of a node that has a leader. The moments
+        // since then are on no record yet, and would look like an outage.
         let led = round.drafts.iter().filter(|draft| draft.span.role != Role::Leaderless);
         let known_ms = led.map(|draft| draft.span.to_ms).max().unwrap_or(now_ms).min(now_ms);
         let mut outages = view.contents.coverage.outages(&gaps, known_ms);
         let ahead = Ahead::find(view, now_ms);
-        // The cluster has served under the wrong date in the time before the set-back.
+        // The time before a set-back of the clock has no record, because the cluster served under a
+        // wrong date. That is a gap, and no outage.
         let is_misdated = |time: &mut Range<u64>| {
             ahead.is_some_and(|it| it.date_ms.abs_diff(time.end) < SET_BACK_NOTED_MS)
         };
@@ -140,14 +157,14 @@ impl Grid {
         Ok(whole.narrowed(&times_ms, tier.step_ms()))
     }
 
-    /// The last `window_ms` of a running grid, in shorter steps.
+    /// The last `window_ms` of a grid that reaches to the present, in shorter steps.
     pub(crate) fn refined(self, window_ms: u64, step_ms: u64) -> Self {
         let from_ms = self.to_ms.saturating_sub(window_ms.next_multiple_of(step_ms));
         let times_ms = from_ms.max(self.kept_since_ms)..self.to_ms;
         self.narrowed(&times_ms, step_ms)
     }
 
-    /// `times_ms` includes its end.
+    /// Restricts the grid to the steps that cover `times_ms`, including the moment `times_ms.end`.
     fn narrowed(mut self, times_ms: &Range<u64>, step_ms: u64) -> Self {
         let steps = steps_in(times_ms, step_ms);
         self.step_ms = step_ms;
@@ -169,20 +186,21 @@ impl Grid {
         time.start < self.to_ms && self.from_ms < time.end
     }
 
-    /// When its rows begin. Another node's clock may be a little ahead, so a running step takes one
-    /// more minute.
+    /// The range in which the rows of this grid begin. Another node's clock may be a little ahead,
+    /// so a grid that reaches to the present includes one more minute.
     pub(crate) fn row_times_ms(&self) -> Range<u64> {
         let ahead_ms = if self.is_running { Tier::Minute.step_ms() } else { 0 };
         self.tier.floor(self.from_ms)..self.to_ms + ahead_ms
     }
 
-    /// The step of a time, unless that is before the first.
+    /// The index of the step that contains `at_ms`, or `None` if that is before the grid. A time
+    /// after the grid belongs to the last step.
     pub(crate) fn step_of(&self, at_ms: u64) -> Option<usize> {
         let step = at_ms.checked_sub(self.from_ms)? / self.step_ms;
         Some((step as usize).min(self.steps - 1))
     }
 
-    /// A window without changes.
+    /// Describes the grid for the API. The caller fills in `changes` and `domains_capped`.
     pub(crate) fn window(&self, round: &Round) -> Window {
         Window {
             from: Time(self.from_ms),
@@ -197,7 +215,8 @@ impl Grid {
         }
     }
 
-    /// For each step, the time for which the leader's record is lost. Empty if there is none.
+    /// For each step, the milliseconds for which the leader's record is lost. The list is empty if
+    /// the leader has no gap in this grid.
     fn lost_ms(&self) -> Vec<u64> {
         let mut lost = Vec::new();
         let mut counted_ms = self.from_ms;
@@ -219,10 +238,12 @@ fn steps_in(times_ms: &Range<u64>, step_ms: u64) -> u64 {
     times_ms.end / step_ms - times_ms.start / step_ms + 1
 }
 
-/// A leader that does not answer may go on serving, so its gap lasts until now.
+/// All gaps of the journal, oldest first. A leader that does not answer may still be serving, so
+/// its gap lasts until now.
 fn gaps(view: &View<'_>, round: &Round, kept_since_ms: u64, now_ms: u64) -> Vec<JournalGap> {
     let coverage = &view.contents.coverage;
-    // A removal may have been refused, and then the node is still a member or has started again.
+    // The record of a removed node breaks off without a gap. But a removal that has begun may have
+    // been refused, and then the node is still a member or has started again.
     let is_removed = |last: &&Span| {
         let is_member =
             round.nodes.iter().chain(&round.missing_nodes).any(|id| *id == last.run.node);

@@ -1,5 +1,12 @@
-//! What the journal knows of a stretch of time, and its bytes in the file and between nodes. The
-//! order of fields and variants is the format.
+//! What the journal knows of a stretch of time, and how that is encoded in the file and between
+//! nodes.
+//!
+//! A [`Sum`] is the decoded form, and a [`Row`] the encoded form. A row is either a [`Segment`],
+//! which is one node's record of at most a minute, or the sum of all segments of a longer time.
+//!
+//! The encoding is postcard, which has no field names, so do not add or reorder fields or variants.
+//! An earlier release ignores the bytes that follow a value. So newer data is appended after the
+//! old value, and gets a default when it is absent.
 
 use super::coverage::Span;
 use super::entry::{Entry, Kind};
@@ -16,19 +23,21 @@ use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-/// The first byte of a row and of a message; postcard follows. A file in another format is replaced,
-/// and a member with another format counts as missing.
+/// The first byte of a row and of a message, which postcard data follows. A file in another format
+/// is replaced, and a member that uses another format counts as missing.
 const FORMAT: u8 = 1;
-/// Before release 0.8.0 every node noted an election, each at the time when it learnt of it.
+/// Two elections of the same node within this time are one. Before release 0.8.0, every node noted
+/// an election, each at the time when it learnt of it.
 const SAME_CHANGE_MS: u64 = 2_000;
 
-/// What has happened to the cluster itself.
+/// What has happened to the cluster itself. The numbers are node ids.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum Changed {
     Start(u64),
     Stop(u64),
     Leader(u64),
-    /// Only release 0.5 stores it. Readers take it from the audit.
+    /// The binding with this name was changed. Only release 0.5 stores this variant, and readers
+    /// take such changes from the audit log instead.
     Binding(String),
 }
 
@@ -38,7 +47,7 @@ pub(crate) struct Change {
     pub(crate) what: Changed,
 }
 
-/// Sums can be added up, over time and over nodes.
+/// The events and figures of a stretch of time. Rows can be added to it, of any time and node.
 #[derive(Default)]
 pub(crate) struct Sum {
     pub(crate) changes: Vec<Change>,
@@ -51,26 +60,28 @@ pub(crate) struct Sum {
 /// A [`Sum`] whose large parts are decoded only by a reader that needs them.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Row<'a> {
-    /// Only a segment has one.
+    /// The process and the time that a segment covers. It is `None` for a sum of segments.
     pub(crate) span: Option<Span>,
     pub(crate) changes: Vec<Change>,
-    /// The kinds among its entries.
+    /// The kinds of the row's entries, so that a reader can skip the row without decoding them.
     pub(crate) kinds: Vec<Kind>,
-    /// The domains in which it counts events without their names. `None` stands for any.
+    /// The domains in which the row counts events without their names. `None` stands for any
+    /// domain.
     pub(crate) others_in: Vec<Option<String>>,
     pub(crate) entry_bytes: &'a [u8],
     figure_bytes: &'a [u8],
-    /// What follows the row: the verdicts since release 0.7.0, and then the pace of its span since
-    /// 0.8.0. A release neither writes nor reads what later releases have added.
+    /// The bytes after the row: the verdicts since release 0.7.0, and then the pace of the span
+    /// since 0.8.0. They are empty in a row of an earlier release.
     #[serde(skip)]
     later_bytes: &'a [u8],
 }
 
-/// What one run has recorded within one minute. Once it is sealed, it never changes.
+/// What one process of a node has recorded within one minute. Once the node has sealed (closed) a
+/// segment, its content never changes.
 #[derive(Debug, Clone)]
 pub(crate) struct Segment {
     pub(crate) span: Span,
-    /// A [`Row`].
+    /// An encoded [`Row`].
     pub(crate) bytes: Arc<[u8]>,
 }
 
@@ -82,14 +93,15 @@ pub(crate) fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, Journ
     decode_start(bytes).map(|(value, _rest)| value)
 }
 
-/// For a value that earlier releases did not append.
+/// Decodes an appended value, or returns the default if an earlier release has appended nothing.
 pub(super) fn decode_or_default<'a, T: Deserialize<'a> + Default>(
     bytes: &'a [u8],
 ) -> Result<T, JournalFault> {
     if bytes.is_empty() { Ok(T::default()) } else { decode(bytes) }
 }
 
-/// Encodes `value`, and behind it the holds of its `tallies`.
+/// Encodes `value`, and appends the hold times and holder counts of `tallies`, which must be the
+/// tallies inside `value`. Serde skips those fields, so that release 0.7.0 can read the rest.
 pub(crate) fn encode_with_holds<'a>(
     value: &impl Serialize,
     tallies: impl Iterator<Item = &'a Tally>,
@@ -98,7 +110,8 @@ pub(crate) fn encode_with_holds<'a>(
     [encode(value), encode(&holds)].concat()
 }
 
-/// Reads the output of [`encode_with_holds`], or of [`encode`].
+/// Reads the output of [`encode_with_holds`], or of [`encode`]. `tallies_of` must list the tallies
+/// in the order in which they were encoded.
 pub(crate) fn decode_with_holds<'a, T: Deserialize<'a>>(
     bytes: &'a [u8],
     tallies_of: fn(&mut T) -> Vec<&mut Tally>,
@@ -111,7 +124,7 @@ pub(crate) fn decode_with_holds<'a, T: Deserialize<'a>>(
     Ok(value)
 }
 
-/// Also returns the bytes that follow the value.
+/// Decodes the value at the start of `bytes`, and also returns the bytes that follow it.
 pub(super) fn decode_start<'a, T: Deserialize<'a>>(
     bytes: &'a [u8],
 ) -> Result<(T, &'a [u8]), JournalFault> {
@@ -119,7 +132,8 @@ pub(super) fn decode_start<'a, T: Deserialize<'a>>(
     value.ok_or_else(|| JournalFault::Damaged("a row has an unknown format".to_owned()))
 }
 
-/// Leaves each election once, and the newest changes of each kind. The oldest comes first.
+/// Removes the duplicates of each election, keeps only the newest `Window::CHANGES_MAX` changes of
+/// each kind, and sorts the changes oldest first.
 pub(crate) fn tidy(changes: &mut Vec<Change>) {
     changes.sort_by_key(|change| change.at_ms);
     let mut last_election: Option<Change> = None;
@@ -156,7 +170,8 @@ impl Sum {
         Ok(())
     }
 
-    /// Brings it within its bounds, and encodes it.
+    /// Reduces the sum to the size limits of a row, and encodes it. `room` limits the entries, and
+    /// the `configured` domains are preferred if there are too many domains.
     pub(crate) fn pack(
         &mut self,
         span: Option<Span>,
@@ -209,6 +224,8 @@ impl<'a> Row<'a> {
         decode_or_default(decode_start::<Verdicts>(self.later_bytes)?.1)
     }
 
+    /// The counts of the bindings' verdicts. A row from before release 0.7.0 has none, so if
+    /// policies ran in its time, the result says that their verdicts were not counted.
     pub(crate) fn verdicts(&self) -> Result<Verdicts, JournalFault> {
         if !self.later_bytes.is_empty() {
             return decode(self.later_bytes);
@@ -229,7 +246,8 @@ impl<'a> Row<'a> {
 }
 
 impl Segment {
-    /// Checks what a member has sent, so that nothing unreadable reaches the file.
+    /// Decodes and checks a segment that a member has sent, so that nothing unreadable reaches the
+    /// file.
     pub(crate) fn received(bytes: &[u8]) -> Option<Self> {
         let row = Row::read(bytes).ok()?;
         row.entries().and(row.figures()).and(row.verdicts()).ok()?;

@@ -1,7 +1,12 @@
-//! The sealed segments of all nodes: those in the file, and those that wait to be written.
+//! Holds this node's copy of the journal: the rows in the file, and the segments in memory that
+//! wait to be written.
 //!
-//! A reader sees both. So it never waits for the disk, and a node whose file fails still knows the
-//! recent past.
+//! A *segment* is what one node has recorded in at most a minute, and a *draft* is a copy of a
+//! segment that is still being recorded. The [`Coverage`] says which segments are present, so that
+//! none is added twice.
+//!
+//! A reader gets a [`View`] of the file and the memory together. So it never waits for a write to
+//! the disk, and a node whose file fails still knows the recent past.
 
 use super::coverage::Coverage;
 use super::pace::Pace;
@@ -15,30 +20,34 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::ops::{ControlFlow, Range};
 
-/// Two hours of three nodes in use.
+/// The most unsaved segments in memory. Three busy nodes make this many in two hours.
 pub(super) const UNSAVED_MAX: usize = 4_320;
-/// A flood makes segments large, and must not fill the memory of a small node.
+/// The most bytes of unsaved segments. A flood of events makes segments large, and they must not
+/// fill the memory of a small node.
 const UNSAVED_BYTES_MAX: usize = 8 << 20;
-/// The segments of one answer to a member.
+/// The most segments in one response to a member.
 const ANSWER_SEGMENTS_MAX: usize = 512;
-/// The rest of a report is for one more segment, and for the one that is not sealed yet.
+/// No further segment is added to a response that has this many bytes. The rest of the message is
+/// room for the segment that crosses this limit, and for the draft.
 const ANSWER_BYTES_MAX: usize = REPORT_BYTES_MAX / 4;
 
 /// The key of the row that holds the [`Contents`].
 pub(super) const CONTENTS: JournalKey = (0, 0, 0, 0);
 
-/// What the file has. The order of the fields is the format.
+/// The file's table of contents. It is stored with postcard, so do not reorder its fields.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Contents {
     pub(crate) coverage: Coverage,
-    /// For each tier, the time before which its rows are deleted.
+    /// For each tier (the rows of a minute, a quarter of an hour and two hours), the time before
+    /// which its rows have been deleted.
     pub(crate) floors_ms: [u64; Tier::ALL.len()],
 }
 
 pub(crate) struct Store {
     pub(crate) file: JournalFile,
     state: Mutex<State>,
-    /// These keep their figures in a row that has too many domains.
+    /// The domains with settings of their own. They are preferred when a row has too many domains
+    /// to keep separate figures for all.
     configured: Mutex<Configured>,
 }
 
@@ -46,20 +55,22 @@ pub(crate) struct Store {
 struct State {
     /// Oldest first.
     unsaved: Vec<Segment>,
-    /// Of the file and of `unsaved`.
+    /// The segments in the file and in `unsaved`.
     coverage: Coverage,
     /// The segments before this time are deleted.
     floor_ms: u64,
-    /// A reader has found damage, which the writer has to mend.
+    /// Whether a reader has found the file damaged. The writer then replaces the file.
     is_damaged: bool,
-    /// The date of the last command before this start, until the file is open.
+    /// On a node without other members, the date of the last command before this start. It is kept
+    /// until the file is open, for [`Store::mark_unsaved_time`].
     led_ms: Option<u64>,
 }
 
-/// All segments at one moment.
+/// A consistent view of the file and the segments in memory.
 pub(crate) struct View<'a> {
+    /// `None` if the file is not open, or could not be read.
     rows: Option<&'a JournalRows>,
-    /// Those that `rows` lacks.
+    /// The unsaved segments and drafts that are not in `rows`.
     segments: Vec<Segment>,
     pub(crate) contents: Contents,
 }
@@ -77,7 +88,8 @@ impl Contents {
         Ok(contents)
     }
 
-    /// The paces of the spans follow the rest.
+    /// Encodes the contents, and appends each span's pace (when the next segment was due). Release
+    /// 0.7.0 knows no paces, and ignores the appended bytes.
     pub(super) fn encode(&self) -> Vec<u8> {
         let paces = Vec::from_iter(self.coverage.spans().iter().map(|span| span.pace));
         [encode(self), encode(&paces)].concat()
@@ -101,7 +113,8 @@ impl Store {
         self.state.lock().coverage.clone()
     }
 
-    /// Returns whether the segment is new.
+    /// Queues a segment for saving, unless some of its time is on record already. Returns whether
+    /// it was queued. If too much is unsaved, the oldest segments are dropped.
     pub(crate) fn add(&self, segment: Segment) -> bool {
         let State { unsaved, coverage, .. } = &mut *self.state.lock();
         if !coverage.is_new(&segment.span) {
@@ -112,7 +125,8 @@ impl Store {
             .insert(unsaved.partition_point(|it| it.span.from_ms <= segment.span.from_ms), segment);
         let mut bytes: usize = unsaved.iter().map(|segment| segment.bytes.len()).sum();
         while unsaved.len() > UNSAVED_MAX || bytes > UNSAVED_BYTES_MAX {
-            // It stays in the coverage, so members offer it again only after the next write.
+            // The dropped segment stays in the coverage until the next successful write, so it is
+            // not fetched from the members again while it cannot be saved.
             bytes -= unsaved.remove(0).bytes.len();
         }
         true
@@ -122,7 +136,7 @@ impl Store {
         self.state.lock().unsaved.clone()
     }
 
-    /// Notes what the file has now.
+    /// Takes note of the file's new `contents`, and drops the segments from memory that it covers.
     pub(super) fn saved(&self, contents: &Contents) {
         let State { unsaved, coverage, floor_ms, .. } = &mut *self.state.lock();
         *coverage = contents.coverage.clone();
@@ -135,7 +149,8 @@ impl Store {
         self.state.lock().led_ms = Some(led_ms);
     }
 
-    /// Makes a gap of the time that the log has and the file lacks, so that it is no outage.
+    /// If the Raft log shows that this node served well after the end of its journal, marks that
+    /// time as a gap in the record. Otherwise it would be listed as an outage.
     pub(super) fn mark_unsaved_time(&self) {
         let Some(led_ms) = self.state.lock().led_ms.take() else { return };
         for span in self.coverage().around_unsaved(led_ms).into_iter().flatten() {
@@ -147,14 +162,15 @@ impl Store {
         std::mem::take(&mut self.state.lock().is_damaged)
     }
 
-    /// Shows `look` all segments, and also the `drafts` that have not been sealed since. If the file
-    /// fails, `look` runs again without it.
+    /// Calls `look` with a view of all segments, and of those `drafts` whose finished segment has
+    /// not arrived since. If reading the file fails, `look` runs again with only what is in memory.
     pub(crate) fn read<T>(
         &self,
         drafts: &[Segment],
         look: impl Fn(&View<'_>) -> Result<T, JournalFault>,
     ) -> Result<T, JournalFault> {
-        // A segment leaves this list only after it is in the file, so the list is copied first.
+        // Copy the unsaved segments before reading the file. A segment leaves that list only after
+        // it is in the file, so in this order a concurrent save cannot hide it from us.
         let mut segments = self.unsaved();
         segments.extend_from_slice(drafts);
         let with_file =
@@ -167,7 +183,8 @@ impl Store {
         look(&View::new(None, Contents::default(), &segments))
     }
 
-    /// The oldest of the segments that a member lacks.
+    /// The oldest of the segments that a member with the coverage `theirs` lacks, as many as fit
+    /// into one response.
     pub(crate) fn missing_in(&self, theirs: &Coverage) -> Vec<Vec<u8>> {
         let mut theirs = theirs.clone();
         theirs.settle(self.state.lock().floor_ms);
@@ -210,8 +227,9 @@ impl<'a> View<'a> {
         Self { rows, segments, contents }
     }
 
-    /// Shows each row of a tier that begins in this time, with its start. They come in no order, and
-    /// one step may have several.
+    /// Calls `visit` with the start time and the content of each row of `tier` that begins in
+    /// `times_ms`. The segments in memory are visited for every tier, because they are in no stored
+    /// sum yet. So the rows come in no order, and one step of time may have several.
     pub(crate) fn visit(
         &self,
         tier: Tier,

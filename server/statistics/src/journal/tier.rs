@@ -1,4 +1,8 @@
-//! The three lengths of time by which the journal is stored. A long period reads long rows.
+//! The three resolutions, or *tiers*, in which the journal stores time, and the keys of their rows.
+//!
+//! The finest tier holds the *segments*: what one node has recorded in at most a minute. The other
+//! two hold sums of all nodes' segments, so that a query for a week reads few rows. A row's key is
+//! its tier and its start time. For a segment, the node and the start time of its process follow.
 
 use super::coverage::Run;
 use super::fold::Room;
@@ -7,14 +11,15 @@ use std::ops::Range;
 
 pub(crate) const MINUTE_MS: u64 = 60_000;
 
-/// The number is the first part of a row's key.
+/// A resolution of the journal. Its number is stored as the first part of each row's key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Tier {
-    /// The segments as their nodes have sealed them, or joined for a whole minute.
+    /// The segments as their nodes have sealed them. A node's segments of one minute are later
+    /// joined into one.
     Minute = 1,
     /// The sum of all segments of a quarter of an hour.
     Quarter = 2,
-    /// The same for two hours.
+    /// The sum of all segments of two hours.
     TwoHours = 3,
 }
 
@@ -31,6 +36,7 @@ impl Tier {
         }
     }
 
+    /// How many events a row of this tier keeps with their names.
     pub(crate) fn room(self) -> Room {
         match self {
             Self::Minute | Self::Quarter => Room::DETAILED,

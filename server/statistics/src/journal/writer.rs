@@ -1,7 +1,13 @@
-//! Writes segments to the file, adds them to their sums, and keeps the file within its budget.
+//! Writes the journal's file, and keeps it within its size limit (its *budget*).
 //!
-//! The twelve segments of a busy minute take many times the room of one, and as much more time to
-//! read. So they are joined once all members have had time to fetch them.
+//! A *segment* is what one node has recorded in at most a minute. The file has three *tiers* of
+//! rows: the segments themselves, their sums for each quarter of an hour, and their sums for each
+//! two hours. A new segment is added to all three in one transaction. To make room, a *trim*
+//! deletes the oldest rows of a tier, the finest tier first, so old times lose detail before they
+//! are lost. A tier's *floor* is the time before which its rows are deleted.
+//!
+//! A busy node makes twelve segments a minute, which take many times the room and the reading time
+//! of one. So they are joined into one segment once all members have had time to fetch them.
 
 use super::coverage::{Coverage, Span};
 use super::pace::Pace;
@@ -14,25 +20,31 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 
-/// The sums of two hours that are kept: a week, and the two that its ends cut.
+/// How many sums of two hours are kept: a week's worth, and two more because a week can begin and
+/// end in the middle of a sum.
 const SUMS_KEPT: usize = (Journal::KEPT_MS / Tier::TwoHours.step_ms()) as usize + 2;
-/// More than a row adds to its own length in the file: the rest of a page, and a page that is split.
+/// An upper estimate of the bytes that a row costs in the file beyond its own length: the unused
+/// rest of a page, and a page that is split.
 const ROW_OVERHEAD_BYTES: i64 = 8 << 10;
-/// A trim frees this part of the budget, so that the file is measured only now and then.
+/// A trim frees the budget divided by this number. Freeing that much at once means that the file's
+/// free room is measured only now and then.
 const TRIM_PARTS: u64 = 50;
-/// The newest rows of a tier go only after the older rows of all tiers.
+/// This many of the newest steps of each tier are trimmed only when no tier has older rows left.
 const SPARED_STEPS: u64 = 120;
-/// The segments of a minute are joined so long after its end.
+/// The segments of a minute are joined this long after the minute's end.
 const JOINED_AFTER_MS: u64 = 5 * MINUTE_MS;
-/// A member that has gone away may hold only part of the segments from so long around the end of its
-/// own record. It could not take the rest as part of a joined segment, so those stay apart.
+/// The segments of a minute are not joined if some node's record begins, ends or changes its role
+/// within this time of that minute.
+///
+/// A member that went away then may hold only some of the segments. It refuses a segment that
+/// overlaps what it has, so it could never get the rest from the joined segment.
 const APART_MS: u64 = 2 * MINUTE_MS;
 
 pub(crate) struct Writer {
     store: Arc<Store>,
     /// `None` while the file is not open.
     contents: Option<Contents>,
-    /// A lower bound of the bytes that still fit.
+    /// A lower bound of the bytes that still fit into the budget.
     room: i64,
     /// The length of the file when its room was measured.
     measured_at_bytes: u64,
@@ -43,7 +55,8 @@ impl Writer {
         Self { store, contents: None, room: 0, measured_at_bytes: 0 }
     }
 
-    /// Opens the file if it is closed. A damaged one is replaced, and the other members fill it again.
+    /// Opens the file if it is closed. A damaged file is replaced by an empty one, which is then
+    /// filled again from the other members.
     pub(crate) fn open(&mut self) -> Result<(), JournalFault> {
         if self.store.take_damage() {
             self.contents = None;
@@ -77,7 +90,8 @@ impl Writer {
         self.room = 0;
     }
 
-    /// Writes all unsaved segments. After a failure they stay, and the next call opens the file again.
+    /// Writes all unsaved segments. After a failure the segments stay in memory, and the next call
+    /// opens the file again.
     pub(crate) fn save(&mut self) -> Result<(), JournalFault> {
         self.open()?;
         let mut contents = self.contents.take().unwrap_or_default();
@@ -97,7 +111,8 @@ impl Writer {
         let mut rest = segments.as_slice();
         while !rest.is_empty() {
             self.make_room(contents)?;
-            // Each transaction stays far below the part of the file that is kept free.
+            // Limit each transaction to the size of a trim, which is far below the part of the file
+            // that is kept free.
             let allowed = self.trim_bytes().cast_signed();
             let mut cost = 0;
             let fitting = rest.iter().take_while(|segment| {
@@ -111,6 +126,7 @@ impl Writer {
         Ok(())
     }
 
+    /// Adds the new ones among `segments` to all three tiers, in one transaction.
     fn write(&mut self, contents: &mut Contents, segments: &[Segment]) -> Result<(), JournalFault> {
         let mut rows = Vec::new();
         let mut replaced = Vec::new();
@@ -145,7 +161,9 @@ impl Writer {
         self.commit(contents, rows, &replaced)
     }
 
-    /// If `span` ends a minute, joins the segments of an earlier minute of its run. Also returns their keys.
+    /// If `span` ends on a whole minute, joins the segments that the same process made in the
+    /// minute that ended [`JOINED_AFTER_MS`] earlier. Returns their keys and the joined segment, or
+    /// `None` if they are incomplete or must stay apart.
     fn join_earlier(
         &self,
         span: &Span,
@@ -171,13 +189,15 @@ impl Writer {
         if parts.len() < 2 || saved_ms != MINUTE_MS {
             return Ok(None);
         }
-        // No record ends with this segment, and the longest pace claims the least.
+        // A segment's pace serves to date a crash that follows it, but this process went on
+        // recording. So use the pace with the longest interval, which promises the least.
         let whole = Span { to_ms, pace: Pace::Unmarked, ..parts[0] };
         let keys = parts.iter().map(|part| Tier::key_of_segment(part.run, part.from_ms));
         Ok(Some((keys.collect(), sum.segment(whole, &self.store.configured()))))
     }
 
-    /// Also deletes the `replaced` rows, and those below the floors.
+    /// Writes `rows` and `contents`, and deletes the `replaced` rows and the rows below the floors,
+    /// all in one transaction.
     fn commit(
         &self,
         contents: &Contents,
@@ -195,6 +215,8 @@ impl Writer {
         self.store.file.max_bytes() / TRIM_PARTS
     }
 
+    /// Measures the free room if the estimate is used up or the file's length has changed. Then
+    /// trims until half the size of a trim is free.
     fn make_room(&mut self, contents: &mut Contents) -> Result<(), JournalFault> {
         if self.room > 0 && self.store.file.bytes() == self.measured_at_bytes {
             return Ok(());
@@ -208,8 +230,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Deletes the oldest rows of the finest tier that has old ones. Their sums stay, so their time
-    /// only gets coarser steps. Returns false if the file is empty.
+    /// Deletes the oldest rows of the finest tier that has old rows. The coarser tiers keep their
+    /// sums of that time. Returns false if there was nothing to delete.
     fn trim(&self, contents: &mut Contents) -> Result<bool, JournalFault> {
         let newest_ms = contents.coverage.spans().iter().map(|span| span.to_ms).max();
         for spared_steps in [SPARED_STEPS, 0] {
@@ -226,7 +248,8 @@ impl Writer {
         Ok(false)
     }
 
-    /// The time up to which the rows of a tier must go for one trim; `None` if it has none.
+    /// The floor to which `tier` must be raised to free the bytes of one trim. Only rows that begin
+    /// before `until_ms` are considered, and the result is `None` if there are none.
     fn end_of_oldest(&self, tier: Tier, until_ms: u64) -> Result<Option<u64>, JournalFault> {
         let mut end_ms = None;
         let mut freed = 0;
@@ -252,7 +275,7 @@ fn cost_of(row: &[u8]) -> i64 {
     row.len() as i64 + ROW_OVERHEAD_BYTES
 }
 
-/// Gives up a time in this tier and in the finer ones.
+/// Raises the floor of `tier` and of the finer tiers. The next commit deletes the rows below it.
 fn raise_floors(contents: &mut Contents, tier: Tier, floor_ms: u64) {
     for floor in &mut contents.floors_ms[..=tier.index()] {
         *floor = floor_ms.max(*floor);
@@ -262,8 +285,10 @@ fn raise_floors(contents: &mut Contents, tier: Tier, floor_ms: u64) {
     }
 }
 
-/// The start of the newest week of records, if there are older ones. It counts records and reads no
-/// clock, so a clock that jumps ahead deletes nothing.
+/// The start of the newest week of records, if there are older records to delete.
+///
+/// It counts the steps of two hours that have a record, and reads no clock. Otherwise a clock that
+/// jumps a week ahead would delete the whole journal.
 fn start_of_week(contents: &Contents) -> Option<u64> {
     let step_ms = Tier::TwoHours.step_ms();
     let steps = contents.coverage.spans().iter().flat_map(|span| {

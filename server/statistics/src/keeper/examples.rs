@@ -1,4 +1,5 @@
-//! The refusals of `/v1/refusals` and the grants of `/v1/stale-holders`, from the journal's entries.
+//! Builds two lists from the journal's entries: the recent refusals of `/v1/refusals`, and the
+//! grants of `/v1/stale-holders`, which are grants that a client has used after their end.
 
 use crate::journal::entry::{Entry, Kind};
 use crate::journal::filter::{Filter, Found};
@@ -17,15 +18,16 @@ use std::collections::BTreeMap;
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct RefusalFilter {
-    /// Only those of this kind.
+    /// Selects only the refusals of this kind.
     pub kind: Option<RefusalKind>,
-    /// Only those that this policy caused.
+    /// Selects only the refusals that this policy caused.
     pub policy: Option<String>,
-    /// Only those that this binding caused.
+    /// Selects only the refusals that this binding caused.
     pub binding: Option<String>,
 }
 
-/// The newest refusals since `from_ms`.
+/// The newest refusals since `from_ms`. Failed accesses (401 and 403 for a credential) are left
+/// out, and so are the entries that only count refusals without their names.
 pub(crate) fn refusals(
     view: &View<'_>,
     grid: &Grid,
@@ -68,7 +70,7 @@ fn refusal(entry: Entry) -> Option<Refusal> {
     })
 }
 
-/// One item for each grant that was used since `from_ms`.
+/// Lists each ended grant that was used since `from_ms`, with the counts of its uses.
 pub(crate) fn stale_holders(
     view: &View<'_>,
     grid: &Grid,
@@ -78,11 +80,14 @@ pub(crate) fn stale_holders(
 ) -> Result<StaleHolders, JournalFault> {
     let Found { entries, is_capped, .. } =
         filter.find(view, grid, true, &|kind| kind == Kind::StaleHolder)?;
+    // By token: an entry that stands for all uses of the grant when `choose` picks the grants to
+    // list, and the item for the response.
     let mut grants: BTreeMap<u64, (Entry, StaleHolder)> = BTreeMap::new();
     for entry in entries {
         let Some(holder) = stale::holder_of(&entry) else { continue };
         let (sum, holder) = grants.entry(holder.token).or_insert_with(|| (entry.clone(), holder));
         sum.until_ms = sum.until_ms.max(entry.until_ms);
+        // The reason is the kind of use. Clear it, so that `choose` does not group by it.
         sum.reason = "".into();
         holder.at = Time(sum.until_ms);
         stale::count_uses(holder, &entry);
@@ -95,6 +100,7 @@ pub(crate) fn stale_holders(
     answer.missing_nodes.clone_from(&round.missing_nodes);
     let chosen = choose(grants.values().map(|(sum, _)| sum.clone()).collect(), filter.limit);
     answer.items.extend(chosen.iter().filter_map(|sum| Some(grants.remove(&sum.token?)?.1)));
+    // `started_nodes` tells the reader whose record lacks a part of the period.
     answer.started_nodes.extend(grid.gaps.iter().filter(|gap| gap.leader).filter_map(|it| it.node));
     let is_unrecorded =
         from_ms < grid.kept_since_ms || grid.gaps.iter().any(|gap| gap.node.is_none());

@@ -1,8 +1,13 @@
-//! What the members tell each other.
+//! The messages with which the members copy each other's journal records.
 //!
-//! A node offers each segment to all members when it seals it. A node that has missed some tells
-//! what it has, and gets the rest from whoever has that. A reader also gets the *drafts*, which are
-//! the segments that are not sealed yet.
+//! A *segment* is what one node has recorded in at most a minute. When a node *seals* (closes) a
+//! segment, it offers it to all members. To repair missed offers, each node also sends its
+//! [`Coverage`], the list of the times that it has, and every member responds with the segments
+//! that are not in it. One such fetch from all members is a [`Round`]. A round for a reader also
+//! brings the *drafts*, which are copies of the segments that are not sealed yet.
+//!
+//! `Node::reports` sends a message to every member, this node included. The messages are encoded
+//! with postcard, so add new variants only at the end.
 
 use super::{Keeper, Shared};
 use crate::journal::coverage::{Coverage, Role, Span};
@@ -16,29 +21,30 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Offers bring nearly all segments, so this only repairs what a partition or a restart has missed.
+/// How often a node fetches missed segments. Offers bring nearly all segments, so this only repairs
+/// what was missed in a partition or a restart.
 const CATCH_UP_EVERY: Duration = Duration::from_secs(10);
-/// A reader waits no longer for the segments that this node has missed.
+/// For how long a reader starts further rounds to fetch the segments that this node has missed.
 const CATCH_UP_FOR_READER: Duration = Duration::from_secs(1);
 
 #[derive(Serialize, Deserialize)]
 enum Message<'a> {
+    /// Brings a segment that the sender has just sealed.
     Offer(&'a [u8]),
     /// Asks for a [`Fetched`].
-    Fetch {
-        has: Coverage,
-        wants_draft: bool,
-    },
-    /// Asks for a [`Report`].
+    Fetch { has: Coverage, wants_draft: bool },
+    /// Asks for a [`Report`]: the figures of the last minutes, in steps of seconds.
     Steps(Question),
     /// Asks for the time and the verdicts of a [`Report`]. Releases before 0.7.0 do not answer.
     Verdicts(Question),
-    /// This member is about to be removed. Releases before 0.8.0 do not answer.
+    /// Announces that the member with this id is about to be removed. Releases before 0.8.0 do not
+    /// answer.
     Removing(u64),
 }
 
 #[derive(Serialize, Deserialize)]
 struct Fetched<'a> {
+    /// The sender's journal time. Followers set their journal's clock by the leader's.
     now_ms: u64,
     #[serde(borrow)]
     segments: Vec<&'a [u8]>,
@@ -46,17 +52,20 @@ struct Fetched<'a> {
 }
 
 impl Shared {
+    /// Handles a member's message. Returns the response, or `None` if the message is not valid.
     pub(super) fn answer(&self, message: &[u8]) -> Option<Vec<u8>> {
         let steady_ms = self.recorder.clock.steady_ms();
         match decode(message).ok()? {
             Message::Offer(bytes) => {
                 let segment = Segment::received(bytes)?;
-                // A follower counts only the requests that it refuses, but is in use with its leader.
+                // A follower counts only the requests that it refuses, so it may look idle in a
+                // busy cluster. It keeps its segments short for as long as the leader does.
                 let Span { role, pace, run, .. } = segment.span;
                 if role == Role::Leader && pace == Pace::Busy && run.node != self.id {
                     self.recorder.note_use();
                 }
-                // It is saved with this node's next segment, because each save syncs the log's disk.
+                // No save is requested here, because each save syncs the disk that also holds the
+                // Raft log. The segment is saved together with this node's next own segment.
                 self.store.add(segment);
                 Some(Vec::new())
             }
@@ -65,7 +74,8 @@ impl Shared {
                 Some(Vec::new())
             }
             Message::Fetch { has, wants_draft } => {
-                // The draft comes first. If it is sealed meanwhile, the answer has it twice.
+                // Take the draft first. If its segment is sealed in between, the response has both,
+                // and the reader ignores the draft. In the other order it would have neither.
                 let draft = wants_draft.then(|| self.recorder.draft(steady_ms));
                 let segments = self.store.missing_in(&has);
                 Some(encode(&Fetched {
@@ -83,22 +93,25 @@ impl Shared {
 }
 
 impl Keeper {
-    /// Saves this node's new segments, and offers them to the members. What a cancelled call has
-    /// not offered is left for the next.
+    /// Saves this node's new segments, and offers them to the members. If the call is cancelled,
+    /// the next call offers the segments that remain.
     pub(super) async fn publish(&self) {
         for segment in self.shared.recorder.unoffered() {
-            // A silent member delays each offer, and must not delay what is sealed meanwhile.
+            // Request a save before every offer. A member that does not answer delays each offer,
+            // and that must not delay saving the segments that are sealed meanwhile.
             self.shared.saver.save();
             self.node.reports(Topic::Journal, encode(&Message::Offer(&segment.bytes))).await;
             self.shared.recorder.offered(segment.span);
         }
     }
 
-    /// Takes over the record of a member, whose offers will be refused once it is removed.
+    /// Fetches the last segments of a member that is about to be removed, because its offers will
+    /// be refused afterwards.
     pub(crate) async fn before_removal(&self, member: u64) {
         let Shared { recorder, saver, .. } = &*self.shared;
         self.node.reports(Topic::Journal, encode(&Message::Removing(member))).await;
-        // Afterwards, nothing else tells whether the member had crashed.
+        // Note if the member does not answer. After the removal, nothing else would tell a member
+        // that had crashed from a healthy one.
         if self.fetch(false).await.missing_nodes.contains(&member) {
             recorder.note(Entry::of_silence(member, recorder.now_ms()));
         }
@@ -106,7 +119,7 @@ impl Keeper {
         saver.save();
     }
 
-    /// It never returns.
+    /// Fetches missed segments, without a pause for as long as new ones arrive. It never returns.
     pub(super) async fn keep_catching_up(&self) {
         let saver = &self.shared.saver;
         saver.opened().await;
@@ -115,14 +128,16 @@ impl Keeper {
             if let Some(request) = saving {
                 saver.tried(request).await;
             }
-            // What cannot be saved would be fetched again and again.
+            // Also pause if saving fails, because segments that cannot be saved would be fetched
+            // again and again.
             if saving.is_none() || saver.concern().is_some() {
                 tokio::time::sleep(CATCH_UP_EVERY).await;
             }
         }
     }
 
-    /// Readers share a round that began after they had asked.
+    /// A round with drafts that began after this call, so that the reader sees everything that
+    /// happened before it asked. Concurrent readers share one round.
     pub(super) async fn current(&self) -> Arc<Round> {
         let asked = Instant::now();
         self.shared.saver.opened().await;
@@ -134,8 +149,8 @@ impl Keeper {
         }
         let began = Instant::now();
         let mut round = self.fetch(true).await;
-        // An answer has only the oldest of the segments that this node lacks, so a node that has just
-        // joined or come back would show too low counts.
+        // A response has only the oldest of the segments that this node lacks. Without further
+        // rounds, a node that has just joined or come back would show counts that are too low.
         while round.was_behind && began.elapsed() < CATCH_UP_FOR_READER {
             self.shared.saver.tried(self.shared.saver.save()).await;
             round = self.fetch(true).await;
@@ -145,6 +160,7 @@ impl Keeper {
         round
     }
 
+    /// Runs one round, and adds the new segments to the store.
     async fn fetch(&self, wants_draft: bool) -> Round {
         let Shared { store, saver, recorder, .. } = &*self.shared;
         let question = encode(&Message::Fetch { has: store.coverage(), wants_draft });
@@ -173,7 +189,8 @@ impl Keeper {
         round
     }
 
-    /// The short steps that each member has in its memory; `None` for one that does not answer.
+    /// Asks each member for its figures of the last minutes, in the steps of seconds that it keeps
+    /// in memory. The report is `None` for a member that does not answer.
     pub(super) async fn steps(&self, question: Question) -> Vec<(u64, Option<Report>)> {
         let of_verdicts = question.selection.verdicts;
         let message =

@@ -1,4 +1,11 @@
-//! Keeps this node's journal: saves it, exchanges it with the members, and reads it for the API.
+//! Runs this node's journal (the last week's figures and events): saves it, exchanges it with the
+//! other members, and reads it for the API.
+//!
+//! The recorder produces *segments*, each with what this node has seen in at most a minute. When it
+//! *seals* (closes) one, the [`Keeper`] has it saved (`saver`) and sends it to the members
+//! (`exchange`). A read begins with a *round*, in which every member is asked for the segments that
+//! this node lacks and for a *draft*, a copy of its unsealed segment. So a read on any node covers
+//! the whole cluster up to the present.
 
 mod examples;
 mod exchange;
@@ -23,7 +30,8 @@ use std::sync::Arc;
 use std::time::Instant;
 use tokio::sync::{Mutex, Semaphore};
 
-/// A read of a week takes a core for milliseconds, so further readers wait.
+/// The most reads that run at once. A read of a week takes a core for milliseconds, so further
+/// readers wait.
 const READERS_MAX: usize = 2;
 
 pub(crate) struct Keeper {
@@ -34,7 +42,8 @@ pub(crate) struct Keeper {
     readers: Arc<Semaphore>,
 }
 
-/// What answers the members. It must not own the node.
+/// The state that is needed to answer other members. The node owns the callback that holds it, so
+/// it must not own the node in turn.
 struct Shared {
     id: u64,
     store: Arc<Store>,
@@ -50,6 +59,8 @@ impl Keeper {
         recorder: Arc<Recorder>,
         make: Maker<'_>,
     ) -> prometheus::Result<Self> {
+        // A lone node has no member whose record could show that it served while its journal was
+        // not saved. The last command in its log shows that instead.
         let is_alone = node.other_members().is_empty();
         if is_alone && let Some(stamp_ms) = node.last_led_stamp_ms() {
             store.set_led_ms(date_of(stamp_ms));
@@ -62,7 +73,7 @@ impl Keeper {
         Ok(Self { node, shared, last_round: Mutex::default(), readers })
     }
 
-    /// It never returns.
+    /// Publishes this node's segments, and fetches those that it has missed. It never returns.
     pub(crate) async fn run(&self) {
         tokio::join!(self.keep_publishing(), self.keep_catching_up());
     }
@@ -83,11 +94,13 @@ impl Keeper {
         tokio::join!(saver.tried(saver.close()), self.publish());
     }
 
+    /// The warning that the journal cannot be saved, if the last attempt has failed.
     pub(crate) fn concern(&self) -> Option<Concern<'static>> {
         self.shared.saver.concern()
     }
 
-    /// Runs `look` on another thread, with all that the members know of a period.
+    /// Asks the members for their newest records, and then runs `look` on a blocking thread. `look`
+    /// gets the journal's rows, the steps of time that cover `period`, and the round.
     pub(crate) async fn read<T: Send + 'static>(
         &self,
         period: Period,
@@ -107,13 +120,17 @@ impl Keeper {
         match read.await {
             Ok(Ok(found)) => found,
             Err(ended) if ended.is_panic() => std::panic::resume_unwind(ended.into_panic()),
-            // Segments in memory are checked, so this is a shutdown.
+            // The read falls back to the segments in memory, which are known to be readable. So it
+            // fails only if the runtime is shutting down.
             _ => Err(Forgotten { kept_since: Time(now_ms) }),
         }
     }
 
-    /// The figures of a period. The last minutes come in the short steps that the members have in
-    /// memory, unless a process that has ended had requests in them.
+    /// The figures of a period, added up over all nodes.
+    ///
+    /// The journal's shortest step is a minute. For a period of the last few minutes, the members
+    /// are asked for the shorter steps that they keep in memory. That is not done if a process that
+    /// has since ended had requests in the period, because those would be missing.
     pub(crate) async fn figures(
         &self,
         period: Period,
@@ -123,7 +140,8 @@ impl Keeper {
         let mut merged = self
             .read(period, move |view, grid, round| Merged::of_rows(view, grid, round, &selected))
             .await?;
-        // A journal that is only minutes old fills any longer window with short steps too.
+        // If the journal is only minutes old, the short steps cover all of it, so they are used for
+        // a longer period too.
         let kept_ms =
             merged.grid.to_ms.saturating_sub(merged.grid.kept_since_ms).max(Window::MIN_MS);
         if let Period::Last(asked_ms) = period
@@ -134,6 +152,7 @@ impl Keeper {
             let step_ms = question.step_ms;
             merged = merged.refined(window_ms, step_ms, self.steps(question).await);
         }
+        // Changes of bindings come from the audit log. Drop the copies that release 0.5 has stored.
         merged.changes.retain(|change| !matches!(change.what, Changed::Binding(_)));
         for record in self.node.local_audit(merged.grid.row_times_ms()).await.unwrap_or_default() {
             let what = record.changed_binding().map(|name| Changed::Binding(name.to_owned()));
@@ -184,7 +203,8 @@ impl Drop for Keeper {
     }
 }
 
-/// A window may be shorter than the steps that cover it.
+/// The time from which single events are listed. The grid begins on a whole step, which can be
+/// earlier than the start of the last `window_ms` that the reader has asked for.
 fn exact_start_ms(period: Period, grid: &Grid) -> u64 {
     match period {
         Period::Last(window_ms) => grid.to_ms.saturating_sub(window_ms),

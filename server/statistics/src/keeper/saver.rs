@@ -1,4 +1,8 @@
-//! The thread that writes the file. A disk that hangs or fails holds up only this thread.
+//! The thread that writes the journal's file. A disk that hangs or fails holds up only this thread.
+//!
+//! Other tasks ask for a save with [`Saver::save`], and get the number of their request. Each pass
+//! of the thread writes everything that is unsaved, and so serves all requests up to the newest. A
+//! caller can wait for its request with [`Saver::tried`], but only until a timeout.
 
 use crate::journal::store::Store;
 use crate::journal::writer::Writer;
@@ -10,28 +14,32 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// How long a reader, a member or a shutdown waits for the disk.
+/// The longest time that a caller, such as a reader or the shutdown, waits for the disk.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) struct Saver {
     requests: Mutex<SaveRequests>,
     has_requests: Condvar,
-    /// The number of the last order that has been tried.
+    /// The number of the last request that has been tried, with or without success. It is
+    /// `u64::MAX` once there is no thread, so that nobody waits for one.
     done: watch::Sender<u64>,
+    /// Why the last save has failed, if it has.
     fault: Mutex<Option<String>>,
     bytes: IntGauge,
 }
 
 #[derive(Clone, Copy)]
 struct SaveRequests {
+    /// The number of the newest request. Request 1 is made at the start, and opens the file.
     number: u64,
-    /// Releases need the free space more, so nothing is written.
+    /// While the disk is nearly full, nothing is saved. The remaining space is needed for the log
+    /// entries that release locks.
     is_disk_short: bool,
     is_closing: bool,
 }
 
 impl Saver {
-    /// Opens the file in the background.
+    /// Starts the thread, which first opens the file.
     pub(crate) fn start(
         store: &Arc<Store>,
         is_disk_short: bool,
@@ -64,7 +72,8 @@ impl Saver {
             if !requests.is_disk_short {
                 self.note(writer.save().err().map(|fault| fault.to_string()));
             } else if store.file.bytes() > 0 {
-                // The concerns about the disk say what is wrong.
+                // Open an existing file, so that it can still be read. A failure is not reported,
+                // because the concerns about the full disk already say what is wrong.
                 let _ = writer.open();
             }
             self.bytes.set(store.file.bytes().try_into().unwrap_or(i64::MAX));
@@ -84,6 +93,7 @@ impl Saver {
         *requests
     }
 
+    /// Stores the result of a save. Only the first of a series of failures is logged.
     fn note(&self, fault: Option<String>) {
         let mut before = self.fault.lock();
         if let (None, Some(fault)) = (&*before, &fault) {
@@ -92,7 +102,7 @@ impl Saver {
         *before = fault;
     }
 
-    /// Has the unsaved segments written. Returns the number of this order.
+    /// Asks the thread to write the unsaved records. Returns the number of this request.
     pub(crate) fn save(&self) -> u64 {
         let mut requests = self.requests.lock();
         requests.number += 1;
@@ -100,19 +110,19 @@ impl Saver {
         requests.number
     }
 
-    /// Has them written, and then the file closed.
+    /// As [`Self::save`], and the thread then closes the file and ends.
     pub(crate) fn close(&self) -> u64 {
         self.requests.lock().is_closing = true;
         self.save()
     }
 
-    /// Waits briefly until an order has been tried.
+    /// Waits until the thread has tried this request, or for [`TIMEOUT`] at most.
     pub(crate) async fn tried(&self, request: u64) {
         let mut done = self.done.subscribe();
         let _ = tokio::time::timeout(TIMEOUT, done.wait_for(|done| *done >= request)).await;
     }
 
-    /// Waits briefly until the first try to open the file is over.
+    /// Waits until the first attempt to open the file is over, or for [`TIMEOUT`] at most.
     pub(crate) async fn opened(&self) {
         self.tried(1).await;
     }
@@ -121,6 +131,7 @@ impl Saver {
         self.requests.lock().is_disk_short = is_short;
     }
 
+    /// The warning for the operator, if the last save has failed.
     pub(crate) fn concern(&self) -> Option<Concern<'static>> {
         let fault = self.fault.lock().clone()?;
         let message = format!(

@@ -1,8 +1,16 @@
-//! This node's figures and events. Each fact enters through one function: `stage`, `served`,
-//! `refused`, `judged`, `ended`, `count_holders`, `note`, `elected`, `tick`.
+//! Records what happens on this node: its *figures* (counts and latency histograms) and its notable
+//! events. The recorder feeds the journal, the Prometheus metrics and the health of workloads, so
+//! each fact is reported to it only once.
 //!
-//! A request adds to the running second under a short lock. The tick moves that second into the
-//! rings and the journal's segment, and readers work on those, so that they do not hold up requests.
+//! A request only adds to the figures of the running second, under a short lock. Once a second, and
+//! before each read, a *flush* moves those figures into [`Past`]. That holds the last minutes in
+//! ring buffers, and the open *segment*, which is the part of the journal that this node is
+//! recording. Readers work on `Past`, so they do not hold up requests. A segment is *sealed*
+//! (closed) every few seconds, or once a minute on an idle node, and then saved and sent to the
+//! other members.
+//!
+//! Events wait in a list until a flush *folds* them, which keeps a few examples of each sort and
+//! counts the rest.
 
 mod past;
 
@@ -30,21 +38,23 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// So many new entries are folded at once, on a thread that no request waits for.
+/// When this many events are waiting, they are folded without waiting for the next second, on a
+/// thread that no request waits for.
 const FOLD_FROM: usize = 512;
-/// If that thread falls so far behind, further entries are only counted.
+/// If the folding falls this many events behind, further events are only counted, without their
+/// names. That bounds the memory that a flood can take.
 const FRESH_MAX: usize = 32 * FOLD_FROM;
 
 pub(crate) struct Recorder {
     pub(crate) health: Health,
     pub(crate) clock: Clock,
-    /// Asks for a call of [`Recorder::flush_now`].
+    /// Wakes the task that calls [`Recorder::flush_now`].
     pub(crate) needs_flush: Notify,
-    /// Asks for a call of [`Recorder::unoffered`].
+    /// Wakes the task that saves and sends the segments of [`Recorder::unoffered`].
     pub(crate) has_sealed: Notify,
     /// Whether the node has been used since the last flush.
     is_used: AtomicBool,
-    /// Whether the last segment has announced the next for the end of the minute.
+    /// Whether the node is idle, so that its next segment is due only at the end of the minute.
     is_idle: AtomicBool,
     running: Mutex<Running>,
     service: Mutex<Service>,
@@ -52,27 +62,33 @@ pub(crate) struct Recorder {
     fresh: Mutex<Fresh>,
     metrics: Operations,
     store: Arc<Store>,
-    /// The segments that the members have not been offered.
+    /// The sealed segments that have not been sent to the members yet.
     sealed: Mutex<Vec<Segment>>,
-    /// Taken before the other locks.
+    /// To avoid a deadlock, lock this before any of the other mutexes.
     past: Mutex<Past>,
 }
 
-/// The entries since the last fold.
+/// The events since the last fold.
 #[derive(Default)]
 struct Fresh {
     entries: Vec<Entry>,
+    /// Counts the events beyond [`FRESH_MAX`].
     overflow: Others,
 }
 
+/// The figures of requests since the last flush.
 struct Running {
+    /// The limited number of domains that have figures of their own.
     domains: Places<Tally>,
+    /// The figures of all other domains, and of requests without a domain.
     other: Tally,
+    /// Whether a domain was counted in `other` for lack of room.
     capped: bool,
 }
 
 impl Recorder {
-    /// Begins a run, and seals its first segment, so that even an early crash leaves a trace.
+    /// Creates the recorder, and seals a first segment at once, so that even an early crash leaves
+    /// a trace in the journal.
     pub(crate) fn new(
         node: u64,
         wall_clock_ms: u64,
@@ -108,11 +124,13 @@ impl Recorder {
         self.store.configured()
     }
 
-    /// Takes effect with the next tick.
+    /// Sets the domains that have settings of their own. From the next flush on, they are preferred
+    /// when there are too many domains to count each separately.
     pub(crate) fn set_configured(&self, domains: impl IntoIterator<Item = Arc<str>>) {
         self.store.set_configured(Arc::new(domains.into_iter().collect()));
     }
 
+    /// Records the duration of one stage of a write, such as the sync to disk.
     pub(crate) fn stage(&self, stage: Stage, took: Duration) {
         self.service.lock().stages[stage as usize].record(took);
         self.metrics.stages[stage as usize].observe(took.as_secs_f64());
@@ -148,11 +166,13 @@ impl Recorder {
         self.note(cause.entry(subject, self.now_ms()));
     }
 
-    /// Counts a binding's last verdict on an attempt.
+    /// Counts a binding's last verdict on one attempt of a request. `None` means that the policy
+    /// failed.
     pub(crate) fn judged(&self, revision: Revision, verdict: Option<Verdict>) {
         self.verdicts.lock().counts.entry(revision).or_default().count(verdict);
     }
 
+    /// Records the end of a wait or of a grant.
     pub(crate) fn ended(&self, resource: &ResourceName, owner: &Owner, ending: Ending<'_>) {
         match ending {
             Ending::Wait(wait) => {
@@ -182,14 +202,17 @@ impl Recorder {
         }
     }
 
-    /// Samples how many `holders` one domain has, or all have, and the `limit` of each domain.
+    /// Takes this second's sample of each domain's holders, and of the limit that its hold target
+    /// puts on them. `holders` returns the count for one domain, or for all domains if given
+    /// `None`.
     pub(crate) fn count_holders(
         &self,
         holders: &impl Fn(Option<&str>) -> u64,
         limit: &impl Fn(&str) -> Option<u64>,
     ) {
         self.metrics.set_holders(holders, limit);
-        // The node is asked without the lock, because the node counts holds under its own locks.
+        // Call `holders` and `limit` without holding `running`. They take the node's locks, and the
+        // node calls this recorder while it holds those, so that could deadlock.
         let names = self.running.lock().domains.names();
         let samples = Vec::from_iter(names.iter().map(|name| (holders(Some(name)), limit(name))));
         let mut others = holders(None);
@@ -204,6 +227,7 @@ impl Recorder {
         other.holds.holder_seconds += others;
     }
 
+    /// Adds the end of a wait to the journal, if the wait was long or the waiter gave up.
     fn note_wait(&self, resource: &ResourceName, owner: &Owner, wait: EndedWait<'_>) {
         let (kind, reason) = match wait.outcome {
             Ok(_) if wait.waited < EndedWait::NOTABLE => return,
@@ -211,7 +235,7 @@ impl Recorder {
             Err(LeftHow::Cancelled) => (Kind::GaveUp, "cancelled"),
             Err(LeftHow::Disconnected) => (Kind::GaveUp, "disconnected"),
             Err(LeftHow::LeaseEnded) => (Kind::GaveUp, "lease_ended"),
-            // The client is refused, and the node that tells it so notes that.
+            // These waits end with a refusal, which the node that sends it to the client records.
             Err(LeftHow::TimedOut | LeftHow::Deadlock | LeftHow::Denied) => return,
         };
         self.note(Entry {
@@ -225,7 +249,7 @@ impl Recorder {
 
     /// Adds an event to the journal.
     pub(crate) fn note(&self, entry: Entry) {
-        // A concern can last for weeks on a node that nobody uses.
+        // A concern can last for weeks on a node that nobody uses, so it does not count as use.
         if entry.kind != Kind::Concern {
             self.note_use();
         }
@@ -239,7 +263,9 @@ impl Recorder {
         }
     }
 
-    /// Keeps the segments short. An idle node seals at once, to announce its shorter segments.
+    /// Notes that the node is in use, so that it seals a segment every few seconds and a crash
+    /// loses little. An idle node is woken to seal at once, because its last segment has told
+    /// readers that the next is due only at the end of the minute.
     pub(crate) fn note_use(&self) {
         self.is_used.store(true, Relaxed);
         if self.is_idle.load(Relaxed) {
@@ -247,6 +273,8 @@ impl Recorder {
         }
     }
 
+    /// Applies `add` to the figures of `domain`, or to those of all other domains if there is no
+    /// room for it.
     fn count(&self, domain: Option<&str>, add: impl FnOnce(&mut Tally)) {
         self.note_use();
         let Running { domains, other, capped } = &mut *self.running.lock();
@@ -268,6 +296,7 @@ impl Running {
         Self { domains: Places::new(DOMAINS_MAX, PAUSE_MS), other: Tally::default(), capped: false }
     }
 
+    /// Takes out the figures, and lets the domains that have become idle give up their room.
     fn drain(&mut self, now_ms: u64, configured: Configured) -> Domains {
         let mut tallies = BTreeMap::new();
         for (domain, tally) in self.domains.iter_mut().filter(|(_, tally)| !tally.is_empty()) {

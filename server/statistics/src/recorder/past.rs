@@ -1,4 +1,19 @@
-//! What the recorder has moved out of the running second: the rings, and the journal's segment.
+//! The part of the recorder that keeps the recent past, and cuts it into the journal's segments.
+//!
+//! Requests add their counts and latencies to the recorder's running second. A *flush* moves them
+//! to two places in [`Past`]:
+//!
+//! - The *rings* are ring buffers of the last minutes in steps of seconds. They serve the charts of
+//!   short periods and the concerns about this node.
+//! - The open *segment* is the part of the journal that this node is recording. To *seal* it means
+//!   to close it, queue it for the file and for the other members, and begin the next.
+//!
+//! A segment lies within one minute, one role (leader, follower or leaderless) and one *run*, which
+//! is the life of this process up to a jump of its clock. Each segment also states its *pace*, the
+//! interval after which the next is due, from which readers date a crash.
+//!
+//! Some functions take `steady_ms`, the time without the clock's jumps, and convert it while they
+//! hold the lock on `Past`. A time that was converted earlier could be from before a jump.
 
 use super::Recorder;
 use crate::figures::{Domains, Measure, OTHER, Service, Tally};
@@ -23,33 +38,40 @@ use std::sync::atomic::Ordering::Relaxed;
 
 /// A node counts as idle after so long without a request.
 const IDLE_AFTER_MS: u64 = MINUTE_MS;
-/// A process whose tick is so late has been frozen.
+/// If the tick of each second is this late, the process is taken to have been frozen.
 const FROZEN_AFTER_MS: u64 = 2_000;
-/// A node that still runs so long after its removal began has not been removed.
+/// If a node still runs this long after its removal began, the removal is taken to have failed.
 const REMOVAL_MS: u64 = 30_000;
-/// The client of a late renewal or release is usually found in the history within this time.
+/// How long a refusal is kept out of sealed segments while its client is looked up in the history
+/// (see [`lacks_client`]). The client is usually found within this time.
 const NAMED_WITHIN_MS: u64 = 3_000;
 
 pub(super) struct Past {
+    /// The time of the last flush.
     flushed_ms: u64,
+    /// One ring for each step length in [`STEPS_MS`].
     rings: [Ring<(Domains, Service), STEPS_MAX>; STEPS_MS.len()],
     verdict_rings: [Ring<Verdicts, STEPS_MAX>; STEPS_MS.len()],
     run: Run,
     role: Role,
     /// The start of the segment that is not sealed yet.
     from_ms: u64,
-    /// What it has.
+    /// The content of the open segment.
     sum: Sum,
-    /// The entries of the last sealed segments, so that no live concern needs the file.
+    /// The events of the segments that were sealed in the last [`WINDOW_MS`], so that the current
+    /// concerns can be computed without reading the file.
     sealed_entries: Vec<Entry>,
+    /// Why the run has ended, once it has.
     end: Option<End>,
-    /// What the last sealed segment has announced.
+    /// The pace that the last sealed segment has stated.
     pace: Pace,
+    /// The node counts as in use until this time.
     busy_until_ms: u64,
+    /// The node counts as being removed from the cluster until this time.
     leaving_until_ms: u64,
-    /// When the next tick is expected, if a freeze ends this node's role.
+    /// When the next tick is expected. It is `None` if a late tick must not count as a freeze.
     next_tick_ms: Option<u64>,
-    /// The hold times by domain since [`Recorder::take_hold_times`].
+    /// The hold times by domain since the last call of [`Recorder::take_hold_times`].
     hold_times: BTreeMap<String, Histogram>,
 }
 
@@ -87,7 +109,8 @@ impl Past {
         }
     }
 
-    /// The segment as it is now. It is never empty, and never leaves its minute.
+    /// Encodes the open segment as it is now. Its span is at least 1 ms long and ends within its
+    /// minute, because other members refuse any other segment.
     fn segment(&mut self, now_ms: u64, configured: &Configured) -> Segment {
         let Self { run, role, from_ms, end, .. } = *self;
         let to_ms = now_ms.clamp(from_ms + 1, self.minute_ends_ms());
@@ -96,7 +119,8 @@ impl Past {
     }
 }
 
-/// Whether it is a late renewal or release that did not name its client.
+/// Whether the entry is the refusal of a renewal or release that came after its grant had ended,
+/// and did not name its client. The client can be found in the history by the grant's token.
 fn lacks_client(entry: &Entry) -> bool {
     matches!(entry.kind, Kind::Refusal(_)) && entry.token.is_some() && entry.client().is_none()
 }
@@ -117,7 +141,8 @@ impl Recorder {
         self.seal(past, now_ms);
     }
 
-    /// Sets the journal's clock. The run ends, so that no run's segments overlap.
+    /// Sets the journal's clock, and begins a new run. Within one run, a clock that was set back
+    /// would give overlapping segments, which the journal refuses.
     pub(crate) fn set_clock(&self, right_ms: u64) {
         let past = &mut *self.past.lock();
         let now_ms = self.now_ms();
@@ -129,7 +154,8 @@ impl Recorder {
         self.seal(past, right_ms);
     }
 
-    /// Seals a segment in each role, so that a reader knows in which one a crash came.
+    /// Notes this node's current role. On a change, it seals the old role's segment, and at once a
+    /// first segment in the new role. So a reader knows in which role the node was if it crashes.
     pub(crate) fn take_role(&self, role: Role, now_ms: u64) {
         let past = &mut *self.past.lock();
         self.end_role_if_frozen(past, now_ms);
@@ -152,7 +178,8 @@ impl Recorder {
         self.seal(past, now_ms + 1);
     }
 
-    /// Seals at once if this node is the `member` that is about to be removed.
+    /// If this node is the `member` that is about to be removed, seals a segment that says so. The
+    /// end of this node's record is then not mistaken for a loss.
     pub(crate) fn before_removal(&self, member: u64, steady_ms: u64) {
         let past = &mut *self.past.lock();
         let now_ms = self.clock.at(steady_ms);
@@ -163,7 +190,8 @@ impl Recorder {
         }
     }
 
-    /// Starts a second, with the numbers of locks and waiters if this node knows them.
+    /// Flushes the second that has ended, and begins the next. `sizes` has the numbers of locks and
+    /// of waiters if this node leads.
     pub(crate) fn tick(&self, now_ms: u64, sizes: Option<(u64, u64)>) {
         self.flush(&mut self.past.lock(), now_ms);
         self.metrics.tick(self.clock.steady_ms(), self.configured());
@@ -175,8 +203,10 @@ impl Recorder {
         self.past.lock().next_tick_ms = at_ms;
     }
 
-    /// A frozen process has neither led nor followed. If it claimed its role for that time, a freeze
-    /// of a majority would be no outage.
+    /// If the expected tick is long overdue, records the time since then as leaderless.
+    ///
+    /// A frozen process has neither led nor followed. If it claimed its role for that time, the
+    /// journal would show no outage when a majority was frozen.
     fn end_role_if_frozen(&self, past: &mut Past, now_ms: u64) {
         let is_missed = |tick_ms: &mut u64| now_ms > *tick_ms + FROZEN_AFTER_MS;
         if let Some(frozen_ms) = past.next_tick_ms.take_if(is_missed) {
@@ -190,6 +220,7 @@ impl Recorder {
         self.flush(past, self.now_ms());
     }
 
+    /// Moves the new events into the open segment, where they are reduced to examples and counts.
     fn fold_fresh(&self, past: &mut Past) {
         let fresh = take(&mut *self.fresh.lock());
         if !fresh.entries.is_empty() {
@@ -200,7 +231,9 @@ impl Recorder {
         }
     }
 
-    /// Adds what happened since the last flush to the steps in which that flush lay.
+    /// Moves everything that was counted since the last flush into the rings and the open segment,
+    /// and seals the segment if it is due. In the rings, the counts go to the step in which the
+    /// last flush lay.
     fn flush(&self, past: &mut Past, now_ms: u64) {
         self.end_role_if_frozen(past, now_ms);
         let service = take(&mut *self.service.lock());
@@ -234,24 +267,27 @@ impl Recorder {
     }
 
     fn seal_if_due(&self, past: &mut Past, now_ms: u64) {
+        // A node that stops being idle seals at once, to tell readers of its faster pace.
         let wakes = past.pace == Pace::Idle && past.pace_at(now_ms) != Pace::Idle;
         let is_due = wakes || now_ms >= past.pace.due_ms(past.from_ms);
         if !is_due || past.end.is_some() {
             return;
         }
-        // A sealed entry could not get its client any more, so it waits for the next segment.
+        // A sealed entry cannot be changed, so an entry whose client is still being looked up moves
+        // on to the next segment.
         let awaits_client =
             |it: &mut Entry| lacks_client(it) && now_ms < it.at_ms + NAMED_WITHIN_MS;
         let mut waiting: Vec<_> = past.sum.entries.extract_if(.., awaits_client).collect();
         self.seal(past, now_ms);
         let minute_ms = Tier::Minute.floor(now_ms);
-        // Readers look for an entry in the rows of its own minute.
+        // Readers look for an entry in the rows of its own minute, so an entry that moves into the
+        // next minute must be dated in that minute.
         for entry in &mut waiting {
             entry.at_ms = entry.at_ms.max(minute_ms);
             entry.until_ms = entry.until_ms.max(minute_ms);
         }
         past.sum.entries = waiting;
-        // A process that was frozen has no record of the minutes between.
+        // If the process was frozen, skip the minutes of which it has no record.
         past.from_ms = past.from_ms.max(minute_ms);
     }
 
@@ -276,8 +312,7 @@ impl Recorder {
         self.sealed.lock().retain(|segment| segment.span != span);
     }
 
-    /// The segment that is not sealed yet. It takes the steady time, because the journal's clock may
-    /// be set until the lock is held.
+    /// A copy of the open segment, for a reader that needs the present too.
     pub(crate) fn draft(&self, steady_ms: u64) -> Segment {
         let past = &mut *self.past.lock();
         let now_ms = self.clock.at(steady_ms);
@@ -285,7 +320,8 @@ impl Recorder {
         past.segment(now_ms, &self.configured())
     }
 
-    /// `None` if no ring has such steps.
+    /// The figures of the last minutes from the ring that `question` asks for, or `None` if no ring
+    /// has steps of that length.
     pub(crate) fn report(&self, question: &Question, steady_ms: u64) -> Option<Report> {
         let ring = STEPS_MS.iter().position(|ms| *ms == question.step_ms)?;
         let mut past = self.past.lock();
@@ -294,7 +330,8 @@ impl Recorder {
         Some(Report::of(question, past.flushed_ms, steps, &self.configured()))
     }
 
-    /// As [`Self::report`]: a time in the newest step, and the verdicts.
+    /// As [`Self::report`], for the verdicts of bindings. Also returns a time that lies in the
+    /// newest step.
     pub(crate) fn verdicts(
         &self,
         question: &Question,
@@ -307,9 +344,9 @@ impl Recorder {
         Some((past.flushed_ms, Verdicts::series(&steps)))
     }
 
-    /// Shows `look` what this process has recorded in the last [`WINDOW_MS`].
+    /// Calls `look` with what this process has recorded in the last [`WINDOW_MS`].
     pub(crate) fn recent<T>(&self, steady_ms: u64, look: impl FnOnce(Strain<'_>) -> T) -> T {
-        /// The ring whose whole steps span that time.
+        /// The ring with steps of 5 s. Sixty of them make up the window.
         const RING: usize = 1;
         let past = &mut *self.past.lock();
         let now_ms = self.clock.at(steady_ms);
@@ -334,7 +371,7 @@ impl Recorder {
         take(&mut past.hold_times)
     }
 
-    /// The ended grants of the refusals since `from_ms` that have no client.
+    /// The tokens of the unsealed refusals since `from_ms` whose client is still unknown.
     pub(crate) fn without_client(&self, from_ms: u64) -> Vec<Token> {
         let past = &mut *self.past.lock();
         self.fold_fresh(past);
@@ -342,6 +379,7 @@ impl Recorder {
         recent.filter(|entry| lacks_client(entry)).filter_map(|it| it.token.map(Token)).collect()
     }
 
+    /// Fills in the client of the unsealed refusals that came too late for the grant with `token`.
     pub(crate) fn name_client(&self, token: Token, name: &ClientId) {
         for entry in &mut self.past.lock().sum.entries {
             if lacks_client(entry)

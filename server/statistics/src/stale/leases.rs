@@ -1,16 +1,22 @@
-//! Finds the grants of lost leases. The history has no index for that, and one request may name
-//! many leases, so no request waits for the search.
+//! Finds the grants that belonged to a lost lease, after its client has tried to use that lease.
+//! Each of those grants is then recorded as having a stale holder.
+//!
+//! The history of grants has no index by lease, so we read all grants that ended in the same
+//! millisecond as the lease. One request may name many leases, so the search runs in a background
+//! task, and no request waits for it.
 
 use super::notes::{Notes, UsedLease};
 use leasehold_node::Node;
 use std::time::Duration;
 
-/// Between two rounds, so that a client that retries in a loop causes few reads.
+/// The pause between two rounds of searches, so that a client that retries in a loop causes few
+/// reads.
 const PAUSE: Duration = Duration::from_millis(250);
-/// More grants than usually end in one millisecond: an expiry ends 256 at a time by default.
+/// The most grants that one search reads. Usually far fewer end in one millisecond, because an
+/// expiry ends 256 at a time by default.
 const GRANTS_MAX: usize = 4_096;
 
-/// It never returns.
+/// Searches for the grants of the leases that are queued in `notes`. It never returns.
 pub(crate) async fn look_up(node: &Node, notes: &Notes) {
     loop {
         let mut leases = notes.take_leases().await;
@@ -24,7 +30,8 @@ pub(crate) async fn look_up(node: &Node, notes: &Notes) {
     }
 }
 
-/// Leases that ended in the same millisecond share one read.
+/// Records the grants of `leases`, which all ended at `ended_at_ms` and so share one read. If the
+/// read fails or is cut short, the journal notes that its list is incomplete.
 async fn note_grants(node: &Node, notes: &Notes, ended_at_ms: u64, leases: &[UsedLease]) {
     let Ok(records) = node.grants_ended_at(ended_at_ms, GRANTS_MAX).await else {
         notes.note_dropped(leases[0].uses);

@@ -1,4 +1,9 @@
-//! Who has used a grant after its end. The node that leads notes them in the journal.
+//! Tracks *stale holders*: clients that use a grant after it has ended, in a renewal, a release or
+//! a fence check.
+//!
+//! The leader notes each such use in the journal (`notes`). If the client has named only a lease,
+//! its grants are looked up first (`leases`). The functions in this file turn the journal's entries
+//! back into the items of `/v1/stale-holders`.
 
 mod leases;
 mod notes;
@@ -12,7 +17,7 @@ use leasehold_wire::api::{EndedHow, StaleHolder, Time};
 use serde::Deserialize as _;
 use serde::de::value::{Error, StrDeserializer};
 
-/// The word for a use, in metrics and in the journal.
+/// The name of a kind of use, as a metric's label and as the reason of a journal entry.
 const fn word(kind: StaleUse) -> &'static str {
     match kind {
         StaleUse::Renewal => "renewal",
@@ -21,7 +26,8 @@ const fn word(kind: StaleUse) -> &'static str {
     }
 }
 
-/// The grant that an entry is about, without its uses.
+/// The ended grant that an entry is about, with no uses counted yet. Returns `None` for an entry
+/// that only counts uses, without their grant.
 pub(crate) fn holder_of(entry: &Entry) -> Option<StaleHolder> {
     Some(StaleHolder::new(
         entry.resource()?.as_str(),
@@ -32,6 +38,7 @@ pub(crate) fn holder_of(entry: &Entry) -> Option<StaleHolder> {
     ))
 }
 
+/// Adds the uses that `entry` counts to `holder`.
 pub(crate) fn count_uses(holder: &mut StaleHolder, entry: &Entry) {
     holder.late_ms = holder.late_ms.max(entry.took_ms.unwrap_or_default());
     let count = if entry.reason == word(StaleUse::Renewal) {

@@ -1,4 +1,8 @@
-//! Turns the late uses that this node sees into entries of the journal.
+//! Records each use of a grant that has already ended, in the journal and in a Prometheus counter.
+//!
+//! The node reports such uses on the thread of the request. A use of a grant is recorded at once. A
+//! use of a lost lease is only queued here, because its grants must first be searched in the
+//! history, which a background task does (see `leases.rs`).
 
 use super::word;
 use crate::journal::entry::{Entry, Kind, Names};
@@ -15,22 +19,24 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::Notify;
 
-/// Leases that wait for their look-up. A whole fleet may come back at once after a partition.
+/// The most queued leases. It is large because a whole fleet of clients may come back at once after
+/// a partition.
 const LEASES_MAX: usize = 4_096;
 
 pub(crate) struct Notes {
     recorder: Arc<Recorder>,
+    /// The lost leases whose grants have not been looked up yet.
     leases: Mutex<BTreeMap<(LeaseId, StaleUse), UsedLease>>,
     has_leases: Notify,
     uses: IntCounterVec,
 }
 
-/// Uses of one kind, of one grant or lease.
+/// The uses of one kind, such as renewals, of one grant or lease.
 #[derive(Clone, Copy)]
 pub(super) struct Uses {
     kind: StaleUse,
     count: u64,
-    /// How late the last one was.
+    /// How long after the end of the grant or lease the last use came.
     late_ms: u64,
 }
 
@@ -75,7 +81,7 @@ impl Notes {
         }
     }
 
-    /// Waits until a lost lease is used, and takes all that wait for their look-up.
+    /// Waits until a lost lease is used, and then takes all leases out of the queue.
     pub(super) async fn take_leases(&self) -> Vec<UsedLease> {
         self.has_leases.notified().await;
         let leases = std::mem::take(&mut *self.leases.lock());
