@@ -1,4 +1,16 @@
-//! Evaluates and runs one acquire.
+//! Evaluates the policies for one acquire, and passes it to the node if they allow it.
+//!
+//! One *attempt* finds the *chain* (the bindings that match the lock), runs their policies, writes
+//! their *terms* (a TTL cap, a priority, a shorter wait) into the command, and proposes it. The
+//! command also says what the policies saw. If that has changed by the time it reaches the log, the
+//! verdict is *outdated*, nothing is granted, and we make another attempt.
+//!
+//! A *repeat* is a request whose id the node already knows, because the client has sent it before.
+//! A *ticket* is a waiter's place in a lock's queue.
+//!
+//! An acquire with `call.shares_answer` is an operation of an independent batch, whose one response
+//! it must not hold up. Wherever it would have to wait, it fails with `Failure::ContinueAlone`, and
+//! the client sends it again as a request of its own.
 
 use super::quota_mutexes::{QuotaKey, QuotaMutexGuard};
 use super::waiter::{Allowed, Attempt, conclude, has_same_content};
@@ -10,32 +22,38 @@ use leasehold_policy_host::{Chain, LastVerdicts, Terms};
 use leasehold_wire::api::{Code, PolicyOperation, Problem};
 use std::time::{Duration, Instant};
 
-/// How long an acquire waits for an enforced policy that is being compiled. A short compilation then
-/// refuses nobody, and a long one does not pile up requests.
+/// How long an acquire waits for an enforced policy that is being compiled. A short compilation
+/// then refuses nobody, and a long one does not pile up requests.
 const COMPILE_WAIT: Duration = Duration::from_secs(2);
 /// How long an acquire waits behind others that count against the same quota. Each takes about one
 /// commit, so a wait this long means overload.
 const QUOTA_WAIT: Duration = Duration::from_secs(2);
-/// The same in an independent batch. It outlasts the verdicts of a batch on another thread.
+/// Replaces [`QUOTA_WAIT`] for an operation of an independent batch. It is long enough for another
+/// thread to finish evaluating a batch.
 const SHARED_QUOTA_WAIT: Duration = Duration::from_millis(5);
-/// For an operation of an independent batch that would wait for something other than its lock.
+/// The failure of an operation of an independent batch that would have to wait for something other
+/// than its lock.
 const NODE_IS_BUSY: Failure = Failure::ContinueAlone { is_held: false };
 
 impl Evaluator {
-    /// Acquires a lock on the terms of its policies. The command is boxed, or each of the futures
-    /// that it passes through would hold a copy.
+    /// Acquires a lock on the terms of its policies. The command is boxed, because otherwise each
+    /// of the futures that it passes through would hold a copy.
     pub async fn acquire(
         &self,
         call: Call,
         mut acquire: Box<Acquire>,
         wait: Wait,
     ) -> Result<Granted, ApiError> {
+        // Read the version before looking for policies. If one is bound in between, the state
+        // machine then finds the acquire outdated, instead of granting it unevaluated.
         acquire.approval.catalog_version = self.node.catalog_version();
         let may_have_policies = self.may_have_policies()?;
         if call.shares_answer {
             self.node.check_no_wait(call, &acquire)?;
         }
         if may_have_policies {
+            // If admission control or a hold target refuses the acquire anyway, run no policy for
+            // it.
             self.node.check_gate(call, &acquire)?;
             self.node.check_holders(&acquire, wait)?;
             // Boxed, so that the future of an acquire without policies stays small.
@@ -49,7 +67,8 @@ impl Evaluator {
                 &Terms::default(),
             )?
         } else {
-            // A policy may be bound while it waits.
+            // There is no policy now, but one may be bound while the request waits, and must then
+            // evaluate it.
             let allowed = Allowed { acquire, wait, terms: Terms::default() };
             Box::pin(self.propose(call, allowed, (), last.insert(LastVerdicts::default()))).await?
         };
@@ -63,7 +82,11 @@ impl Evaluator {
         }
     }
 
-    /// Each further attempt follows a race that another request has won, so only the time bounds them.
+    /// Makes attempts until the acquire is granted or refused. `last` collects each binding's last
+    /// verdict, so that the request counts once in the statistics.
+    ///
+    /// Another attempt is needed only after a race that another request has won. So the number of
+    /// attempts has no limit, and only the call's deadline ends them.
     pub(crate) async fn evaluate_and_acquire(
         &self,
         call: Call,
@@ -74,11 +97,13 @@ impl Evaluator {
         loop {
             let attempt = self.attempt(call, &asked, wait, &last).await;
             if attempt.as_ref().is_err_and(ApiError::continues_alone) {
+                // The client will send the request again, and the verdicts on that one are counted.
                 last.discard();
             }
             match attempt? {
                 Attempt::Granted(granted) => return Ok(granted),
-                // It is its ticket's turn, and only a request that waits can answer the call.
+                // The request has a ticket, and the lock is reserved for it until it is evaluated
+                // at its turn. Only a waiting request gets that evaluation, so give it a wait.
                 Attempt::Outdated(_) if self.node.ticket_of(&asked).is_some() => {
                     wait.ms = wait.ms.max(1)
                 }
@@ -91,6 +116,7 @@ impl Evaluator {
         }
     }
 
+    /// Evaluates the acquire once, and proposes it if the policies allow it.
     async fn attempt(
         &self,
         call: Call,
@@ -104,7 +130,8 @@ impl Evaluator {
         let (verdict, quota_mutexes) = match self.cap_unless_new(asked) {
             None => self.evaluate_new(call, &mut acquire, wait.ms, last).await?,
             Some(_) if call.shares_answer => return Err(NODE_IS_BUSY.into()),
-            // Rare paths are boxed: their size would be copied with every request.
+            // The futures of rare paths are boxed, because they would enlarge the future of every
+            // request.
             Some(_) => Box::pin(self.evaluate_repeat(call, &mut acquire, wait.ms, last)).await?,
         };
         let terms = match verdict {
@@ -131,7 +158,8 @@ impl Evaluator {
         Ok(attempt)
     }
 
-    /// What [`Self::evaluate`] does for one new acquire, which is the common case.
+    /// Evaluates one new acquire. This is a shortcut for the common case, with the same result as
+    /// [`Self::evaluate`]. The returned guards must be held until the node counts the acquire.
     async fn evaluate_new(
         &self,
         call: Call,
@@ -141,7 +169,8 @@ impl Evaluator {
     ) -> Result<(Verdict<Terms>, Vec<QuotaMutexGuard>), ApiError> {
         let chain = self.policies.engine.chain(acquire.resource.as_str(), PolicyOperation::Acquire);
         let Some(chain) = chain else { return Ok((Ok(Terms::default()), Vec::new())) };
-        // A large policy waits for a thread of its own.
+        // The acquire would have to wait for the compiler, or for a thread on which a large policy
+        // can run.
         if call.shares_answer && (chain.is_compiling() || chain.is_large()) {
             return Err(NODE_IS_BUSY.into());
         }
@@ -152,7 +181,8 @@ impl Evaluator {
         Ok((self.terms(call, chain, question, acquire).await, quota_mutexes))
     }
 
-    /// Evaluates it like a batch of one. By then it may have become new.
+    /// Evaluates a repeat, or an acquire whose lease has ended, as a batch of one. That code checks
+    /// again whether the acquire is new, because its id may have been forgotten meanwhile.
     async fn evaluate_repeat(
         &self,
         call: Call,
@@ -170,8 +200,11 @@ impl Evaluator {
         Ok((verdict, quota_mutexes))
     }
 
-    /// Ends the wait of a denied acquire. Returns false if an earlier attempt of it got further
-    /// meanwhile: a denial is final, so it must leave neither a ticket nor a grant behind.
+    /// Makes sure that a denied acquire leaves neither a ticket nor a grant behind, because the
+    /// client takes a denial as final. If the request is waiting, it is removed from its queue.
+    ///
+    /// Returns false if an earlier attempt with the same request id has got a ticket or a grant
+    /// meanwhile. The denial must not be sent then, and the caller evaluates the request again.
     pub(crate) async fn make_denial_final(
         &self,
         asked: &Acquire,
@@ -186,16 +219,16 @@ impl Evaluator {
         }
     }
 
-    /// It counts from the proposal, or from the end of the wait. So no slow client or policy can
-    /// raise the latency that others see.
+    /// Records the latency that policies get as input. It is measured from the proposal, or from
+    /// the end of the wait, so that no slow client or policy can raise the latency that others see.
     fn record_latency(&self, call: Call, proposed: Instant, granted: &Granted) {
         let has_waited = granted.grant.ticket.is_some();
         let from = if has_waited { proposed.max(call.received + granted.waited) } else { proposed };
         self.latency.record(from.elapsed(), Instant::now());
     }
 
-    /// Locks each count of a client or group that an enforced policy reads. Otherwise two
-    /// concurrent acquires would see the same count, and together exceed a quota.
+    /// Locks the mutex of each client or group whose number of locks an enforced policy reads.
+    /// Otherwise two concurrent acquires would see the same count, and together exceed a quota.
     pub(crate) async fn lock_counts(
         &self,
         call: Call,
@@ -214,7 +247,8 @@ impl Evaluator {
         quota_mutexes.map_err(|_| failure)
     }
 
-    /// The TTL cap for an acquire that is not new. Under it the core grants nothing new.
+    /// Returns `None` for a new acquire. For a repeat, or an acquire whose lease has ended, returns
+    /// a special TTL cap under which the state machine grants nothing new.
     pub(crate) fn cap_unless_new(&self, acquire: &Acquire) -> Option<u64> {
         if self.node.remembers(acquire) {
             return Some(Acquire::REPEAT_ONLY);
@@ -223,7 +257,8 @@ impl Evaluator {
     }
 }
 
-/// A chain that is still compiling afterwards refuses the acquire, whatever its failure mode.
+/// Waits a short time for the chain's enforced policies to be compiled. A chain that is still
+/// compiling afterwards refuses the acquire, even if its bindings allow requests on a failure.
 pub(crate) async fn wait_until_compiled(call: Call, chain: &Chain) {
     if chain.is_compiling() {
         let until = call.received + COMPILE_WAIT;
@@ -232,12 +267,15 @@ pub(crate) async fn wait_until_compiled(call: Call, chain: &Chain) {
     }
 }
 
-/// Whether the acquire has been capped as a repeat.
+/// Whether the acquire has been given the TTL cap that marks a repeat.
 pub(crate) fn is_repeat(acquire: &Acquire) -> bool {
     acquire.ttl_cap_ms == Some(Acquire::REPEAT_ONLY)
 }
 
-/// A problem with a token refuses only the renewal that a repeat of a grant would be.
+/// Whether a policy has denied the acquire itself, for good or for a pause ("not yet").
+///
+/// A denial with a token does not count. It answers the repeat of a granted acquire, and refuses
+/// only the renewal that this repeat would cause.
 pub(crate) fn is_denial(problem: &Problem<'_>) -> bool {
     problem.is_not_yet() || (problem.code == Code::PolicyDenied && problem.token.is_none())
 }

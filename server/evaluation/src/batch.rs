@@ -1,4 +1,16 @@
-//! Evaluates and runs the operations of a batch.
+//! Evaluates the policies for the operations of an ordered batch, and runs those that are allowed.
+//!
+//! All operations are evaluated first, and the allowed ones then go to the node together. A few
+//! results may not be final after that, and are *settled* one by one. For example, a verdict is
+//! *outdated* if what the policies saw has changed before the command reached the log, and its
+//! operation is then evaluated again.
+//!
+//! - A *chain* is the bindings that match a lock, and its *terms* are the TTL cap, priority and
+//!   wait that their policies set.
+//! - A *repeat* is an acquire whose request id the node already knows.
+//! - A *raise* is a renewal that asks for a longer TTL.
+//! - `LastVerdicts` collects each binding's last verdict on one operation, so that the operation
+//!   counts once in the statistics, however often it is evaluated.
 
 use super::acquire::{is_denial, is_repeat, wait_until_compiled};
 use super::quota_mutexes::{QuotaKey, QuotaMutexGuard};
@@ -25,8 +37,12 @@ struct Candidate<'a> {
 
 /// An operation whose first result may not be its last.
 enum Unsettled {
+    /// A policy has denied the acquire, but an earlier attempt with its request id may have a
+    /// ticket or a grant.
     Denied(Box<Acquire>, Box<Problem<'static>>),
+    /// The verdict on the acquire was outdated when it reached the log.
     OutdatedAcquire(Box<Acquire>),
+    /// The verdict on a raise to this TTL was outdated when it reached the log.
     OutdatedRaise(GrantRef, u64),
 }
 
@@ -37,6 +53,8 @@ impl Evaluator {
         call: Call,
         mut operations: Vec<Operation>,
     ) -> Result<AtRevision<Vec<Verdict<Operated>>>, ApiError> {
+        // First refuse the acquires for which their domain's hold target has no room, so that no
+        // policy runs for them.
         let admissions = self.node.check_holders_of_batch(&operations);
         if admissions.iter().all(Result::is_ok) {
             return self.evaluate_and_run(call, operations).await;
@@ -53,8 +71,8 @@ impl Evaluator {
         Ok(AtRevision { value: merged.collect(), revision })
     }
 
-    /// Runs the operations that the policies allow. One whose verdict is outdated in the log runs
-    /// again after the others.
+    /// Runs the operations that the policies allow. An operation whose verdict turns out to be
+    /// outdated is evaluated and run again, after the others.
     async fn evaluate_and_run(
         &self,
         call: Call,
@@ -80,6 +98,8 @@ impl Evaluator {
                         .push((index, Unsettled::Denied(acquire.clone().into(), problem.clone())));
                 }
                 (Operation::Renew(grant, Some(ttl)), Ok(terms)) => {
+                    // If the node refuses the TTL, the error can then name the policy that set the
+                    // cap.
                     *terms = self.terms_of(grant.token);
                     raises.insert(index, Unsettled::OutdatedRaise(grant.clone(), ttl.ms));
                 }
@@ -113,7 +133,8 @@ impl Evaluator {
         Ok(results)
     }
 
-    /// They run side by side, so that they share their log entries.
+    /// Settles the operations, each given with its index, and updates their `results`. They run
+    /// concurrently, so that their commands can share log entries.
     async fn settle_all(
         &self,
         call: Call,
@@ -135,10 +156,12 @@ impl Evaluator {
                 Err(error) => results.value[index] = Err(error.problem),
             }
         }
+        // The other results have waited meanwhile, so bring the validity that they state up to
+        // date.
         results.value.iter_mut().flatten().for_each(|result| result.bring_up_to_date(call));
     }
 
-    /// Returns `None` if the first result stands.
+    /// Finds the final result of one operation. Returns `None` if its first result stands.
     async fn settle(
         &self,
         call: Call,
@@ -163,8 +186,9 @@ impl Evaluator {
         }))
     }
 
-    /// Writes the policies' terms into the acquires. Returns a verdict for each operation, and the
-    /// locks on the counts that they have read.
+    /// Evaluates the operations, and writes the policies' terms into the acquires. Returns a
+    /// verdict for each operation, and the guards of the quota counts that the policies have read.
+    /// The guards must be held until the node counts the acquires.
     ///
     /// | operation | the policies evaluate it as |
     /// | --- | --- |
@@ -173,8 +197,8 @@ impl Evaluator {
     /// | a renewal, or the repeat of a granted acquire | a renewal |
     /// | any other repeat, an acquire on a dead lease, a release | nothing: it gains no lock |
     ///
-    /// All are evaluated before the first runs. So an allowed acquire counts as held for the later
-    /// ones of its client, and a release makes no room under a quota.
+    /// All operations are evaluated before the first runs. So an allowed acquire counts as held for
+    /// the later acquires of its client, and a release makes no room under a quota.
     pub(crate) async fn evaluate(
         &self,
         call: Call,
@@ -199,7 +223,11 @@ impl Evaluator {
         Ok((verdicts, quota_mutexes))
     }
 
-    /// Returns a verdict for each operation. One that extends no lease is allowed so far.
+    /// Evaluates the operations that extend a lease, and returns a verdict for every operation.
+    /// Those that extend no lease are allowed at this stage.
+    ///
+    /// The renewals share a time limit, so the evaluation begins at a random operation. Otherwise
+    /// the same last ones would always escape it.
     async fn evaluate_renewals(
         &self,
         call: Call,
@@ -231,7 +259,8 @@ impl Evaluator {
         Ok(verdicts)
     }
 
-    /// Selects the new acquires and the repeats of waiters, and waits for their policies to compile.
+    /// Selects the new acquires and the repeats of waiters, and waits for their policies to
+    /// compile.
     async fn select_candidates<'a>(
         &self,
         call: Call,
@@ -239,7 +268,8 @@ impl Evaluator {
         verdicts: &'a mut [Verdict<Terms>],
         lasts: &'a [LastVerdicts],
     ) -> Vec<Candidate<'a>> {
-        // A lease could expire while its renewal waits for the compiler.
+        // A batch with a renewal does not wait for the compiler, because the lease could expire
+        // meanwhile.
         let may_wait = !renews(operations);
         let mut candidates = Vec::new();
         for ((operation, verdict), last) in operations.iter_mut().zip(verdicts).zip(lasts) {
@@ -261,19 +291,23 @@ impl Evaluator {
         candidates
     }
 
-    /// Returns whether the policies must evaluate the acquire. Caps one that is not new, so that it
-    /// cannot gain a lock if the state changes before it is applied.
+    /// Returns whether the policies must evaluate the acquire, because it is new or the repeat of a
+    /// waiter. An acquire that is not new gets a special TTL cap, so that it cannot gain a lock
+    /// unevaluated if the state changes before it is applied.
     fn screen(&self, candidate: &mut Candidate<'_>) -> bool {
         let acquire = &mut *candidate.acquire;
         let Some(cap_ms) = self.cap_unless_new(acquire) else { return true };
         acquire.ttl_cap_ms = candidate.chain.is_some().then_some(cap_ms);
-        // Read once, because the ticket can be granted at any moment.
+        // Read the ticket (the waiter's place in the queue) only once. It can be granted at any
+        // moment, and between two reads that would make a true repeat look like a different
+        // request.
         let Some(ticket) = self.node.ticket_of(acquire) else { return false };
         if candidate.chain.as_ref().is_none_or(Chain::is_empty) {
             return false;
         }
         if !has_same_content(&ticket, acquire) {
-            // It must not take the waiter's place with content that no policy has seen.
+            // A different request under the same id must not take the waiter's place, because no
+            // policy has seen its content.
             let reused = problem::of(Failure::Refused(Refusal::RequestReused));
             *candidate.verdict = Err(reused.into());
             return false;
@@ -297,7 +331,8 @@ impl Evaluator {
                 continue;
             };
             if is_batch && !chain.is_empty() {
-                // Other requests of this thread wait for one chain at most.
+                // Yield, so that other requests on this thread wait for at most one chain, and not
+                // for the whole batch.
                 tokio::task::yield_now().await;
             }
             if is_repeat(acquire) {

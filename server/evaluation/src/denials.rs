@@ -1,8 +1,13 @@
-//! Tells every open attempt of a waiting request the same denial.
+//! Remembers the recent denials of waiting requests, so that every open attempt of such a request
+//! gets the same denial.
 //!
-//! A denial ends all attempts on a ticket, but the node tells the others only that one was denied.
-//! They cannot ask the policies for the words: a pause may have ended in that moment, and the
-//! attempt would be left with a final 403 that no policy has given.
+//! A client may send a waiting request again with the same id, so several *attempts* can wait on
+//! one *ticket* (a place in a lock's queue). When a policy denies one attempt, the ticket leaves
+//! the queue, and the node tells the other attempts only that it was denied, and not why.
+//!
+//! Those attempts cannot get the reason by running the policies again. If the denial was a pause
+//! that has just ended, they would find no reason, and their client would get a final 403 that no
+//! policy has given.
 
 use super::Evaluator;
 use leasehold_convert::problem;
@@ -14,15 +19,16 @@ use leasehold_wire::api::Problem;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 
-/// The other attempts read a denial one commit after it is noted, so few are needed at a time.
+/// The most denials that are kept. The other attempts read a denial one commit after it is noted,
+/// so few are needed at a time.
 const KEPT_MAX: usize = 1_024;
 
 /// The last denials of waiters, newest first.
 pub(crate) type Denials = Mutex<VecDeque<(Owner, RequestId, Problem<'static>)>>;
 
 impl Evaluator {
-    /// Adds to a denial how long its waiter has waited, and keeps the denial for the other attempts.
-    /// Call it before the ticket is told to leave.
+    /// Adds to a denial how long its waiter has waited, and keeps the denial for the other
+    /// attempts. Call it before the ticket is told to leave, because that wakes the other attempts.
     pub(crate) fn note_denial(
         &self,
         asked: &Acquire,

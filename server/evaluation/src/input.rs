@@ -1,4 +1,10 @@
-//! What a policy is told about a request and the load.
+//! Builds the input for policies: a [`Question`] that describes one request and the load on the
+//! service.
+//!
+//! A *chain* is the bindings that match the request's lock. Only those parts of the load are
+//! gathered that the chain needs. The load includes *counts*: how many locks the client holds and
+//! waits for, as `(held, queued)`. A binding can ask for the counts of a *group* instead, such as
+//! all clients of one principal. A *ticket* is a waiter's place in a lock's queue.
 
 use super::Evaluator;
 use super::quota_mutexes::QuotaKey;
@@ -25,7 +31,10 @@ impl Evaluator {
         }
     }
 
-    /// `earlier` tells how many allowed acquires the node does not know yet.
+    /// The question for an acquire that arrives.
+    ///
+    /// `earlier` returns how many acquires of a client or group were allowed earlier in the same
+    /// batch. The node does not count those yet, so they are added here.
     pub(crate) fn of_acquire(
         &self,
         chain: &Chain,
@@ -56,7 +65,8 @@ impl Evaluator {
         question
     }
 
-    /// `ticket` is `None` while the acquire is on its way to the log.
+    /// The question for an acquire that is already waiting. `ticket` is `None` while the acquire is
+    /// still on its way to the log.
     pub(crate) fn of_waiter(
         &self,
         chain: &Chain,
@@ -69,11 +79,15 @@ impl Evaluator {
         question
     }
 
-    /// Takes a waiter and those behind it out of the load. The other waiters of its client or group
-    /// are left out too, or each of them would be refused because of the others.
+    /// Adjusts a question for a request that is already waiting, so that it does not count against
+    /// itself.
+    ///
+    /// The queue's depth becomes the number of waiters ahead of it. No waiter of its client or
+    /// group is counted, because otherwise each of them would be refused because of the others.
     pub(crate) fn place_in_queue(&self, question: &mut Question, ticket: Option<&Ticket>) {
         question.occasion = Occasion::Waiting;
-        // Without any waiter, it is counted as a holder that is in flight.
+        // If no waiter is counted, the request's command is still in flight, and the node counts it
+        // among the holders. Take it out there.
         change_counts(question, |(held, queued)| (held.saturating_sub(u32::from(queued == 0)), 0));
         let Some(ticket) = ticket else { return };
         let Question { input, facts, .. } = question;
@@ -85,6 +99,8 @@ impl Evaluator {
         }
     }
 
+    /// The question for the renewal of `grant`, whose lease has the TTL `ttl_ms`. `new_ttl_ms` is
+    /// the TTL that the renewal asks for, if any.
     pub(crate) fn of_renewal(
         &self,
         chain: &Chain,
@@ -111,7 +127,7 @@ impl Evaluator {
         question
     }
 
-    /// Adds the previous grant from the history.
+    /// Adds the lock's previous grant, which it reads from the history.
     pub(crate) async fn add_previous(&self, question: &mut Question) -> Result<(), Failure> {
         let resource = ResourceName::parse(&question.input.request.resource);
         let resource = resource.map_err(|wrong| Failure::Internal(wrong.to_string()))?;
@@ -123,16 +139,20 @@ impl Evaluator {
             )
         });
         question.knows_previous = true;
-        // That grant may have ended during the read, and must not lie in the future.
+        // Read the time again. The previous grant may have ended during the read, and a policy must
+        // not see its end in the future.
         question.input.request.received_ms = self.node.wall_clock_ms();
         Ok(())
     }
 
-    /// No cap is below the shortest TTL.
+    /// The value of `Question::needs_ttl_ms` for a TTL that a policy cannot shorten, such as that
+    /// of an existing lease. A lower cap then denies the request. No cap is below the service's
+    /// shortest TTL, so a TTL up to that always passes, and gives `None`.
     pub(crate) fn needs(&self, ttl_ms: Option<u64>) -> Option<u64> {
         ttl_ms.filter(|ttl_ms| *ttl_ms > self.node.limits().ttl_min_ms)
     }
 
+    /// The counts of the request's group, for each binding of the chain that counts by groups.
     fn counts(
         &self,
         chain: &Chain,
@@ -148,7 +168,8 @@ impl Evaluator {
         counts.collect()
     }
 
-    /// What acquires and renewals have in common, with the parts of the load that are wanted.
+    /// Builds the part of a question that acquires and renewals have in common. `wanted_at` is
+    /// given the current time, and returns which parts of the load to gather.
     pub(crate) fn gather(
         &self,
         wanted_at: impl FnOnce(u64) -> LoadParts,
@@ -180,7 +201,7 @@ impl Evaluator {
         Question { input: PolicyInput { request, load }, gathered, ..Question::default() }
     }
 
-    /// The load without the counts of the client.
+    /// The load on the lock and on the node, which is all of the load except the client's counts.
     fn pressure(&self, resource: &ResourceName, now_ms: u64) -> PolicyLoad {
         let load = self.node.load(resource);
         let holders = load.holders.iter().map(|holder| PolicyHolder {
@@ -203,7 +224,8 @@ impl Evaluator {
     }
 }
 
-/// Turns a question about a holder into the acquire that it would send if it did not hold the lock yet.
+/// Turns a question about a holder into the acquire that the holder would send if it did not have
+/// the lock yet. Otherwise its own grant would count against it, for example under a quota.
 pub(crate) fn as_if_not_held(question: &mut Question) {
     change_counts(question, |(held, _)| (held.saturating_sub(1), 0));
     let PolicyInput { request, load } = &mut question.input;
@@ -213,21 +235,24 @@ pub(crate) fn as_if_not_held(question: &mut Question) {
     question.facts.held_ms = 0;
 }
 
-/// Changes each count of grants and waiters.
+/// Applies `change` to the counts of the client and of each of its groups.
 fn change_counts(question: &mut Question, change: impl Fn((u32, u32)) -> (u32, u32)) {
     let load = &mut question.input.load;
     (load.client_held, load.client_queued) = change((load.client_held, load.client_queued));
     question.counts.iter_mut().for_each(|counts| *counts = change(*counts));
 }
 
-/// Everybody that an acquire counts for.
+/// The client and the groups whose counts this acquire adds to.
 pub(crate) fn counted(chain: &Chain, acquire: &Acquire) -> Vec<QuotaKey> {
     let groups = chain.groupings().filter_map(|(by, _)| group(&*by, acquire));
     groups.chain([QuotaKey::Client(acquire.owner.clone())]).collect()
 }
 
-/// Those among them whose count an enforced binding reads, and the request itself if its attempts
-/// can get different verdicts.
+/// The keys of the mutexes that must be held while this acquire is evaluated: those of its client
+/// and groups, where an enforced binding reads their counts.
+///
+/// If the verdict can vary from one moment to the next, the request's own key is included.
+/// Otherwise one attempt of the request could be denied while a concurrent one is granted.
 pub(crate) fn enforced_counts(chain: &Chain, acquire: &Acquire) -> Vec<QuotaKey> {
     let enforced = chain.groupings().filter(|(_, is_enforced)| *is_enforced);
     let groups = enforced.filter_map(|(by, _)| group(&*by, acquire));

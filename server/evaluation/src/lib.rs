@@ -1,20 +1,25 @@
-//! Evaluates the policies for acquires and renewals, and runs those that they allow.
+//! Evaluates the policies for acquires and renewals, and passes the allowed requests to the node.
 //!
 //! [`Evaluator`] is the only way from the API to a grant: Clippy forbids the HTTP crate to call the
-//! node's granting and renewing functions. [`PolicyStore`] follows and changes the replicated
-//! policies. The sandbox that runs them is `leasehold_policy_host`.
+//! node's granting and renewing functions. [`PolicyStore`] reads and changes the policies and their
+//! bindings, which are stored in the replicated *catalog*. The sandbox that runs the policies is
+//! `leasehold_policy_host`.
 //!
-//! Policies run on the leader before the proposal, never in the state machine. That holds whether an
-//! acquire came alone, in a batch or from another node. A waiter is evaluated again while it waits.
+//! Policies run on the leader before it proposes a command, and never in the state machine. That
+//! holds whether an acquire came alone, in a batch or from another node. These rules keep a request
+//! from getting a lock that the enforced policies would refuse:
 //!
-//! - Every acquire compares the catalog's version, so it meets each change that was acknowledged before
-//!   it. Its command carries the verdicts of the policies, and an approval that says what they saw.
-//! - The core grants nothing on an outdated approval. A try is then evaluated again, and a waiter is
-//!   evaluated at its turn (`waiter`).
-//! - A repeat for a lock with a binding is proposed with the TTL cap `REPEAT_ONLY`, under which the
-//!   core grants nothing new.
-//! - A version that is still compiling refuses what it covers. A leader that cannot run an enforced
-//!   version hands over to a voter that can (`store::lead`).
+//! - Every acquire first checks that the policy engine has read the newest catalog, so it meets
+//!   each change that was acknowledged before it. Its command carries the verdicts of the policies,
+//!   and an *approval* that says what they saw.
+//! - The state machine grants nothing if the approval is outdated, for example because a binding
+//!   has changed since. A request that does not wait is then evaluated again at once, and a waiter
+//!   is evaluated again at its turn (see the module `waiter`).
+//! - A *repeat*, which is a request with an id that the node already knows, is not evaluated as a
+//!   new acquire. If its lock has a binding, it is proposed with the TTL cap `REPEAT_ONLY`, under
+//!   which the state machine grants nothing new.
+//! - While an enforced policy is still compiling, the acquires that it covers are refused. A leader
+//!   that cannot run an enforced policy hands over to a voter that can (see `store::lead`).
 
 mod acquire;
 mod batch;
@@ -43,10 +48,10 @@ use quota_mutexes::QuotaMutexes;
 use std::sync::Arc;
 use std::time::Instant;
 
-/// A value, or the problem that the client gets instead.
+/// A value, or the error response that the client gets instead.
 pub type Verdict<T = ()> = Result<T, Box<Problem<'static>>>;
 
-/// Asks the policies about a request, and then the node.
+/// Asks the policies about a request, and passes it to the node if they allow it.
 #[expect(missing_debug_implementations, reason = "it holds compiled policies")]
 pub struct Evaluator {
     node: Node,
@@ -60,7 +65,8 @@ pub struct Evaluator {
 }
 
 impl Evaluator {
-    /// Registers its metrics.
+    /// Registers the evaluator's metrics, and makes the policy engine count its verdicts in
+    /// `statistics`.
     pub fn new(
         node: Node,
         policies: &Arc<PolicyStore>,
@@ -85,9 +91,11 @@ impl Evaluator {
         })
     }
 
-    /// Whether the catalog has a policy, or a change that the engine has not read yet.
+    /// Whether a policy may apply to requests: the engine has one, or the catalog has a change that
+    /// the engine has not read yet. Fails if this node does not lead.
     fn may_have_policies(&self) -> Result<bool, Failure> {
-        // In this order: a node that is about to lead may not have applied the last change yet.
+        // Check the leadership first. A node that is about to lead may not have applied the last
+        // change of the catalog yet, and would wrongly find no policy.
         if !self.node.is_leading() {
             return Err(Failure::NoLeader);
         }
@@ -95,7 +103,8 @@ impl Evaluator {
     }
 }
 
-/// Whether an unevaluated repeat turned out to be new: its id was forgotten before it was applied.
+/// Whether a request that was proposed as a repeat, without being evaluated, turned out to be new
+/// because its id was forgotten before its command was applied.
 fn was_new(failure: &Failure) -> bool {
     matches!(failure, Failure::Refused(Refusal::TtlAboveCap { cap_ms: Acquire::REPEAT_ONLY }))
 }
@@ -104,17 +113,21 @@ fn is_outdated(failure: &Failure) -> bool {
     matches!(failure, Failure::Refused(Refusal::Outdated(_)))
 }
 
-/// The answer to a request whose time is over before a verdict on it has held.
+/// The error that tells the client to send its request again, because no verdict on the request was
+/// still valid when it reached the log.
 fn send_again() -> Problem<'static> {
     problem::of(Failure::Refused(Refusal::Outdated(None)))
 }
 
+/// Removes the operations that were refused. `verdicts` has one verdict for each operation.
 fn retain_allowed<T, U>(operations: &mut Vec<T>, verdicts: &[Verdict<U>]) {
     let mut verdicts = verdicts.iter();
     operations.retain(|_| verdicts.next().is_some_and(Result::is_ok));
 }
 
-/// Puts the results of the allowed operations between the refusals.
+/// Returns one result for each verdict, in the original order: the refusal itself, or else the next
+/// of the node's `results` for the allowed operations. `explain` can add to a failure what the
+/// verdict had to do with it.
 fn merge<T, U>(
     verdicts: Vec<Verdict<U>>,
     results: Vec<Result<T, Failure>>,

@@ -1,4 +1,9 @@
-//! Puts the present holders and waiters to a policy, as if each asked now. That has no effect.
+//! Shows an operator which of the present holders and waiters a policy would affect.
+//!
+//! Each holder and waiter is evaluated as if it made its request now. That is a dry run, which
+//! changes no grant and no queue. It is part of a *back-test*, which also runs the policy on
+//! recorded past requests, and of the response to a change of a binding. A [`Trial`] is the policy
+//! version that is tried, with its settings and its pattern of locks.
 
 use super::{Evaluator, input};
 use leasehold_convert::ApiError;
@@ -14,13 +19,16 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
 
-/// How long the holders are evaluated, and then the waiters. An operator waits for the answer.
+/// The time limit for evaluating the holders, and again for the waiters. An operator is waiting for
+/// the response, so the rest are reported as skipped.
 const TIME_MAX: Duration = Duration::from_millis(500);
-/// How many holders are named, and how many waiters. It is as many as a back-test names of anything.
+/// The most affected holders that are listed by name, and the most waiters. The other lists of a
+/// back-test have the same limit.
 const NAMED_MAX: u64 = 50;
 
 impl Evaluator {
-    /// Puts the recorded requests, the holders and the waiters within `scope` to a version.
+    /// Runs a version of the policy `name` on the recorded requests, the holders and the waiters
+    /// within `scope`.
     pub async fn backtest(
         self: &Arc<Self>,
         name: String,
@@ -40,7 +48,9 @@ impl Evaluator {
         test.await
     }
 
-    /// Adds to a changed binding what it matches and whom it affects, unless the node is too busy.
+    /// Adds to a binding that has just been changed how many holders and waiters it matches and, if
+    /// it is enforced, which of them it affects. If the node is too busy, the binding is returned
+    /// as it is.
     pub async fn with_reach(self: &Arc<Self>, binding: Binding, scope: Scope) -> Binding {
         let snapshot = self.snapshot(scope);
         let mut described = binding.clone();
@@ -70,7 +80,8 @@ impl Evaluator {
     }
 }
 
-/// The holders and waiters of one moment. Its functions block.
+/// A copy of the lock table, with the holders and waiters of one moment. Its methods block, so call
+/// them only on a thread of their own.
 struct TableSnapshot {
     evaluator: Arc<Evaluator>,
     table: LockTable,
@@ -91,6 +102,7 @@ struct Tally {
 }
 
 impl Tally {
+    /// Evaluates each item until [`TIME_MAX`] is over, and counts the rest as skipped.
     fn of<T>(
         all: impl Iterator<Item = T>,
         evaluate: impl Fn(T) -> Result<Option<Affected>, Skipped>,
@@ -114,13 +126,14 @@ impl Tally {
 }
 
 impl TableSnapshot {
-    /// The holders and the waiters whose lock `matches`.
+    /// The numbers of holders and of waiters whose lock `matches`.
     fn count(&self, matches: impl Fn(&str) -> bool) -> [usize; 2] {
         let holders = self.table.grants().filter(|it| matches(it.resource.as_str()));
         let waiters = self.table.tickets().filter(|it| matches(it.resource.as_str()));
         [holders.count(), waiters.count()]
     }
 
+    /// Evaluates the holders and waiters that the trial matches, within the caller's scope.
     fn of(&self, trial: &Trial) -> Present {
         let is_tested =
             |lock: &ResourceName| trial.matches(lock.as_str()) && self.scope.covers(lock.as_str());
@@ -148,6 +161,9 @@ impl TableSnapshot {
         present
     }
 
+    /// Evaluates a holder: first its renewal, if the trial applies to renewals, and then the
+    /// acquire that it would send if it did not have the lock. Returns `None` if neither is
+    /// affected.
     fn holder(&self, trial: &Trial, grant: &Grant) -> Result<Option<Affected>, Skipped> {
         let Grant { resource, owner, mode, metadata, .. } = grant;
         let mut question =
@@ -181,14 +197,16 @@ impl TableSnapshot {
         question.facts.permits = ticket.permits;
         let request = &mut question.input.request;
         request.priority = ticket.priority;
-        // Only its request knows for how long it waits.
+        // The lock table does not store how long a waiter is willing to wait. Any wait above 0
+        // tells the policy that this is a waiter.
         request.wait_ms = 1;
         let is_on_lease = self.table.lease_view(ticket.lease, 0).is_some_and(|lease| !lease.single);
         question.needs_ttl_ms = self.evaluator.needs(is_on_lease.then_some(request.ttl_ms));
         trial.affects(&question).map_err(|_| Skipped)
     }
 
-    /// Adds the TTL, the counts of the group and the previous grant.
+    /// Adds to a question the lease's TTL and, if the trial needs them, the number of locks of the
+    /// client's group and the lock's previous grant.
     fn complete(
         &self,
         question: &mut Question,

@@ -1,7 +1,9 @@
-//! Lets the acquires of one client, or of one group that a binding counts, be evaluated one at a time.
+//! Mutexes that make the acquires of one client, or of one group of clients, be evaluated one at a
+//! time.
 //!
-//! An acquire holds the mutex of a count from reading it until the node counts that acquire too.
-//! Otherwise concurrent requests would all see the same count, and all pass a quota.
+//! A policy can enforce a quota by reading the *count* of locks that a client or group has. An
+//! acquire holds the mutex of that count from reading it until the node counts that acquire too.
+//! Otherwise concurrent requests would all see the same count, and all pass the quota.
 
 use leasehold_core::{Owner, RequestId};
 use parking_lot::Mutex;
@@ -13,21 +15,25 @@ use tokio::sync::OwnedMutexGuard;
 type CountMutex = tokio::sync::Mutex<()>;
 pub(crate) type QuotaMutexGuard = OwnedMutexGuard<()>;
 
-/// Those who are counted together.
+/// What a mutex is for.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(crate) enum QuotaKey {
     Client(Owner),
+    /// A group by which a binding counts locks, identified by its hash.
     Group(u64),
-    /// The attempts of one request. One that is denied must know of another that was allowed.
+    /// The attempts of one request. They are evaluated one at a time, so that an attempt that is
+    /// denied knows if another was allowed.
     Request(Owner, RequestId),
 }
 
-/// The mutexes, by a keyed hash of their names.
+/// The mutexes, by a randomly keyed hash of their keys. The references are weak, so a mutex is
+/// freed when nobody holds it or waits for it.
 #[derive(Default)]
 pub(crate) struct QuotaMutexes(Mutex<HashMap<u64, Weak<CountMutex>>>);
 
 impl QuotaMutexes {
-    /// Locks the count of each owner. The order is fixed, so two batches cannot deadlock.
+    /// Locks the mutex of each of the `owners`. They are locked in the order of their addresses, so
+    /// two callers cannot deadlock.
     pub(crate) async fn take(&self, owners: &[impl Hash]) -> Vec<QuotaMutexGuard> {
         let mut mutexes: Vec<_> = owners.iter().map(|owner| self.mutex(owner)).collect();
         mutexes.sort_by_key(Arc::as_ptr);
@@ -39,8 +45,11 @@ impl QuotaMutexes {
         quota_mutexes
     }
 
-    /// The same for a request that has just arrived. Those queue among themselves first, so a waiter at its
-    /// turn, for which a lock stands idle, waits for one of them at most.
+    /// As [`Self::take`], for a request that has just arrived.
+    ///
+    /// New requests first queue among themselves on a second set of mutexes. A waiter whose turn
+    /// has come calls `take` directly, and so waits for at most one new request. That matters
+    /// because its lock stands idle until the waiter has been evaluated.
     pub(crate) async fn take_on_arrival(&self, owners: &[impl Hash]) -> Vec<QuotaMutexGuard> {
         let arrival_keys: Vec<_> = owners.iter().map(|owner| ("arrivals", owner)).collect();
         let mut guards = self.take(&arrival_keys).await;
@@ -50,6 +59,8 @@ impl QuotaMutexes {
 
     fn mutex(&self, owner: &impl Hash) -> Arc<CountMutex> {
         let mut mutexes = self.0.lock();
+        // Before the map would grow, drop the entries of freed mutexes. Then leave as much room as
+        // is in use, so that this scan stays rare.
         if mutexes.len() == mutexes.capacity() {
             mutexes.retain(|_, mutex| mutex.strong_count() > 0);
             let used = mutexes.len();

@@ -1,6 +1,12 @@
-//! A holder that asks for a longer TTL meets the caps that are enforced now.
+//! Evaluates a *raise*: a renewal that asks for a longer TTL than its lease has.
 //!
-//! Its running TTL is never shortened, because its client paces the renewals by that.
+//! Policies can put a *cap* on a grant's TTL. A raise is evaluated as if it were an acquire with
+//! the longer TTL, by the bindings that are enforced now. Otherwise a client could acquire with a
+//! short TTL and then renew with one that the policies would deny. A raise may exceed the cap that
+//! its grant was given only if the lock was *rebound*, which means that its bindings have changed
+//! since the grant.
+//!
+//! The current TTL is never shortened, because the client times its renewals by it.
 
 use super::{Evaluator, Verdict, input, is_outdated, terms};
 use leasehold_convert::{ApiError, problem};
@@ -12,10 +18,13 @@ use leasehold_wire::api::PolicyOperation;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// How long the raises of one request wait for their verdicts. Their leases are running out meanwhile.
+/// How long the raises of one request wait for their verdicts. It is short because their leases are
+/// running out meanwhile.
 const VERDICT_WITHIN: Duration = Duration::from_millis(500);
 
 impl Evaluator {
+    /// Renews a grant with the TTL `ttl_ms`, if the policies allow it. If the bindings change
+    /// before the command reaches the log, the renewal is evaluated again.
     pub(crate) async fn change_ttl(
         &self,
         call: Call,
@@ -34,7 +43,11 @@ impl Evaluator {
         }
     }
 
-    /// Evaluates a raise. Unless the lock's bindings have changed, the core also checks the grant's own cap.
+    /// Evaluates a raise, and allows any other change of the TTL.
+    ///
+    /// If the lock was rebound, `ttl` is marked with the catalog version whose bindings have
+    /// allowed it. Without that mark, the state machine also checks the TTL against the grant's own
+    /// cap.
     pub(crate) async fn approve_raise(
         &self,
         call: Call,
@@ -50,8 +63,10 @@ impl Evaluator {
         let chain = self.policies.engine.chain(grant.resource.as_str(), PolicyOperation::Acquire);
         let Some(chain) = chain.map(Chain::enforced) else { return Ok(()) };
         let chain = match grant.ttl_cap_ms {
+            // The state machine will refuse this, so no policy needs to run.
             Some(cap_ms) if ttl.ms > cap_ms && !is_rebound => return Ok(()),
-            // It may leave its old cap only if it could acquire the lock with that TTL.
+            // The holder may exceed its old cap only if all enforced bindings would let it acquire
+            // the lock with that TTL.
             Some(cap_ms) if ttl.ms > cap_ms => chain,
             _ => chain.limiting_ttl(),
         };
@@ -66,13 +81,19 @@ impl Evaluator {
         let until = began + VERDICT_WITHIN;
         match tokio::time::timeout_at(until.into(), self.run(call, chain, question)).await {
             Ok(verdict) => verdict.map(drop),
+            // No verdict came in time. The raise passes only if the bindings are unchanged, because
+            // the grant's own cap then still limits it.
             Err(_) if is_rebound => Err(problem::of(Failure::NotEvaluated).into()),
             Err(_) => Ok(()),
         }
     }
 
-    /// Lets shadow bindings count a renewal that their cap would refuse. No renewal waits for a
-    /// thread for that, so large policies are left out.
+    /// Lets the bindings in shadow mode count a raise that they would refuse if they were enforced.
+    ///
+    /// A shadow binding has set no cap on the grant. So it is asked about the original acquire
+    /// again, at its original time, to find the cap that it would have set. Chains with a large
+    /// policy are left out, because the renewal would have to wait for a thread. Callers ignore the
+    /// result.
     pub(crate) fn count_longer_ttl_in_shadow(
         &self,
         named: &GrantRef,
@@ -92,7 +113,8 @@ impl Evaluator {
         chain.evaluate(question, Instant::now()).ok().map(drop)
     }
 
-    /// The caller's grant and its TTL, if a renewal would raise that.
+    /// The named grant and its current TTL, if `new_ttl_ms` would raise that TTL. That requires
+    /// that the grant is the caller's, and has a lease of its own.
     fn raised_grant(&self, named: &GrantRef, new_ttl_ms: u64) -> Option<(Arc<Grant>, u64)> {
         let grant = self.node.live_grant(named.token)?;
         let (_, ttl_ms) = self.node.live_lease(grant.lease)?;

@@ -1,7 +1,10 @@
-//! Evaluates renewals where a binding asks for it, and runs them.
+//! Evaluates the policies for renewals, where a binding asks for that, and passes the allowed
+//! renewals to the node.
 //!
-//! A lease is renewed if no policy refuses any of its grants. A refusal ends nothing: the lease
-//! runs to its deadline. A policy that fails or is slow never blocks a renewal.
+//! A lease is renewed if no policy refuses any of its grants. A refusal does not end the lease,
+//! which runs on to its deadline. A policy that fails or is slow never blocks a plain renewal,
+//! because the holder would lose its lock. A renewal that asks for a longer TTL is also checked in
+//! `raise.rs`.
 
 use super::{Evaluator, Verdict, merge, retain_allowed};
 use leasehold_convert::{ApiError, problem};
@@ -15,7 +18,8 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
-/// How long the renewals of one request are evaluated. The rest pass: their leases are running out.
+/// The time limit for evaluating all renewals of one request. The renewals that remain after it are
+/// allowed unevaluated, because their leases are running out.
 const BUDGET: Duration = Duration::from_millis(100);
 
 impl Evaluator {
@@ -55,7 +59,8 @@ impl Evaluator {
         Ok(merge(verdicts, self.node.keep_alive(call, caller, leases).await?, |_, ()| {}))
     }
 
-    /// `None` if no binding asks for renewals.
+    /// Starts the evaluation of one request's renewals. Returns `None` if no binding applies to
+    /// renewals, or if the policies cannot be read.
     pub(crate) async fn renewals(&self, call: Call) -> Result<Option<Renewals<'_>>, Failure> {
         let asked = self.may_have_policies()?
             && self.policies.sync().await.is_ok()
@@ -65,22 +70,26 @@ impl Evaluator {
     }
 }
 
-/// Each index below `count`, so that [`BUDGET`] does not spare the same renewals every time.
+/// Yields each index below `count`, beginning at a random one. With a fixed order, the same
+/// renewals would come after the end of [`BUDGET`] every time, and never be evaluated.
 pub(crate) fn from_random_start(count: usize) -> impl Iterator<Item = usize> {
     let start = RandomState::new().hash_one(count) as usize % count.max(1);
     (start..count).chain(0..start)
 }
 
-/// Evaluates the renewals of one request. What the node will refuse anyway passes.
+/// Evaluates the renewals of one request within [`BUDGET`]. A renewal that the node will refuse
+/// anyway, such as that of an ended lease, is allowed without running a policy.
 pub(crate) struct Renewals<'a> {
     evaluator: &'a Evaluator,
     call: Call,
     until: Instant,
-    /// Set after a step, so that the first is always taken.
+    /// Whether `until` has passed. It is updated only after an evaluation, so the first one is
+    /// always started.
     overdue: bool,
 }
 
 impl Renewals<'_> {
+    /// Evaluates the renewal of the `named` grant.
     pub(crate) async fn grant(
         &mut self,
         named: &GrantRef,
@@ -89,7 +98,8 @@ impl Renewals<'_> {
     ) -> Verdict {
         match self.evaluator.node.live_grant(named.token) {
             Some(grant) if grant.resource == named.resource && !grant.draining => {
-                // Renewing one grant renews its whole lease.
+                // Renewing one grant renews its whole lease, so all grants of that lease are
+                // evaluated. A new TTL applies only if the grant has a lease of its own.
                 let new_ttl_ms = new_ttl_ms.filter(|_| grant.single);
                 self.lease(&named.caller, grant.lease, new_ttl_ms, last).await
             }
@@ -97,7 +107,8 @@ impl Renewals<'_> {
         }
     }
 
-    /// A repeat of a granted acquire restarts the TTL, so it is a renewal too.
+    /// Evaluates an acquire as a renewal if it repeats one that was granted, because such a repeat
+    /// restarts the TTL.
     pub(crate) async fn repeat(&mut self, acquire: &Acquire, last: &LastVerdicts) -> Verdict {
         let Some(token) = self.evaluator.node.token_of(acquire) else { return Ok(()) };
         let caller = Caller { principal: acquire.owner.principal.clone(), client: None };
@@ -105,6 +116,8 @@ impl Renewals<'_> {
         self.grant(&named, None, last).await
     }
 
+    /// Evaluates the renewal of each grant of the lease, and returns the first refusal. Grants that
+    /// an operator is draining are skipped, because a renewal does not extend them.
     async fn lease(
         &mut self,
         caller: &Caller,
@@ -137,6 +150,7 @@ impl Renewals<'_> {
         Ok(())
     }
 
+    /// Runs the policies for the renewal of one grant.
     async fn one(
         &self,
         grant: &Grant,
@@ -151,10 +165,12 @@ impl Renewals<'_> {
             return Ok(());
         };
         if self.call.shares_answer {
-            // The renewals of one batch would all resume after the yield below, without a pause between them.
+            // This is an operation of an independent batch, so tell the client to send it alone.
+            // All renewals of the batch would resume together after the yield below, and run their
+            // policies without a pause for the other requests on this thread.
             return Err(problem::of(Failure::ContinueAlone { is_held: false }).into());
         }
-        // Other requests of this thread wait for one chain at most.
+        // Yield, so that other requests on this thread wait for the policies of at most one grant.
         tokio::task::yield_now().await;
         let question = evaluator.of_renewal(&chain, grant, ttl_ms, new_ttl_ms).in_attempt(last);
         match timeout_at(self.until, evaluator.run(self.call, chain, question)).await {

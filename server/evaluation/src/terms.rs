@@ -1,4 +1,9 @@
-//! Asks the policies about one acquire, and writes their terms into its command.
+//! Runs the policies for one acquire, and writes their *terms* into its command: a cap on the TTL,
+//! a priority in the queue, and the verdicts that are stored with the grant.
+//!
+//! The command also gets an *approval*, which says for which grants the verdict holds, so that the
+//! state machine can refuse to grant on an outdated verdict. A *chain* is the bindings that match
+//! the lock, and a *question* is the input for their policies.
 
 use super::{Evaluator, Verdict};
 use leasehold_convert::ApiError;
@@ -9,11 +14,14 @@ use leasehold_policy_host::{Chain, Occasion, Question, Ruling, Terms};
 use leasehold_wire::api::{Code, PolicyOperation, Problem};
 use std::time::Instant;
 
-/// Room for the full notes of six policies. A member that catches up gets 32 grants in one frame,
-/// which those of a whole chain would overflow.
+/// The most bytes of verdicts with notes that one grant stores, which is room for the full notes of
+/// six policies. A member that catches up gets 32 grants in one frame, and the notes of a whole
+/// chain would overflow that frame.
 const ANNOTATED_BYTES_MAX: usize = 3_200;
 
 impl Evaluator {
+    /// Runs the chain and, if it allows the acquire, writes the terms and the approval into
+    /// `acquire`. The caller must apply a shortened wait from the returned terms.
     pub(crate) async fn terms(
         &self,
         call: Call,
@@ -25,7 +33,8 @@ impl Evaluator {
         let evaluated_ttl_ms = question.input.request.ttl_ms;
         let mut terms = self.run(call, chain, question).await?;
         if !terms.verdicts.is_empty() {
-            // Otherwise a renewal could raise the TTL to one that a policy would have denied.
+            // If no policy has set a cap, the evaluated TTL becomes the cap. Otherwise a renewal
+            // could raise the TTL to one that a policy would have denied.
             terms.ttl_cap_ms.get_or_insert(evaluated_ttl_ms);
             let cap_by = terms.ttl_by.as_ref().filter(|_| terms.verdicts.len() > 1);
             let mut room = ANNOTATED_BYTES_MAX;
@@ -40,12 +49,17 @@ impl Evaluator {
         }
         acquire.ttl_cap_ms = self.ttl_cap_ms(&terms);
         acquire.priority = terms.priority.unwrap_or(acquire.priority);
-        // A kept place would undo a shortened wait.
+        // If a policy has shortened the wait, the request must leave the queue when that is over.
+        // Otherwise the client could repeat the request and go on waiting in its place.
         acquire.keep_place &= terms.wait_ms.is_none();
         Ok(terms)
     }
 
-    /// What the verdict will be good for. Call it before the previous grant is read.
+    /// Which grants the chain's verdict will permit. That depends on whether the verdict can vary
+    /// with the time, the load or the lock's previous grant.
+    ///
+    /// Call this before the previous grant is read. Otherwise a grant that is made between the two
+    /// would be seen by neither the policy nor the state machine's check.
     fn covers(&self, chain: &Chain, acquire: &Acquire, occasion: Occasion) -> Covers {
         if !chain.varies() {
             return Covers::AnyGrant;
@@ -65,7 +79,8 @@ impl Evaluator {
         }
     }
 
-    /// Runs a chain, and times it if it has a policy.
+    /// Runs a chain's policies, after reading the lock's previous grant if one of them needs it.
+    /// The time that they take is recorded in the statistics.
     pub(crate) async fn run(
         &self,
         call: Call,
@@ -79,7 +94,8 @@ impl Evaluator {
             if question.input.request.operation == PolicyOperation::Acquire {
                 return Err(leasehold_convert::problem::of(failure).into());
             }
-            // No failure blocks a renewal, and a rule could deny it for the missing fact.
+            // The previous grant could not be read, and a rule might deny the renewal for lack of
+            // it. No failure may block a renewal, so allow it unevaluated.
             self.renewals_unevaluated.inc();
             return Ok(Terms::default());
         }
@@ -95,12 +111,12 @@ impl Evaluator {
         verdict
     }
 
-    /// No policy gets a lease below the shortest TTL.
+    /// The policies' TTL cap, raised to the service's shortest TTL if it is below that.
     fn ttl_cap_ms(&self, terms: &Terms) -> Option<u64> {
         terms.ttl_cap_ms.map(|cap_ms| cap_ms.max(self.node.limits().ttl_min_ms))
     }
 
-    /// For [`name_cause`]: who set the cap of a grant.
+    /// Terms that say only which policy set the TTL cap of this grant, for [`name_cause`].
     pub(crate) fn terms_of(&self, token: Token) -> Terms {
         let grant = self.node.live_grant(token);
         let by = grant.as_ref().and_then(|grant| PolicyVerdict::of_cap(grant.policies.as_deref()?));
@@ -125,7 +141,8 @@ pub(crate) fn as_asked(acquire: Acquire) -> Acquire {
     }
 }
 
-/// Leaves the notes out if they do not fit into the `room` that the grant has left.
+/// Adds to a verdict its policy's notes, and whether that policy set the TTL cap. The notes are
+/// left out if they do not fit into the `room` that the grant has left.
 fn annotate(
     plain: PolicyVerdict,
     notes: &[String],
@@ -146,7 +163,7 @@ pub(crate) fn error(failure: Failure, terms: &Terms) -> ApiError {
     error
 }
 
-/// Names the policy whose terms led to a refusal by the node.
+/// Adds to a refusal by the node which policy caused it, by capping the TTL or shortening the wait.
 pub(crate) fn name_cause(problem: &mut Problem<'static>, terms: &Terms) {
     let cause = match problem.code {
         Code::PolicyDenied => terms.ttl_by.as_ref(),

@@ -1,7 +1,18 @@
-//! Evaluates a request again while it waits.
+//! Proposes an allowed acquire, and evaluates its policies again while it waits for the lock.
 //!
-//! The verdict at its turn decides on the grant. The evaluations at each part of a long wait and at
-//! each change of a binding only end a wait early. `verbs/acquire.rs` of the node tells how.
+//! A verdict from the request's arrival may be wrong by the time the lock is free. So a waiter can
+//! be evaluated again on three occasions:
+//!
+//! - At its *turn*, if the verdict can vary or the lock's bindings have changed. The lock is
+//!   reserved for the waiter meanwhile, and this verdict decides on the grant.
+//! - In a *review*, when an enforced binding of the lock changes. That can only end the wait early.
+//! - When the client repeats the request to go on with a long wait. That too can only end the wait
+//!   early.
+//!
+//! The node drives the wait, and calls the [`Reviewer`] for the first two. Its `verbs/acquire.rs`
+//! explains what happens if a denial and a grant coincide. A *ticket* is a waiter's place in the
+//! queue, a *chain* is the bindings that match the lock, and *terms* are the TTL cap, priority and
+//! wait that their policies set.
 
 use super::acquire::is_denial;
 use super::{Evaluator, Verdict, input, terms, was_new};
@@ -16,10 +27,11 @@ use leasehold_wire::api::{PolicyOperation, Problem};
 use std::future::pending;
 use std::time::{Duration, Instant};
 
-/// How long a waiter's verdict may take. It is also how long a lock stands idle for that verdict, and as
-/// long as a new acquire waits for its quota.
+/// The timeout for evaluating a waiter, and so the longest time that a lock stands idle for one
+/// verdict. It equals the time that a new acquire waits for the mutex of its quota.
 const VERDICT_WITHIN: Duration = Duration::from_secs(2);
-/// How long a waiter that has its lock waits for the verdicts of shadow bindings.
+/// How long the response to a waiter that has got its lock is delayed for the verdicts of bindings
+/// in shadow mode.
 const SHADOWS_WITHIN: Duration = Duration::from_millis(100);
 
 /// An acquire, and the terms on which its policies have allowed it.
@@ -32,20 +44,22 @@ pub(crate) struct Allowed {
 /// How an attempt at an acquire has ended, unless it was refused.
 pub(crate) enum Attempt {
     Granted(Granted),
-    /// What its policies saw had changed when it reached the log.
+    /// What the policies saw had changed by the time the acquire reached the log.
     Outdated(Box<Acquire>),
-    /// It was evaluated as a repeat and is new, or the other way round.
+    /// The acquire was evaluated as a repeat of a known request but is new, or the other way round.
     EvaluateAgain,
 }
 
-/// Whether a request asks for what its ticket waits for. The core refuses other content under the same id.
+/// Whether a request asks for the same thing as the ticket with its request id. The state machine
+/// refuses a different request under the same id.
 pub(crate) fn has_same_content(ticket: &Ticket, acquire: &Acquire) -> bool {
     (&ticket.resource, ticket.mode, ticket.permits, &ticket.metadata)
         == (&acquire.resource, acquire.mode, acquire.permits, &acquire.metadata)
 }
 
 impl Evaluator {
-    /// Of the terms only the wait counts: the ticket keeps its priority, and gets its TTL cap at its turn.
+    /// Evaluates a request that is already in the queue. Callers use only the wait from the
+    /// returned terms: the ticket keeps its priority, and gets its TTL cap at its turn.
     pub(crate) async fn evaluate_waiter(
         &self,
         call: Call,
@@ -54,12 +68,15 @@ impl Evaluator {
     ) -> Verdict<Terms> {
         let waited_ms = question.facts.waited_ms;
         let mut terms = Terms { waited_ms, ..self.run(call, chain, question).await? };
-        // Without any wait the repeat would be a try, which leaves the ticket in its queue.
+        // Keep a wait of at least 1 ms. A repeat without any wait would not take over its ticket,
+        // which would then stay in the queue.
         terms.wait_ms = terms.wait_ms.map(|wait_ms| wait_ms.max(1));
         Ok(terms)
     }
 
-    /// Gives an allowed acquire to the node, and evaluates it again while it waits.
+    /// Passes an allowed acquire to the node, and evaluates it again while it waits. The node drops
+    /// `quota_mutexes` as soon as it counts the request. `last` collects each binding's last
+    /// verdict for the statistics.
     pub(crate) async fn propose(
         &self,
         call: Call,
@@ -91,13 +108,15 @@ impl Evaluator {
         };
         let acquired =
             self.node.acquire_reviewed(call, acquire, wait, quota_mutexes, &mut reviewer).await;
-        // The node does not know a policy's words.
+        // If a policy has ended the wait, the node reports only that fact. The client gets the
+        // policy's own refusal instead.
         match (&acquired, reviewer.refusal) {
             (Err(Failure::Denied), Some(refusal)) if is_denial(&refusal) => {
                 return Err(refusal.into());
             }
             (Err(Failure::Denied), _) => {
-                // The attempt that was denied counts the verdict on this request.
+                // Another attempt of the same request was denied, and that attempt counts the
+                // verdict.
                 last.discard();
                 return Err(self.denial_of(&reviewer.asked).into());
             }
@@ -108,6 +127,8 @@ impl Evaluator {
     }
 }
 
+/// Converts the node's result into the outcome of an attempt. A refusal names the policy whose
+/// `terms` caused it.
 pub(crate) fn conclude(
     acquired: Result<Granted, Failure>,
     terms: &Terms,
@@ -120,16 +141,20 @@ pub(crate) fn conclude(
     }
 }
 
-/// Reviews one waiting request.
+/// Evaluates one waiting request again whenever the node asks for that.
 struct Reviewer<'a> {
     evaluator: &'a Evaluator,
+    /// The request without the terms of its first evaluation.
     asked: Acquire,
     last: &'a LastVerdicts,
-    /// The newest version that has allowed it.
+    /// The newest version of the catalog (the stored policies and bindings) under which the request
+    /// has been reviewed.
     catalog_version: u64,
-    /// The version under which shadow bindings have seen it arrive; `None` once they have seen its turn.
+    /// The catalog version under which the bindings in shadow mode saw the request arrive. It is
+    /// `None` once they have also seen its turn.
     shadows_asked_in: Option<u64>,
     terms: &'a mut Terms,
+    /// When the wait is over.
     ends: Instant,
     /// Whether a changed binding has set `ends`.
     is_shortened: bool,
@@ -160,7 +185,11 @@ impl WaitReviewer for Reviewer<'_> {
         in_time(self.approve(ticket)).await.map_err(|refusal| self.end_with(Some(ticket), refusal))
     }
 
-    /// A shadow binding causes no call, so it sees the waiter's turn only after the hand-over.
+    /// Lets the bindings in shadow mode evaluate the waiter's turn, if that has not happened yet.
+    ///
+    /// A shadow binding must not delay a grant, so no lock is reserved for its verdict. It sees the
+    /// turn only here, after the grant. Otherwise it would miss the waiters that it would deny if
+    /// it were enforced.
     async fn granted(&mut self, grant: &Grant) {
         let engine = &self.evaluator.policies.engine;
         let shadows = self.shadows_asked_in.and_then(|version| {
@@ -186,11 +215,13 @@ async fn in_time<T>(evaluation: impl Future<Output = Verdict<T>>) -> Verdict<T> 
 }
 
 impl Reviewer<'_> {
-    /// The rest of its wait. With none at all, a policy would take it for a try.
+    /// The rest of the wait, and at least 1 ms. With 0, a policy would take the waiter for a
+    /// request that does not wait.
     fn left_ms(&self) -> u64 {
         (self.ends.saturating_duration_since(Instant::now()).as_millis() as u64).max(1)
     }
 
+    /// Keeps the refusal for the client, and returns how the node must end the wait.
     fn end_with(&mut self, ticket: Option<&Ticket>, mut refusal: Box<Problem<'static>>) -> WaitEnd {
         let end = if is_denial(&refusal) { WaitEnd::Denied } else { WaitEnd::NotEvaluated };
         if end == WaitEnd::Denied {
@@ -200,7 +231,9 @@ impl Reviewer<'_> {
         end
     }
 
-    /// Of the terms only the TTL cap counts. It waits for no compiler, so that others can have the lock.
+    /// Evaluates the waiter at its turn. Of the resulting terms, only the TTL cap has an effect. It
+    /// does not wait for a policy that is still compiling, because the reserved lock would stand
+    /// idle meanwhile.
     async fn approve(&self, ticket: &Ticket) -> Verdict<Approved> {
         let Evaluator { node, policies, quota_mutexes, .. } = self.evaluator;
         let mut acquire = self.asked.clone();
@@ -216,7 +249,9 @@ impl Reviewer<'_> {
         question.occasion = Occasion::Turn;
         let question = question.in_attempt(self.last);
         self.evaluator.terms(Call::now(), chain, question, &mut acquire).await?;
-        // At its turn nobody is ahead of it, so a cap that depends on the queue would never apply.
+        // Keep a lower cap from the request's arrival, unless the bindings have changed since. At
+        // its turn nobody is ahead of a waiter, so a cap that depends on the queue's length would
+        // otherwise never apply.
         let had_lower_cap =
             ticket.ttl_cap_ms.zip(acquire.ttl_cap_ms).is_some_and(|(had, has)| had < has);
         if had_lower_cap && !node.is_rebound_since_arrival(ticket) {
@@ -226,6 +261,8 @@ impl Reviewer<'_> {
         Ok(Approved::new(acquire, guards))
     }
 
+    /// Evaluates the waiter if an enforced binding of its lock has changed since the last review,
+    /// and shortens the wait if a policy asks for that.
     async fn evaluate_if_changed(&mut self, ticket: Option<&Ticket>) -> Verdict {
         let Evaluator { node, policies, .. } = self.evaluator;
         let before = std::mem::replace(&mut self.catalog_version, node.catalog_version());

@@ -1,10 +1,17 @@
-//! Changes policies and bindings, one change at a time.
+//! Writes changes of policies and bindings to the replicated *catalog*, one change at a time.
 //!
-//! A rollback, a freeze or a revocation must never wait long. So nothing is compiled and no policy is
-//! called while the catalog is locked, and an upload gives way between two of its chunks.
+//! The caller gives a *rule*: a function that computes the change from the current catalog. The
+//! catalog is locked from reading it until the change is written, and each change gets an audit
+//! record.
 //!
-//! A change takes effect with its last write. If the client leaves before the first write, nothing
-//! is written. An upload that ends early leaves chunks behind, and the next upload deletes them.
+//! An emergency change, such as a rollback, a freeze or the revocation of a credential, must never
+//! wait long for that lock. So nothing is compiled and no policy is called while the catalog is
+//! locked. An uploaded file is written in chunks, and lets other changes go first between two
+//! chunks.
+//!
+//! A change takes effect with its last write. If the client disconnects before the first write,
+//! nothing is written. An upload that ends early leaves chunks behind, and the next upload deletes
+//! them.
 
 use super::PolicyStore;
 use super::work_queue::on_own_thread;
@@ -14,20 +21,21 @@ use leasehold_policy_host::{Author, Catalog, Change, Policies, Rank};
 use leasehold_wire::api::{Binding, BindingMode, BindingRevision, Tier};
 use std::sync::Arc;
 
-/// A change, and the target of its audit record.
+/// The result of a rule: the change, and the text that its audit record names as the target.
 type Ruled<T> = Result<(Change<T>, String), ApiError>;
 
 /// A change that is ready to be written.
 struct Decided<T> {
     lock: CatalogLock,
-    /// The version of the catalog that it was decided on.
+    /// The version of the catalog from which the change was computed.
     version: AtRevision<u64>,
     change: Change<T>,
     audit: CatalogAudit,
 }
 
 impl PolicyStore {
-    /// Audits a change that was refused for its content. A node that is in trouble has refused nothing.
+    /// Passes `result` on, and writes an audit record if it is a refusal of the change itself. A
+    /// failure of the node, such as a missing leader, is not audited.
     pub async fn audited<T>(
         &self,
         (operator, _): (Operator, Rank),
@@ -39,7 +47,7 @@ impl PolicyStore {
             && matches!(error.problem.status, 400 | 403 | 409 | 412 | 422)
         {
             let target = format!("{name} ({:.400})", error.problem.detail).into();
-            // The refusal stands without its record.
+            // The client gets the refusal even if its audit record cannot be written.
             let _ = self
                 .node
                 .note_refused_change(CatalogAudit { operator, action: action.into(), target })
@@ -48,7 +56,8 @@ impl PolicyStore {
         result
     }
 
-    /// Applies `rule` to the newest catalog and writes its change. The rule must be quick.
+    /// Applies `rule` to the newest catalog, and writes the change that it returns. The rule must
+    /// be quick, because it runs while the catalog is locked.
     pub async fn change<T: Send + 'static>(
         self: &Arc<Self>,
         by: (Operator, Rank),
@@ -59,7 +68,11 @@ impl PolicyStore {
         self.audited(by, action, &name, changed).await
     }
 
-    /// As [`Self::change`], for a new revision whose policy is asked about its settings first.
+    /// As [`Self::change`], for a new revision of a binding, whose settings its policy must accept.
+    ///
+    /// The policy is asked before the catalog is locked, so `rule` runs twice: once for a draft to
+    /// check, and once for the change. If the catalog has changed in between in a way that voids
+    /// the check, the change fails.
     pub async fn bind(
         self: &Arc<Self>,
         by: (Operator, Rank),
@@ -81,7 +94,8 @@ impl PolicyStore {
         self.audited(by, action, &name, changed).await
     }
 
-    /// As [`Self::change`], for a file. Other changes go first, and then `rule` is applied again.
+    /// As [`Self::change`], for the upload of a policy's file. If another change is waiting between
+    /// two chunks, the upload lets it go first, and then applies `rule` again to continue.
     pub async fn upload<T: Send + 'static>(
         self: &Arc<Self>,
         by: (Operator, Rank),
@@ -90,7 +104,7 @@ impl PolicyStore {
     ) -> Result<AtRevision<T>, ApiError> {
         let changed = async {
             let _storing = self.storing.lock().await;
-            // Each turn stores at least one more chunk.
+            // The loop ends, because each pass stores at least one more chunk.
             loop {
                 let Decided { lock, version, change, audit } =
                     self.decide(&by, action, rule.clone()).await?;
@@ -108,7 +122,8 @@ impl PolicyStore {
         self.audited(by, action, &name, changed).await
     }
 
-    /// Makes a draft of the revision, and asks its policy about it.
+    /// Computes a draft of the new revision without locking the catalog, and asks its policy
+    /// whether it accepts the settings. Returns what the check has depended on.
     async fn check(
         self: &Arc<Self>,
         author: Author,
@@ -123,7 +138,7 @@ impl PolicyStore {
             return Ok(checked);
         }
         let compiled = self.engine.version_compiled(&new.policy, new.version);
-        // After that, the check says that it is still compiling.
+        // If this times out, `check_settings` below reports that the policy is still compiling.
         let _ = tokio::time::timeout(Policies::COMPILE_WAIT, compiled).await;
         let stored = catalog.policy_version(&new.policy, Some(new.version));
         let is_large = stored.is_ok_and(|version| version.tier == Tier::Large);
@@ -148,6 +163,7 @@ impl PolicyStore {
         Ok(self.written(value, revision).await)
     }
 
+    /// Locks the catalog, and computes the change by applying `rule` on another thread.
     async fn decide<T: Send + 'static>(
         self: &Arc<Self>,
         by: &(Operator, Rank),
@@ -158,7 +174,8 @@ impl PolicyStore {
         let AtRevision { value: catalog, revision } = self.read().await?;
         let version = AtRevision { value: catalog.version(), revision };
         let author = self.author(by);
-        // The lock stays with the work, also if the client leaves.
+        // The lock moves to the thread, so it stays held until the rule has finished, even if the
+        // client disconnects and this future is dropped.
         let read = Arc::clone(&catalog);
         let (ruled, lock) = on_own_thread(move || (rule(&read, &author), lock)).await?;
         let (change, target) = ruled?;
@@ -168,8 +185,10 @@ impl PolicyStore {
         Ok(Decided { lock, version, change, audit })
     }
 
+    /// Lets this node's policy engine read a change that has been written, and returns its result.
     async fn written<T>(self: &Arc<Self>, value: T, revision: u64) -> AtRevision<T> {
-        // The change is made, whatever happens here. Each reader syncs for itself.
+        // The change is committed, so a failure here must not fail the request. Whoever needs the
+        // policies next will sync again.
         let _ = self.sync().await;
         AtRevision { value, revision }
     }
@@ -183,7 +202,8 @@ impl PolicyStore {
 #[derive(PartialEq, Eq)]
 struct Checked {
     mode: BindingMode,
-    /// Its digest, since an upload can take the number of a built-in policy that is not stored yet.
+    /// The digest of the policy's file. The version number is not enough, because an upload can
+    /// take the number of a built-in policy that is not stored yet.
     file: Option<String>,
 }
 

@@ -1,4 +1,8 @@
-//! Tells the node which enforced policies each member cannot run, so that a member leads that runs most.
+//! Tells the node which enforced policies each member cannot run, for example because it has failed
+//! to compile them. The node uses that to prefer a leader that can run the most of them.
+//!
+//! Each member describes the policies that it could run as the leader in an *offer*. Comparing an
+//! offer with the enforced bindings gives what that member *lacks*.
 
 use super::PolicyStore;
 use leasehold_node::{PolicyLacks, Topic};
@@ -7,11 +11,13 @@ use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::time::Instant;
 
-/// Asks for a node's offer. A release that does not know the question sends its plain report.
+/// The message that asks a member for its offer. A release that does not know this message responds
+/// with its plain report on its policies.
 const OFFER: &[u8] = b"offer";
 
 impl PolicyStore {
-    /// Answers another member's question about this node's policies.
+    /// Answers another member's question about this node's policies. If `is_ready` returns false,
+    /// this node offers to run no policy.
     pub fn report(&self, question: &[u8], is_ready: impl Fn() -> bool) -> Vec<u8> {
         if let Ok(inquiry) = serde_json::from_slice::<Inquiry>(question) {
             return self.engine.answer(&inquiry, self.counts_since);

@@ -1,11 +1,15 @@
-//! Notices when a member leaves the cluster, since its recorded requests leave with it.
+//! Notices when a member is removed from the cluster.
+//!
+//! Each node keeps the requests that it has evaluated, for back-tests of policies, in its own
+//! memory. They leave the cluster with a removed member, so results that rely on them must say that
+//! they may be incomplete.
 
 use leasehold_wire::api::Time;
 
 #[derive(Default)]
 pub(super) struct Members {
     known: Vec<u64>,
-    /// Who left last, and when this node noticed it.
+    /// The id of the member that was removed last, and when this node noticed it.
     pub(super) last_removed: Option<(u64, Time)>,
 }
 

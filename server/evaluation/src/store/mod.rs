@@ -1,7 +1,11 @@
-//! Connects the policy engine to the node's replicated catalog.
+//! Connects the policy *engine*, which compiles and runs policies, to the node's *catalog*, the
+//! replicated map that stores policies and their bindings.
 //!
-//! The engine follows the catalog on every node, so a new leader has its policies compiled. Work
-//! that can block runs on other threads, and each kind has its own bounded lane.
+//! The engine follows the catalog on every node, so a new leader already has its policies compiled.
+//! Work that can block runs on other threads. Each kind of work has its own bounded [`WorkQueue`],
+//! so that a flood of one kind cannot hold up the others. A *large* policy is one whose file is big
+//! enough to get the sandbox's higher limits. Its calls can be slow, so they run on other threads
+//! too.
 
 mod change;
 mod lead;
@@ -27,36 +31,41 @@ use tokio::sync::Mutex;
 use tokio::task::{JoinError, spawn_blocking};
 use work_queue::WorkQueue;
 
-/// Calls of large policies that wait for a thread.
+/// The most calls of large policies that may wait for a thread.
 const LARGE_CALLS_WAITING: usize = 64;
 
-/// The engine of this node, and the lanes that lead to it.
+/// This node's policy engine, and the queues for the work that is done with it.
 #[expect(missing_debug_implementations, reason = "it holds compiled policies")]
 pub struct PolicyStore {
     pub(crate) engine: Arc<Policies>,
     node: Node,
     /// Held while the catalog is parsed, so that concurrent requests share that work.
     syncing: Mutex<()>,
-    /// Never reset: a later change of the catalog would make all nodes unready at once.
+    /// Whether the node's start has finished waiting for the policies. It is never reset, because
+    /// otherwise a later change of the catalog would make all nodes unready at once.
     started: AtomicBool,
-    /// This node knows of no request before then.
+    /// When this store was created. The engine knows of no request before then.
     counts_since: Time,
     members: parking_lot::Mutex<Members>,
-    /// Held while an upload is written, because each deletes the chunks of any other.
+    /// Held while an upload is written, because each upload deletes the chunks of any unfinished
+    /// one.
     storing: Mutex<()>,
     uploads: WorkQueue,
     large_uploads: WorkQueue,
+    /// For asking a policy whether it accepts the settings of a new binding.
     checks: WorkQueue,
     large_checks: WorkQueue,
     tests: WorkQueue,
     large_calls: WorkQueue,
+    /// Divides the room in the queues for large calls among the teams.
     large_calls_of_teams: TeamQuota,
-    /// Apart, so that a shadow binding cannot make an enforced one shed.
+    /// For calls whose large policies are all in shadow mode. They have their own queue, so that
+    /// they cannot fill that of the enforced policies and get requests refused.
     large_shadow_calls: WorkQueue,
 }
 
 impl PolicyStore {
-    /// Tests and back-tests that wait for a thread.
+    /// The most tests and back-tests that may wait for a thread.
     pub const TESTS_WAITING_MAX: usize = 16;
 
     /// Registers its metrics. Call [`PolicyStore::run`] to keep it up to date.
@@ -75,9 +84,11 @@ impl PolicyStore {
             started: AtomicBool::new(false),
             storing: Mutex::new(()),
             uploads: WorkQueue::new("uploads of policies", 1, 16),
-            // One for each built-in policy, which may be compiled for its first binding.
+            // Eight run at once: one for each built-in policy, whose first binding may have to wait
+            // for its compilation.
             checks: WorkQueue::new("changes of policies", 8, CATALOG_WAITERS_MAX),
-            // The lanes from here on run eight at once: that is the large tier's pool.
+            // The queues from here on can run large policies. Together they run eight jobs at once,
+            // because the sandbox has room for only eight instances of large policies.
             large_uploads: WorkQueue::new("uploads of policies", 1, 16),
             large_checks: WorkQueue::new("changes of policies", 1, CATALOG_WAITERS_MAX),
             tests: WorkQueue::new("tests of policies", 2, Self::TESTS_WAITING_MAX),
@@ -90,7 +101,8 @@ impl PolicyStore {
         })
     }
 
-    /// Follows the catalog and the members. It returns when the node stops.
+    /// Keeps the engine up to date with the catalog, and watches for removed members. It returns
+    /// when the node stops.
     pub async fn run(self: &Arc<Self>) {
         self.advise_history();
         self.node.rank_successors_with(Arc::<Self>::downgrade(self));
@@ -100,7 +112,7 @@ impl PolicyStore {
         }
     }
 
-    /// What needs an operator.
+    /// The problems with policies that need an operator.
     pub fn concerns(&self) -> Vec<Concern<'static>> {
         let mut concerns = self.engine.concerns(Instant::now());
         concerns.extend(self.previous_dropped());
@@ -130,7 +142,9 @@ impl PolicyStore {
         }
     }
 
-    /// What the start still waits for. Call it only once the node has applied its log.
+    /// Describes what the node's start still waits for, such as a policy that is compiling, or
+    /// returns `None` if the policies are ready. Call it only once the node has applied its log,
+    /// because the first `None` is final.
     pub fn waits_for(&self) -> Option<String> {
         if self.started.load(Ordering::Relaxed) {
             return None;
@@ -141,11 +155,12 @@ impl PolicyStore {
         what
     }
 
-    /// Returns when [`Self::waits_for`] names nothing.
+    /// Returns once the policies are ready, which is when [`Self::waits_for`] returns `None`.
     pub async fn start(self: &Arc<Self>) {
         loop {
             let seen = self.node.catalog_version();
-            // Like a failed compile, that would fail on every node, and renewals do not need it.
+            // If the catalog cannot be read, start anyway. Like a failed compilation, that would
+            // fail on every node, and renewals can be served without the policies.
             self.started.fetch_or(self.sync().await.is_err(), Ordering::Relaxed);
             let Some(what) = self.waits_for() else { return };
             tracing::info!("waiting for {what}");
@@ -178,7 +193,9 @@ impl PolicyStore {
         spawn_blocking(parse).await.map_err(lost)
     }
 
-    /// Runs a chain with a large policy on another thread.
+    /// Runs a chain (the bindings that match a request) that has a large policy, on another thread.
+    /// If there is no room in the queue, the chain is evaluated as if its large policies had failed
+    /// to answer.
     pub(crate) async fn evaluate_large(
         &self,
         team: Option<Team>,
@@ -188,7 +205,9 @@ impl PolicyStore {
         let queue =
             if chain.enforces_large() { &self.large_calls } else { &self.large_shadow_calls };
         let portion = team.map(|team| self.large_calls_of_teams.try_take(team, 1));
-        // A waiter is not shed, and a release or a changed binding can wake many at once.
+        // A release or a changed binding can wake many waiters at once, and they must not lose
+        // their places because this queue is full. So they may queue beyond its limit, unless that
+        // would delay an enforced binding for the sake of a large policy in shadow mode.
         let is_woken = matches!(question.occasion, Occasion::Review | Occasion::Turn);
         let permit = match portion {
             _ if is_woken && (chain.enforces_large() || !chain.has_enforced_binding()) => {
@@ -205,14 +224,15 @@ impl PolicyStore {
         evaluated.await.map_err(|error| Box::new(leasehold_convert::problem::of(lost(error))))?
     }
 
-    /// The policies and bindings with every acknowledged change.
+    /// The policies and bindings, including every change that was acknowledged before this call.
     pub async fn read(self: &Arc<Self>) -> Result<AtRevision<Arc<Catalog>>, ApiError> {
         let revision = self.node.read_catalog().await?.revision;
         self.sync().await?;
         Ok(AtRevision { value: self.engine.catalog(), revision })
     }
 
-    /// Asks all members whom they have refused while they led. It waits at most a second.
+    /// Asks all members for what they remember from the times when they led, such as whom a binding
+    /// has refused. It waits at most a second.
     pub async fn survey(&self, inquiry: Inquiry) -> Survey {
         let question = serde_json::to_vec(&inquiry).unwrap_or_default();
         let answers = self.node.reports(Topic::Policies, question).await;
@@ -221,9 +241,9 @@ impl PolicyStore {
         Survey::new(self.node.id(), answers, last_removed)
     }
 
-    /// It never returns.
+    /// Checks regularly whether a member has been removed. It never returns.
     async fn follow_members(&self) {
-        /// The time of a removal is shown in whole seconds.
+        /// This is often enough, because the time of a removal is shown in whole seconds.
         const LOOK_EVERY: Duration = Duration::from_millis(500);
         loop {
             tokio::time::sleep(LOOK_EVERY).await;
@@ -237,7 +257,8 @@ impl PolicyStore {
         members.update(present, Time(self.node.wall_clock_ms()));
     }
 
-    /// Checks and compiles an upload, if the cluster could store it.
+    /// Checks and compiles an uploaded policy on another thread. The outer error means that the
+    /// node could not do the work, and the inner one that the file was rejected.
     pub async fn compile(
         self: &Arc<Self>,
         bytes: Bytes,
@@ -249,18 +270,21 @@ impl PolicyStore {
         permit.run(move || host.engine.load(&bytes)).await
     }
 
-    /// Runs work for the answer to a change on its own thread, unless the tests before it take long.
+    /// Runs optional `work` for the response to a change, on its own thread. It shares the queue of
+    /// the tests, and returns `None` if it does not get its turn soon.
     pub(crate) async fn run_if_idle<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
-        /// The change is made already, and its author waits for the answer.
+        /// The wait is short, because the change is already made and its author is waiting for the
+        /// response.
         const TIMEOUT: Duration = Duration::from_millis(500);
         let permit = tokio::time::timeout(TIMEOUT, self.tests.enter()).await.ok()?.ok()?;
         permit.run(work).await.ok()
     }
 
-    /// Runs a test or back-test on its own thread, with every acknowledged change.
+    /// Runs a test or back-test on its own thread, once the engine has every change that was
+    /// acknowledged before this call.
     pub async fn run_test<T: Send + 'static>(
         self: &Arc<Self>,
         work: impl FnOnce(&Policies) -> Result<T, Refusal> + Send + 'static,
@@ -272,6 +296,7 @@ impl PolicyStore {
     }
 }
 
+/// The failure for a blocking task that has panicked, or was cancelled by the runtime's shutdown.
 fn lost(error: JoinError) -> Failure {
     if error.is_panic() { Failure::Internal(error.to_string()) } else { Failure::ShuttingDown }
 }

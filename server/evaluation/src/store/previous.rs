@@ -1,4 +1,9 @@
-//! Tells the history which bindings read the previous grant, and the operator what it could not keep.
+//! Keeps the records that policies need to see a lock's *previous grant*, for example to allow a
+//! job only once a day.
+//!
+//! The history of ended grants is trimmed when it is full, but reserves room for the last grant of
+//! the locks whose bindings read it. This file tells the history which bindings those *readers*
+//! are. It also raises a concern for the operator if the history had to drop such a record anyway.
 
 use super::PolicyStore;
 use leasehold_node::PreviousReader;
@@ -7,26 +12,31 @@ use leasehold_wire::api::Concern;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A loss matters at the lock's next request, which for a nightly job is up to a day away.
+/// How long the concern about a dropped record is listed. The loss matters at the lock's next
+/// request, which for a nightly job is up to a day away.
 const LOSS_LISTED_FOR: Duration = Duration::from_hours(24);
 
 impl PolicyStore {
-    /// The bindings that may read the previous grant, for a node that has compiled no policy yet.
+    /// The bindings that may read the previous grant, found without running any policy. A node uses
+    /// this while it opens, before it has compiled its policies.
     #[must_use]
     pub fn find_readers(stored: &leasehold_core::Catalog) -> Vec<PreviousReader> {
         readers(ReadsPrevious::all_in(&Catalog::read(stored.version(), stored.iter())))
     }
 
-    /// From now on, the history leaves out the bindings whose policies say that they do not read it.
+    /// Gives the history a more exact way to find the readers, which leaves out the bindings whose
+    /// policies say that they do not read the previous grant.
     pub(super) fn advise_history(&self) {
         let engine = Arc::clone(&self.engine);
         self.node.find_readers_with(move |stored| {
-            // The engine may be behind the state whose history is trimmed.
+            // Use the `stored` catalog, because the engine may be behind the state whose history is
+            // being trimmed.
             let catalog = engine.catalog().reread(stored.version(), stored.iter());
             readers(engine.reading_previous(&catalog))
         });
     }
 
+    /// A concern for each binding whose previous grants the history has recently had to drop.
     pub(super) fn previous_dropped(&self) -> impl Iterator<Item = Concern<'static>> {
         let bindings = self.node.previous_dropped_within(LOSS_LISTED_FOR).into_iter();
         bindings.filter_map(|binding| self.engine.previous_dropped(&binding))

@@ -1,4 +1,5 @@
-//! Bounds one kind of slow work: a few run, some wait, the rest are refused at once.
+//! Limits one kind of slow work on policies, such as compiling uploads. A few jobs run at once, a
+//! limited number wait, and any more are refused immediately.
 
 use leasehold_convert::{ApiError, problem};
 use leasehold_wire::api::{Code, Problem};
@@ -6,14 +7,15 @@ use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 pub(super) struct WorkQueue {
-    /// The work, as a refusal names it.
+    /// The name of this kind of work, for the message of a refusal.
     what: &'static str,
     running: Arc<Semaphore>,
     waiting: Semaphore,
     waiting_max: usize,
 }
 
-/// The right to run. It stays with the work, also if the client leaves.
+/// The right to run one job. It is held until the job has finished, even if the client disconnects,
+/// so that abandoned jobs count against the limit too.
 pub(super) struct Permit {
     _running: OwnedSemaphorePermit,
 }
@@ -24,6 +26,7 @@ impl WorkQueue {
         Self { what, running, waiting: Semaphore::new(waiting_max), waiting_max }
     }
 
+    /// Waits for a permit, or fails at once if too many callers are waiting already.
     pub(super) async fn enter(&self) -> Result<Permit, ApiError> {
         let Ok(_waiting) = self.waiting.try_acquire() else {
             return Err(problem::busy("policies", self.what, self.waiting_max).into());
@@ -31,7 +34,8 @@ impl WorkQueue {
         Ok(self.enter_even_if_full().await)
     }
 
-    /// For work whose caller bounds the wait itself.
+    /// Waits for a permit however many callers are waiting. The caller must have a timeout of its
+    /// own.
     pub(super) async fn enter_even_if_full(&self) -> Permit {
         let running = Arc::clone(&self.running).acquire_owned().await;
         Permit { _running: running.expect("the semaphore is never closed") }
@@ -48,7 +52,8 @@ impl Permit {
     }
 }
 
-/// A runtime's blocking pool would make the node's stop wait for the work.
+/// Runs `work` on a new thread. Tokio's pool of blocking threads is not used, because the runtime's
+/// shutdown would then wait for the work.
 pub(super) async fn on_own_thread<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, ApiError> {
