@@ -1,23 +1,35 @@
-// What the dashboards share: layout, variables, annotations and links.
+// Builds the JSON of a Grafana dashboard from a short definition, and adds what all dashboards
+// share: the layout, the variables that choose a cluster, the markers for elections and restarts,
+// and the links to each other.
+//
+// Panels write their queries without naming a cluster. This file adds the label matchers of the
+// chosen cluster to every query.
 
 import { datasource } from "./panels.mjs";
 import { scoped } from "./queries.mjs";
 
 /** @import { Annotation, Dashboard, Panel, Variable } from "../../tests/suites/monitoring/grafana.js" */
 
-// One cluster: a sum over several would mean nothing. Outside Kubernetes the variable `namespace`
-// is empty, which matches series without the label.
+// The matchers that select one cluster. A sum over several clusters would mean nothing. Outside
+// Kubernetes the variable `namespace` is empty, which matches the series without that label.
 const CLUSTER = 'job="$job", namespace="$namespace"';
 
 const ELECTED = "increase(leasehold_leader_changes_total[$__rate_interval]) > 0";
 const BEFORE = "process_start_time_seconds[1h] offset $__rate_interval";
-// Compares with the starts known before the window, once Prometheus has had time to see every node.
-// `changes` would miss a node that was down at the window's edge, and a pod with a new address.
+// A node has restarted if its start time is later than every start time that was known in the hour
+// before the current interval. The last clause waits until that hour has more than two samples, by
+// when Prometheus has seen every node. PromQL's `changes` would be simpler, but it would miss a
+// node that was down at the edge of the interval, and a pod that comes back with a new address.
 const RESTARTED =
   "max_over_time(process_start_time_seconds[$__rate_interval]) > on () group_left () " +
   `max(max_over_time(${BEFORE})) and on () count_over_time(${BEFORE}) > 2`;
 
-/** @param {string} name @param {string} series @returns {Variable} */
+/**
+ * A dashboard variable that offers the values which the label `name` has in `series`.
+ * @param {string} name
+ * @param {string} series
+ * @returns {Variable}
+ */
 const variable = (name, series) => ({
   type: "query",
   name,
@@ -28,7 +40,13 @@ const variable = (name, series) => ({
   sort: 1, // Alphabetically.
 });
 
-/** A choice among a label's values. @param {string} label @param {string} metric @returns {Variable} */
+/**
+ * A dashboard variable that selects any values of a metric's label within the cluster, by default
+ * all of them.
+ * @param {string} label
+ * @param {string} metric
+ * @returns {Variable}
+ */
 export const filter = (label, metric) => ({
   ...variable(label, scoped(metric, CLUSTER)),
   multi: true,
@@ -37,7 +55,13 @@ export const filter = (label, metric) => ({
   current: { text: "All", value: "$__all" },
 });
 
-/** @param {string} name @param {string} iconColor @param {string} query @returns {Annotation} */
+/**
+ * A marker on every graph at the times at which `query` has a result.
+ * @param {string} name
+ * @param {string} iconColor
+ * @param {string} query
+ * @returns {Annotation}
+ */
 const annotation = (name, iconColor, query) => ({
   name,
   datasource,
@@ -48,7 +72,13 @@ const annotation = (name, iconColor, query) => ({
   titleFormat: `${name}: {{instance}}`,
 });
 
-/** @param {(string | Panel[])[]} rows @param {string} matchers */
+/**
+ * Places the panels on Grafana's grid, which is 24 columns wide, and adds `matchers` to their
+ * queries. A string becomes a heading. The panels of an array share one line equally, and a line
+ * with only single numbers (stats) is half as high.
+ * @param {(string | Panel[])[]} rows
+ * @param {string} matchers
+ */
 function layOut(rows, matchers) {
   /** @type {Dashboard["panels"]} */
   const panels = [];

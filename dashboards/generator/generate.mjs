@@ -1,4 +1,9 @@
-// Writes the dashboards: node dashboards/generator/generate.mjs [DIRECTORY]
+// Generates the Grafana dashboards from their definitions in boards/, as one JSON file each:
+//
+// `node dashboards/generator/generate.mjs [DIRECTORY]`
+//
+// The default directory is dashboards/grafana. Its files are checked in, so run this after every
+// change to the generator.
 
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";

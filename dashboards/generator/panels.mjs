@@ -1,4 +1,5 @@
-// The four kinds of panel.
+// Builds the JSON of the four kinds of Grafana panel that the dashboards use: `graph`, `stat`,
+// `bars` and `table`. Each takes a title and a `Spec`.
 
 /** @import { Field, Panel, Target } from "../../tests/suites/monitoring/grafana.js" */
 
@@ -18,7 +19,12 @@
 export const datasource = { type: "prometheus", uid: "${datasource}" };
 const reduceOptions = { calcs: ["lastNotNull"] };
 
-/** @param {Pick<Spec, "above" | "below">} spec @returns {Field["thresholds"]} */
+/**
+ * Colours a value red if `above` or `below` makes it bad, and otherwise green. A value without
+ * either limit is blue.
+ * @param {Pick<Spec, "above" | "below">} spec
+ * @returns {Field["thresholds"]}
+ */
 function thresholds({ above, below }) {
   const lowest = below !== undefined ? "red" : above !== undefined ? "green" : "blue";
   const steps = [
@@ -29,7 +35,11 @@ function thresholds({ above, below }) {
   return { mode: "absolute", steps };
 }
 
-/** @param {Spec} spec @returns {Field} */
+/**
+ * The unit, the thresholds and the text for no data, which apply to all values of a panel.
+ * @param {Spec} spec
+ * @returns {Field}
+ */
 const field = ({ unit = "short", decimals, empty = "No data", judged, above, below }) => ({
   unit,
   decimals,
@@ -38,13 +48,25 @@ const field = ({ unit = "short", decimals, empty = "No data", judged, above, bel
   thresholds: thresholds(judged ? {} : { above, below }),
 });
 
-/** @param {string} matcher @param {string} options @param {string} id @param {unknown} value */
+/**
+ * Sets the property `id` to `value` for the fields that Grafana's `matcher` selects with `options`.
+ * @param {string} matcher
+ * @param {string} options
+ * @param {string} id
+ * @param {unknown} value
+ */
 const override = (matcher, options, id, value) => ({
   matcher: { id: matcher, options },
   properties: [{ id, value }],
 });
 
-/** @param {string} title @param {Spec} spec @param {"range" | "instant" | "table"} kind */
+/**
+ * What all panels share: the title, the help text, and one query for each entry of `show`. Grafana
+ * names the queries A, B, C and so on.
+ * @param {string} title
+ * @param {Spec} spec
+ * @param {"range" | "instant" | "table"} kind
+ */
 function base(title, { help, show }, kind) {
   /** @type {Target[]} */
   const targets = Object.entries(show).map(([legendFormat, expr], index) => ({
@@ -59,7 +81,12 @@ function base(title, { help, show }, kind) {
   return { title, description: help, datasource, targets };
 }
 
-/** Values over time. @param {string} title @param {Spec} spec @returns {Panel} */
+/**
+ * A graph of values over time.
+ * @param {string} title
+ * @param {Spec} spec
+ * @returns {Panel}
+ */
 export const graph = (title, spec) => ({
   type: "timeseries",
   ...base(title, spec, "range"),
@@ -83,8 +110,11 @@ export const graph = (title, spec) => ({
 });
 
 /**
- * The value now. A range query would keep showing the last value of a dead cluster.
- * @param {string} title @param {Spec} spec @returns {Panel}
+ * The present value as a large number. It uses an instant query, because a range query would keep
+ * showing the last value of a cluster that is down.
+ * @param {string} title
+ * @param {Spec} spec
+ * @returns {Panel}
  */
 export const stat = (title, spec) => ({
   type: "stat",
@@ -115,7 +145,12 @@ export const stat = (title, spec) => ({
   },
 });
 
-/** Values now, side by side. @param {string} title @param {Spec} spec @returns {Panel} */
+/**
+ * The present values of several series, as horizontal bars.
+ * @param {string} title
+ * @param {Spec} spec
+ * @returns {Panel}
+ */
 export const bars = (title, spec) => ({
   type: "bargauge",
   ...base(title, spec, "instant"),
@@ -123,7 +158,8 @@ export const bars = (title, spec) => ({
     defaults: {
       ...field(spec),
       max: spec.unit === "percentunit" ? 1 : undefined,
-      // Names a single bar too.
+      // Grafana would not name a bar that is the only one. So the legend is also set as the display
+      // name, with `{{label}}` rewritten to `${__field.labels.label}`.
       displayName: Object.keys(spec.show)[0].replace(/\{\{(\w+)\}\}/g, "$${__field.labels.$1}"),
     },
     overrides: [],
@@ -143,7 +179,12 @@ export const bars = (title, spec) => ({
   },
 });
 
-/** The labels of each series now. @param {string} title @param {Spec} spec @returns {Panel} */
+/**
+ * A table with one row for each present series, which shows its labels and not its value.
+ * @param {string} title
+ * @param {Spec} spec
+ * @returns {Panel}
+ */
 export const table = (title, spec) => ({
   type: "table",
   ...base(title, spec, "table"),

@@ -1,10 +1,18 @@
-// Keeps a page live, and wires its buttons and its search key. Every page is complete without this script.
+// Keeps a page of the dashboard up to date, and adds the Copy buttons, the search key `/` and the
+// button for the browser's time zone. Every page is complete without this script.
 //
-// At each tick of `events` the page is fetched again, and htmx morphs its `data-live` elements.
+// The node sends a tick every two seconds, as server-sent events at the URL `events`. At each tick
+// this script fetches the whole page again. It then morphs each region, which is an element with
+// `data-live` and an id: htmx changes only the parts that differ from the fresh copy. An update
+// must not disturb the reader, so it leaves selected text alone, and does not move the rows of a
+// table that has the pointer or the focus.
 "use strict";
 
 (() => {
-  /** Longer than the time between two ticks of the node. */
+  /**
+   * After this long without a tick, a tab opens the stream itself. It must be longer than the time
+   * between two ticks.
+   */
   const SILENCE_MS = 3000;
   const FETCH_TIMEOUT_MS = 10_000;
   const REGIONS = "[data-live][id]";
@@ -18,7 +26,8 @@
       button.textContent = "Copied";
       setTimeout(() => (button.textContent = "Copy"), 2000);
     } catch {
-      // Plain HTTP has no clipboard.
+      // Browsers offer no clipboard API over plain HTTP, so the text is selected for copying by
+      // hand.
       getSelection()?.selectAllChildren(source);
     }
   });
@@ -58,16 +67,24 @@
 
   /** @type {(old: Element, fresh: DocumentFragment, inner: boolean) => void} */
   let morph;
+  // htmx hands its morph function only to extensions. Ignoring the attribute `open` keeps a
+  // `details` element as the reader has left it.
   htmx.registerExtension("live", { init: (/** @type {any} */ api) => (morph = api.morph) });
   htmx.config.morphIgnore.push("open");
 
-  /** The only text that may become markup is the node's latest answer. */
+  /**
+   * The node's latest response. The page's content security policy demands Trusted Types, and the
+   * policy below lets only this text be parsed as HTML.
+   */
   let answer = "";
   trustedTypes?.createPolicy("default", {
     createHTML: (/** @type {string} */ html) => (html === answer ? html : null),
   });
 
-  /** Edited forms by action. An error page can stand in their place for a while. */
+  /**
+   * The forms that the reader has typed into, by their action. An error page can replace a form for
+   * a while, and `update` then puts the edited form back, so that the input is not lost.
+   */
   const edited = new Map();
   document.addEventListener("input", ({ target }) => {
     const form = /** @type {Element} */ (target).closest("form");
@@ -75,13 +92,17 @@
   });
 
   /**
-   * Gives the fresh copy of `table` the rows that are shown now, in their order and with new cells.
-   * Returns whether that holds a change back.
-   * @param {HTMLTableElement} table @param {Element} freshRegion
+   * Keeps the rows of a table from moving while the reader is about to click one. It edits the
+   * fresh copy of `table` to have the rows that are shown now, in the same order, with their new
+   * contents. A row that has disappeared stays, with the class `gone`. Returns whether it has held
+   * back a change of the rows.
+   * @param {HTMLTableElement} table
+   * @param {Element} freshRegion
    */
   function keepRows(table, freshRegion) {
     const rows = [...(table.tBodies[0]?.rows ?? [])];
-    // The incidents of the Journal have tables with equal heads.
+    // The fresh copy of the table is found by its head. The incidents on the Journal page all have
+    // tables with the same head, so the search is limited to the nearest element with an id.
     const owner = freshRegion.querySelector(`[id="${table.closest("[id]")?.id}"]`) ?? freshRegion;
     const body = [...owner.querySelectorAll("table")].find(
       (other) => other.tHead?.textContent === table.tHead?.textContent,
@@ -99,9 +120,14 @@
   /** @param {Iterable<Element>} elements */
   const ids = (elements) => Array.from(elements, ({ id }) => id).join(" ");
 
-  /** Returns a note if it held something back for the reader. @param {Document} fresh */
+  /**
+   * Morphs the page into its fresh copy. Returns a note for the reader if a change was held back,
+   * and otherwise an empty string.
+   * @param {Document} fresh
+   */
   function update(fresh) {
-    // Another set of regions means another page: an error has come or gone.
+    // If the regions differ, an error page has replaced the page, or the page has come back. The
+    // whole main element is then morphed.
     const [before, after] = [document, fresh].map((page) => ids(page.querySelectorAll(REGIONS)));
     const regions = before === after ? REGIONS : `#main, ${REGIONS}`;
     // On a touch screen, `:hover` sticks to whatever was touched last.
@@ -137,16 +163,22 @@
     document.title = fresh.title;
     // Browsers without `moveBefore` drop the focus of an element that was moved.
     if (document.activeElement === document.body) focused?.focus({ preventScroll: true });
+    // If something above the row under the pointer has changed its height, scroll so that the row
+    // stays where it was.
     const moved = pointed?.isConnected && pointed.getBoundingClientRect().top - top;
     if (moved) scrollBy({ top: moved, behavior: "instant" });
     return note;
   }
 
-  /** @param {"Live" | "Paused" | "Offline" | "Refused"} state */
+  /**
+   * Shows the state on the pause button, and a note at the bottom of the page. The style sheet
+   * reads the state from `data-state`.
+   * @param {"Live" | "Paused" | "Offline" | "Refused"} state
+   */
   function show(state, note = "") {
     document.body.dataset.state = toggle.dataset.state = state.toLowerCase();
     toggle.title = state === "Paused" ? "Resume updates" : "Pause updates";
-    // A screen reader reads every write, also one of the same text.
+    // A screen reader announces every write, even of the same text, so only changes are written.
     if (toggle.textContent !== state) toggle.textContent = state;
     if (status.textContent !== note) status.textContent = note;
   }
@@ -158,7 +190,8 @@
     if (fetching) return;
     fetching = true;
     const response = await fetch(location.href, {
-      // Without a click the session must run out.
+      // This header keeps a refresh from extending the session. Otherwise an open tab would stay
+      // signed in although nobody uses it.
       headers: { "leasehold-refresh": "1" },
       redirect: "manual",
       signal: AbortSignal.timeout(FETCH_TIMEOUT_MS),
@@ -166,7 +199,8 @@
     answer = (await response?.text().catch(() => "")) ?? "";
     fetching = false;
     if (paused) return;
-    // The dashboard's own error pages are shown. Those of a proxy are not.
+    // Every page of the dashboard has this id, including its error pages, which are shown. Any
+    // other response, such as the error page of a proxy, is not shown.
     if (answer.includes('id="live-status"')) {
       show("Live", update(new DOMParser().parseFromString(answer, "text/html")));
     } else if (response?.type === "opaqueredirect" || [401, 403].includes(response?.status ?? 0)) {
@@ -178,16 +212,22 @@
 
   // Ticks
   //
-  // A browser opens six HTTP/1.1 connections to a host, so the tabs share one stream: its owner
-  // passes the ticks on. The first tab to notice silence ticks by itself and takes the stream over.
-  // Where no stream gets through, that amounts to polling.
+  // A browser opens at most six HTTP/1.1 connections to a host, so a stream for each tab would soon
+  // block all other requests. The tabs therefore share one stream: the tab that has it passes each
+  // tick on through a BroadcastChannel, and a tab that gets a tick that way closes its own stream.
+  // The first tab to notice that the ticks have stopped sends one itself, and opens the stream. The
+  // random delay keeps all tabs from doing so at once. If no stream gets through, for example
+  // behind a proxy that buffers it, this amounts to polling.
 
   const tabs = new BroadcastChannel(new URL("events", location.href).pathname);
   /** @type {EventSource | undefined} */
   let stream;
   let timer = 0;
 
-  /** Restarts the wait for a tick. Returns whether this tab wants any. */
+  /**
+   * Restarts the timer that waits for the next tick. Returns whether this tab wants ticks, which it
+   * does unless it is paused or hidden.
+   */
   function listen() {
     clearTimeout(timer);
     const wanted = !paused && !document.hidden;

@@ -1,16 +1,25 @@
-// Lets charts be questioned: a crosshair shows the values of a step, a drag zooms in, and a click opens
-// the journal. Without this script, the data table and the form for a period do the same.
+// Makes the charts interactive. Pointing at a chart shows its values, dragging across it zooms in,
+// and a click opens the Journal page for that time. Without this script, the chart's data table and
+// the form "Other period" serve the same purposes.
+//
+// The server draws the charts (templates/chart.html). Each covers a period that is divided into
+// steps of equal length, which the `data-` attributes of its figure describe. The crosshair is the
+// band that highlights the steps under the pointer, and the readout is the box with their values.
 "use strict";
 
 (() => {
   /** A shorter drag is a click. */
   const DRAG_MIN_PX = 6;
-  /** Between the crosshair and its values. */
+  /** The distance between the crosshair and the readout. */
   const GAP_PX = 8;
-  /** The past is kept by the minute, and a chart needs three steps. */
+  /**
+   * The shortest period to zoom in on. Older statistics have steps of at least a minute, and the
+   * server draws no chart for fewer than three steps.
+   */
   const ZOOM_MIN_MS = 180_000;
 
-  // Both lie outside of the charts, because an update of the page replaces those.
+  // The crosshair and the readout are children of the body. Inside a chart, every refresh of the
+  // page would remove them.
   const crosshair = document.createElement("div");
   const readout = document.createElement("div");
   crosshair.className = "crosshair";
@@ -19,10 +28,17 @@
 
   /** @typedef {{ figure: HTMLElement, box: DOMRect, steps: number }} Plot */
 
-  /** @type {{ plot: Plot, x: number } | null} */
+  /**
+   * The chart and the x coordinate at which the button was pressed, while it is held.
+   * @type {{ plot: Plot, x: number } | null}
+   */
   let drag = null;
 
-  /** The chart whose marks an event is on. @param {Event} event @returns {Plot | null} */
+  /**
+   * The chart in whose drawing area an event happened, if any.
+   * @param {Event} event
+   * @returns {Plot | null}
+   */
   function plotOf({ target }) {
     const area = target instanceof Element ? target.closest(".chart > svg") : null;
     const figure = area?.parentElement;
@@ -36,7 +52,12 @@
     return Math.min(Math.max(step, 0), steps - 1);
   }
 
-  /** The first and the last step between two places. @param {Plot} plot @param {number} x @param {number} otherX */
+  /**
+   * The first and the last step between two x coordinates.
+   * @param {Plot} plot
+   * @param {number} x
+   * @param {number} otherX
+   */
   function stepsBetween(plot, x, otherX) {
     return { first: stepAt(plot, Math.min(x, otherX)), last: stepAt(plot, Math.max(x, otherX)) };
   }
@@ -54,7 +75,12 @@
     return made;
   }
 
-  /** @param {Plot} plot @param {number} first @param {number} last */
+  /**
+   * The contents of the readout: the values of one step, or the times of a range of steps.
+   * @param {Plot} plot
+   * @param {number} first
+   * @param {number} last
+   */
   function describe(plot, first, last) {
     const [time = "", ...values] = cellsOf(plot, first);
     if (first !== last) {
@@ -94,7 +120,12 @@
     readout.remove();
   }
 
-  /** @param {Plot} plot @param {"zoom" | "journal"} page @param {{ first: number, last: number }} steps */
+  /**
+   * Opens the zoomed page or the Journal page for the time of these steps.
+   * @param {Plot} plot
+   * @param {"zoom" | "journal"} page
+   * @param {{ first: number, last: number }} steps
+   */
   function open({ figure: { dataset } }, page, { first, last }) {
     const startOf = (/** @type {number} */ step) =>
       Number(dataset.from) + step * Number(dataset.step);

@@ -1,4 +1,13 @@
-//! Typed calls of the API, with deadlines, paging and the fallback to this node's copy.
+//! Calls the service's API on behalf of a page, and parses the responses.
+//!
+//! Each page has one `Client`, and builds a `Call` for each request. Every request has a timeout,
+//! so that the dashboard stays usable while the cluster has no leader, which is when operators need
+//! it most. Once the leader is known to be missing, the page's further reads get a much shorter
+//! timeout. A read of locks, leases or clients that fails with 503 is repeated with
+//! `consistency=stale`, which this node answers from its own copy of the state. The page then says
+//! that it may be out of date.
+//!
+//! A `Block<T>` is a `Result` with the `Failure` that a page shows.
 
 use crate::failure::{Block, Failure};
 use crate::format;
@@ -13,14 +22,18 @@ use serde::de::DeserializeOwned;
 use std::cell::{Cell, RefCell};
 use std::fmt::Display;
 
+/// The timeout of an ordinary read.
 const READ_MS: u64 = 2_000;
-/// For reads while the leader is away, so that a page does not wait for it block by block.
+/// The timeout of a read while the leader is missing. With the ordinary timeout, a page would wait
+/// two seconds for each read that it makes after another.
 const SHORT_READ_MS: u64 = 250;
-/// For [`LEADERLESS_ROUTES`] reads, which wait up to two seconds for silent nodes and then name them.
+/// The timeout for [`LEADERLESS_ROUTES`]. Such a route may wait up to two seconds for nodes that do
+/// not respond, and then names them in its response, so the timeout must be longer than that.
 const LEADERLESS_READ_MS: u64 = 4_000;
-/// An upload compiles, and a new voter catches up.
+/// The timeout of any request other than a GET. It is long because an upload waits for the policy
+/// to compile, and a new voter must catch up with the log.
 const ACTION_MS: u64 = 60_000;
-/// The routes that take `consistency=stale`.
+/// The routes that accept `consistency=stale`, and then answer from this node's copy of the state.
 const STALE_READ_ROUTES: [&str; 4] = ["/v1/lock", "/v1/locks", "/v1/leases", "/v1/clients"];
 /// The routes that need no leader.
 const LEADERLESS_ROUTES: [&str; 8] = [
@@ -33,20 +46,25 @@ const LEADERLESS_ROUTES: [&str; 8] = [
     "/v1/refusals",
     "/v1/stale-holders",
 ];
+/// The numbers of rows that the pager below a list offers.
 const PAGE_SIZES: [u64; 3] = [25, 50, 200];
 const PAGE_SIZE_DEFAULT: u64 = 50;
 const API_PAGE_SIZE_MAX: usize = 1_000;
-/// A filtered page may be empty without being the last, so items alone do not bound a walk.
+/// The most pages that `Call::all` reads. A page of a filtered list may be empty without being the
+/// last, so a limit on the items alone would not limit the number of requests.
 const PAGES_MAX: usize = 200;
 
-/// The API, and what the calls of one page have learnt about it.
+/// The access to the API for one page, with what the responses to its calls have revealed so far.
 pub(crate) struct Client<'a> {
+    /// An error if the server has refused the browser's request. Every call then fails with it.
     api: Block<&'a dyn Api>,
+    /// Whether the node knows no leader, or a read has failed with 503.
     is_leader_missing: Cell<bool>,
+    /// Whether a read was answered from this node's copy of the state, and so may be out of date.
     pub(crate) stale: Cell<bool>,
-    /// What the API has warned of in its answers.
+    /// The `leasehold-warning` headers of the responses.
     pub(crate) warnings: RefCell<Vec<String>>,
-    /// The `Set-Cookie` of a call.
+    /// The last `Set-Cookie` that the API has sent. Sign-in and sign-out pass it on to the browser.
     pub(crate) cookie: Cell<Option<String>>,
 }
 
@@ -61,19 +79,21 @@ impl<'a> Client<'a> {
         }
     }
 
-    /// Reads the node's statistics, which every page shows.
+    /// Reads the node's statistics, which every page uses, and notes whether there is a leader.
     pub(crate) async fn stats(&self) -> Block<Stats<'static>> {
         let stats: Block<Stats<'_>> = self.read("/v1/stats").await;
         self.is_leader_missing.set(stats.as_ref().is_ok_and(|stats| stats.leader.is_none()));
         stats
     }
 
-    /// Reads what this node knows by itself.
+    /// Reads a route that this node answers without the leader.
     pub(crate) async fn read<T: DeserializeOwned>(&self, path: &str) -> Block<T> {
         let request = Request { method: "GET".into(), path: path.into(), ..Request::default() };
         self.send(request, READ_MS, false).await?.parse()
     }
 
+    /// Sends a request, and turns an error response into a `Failure`. `writes` says whether the
+    /// request may change something.
     async fn send(&self, mut request: Request, timeout_ms: u64, writes: bool) -> Block<Body> {
         request.headers.push(("leasehold-timeout-ms".into(), timeout_ms.to_string()));
         let response = self.api.clone()?.call(request).await;
@@ -90,8 +110,8 @@ impl<'a> Client<'a> {
     }
 }
 
-/// An answer that is not parsed yet. Until then nothing depends on its type, so the way of a call
-/// is compiled once.
+/// A response that is not parsed yet. Parsing it separately keeps the code that sends a request
+/// free of type parameters, so that code is compiled once, and not once for each response type.
 struct Body {
     status: u16,
     bytes: Bytes,
@@ -103,7 +123,9 @@ impl Body {
         serde_json::from_slice(&self.bytes).map_err(|error| self.unreadable(&error))
     }
 
-    /// A leader of another release may answer in another shape, after it has acted.
+    /// The failure for a response that cannot be parsed. A leader of another release may have
+    /// carried out a write and then answered in another format, so the outcome of a write is
+    /// unknown.
     fn unreadable(&self, error: &serde_json::Error) -> Failure {
         let code = if self.writes { Code::OutcomeUnknown } else { Code::Internal };
         let detail = format!("The API's answer (status {}) cannot be read: {error}.", self.status);
@@ -117,10 +139,11 @@ pub(crate) struct List<T> {
     pub(crate) items: Vec<T>,
     pub(crate) total: Option<u64>,
     pub(crate) limit: u64,
-    /// Absent on the first page.
+    /// The link to the first page, or `None` on the first page.
     pub(crate) first: Option<Link>,
-    /// Absent on the last page.
+    /// The link to the next page, or `None` on the last page.
     pub(crate) next: Option<Link>,
+    /// Each page size on offer, with the link that selects it.
     pub(crate) sizes: Vec<(u64, Link)>,
 }
 
@@ -130,7 +153,9 @@ pub(crate) struct List<T> {
 pub(crate) struct Call<'a> {
     client: &'a Client<'a>,
     input: &'a Input,
+    /// The dashboard's page that makes the call. The links of a pager are built from it.
     here: Link,
+    /// The path and the query of the API's route.
     target: Link,
     request: Request,
     writes: bool,
@@ -149,12 +174,12 @@ impl<'a> Call<'a> {
         Self { client, input, here, target, request, writes: method != "GET" }
     }
 
-    /// An empty value is left out.
+    /// Sets a query parameter. An empty value is left out.
     pub(crate) fn query(self, key: &str, value: impl Display) -> Self {
         Self { target: self.target.with(key, value), ..self }
     }
 
-    /// Copies fields of the page's query or form.
+    /// Copies these fields of the browser's query or form into the query of the call.
     pub(crate) fn copy_fields(self, keys: &[&str]) -> Self {
         let input = self.input;
         keys.iter().fold(self, |call, key| call.query(key, input.value(key)))
@@ -165,7 +190,7 @@ impl<'a> Call<'a> {
         self
     }
 
-    /// Leaves out the fields that are `null`, which the API refuses.
+    /// Sets a JSON body, without the top-level fields that are `null`, which the API would refuse.
     pub(crate) fn json(self, body: impl Serialize) -> Self {
         let mut body = serde_json::to_value(body).unwrap_or_default();
         if let Some(fields) = body.as_object_mut() {
@@ -179,21 +204,26 @@ impl<'a> Call<'a> {
         self.header("content-type", content_type)
     }
 
-    /// Marks a POST that changes nothing, so that it has no outcome to be unsure of.
+    /// Marks a POST that changes nothing, such as a test of a policy. If its response cannot be
+    /// parsed, the page then does not warn that an action may have taken effect.
     pub(crate) fn read_only(self) -> Self {
         Self { writes: false, ..self }
     }
 
     pub(crate) async fn send<T: DeserializeOwned>(self) -> Block<T> {
-        // Boxed, or each page's future would contain a copy of this one for each of its calls.
+        // Without the box, the future of a page would contain the state of `fetch` once for each
+        // call.
         self.fetch().boxed_local().await?.parse()
     }
 
-    /// Reads something that the page can do without. A silent node then does not delay the page.
+    /// Reads something that the page can do without, so that a node that does not respond delays
+    /// the page only briefly.
     pub(crate) async fn send_with_short_timeout<T: DeserializeOwned>(self) -> Block<T> {
         self.send_within(SHORT_READ_MS).boxed_local().await?.parse()
     }
 
+    /// Sends the request. A read that fails with 503 falls back to this node's copy of the state,
+    /// if its route allows that. If the fallback fails too, the first failure is returned.
     async fn fetch(self) -> Block<Body> {
         if self.request.method != "GET" {
             return self.send_within(ACTION_MS).await;
@@ -223,7 +253,7 @@ impl<'a> Call<'a> {
         self.client.send(request, timeout_ms, self.writes).await
     }
 
-    /// The part of a list that the page's `limit` and `cursor` select.
+    /// Reads the page of a list that the browser's `limit` and `cursor` select.
     pub(crate) async fn list<T: DeserializeOwned>(self) -> Block<List<T>> {
         let (input, here) = (self.input, self.here.clone());
         let limit = input.number("limit")?.unwrap_or(PAGE_SIZE_DEFAULT);
@@ -238,7 +268,9 @@ impl<'a> Call<'a> {
         })
     }
 
-    /// The whole list from the leader, or a failure: never a part of it, nor a stale copy.
+    /// Reads every page of a list, and fails if it has more than `max` items. It never returns a
+    /// part of the list or a stale copy, which the caller would take for the whole and current
+    /// list.
     pub(crate) async fn all<T: DeserializeOwned>(self, max: usize) -> Block<Vec<T>> {
         let mut call = self.query("limit", API_PAGE_SIZE_MAX);
         let mut items = Vec::new();

@@ -1,7 +1,12 @@
-//! Charts as SVG: lines and stacked bars over time.
+//! Draws charts over time as SVG, with lines or stacked bars. This file computes the geometry and
+//! the labels, and `templates/chart.html` writes the markup.
 //!
-//! Marks lie in a square that stretches to the page. Labels lie outside it, at percentages, so
-//! text has the same size on every screen.
+//! A chart covers a `Window` of the API: a period that is divided into *steps* of equal length.
+//! Each series has one value for each step.
+//!
+//! Lines and bars are drawn in a square of `SIDE` units, which the browser stretches to the size of
+//! the chart. Labels are placed outside that square, at percentages of the width and height. They
+//! are therefore not stretched, and have the same size on every screen.
 
 use crate::context::Context;
 use crate::filters;
@@ -12,7 +17,8 @@ use askama::Template;
 use leasehold_wire::api::{Change, ChangeKind, Time, Window};
 use std::ops::Range;
 
-/// The side of the square.
+/// The side of the square in which lines and bars are drawn. It must match the `viewBox` in the
+/// template.
 const SIDE: f64 = 1_000.0;
 
 /// How a chart draws its series.
@@ -22,12 +28,14 @@ pub(crate) enum Kind {
     Stacked,
 }
 
-/// One line, or one layer of a stack. `None` is a step without traffic.
+/// One line, or one layer of stacked bars.
 #[derive(Debug)]
 pub(crate) struct Series {
     pub(crate) name: String,
-    /// Names a `series-` class of the style sheet. Without it, the colour goes by position.
+    /// The suffix of a `series-` class of the style sheet. Without it, the position of the series
+    /// chooses the colour.
     pub(crate) colour: Option<&'static str>,
+    /// One value for each step. `None` is a step without traffic, or one whose statistics are lost.
     pub(crate) values: Vec<Option<f64>>,
 }
 
@@ -43,7 +51,7 @@ pub(crate) struct Chart<'a> {
     pub(crate) window: &'a Window,
     pub(crate) frame: Frame<'a>,
     pub(crate) series: Vec<Series>,
-    /// Shown instead of the marks when there are none.
+    /// The text that is shown if no series has a value above zero.
     pub(crate) empty: &'static str,
 }
 
@@ -51,10 +59,11 @@ pub(crate) struct Chart<'a> {
 #[derive(Debug)]
 pub(crate) struct Frame<'a> {
     zone: &'a Zone,
-    /// Shows the same chart for another period.
+    /// This page without its period. `charts.js` adds the period that the reader drags across.
     zoom: Link,
-    /// Lists what happened in a period.
+    /// The Journal page, which lists events. A link to one step adds the times of that step.
     journal: Link,
+    /// The times to shade, in which the cluster had no working leader.
     outages: &'a [Range<Time>],
 }
 
@@ -82,6 +91,7 @@ impl Chart<'_> {
         self.series.iter().map(move |series| *series.values.get(step)?)
     }
 
+    /// Chooses the vertical axis. Returns `None` if there is nothing to draw.
     fn axis(&self) -> Option<Axis> {
         let steps = (0..self.window.steps).map(|step| self.values_at(step).flatten());
         let mut values: Vec<f64> = match self.kind {
@@ -91,15 +101,17 @@ impl Chart<'_> {
         values.retain(|value| value.is_normal() && *value > 0.0);
         let low = values.iter().copied().reduce(f64::min)?;
         let high = values.iter().copied().reduce(f64::max)?;
-        // On a linear axis one election would flatten an hour of latencies.
+        // Latencies, and counts that differ widely, get a logarithmic axis. On a linear axis, the
+        // spike of one leader election would flatten the rest of an hour of latencies.
         let spread = self.unit == Unit::Micros || (self.unit == Unit::Plain && high > low * 50.0);
         Some(if spread { Axis::decades(low, high) } else { Axis::linear(high) })
     }
 
-    /// The path of each series.
+    /// The SVG path of each series.
     fn paths(&self, axis: &Axis) -> Vec<String> {
         let width = SIDE / self.window.steps as f64;
-        // A bar covers its step, unless there are so few that it would be a slab.
+        // A bar takes three quarters of its step, but at most an eighth of the chart, or a chart
+        // with few steps would be a few huge blocks.
         let bar = (width * 0.75).min(SIDE / 8.0);
         let mut stacks = vec![0.0; self.window.steps];
         let path = |series: &Series| {
@@ -118,22 +130,25 @@ impl Chart<'_> {
         self.series.iter().map(path).collect()
     }
 
-    /// Round values, each with its distance from the top in percent.
+    /// The labels of the vertical axis, each with its distance from the top in percent.
     fn value_ticks(&self, axis: &Axis) -> Vec<(f64, String)> {
         let tick = |value: &f64| (axis.y(*value).round() * 100.0 / SIDE, self.unit.tick(*value));
         axis.ticks.iter().map(tick).collect()
     }
 
-    /// Round times, each with its distance from the left in percent. They fit a phone.
+    /// The labels of the time axis, each with its distance from the left in percent. They stand at
+    /// round times, and are few enough to fit on a phone.
     fn time_ticks(&self) -> Vec<(f64, String)> {
         const SECONDS: [u64; 17] = [
             1, 2, 5, 10, 20, 30, 60, 120, 300, 600, 900, 1_800, 3_600, 7_200, 21_600, 43_200,
             86_400,
         ];
         let span = self.span_ms();
+        // The chart spans at most about five gaps, or four if the labels also show seconds. `gap`
+        // is in seconds here, and `span` in milliseconds.
         let fits = |gap: &u64| gap * if *gap < 60 { 4_000 } else { 5_100 } >= span;
         let gap = SECONDS.into_iter().find(fits).map_or(2 * DAY_MS, |seconds| seconds * 1_000);
-        // The times are round on the reader's clock.
+        // The times must be round in the reader's time zone, and not in UTC.
         let start = self.window.from.0;
         let first = start + (gap - self.frame.zone.local(self.window.from).0 % gap) % gap;
         (0..6)
@@ -144,11 +159,13 @@ impl Chart<'_> {
             .collect()
     }
 
-    /// Where ticks are hours apart, midnight has the date.
+    /// The label of a tick: the date if ticks are days apart, or at midnight if they are hours
+    /// apart, and otherwise the time of day.
     fn tick_label(&self, at: Time, gap_ms: u64) -> String {
         let local = self.frame.zone.local(at);
         let is_midnight = gap_ms >= DAY_MS / 24 && local.0.is_multiple_of(DAY_MS);
-        // The clocks may change within the chart, which would move a tick to the day before.
+        // A change of daylight saving time within the chart can move a tick from midnight to 23:00.
+        // Adding two hours keeps its label from naming the day before.
         if is_midnight || gap_ms >= DAY_MS {
             format::day(Time(local.0 + DAY_MS / 12))
         } else {
@@ -174,7 +191,7 @@ impl Chart<'_> {
         (at.0.saturating_sub(self.window.from.0) as f64 * 100.0 / self.span_ms() as f64).min(100.0)
     }
 
-    /// The time of day, with seconds only where times `gap_ms` apart need them.
+    /// The time of day as `03:02`, or as `03:02:01` unless `gap_ms` is a whole number of minutes.
     fn clock(&self, time: Time, gap_ms: u64) -> String {
         let end = if gap_ms.is_multiple_of(60_000) { 16 } else { 19 };
         self.frame.zone.local(time).to_string()[11..end].to_owned()
@@ -182,7 +199,7 @@ impl Chart<'_> {
 
     /// The start and the width of an outage, in percent.
     fn shade(&self, outage: &Range<Time>) -> (f64, f64) {
-        /// Keeps seconds visible in a week.
+        /// In percent. Without it, an outage of seconds would be invisible in the chart of a week.
         const WIDTH_MIN: f64 = 0.4;
         let left = self.x(outage.start);
         (left, (self.x(outage.end) - left).max(WIDTH_MIN))
@@ -210,14 +227,15 @@ impl Chart<'_> {
         times.iter().enumerate().rev().map(row).collect()
     }
 
-    /// The journal of one step.
+    /// The link to the events of one step, on the Journal page.
     fn journal_of(&self, row: &Row) -> Link {
         let to_ms = row.from.0.saturating_add(self.window.step_ms);
         self.frame.journal.with("from", row.from.0).with("to", to_ms)
     }
 }
 
-/// One step: a row of the data table, from which the crosshair also takes its values.
+/// One step, as a row of the data table. `charts.js` also reads the values under the pointer from
+/// that table.
 struct Row {
     step: usize,
     from: Time,
@@ -233,7 +251,8 @@ struct Axis {
 }
 
 impl Axis {
-    /// From zero, in at most five steps of 1, 2 or 5 times a power of ten.
+    /// An axis from zero to at least `high`, with at most five gaps of 1, 2 or 5 times a power of
+    /// ten.
     fn linear(high: f64) -> Self {
         let power = 10_f64.powf((high / 5.0).log10().floor());
         let factor = [1.0, 2.0, 5.0].into_iter().find(|factor| factor * power * 5.0 >= high);
@@ -242,11 +261,13 @@ impl Axis {
         Self { ticks: ticks.collect(), logarithmic: false }
     }
 
+    /// A logarithmic axis with a tick at each power of ten.
     fn decades(low: f64, high: f64) -> Self {
         let powers = low.log10().floor() as i32..=high.log10().floor() as i32 + 1;
         Self { ticks: powers.map(|power| 10_f64.powi(power)).collect(), logarithmic: true }
     }
 
+    /// The distance of a value from the top of the square.
     fn y(&self, value: f64) -> f64 {
         let [low, .., high] = self.ticks[..] else { return SIDE };
         let share = if self.logarithmic { (value / low).log(high / low) } else { value / high };
@@ -254,7 +275,8 @@ impl Axis {
     }
 }
 
-/// Figures are kept by the second. A shorter gap, as a quick failover leaves, gets no notice.
+/// The shortest loss of statistics that a page mentions. Statistics are kept by the second, and a
+/// quick failover loses less than that.
 pub(crate) const GAP_MS_MIN: u64 = 1_000;
 
 /// Whether enough statistics of the window are lost to change a figure.
@@ -262,12 +284,14 @@ pub(crate) fn has_notable_gap(window: &Window) -> bool {
     window.lost_total_ms() >= GAP_MS_MIN
 }
 
-/// `words` for a time without traffic, unless that is not known.
+/// The text for a period without data: `words`, such as "No traffic", unless statistics were lost.
+/// In that case there may have been traffic, so the text says only that none was recorded.
 pub(crate) fn idle(window: &Window, words: &'static str) -> &'static str {
     if has_notable_gap(window) { "None recorded" } else { words }
 }
 
-/// What the mark of a change says. A start has no mark, since it changes nothing for clients.
+/// The tooltip of the marker for a change in the cluster. The start of a node gets no marker, since
+/// it changes nothing for clients.
 fn describe(Change { kind, name, .. }: &Change) -> Option<String> {
     match kind {
         ChangeKind::Start => None,

@@ -1,4 +1,15 @@
-//! One request for a page: what handlers and templates know, and the ways to reply.
+//! The context of one request for a page, which handlers and templates call `cx`.
+//!
+//! It holds what the browser sent, who the *visitor* (the person at the browser) is, and the state
+//! of the node. Its methods start calls of the API, build links, and make the reply: a page, a
+//! redirect or a CSV file.
+//!
+//! One handler serves both the GET and the POST of a form. It passes its action to
+//! `Context::run_if_posted`, and redirects if that succeeds. Otherwise it renders the form, which
+//! shows the failure and what was typed.
+//!
+//! A *scope* is the set of locks to which a credential is limited. A page's *period* is the time
+//! that it shows, given in the query as `window_ms`, or as `from` and `to`.
 
 use crate::call::{Call, Client};
 use crate::failure::{Block, Failure};
@@ -16,27 +27,33 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::ops::Deref;
 
-/// A failure becomes the error page.
+/// The result of a handler. The router turns a failure into the error page.
 pub(crate) type Reply = Block<Response>;
 
-/// Every template has it as `cx`. It also has the methods of [`Input`].
+/// Everything that is known about one request. It dereferences to [`Input`], so that
+/// `cx.value("name")` reads a field of the query or the form.
 pub(crate) struct Context<'a> {
     /// The page's name in URLs.
     pub(crate) name: &'static str,
-    /// Its entry in the navigation.
+    /// The entry of the navigation to which the page belongs.
     pub(crate) section: &'static str,
     pub(crate) cluster_name: String,
-    /// The other members with their dashboards, for the time when this node is gone.
+    /// The ids and dashboard URLs of the other members. The page offers them as links once this
+    /// node stops responding.
     pub(crate) other_nodes: Vec<(u64, String)>,
     pub(crate) now: Time,
     pub(crate) zone: Zone,
     pub(crate) stats: Block<Stats<'static>>,
+    /// The visitor's identity and rights, from `/v1/whoami`.
     pub(crate) who: Block<Caller>,
     pub(crate) client: Client<'a>,
+    /// Single sign-on, if the node has an OIDC provider.
     pub(crate) sso: Option<&'a dyn crate::message::SingleSignOn>,
     pub(crate) input: Input,
     pub(crate) request: &'a Request,
+    /// Whether the page refreshes itself.
     pub(crate) live: bool,
+    /// The first failure of the action or of the page as a whole. It gives the response its status.
     pub(crate) failure: OnceCell<Failure>,
     /// The labels of the fields that the page has shown so far, by the fields' names.
     pub(crate) labels: RefCell<BTreeMap<String, String>>,
@@ -71,7 +88,8 @@ impl Context<'_> {
         Call::new(&self.client, &self.input, self.here(), method, link(path))
     }
 
-    /// Runs `action` if the form was posted. A failure is kept for the form to show.
+    /// Runs `action` if the form was posted, and returns its result if it succeeds. A failure is
+    /// stored for the form to show.
     pub(crate) async fn run_if_posted<T>(
         &self,
         action: impl Future<Output = Block<T>>,
@@ -87,18 +105,20 @@ impl Context<'_> {
         self.failure.get()
     }
 
-    /// Returns the label of a field, and keeps it for [`Self::explain`].
+    /// Returns the label of a field, and remembers it for [`Self::explain`].
     pub(crate) fn label(&self, name: &str, label: impl Display) -> String {
         self.labels.borrow_mut().insert(name.to_owned(), label.to_string());
         label.to_string()
     }
 
-    /// The sentence of a failure. If a field is wrong, the sentence calls fields by their labels.
+    /// The message of a failure. If the failure is about a field, the names of fields in the
+    /// message are replaced with the labels that the visitor sees on the form.
     pub(crate) fn explain(&self, failure: &Failure) -> String {
         let mut sentence = failure.sentence();
         let Some(wrong) = &failure.field else { return sentence };
         for (name, label) in self.labels.borrow().iter() {
-            // The sentence may quote what was typed, and that can be the name of a field.
+            // The message may quote what was typed. If that happens to be the name of a field, the
+            // quotation must stay as it is.
             if self.value(wrong) != name {
                 sentence = sentence.replace(&format!("`{name}`"), &format!("“{label}”"));
             }
@@ -114,12 +134,13 @@ impl Context<'_> {
         find(&self.request.headers, name)
     }
 
-    /// Whether the visitor has a use for a link to this page.
+    /// Whether the visitor's role and scope allow this page. Templates hide the links to other
+    /// pages. If the visitor's rights could not be read, every page counts as allowed.
     pub(crate) fn may_open(&self, page: &str) -> bool {
         self.who.as_ref().map_or(true, |caller| crate::pages::lacks(caller, page).is_none())
     }
 
-    /// Whether the node refuses the visitor, or cannot check its credential.
+    /// Whether the node refuses the visitor's credential, or cannot check it for lack of a leader.
     pub(crate) fn is_signed_out(&self) -> bool {
         self.who
             .as_ref()
@@ -130,11 +151,14 @@ impl Context<'_> {
         self.who.as_ref().is_ok_and(|caller| caller.credential.is_some())
     }
 
+    /// Whether the visitor's credential is limited to some locks.
     pub(crate) fn has_scope(&self) -> bool {
         self.who.as_ref().is_ok_and(|caller| !caller.scopes.is_empty())
     }
 
-    /// The domain whose figures are shown. A visitor with a scope sees them for one at a time.
+    /// The domain whose statistics the page shows, or an empty string for all domains. A visitor
+    /// with a scope may see only one domain at a time, so the default is the first domain in that
+    /// scope.
     pub(crate) fn domain(&self) -> &str {
         Some(self.value("domain"))
             .filter(|it| !it.is_empty())
@@ -154,7 +178,8 @@ impl Context<'_> {
         self.live
     }
 
-    /// Whether a block came from this node's copy, because the leader did not answer.
+    /// Whether a part of the page came from this node's own copy of the state, because the leader
+    /// did not answer.
     pub(crate) fn is_stale(&self) -> bool {
         self.client.stale.get()
     }
@@ -168,25 +193,28 @@ impl Context<'_> {
         failure.code == Code::NoLeader && self.is_leaderless() && !self.is_post()
     }
 
-    /// The result of the action that led here.
+    /// The confirmation to show, such as "Lease revoked.", if an action has redirected to this
+    /// page.
     pub(crate) fn notice(&self) -> Option<&'static str> {
         notice::text(self.value(notice::KEY))
     }
 
-    /// This page with its filters, at the start of its list.
+    /// A link to this page with its filters, but without the cursor of its list and the
+    /// confirmation of an action.
     pub(crate) fn here(&self) -> Link {
         let here = Link { pairs: self.query.clone(), ..link(self.name) };
         here.with("cursor", "").with(notice::KEY, "")
     }
 
-    /// This page with its filters, but without its period.
+    /// A link to this page with its filters, but without its period.
     pub(crate) fn here_without_period(&self) -> Link {
         self.here().with("window_ms", "").with("from", "").with("to", "")
     }
 
-    /// Another page with this page's period, if the visitor has chosen one.
+    /// A link to another page that keeps this page's period, if the visitor has chosen one.
     pub(crate) fn link_with_period(&self, page: &str) -> Link {
-        // A wrong period would make every page of the menu fail.
+        // The period may be the invalid part of this request. Passing it on would make every link
+        // of the menu fail too.
         if self.failure().is_some_and(|failure| failure.status == 400) {
             return link(page);
         }
@@ -196,13 +224,13 @@ impl Context<'_> {
         }
     }
 
-    /// A page that leads back to this one.
+    /// A link to a form that returns to this page afterwards, through its field `next`.
     pub(crate) fn link_and_return(&self, page: &str) -> Link {
         let here = self.here();
         link(page).with("next", format!("{}?{}", here.page, here.query()))
     }
 
-    /// The label of a field that takes a time.
+    /// Adds the reader's time zone to the label of a field that takes a time.
     pub(crate) fn zoned(&self, label: &str) -> String {
         format!("{label} ({})", self.zone)
     }
@@ -215,10 +243,12 @@ impl Context<'_> {
         assets::url(name)
     }
 
+    /// Renders a template. If a failure is stored, the response has the status of that failure.
     pub(crate) fn page(&self, page: impl Template) -> Reply {
         let render = || page.render().map_err(|e| Failure::new(500, Code::Internal, e.to_string()));
         if self.failure().is_some_and(|failure| failure.field.is_some()) {
-            // The error stands above the fields, so a first pass must collect their labels.
+            // The error message uses the labels of the fields, but is rendered before them. So a
+            // first pass collects the labels.
             render()?;
         }
         let html = render()?;
@@ -226,7 +256,8 @@ impl Context<'_> {
         Ok(Response::new(status, "text/html; charset=utf-8", html))
     }
 
-    /// Ends an action with a redirect, so that a reload does not repeat it.
+    /// Ends an action with a redirect, so that a reload does not repeat it. The next page shows
+    /// `notice`.
     pub(crate) fn done(&self, to: Link, notice: Notice) -> Reply {
         Ok(Response::redirect(to.with(notice::KEY, notice.key())))
     }
@@ -236,7 +267,8 @@ impl Context<'_> {
         head: [&str; N],
         rows: impl IntoIterator<Item = [String; N]>,
     ) -> Reply {
-        // CSV has no place for a note, and the name stays with the file.
+        // The API warns if grants may be missing from the history. CSV has no place for that
+        // warning, so it goes into the file's name, which stays with the file.
         let is_incomplete = self.client.warnings.borrow().iter().any(|it| it.contains(INCOMPLETE));
         let prefix = if is_incomplete { "incomplete-" } else { "" };
         Ok(Response::new(200, "text/csv; charset=utf-8", csv::write(head, rows))

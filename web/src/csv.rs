@@ -1,6 +1,8 @@
-//! Exports as CSV (RFC 4180) that a spreadsheet opens as text.
+//! Writes exports as CSV (RFC 4180). Clients choose the names in them, so no cell may run as a
+//! formula when an operator opens the file in a spreadsheet.
 
-/// A longer export is refused, not cut.
+/// The most rows in one file. A longer export of locks or grants is refused, and not silently cut
+/// off. The audit is exported in several files.
 pub(crate) const ROWS_MAX: usize = 10_000;
 
 pub(crate) fn write<const N: usize>(
@@ -13,8 +15,9 @@ pub(crate) fn write<const N: usize>(
     file
 }
 
-/// An apostrophe defuses a formula. Text that starts with one gets another, so that a reader can
-/// always drop the first.
+/// Quotes a cell, and puts an apostrophe before text that a spreadsheet could run as a formula.
+/// Text that already starts with an apostrophe gets another, so that a program can always restore
+/// the original by dropping one leading apostrophe.
 fn cell(text: &str) -> String {
     const FORMULA: [char; 9] = ['=', '+', '-', '@', '＝', '＋', '－', '＠', '\''];
     let risky = text.trim_start().starts_with(FORMULA) || text.starts_with(char::is_control);

@@ -1,19 +1,23 @@
-//! Why a block of a page, or an action, failed.
+//! The error type of the dashboard. A failure is an error response of the API, or a mistake that
+//! the dashboard itself has found in a form.
 
 use crate::format;
 use leasehold_wire::api::{Code, Problem};
 
-/// One part of a page. It fails alone: the other parts are still shown.
+/// The data for one part of a page, or the reason why it is missing. Each part can fail alone: the
+/// template shows the failure in its place, and still shows the other parts.
 pub(crate) type Block<T> = Result<T, Failure>;
 
-/// What a page shows of a [`Problem`].
+/// What a page shows of a [`Problem`], which is the body of an error response of the API.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Failure {
     pub(crate) status: u16,
     pub(crate) code: Code,
     pub(crate) title: &'static str,
     pub(crate) detail: String,
+    /// The name of the invalid field, which the form then marks.
     pub(crate) field: Option<String>,
+    /// A word that refines `code`, such as `forgotten`.
     pub(crate) reason: Option<String>,
     pub(crate) trace_id: Option<String>,
 }
@@ -23,7 +27,7 @@ impl Failure {
         Problem::new(status, code, detail.into()).into()
     }
 
-    /// `detail` is a whole sentence.
+    /// A mistake in one field of a form. `detail` must be a whole sentence.
     pub(crate) fn invalid(field: &str, detail: impl Into<String>) -> Self {
         Self { field: Some(field.to_owned()), ..Self::new(400, Code::InvalidRequest, detail) }
     }
@@ -32,7 +36,8 @@ impl Failure {
         Self::new(404, Code::NotFound, detail)
     }
 
-    /// Blames the form's field `ours` if the API has blamed its own field `theirs`.
+    /// If the API has rejected its own field `theirs`, attributes the failure to the form's field
+    /// `ours`, from which the value came.
     pub(crate) fn of_field(self, theirs: &str, ours: &str) -> Self {
         if self.field.as_deref() != Some(theirs) {
             return self;
@@ -40,7 +45,8 @@ impl Failure {
         Self::invalid(ours, self.detail.replacen(&format!("`{theirs}`"), &format!("`{ours}`"), 1))
     }
 
-    /// The detail with a capital and a full stop. A field's name keeps its spelling.
+    /// The detail as a sentence, with a capital letter and a full stop. If it begins with the name
+    /// of a field, that name keeps its spelling.
     pub(crate) fn sentence(&self) -> String {
         let word = self.detail.split(' ').next().unwrap_or_default();
         let is_plain_word = word.bytes().all(|byte| byte.is_ascii_lowercase())
@@ -53,12 +59,13 @@ impl Failure {
         text
     }
 
-    /// Whether the time that was asked for is older than what is kept.
+    /// Whether the history or the journal has already dropped the time or token that was asked for.
     pub(crate) fn is_forgotten(&self) -> bool {
         self.reason.as_deref() == Some("forgotten")
     }
 
-    /// Whether the action may have taken effect.
+    /// Whether the outcome is unknown, so that the action may have taken effect despite the
+    /// failure.
     pub(crate) fn is_unknown(&self) -> bool {
         self.code == Code::OutcomeUnknown
     }

@@ -1,4 +1,6 @@
-//! Numbers, durations and times as plain text.
+//! Formats numbers, durations and times as plain text.
+//!
+//! The functions for times know no time zone. Callers first shift a time with `Zone::local`.
 
 use leasehold_wire::api::Time;
 
@@ -6,10 +8,11 @@ pub(crate) const DAY_MS: u64 = 86_400_000;
 const MINUTE_US: f64 = 60e6;
 const HOUR_US: f64 = 60.0 * MINUTE_US;
 const DAY_US: f64 = 24.0 * HOUR_US;
-/// What a node reports for any request of 130 s or more.
+/// The latency that a node reports for any request that took 130 s or more. It stands for the last
+/// bucket of the histogram and is not a measurement, so `micros` prints it as "≥ 130 s".
 const CAPPED_US: u64 = 132_120_576;
 
-/// `1,234`
+/// Separates thousands, as in `1,234`.
 pub(crate) fn number(value: u64) -> String {
     match value / 1_000 {
         0 => value.to_string(),
@@ -17,7 +20,7 @@ pub(crate) fn number(value: u64) -> String {
     }
 }
 
-/// `1 lock`, `2 locks`, `2 policies`, `2 standbys`
+/// A number with its noun in the right form: `1 lock`, `2 locks`, `2 policies`, `2 standbys`.
 pub(crate) fn count(value: u64, noun: &str) -> String {
     match noun.strip_suffix('y').filter(|stem| !stem.ends_with(['a', 'b', 'e'])) {
         _ if value == 1 => format!("1 {noun}"),
@@ -26,14 +29,15 @@ pub(crate) fn count(value: u64, noun: &str) -> String {
     }
 }
 
-/// `Remove node` for `remove node`
+/// Puts the first letter in upper case, if it is an ASCII letter.
 pub(crate) fn capital(text: &str) -> String {
     let (first, rest) = text.split_at_checked(1).unwrap_or(("", text));
     first.to_ascii_uppercase() + rest
 }
 
-/// `250 ms`, `4 s`, `3 min 10 s`: at most two units. It rounds to the nearest second, so that two
-/// measurements of one TTL, such as 2,999 and 3,001 ms, read the same.
+/// A duration in at most two units: `250 ms`, `4 s`, `3 min 10 s`. From one second up, it is
+/// rounded to the nearest second, so that two measurements of one TTL, such as 2,999 and 3,001 ms,
+/// read the same.
 pub(crate) fn duration(ms: u64) -> String {
     let two = |large: u64, unit: &str, small: u64, subunit: &str| match small {
         0 => format!("{large} {unit}"),
@@ -67,7 +71,7 @@ impl Unit {
         }
     }
 
-    /// Writes three digits, so that columns line up, and the unit.
+    /// Writes a value with its unit. It has about three digits, so that columns line up.
     pub(crate) fn show(self, value: f64) -> String {
         let (value, unit) = match self {
             Self::Micros if value >= 2.0 * DAY_US => (value / DAY_US, " d"),
@@ -85,7 +89,7 @@ impl Unit {
         }
     }
 
-    /// Writes a round value without trailing zeros.
+    /// Writes the label of a tick on an axis, which is a round value, without trailing zeros.
     pub(crate) fn tick(self, value: f64) -> String {
         let (value, unit) = self.scale(value);
         format!("{}{}", value as f32, if value > 0.0 { unit } else { "" })
@@ -97,7 +101,7 @@ pub(crate) fn micros(value: u64) -> String {
     if value == CAPPED_US { "≥ 130 s".to_owned() } else { Unit::Micros.show(value as f64) }
 }
 
-/// `512 B`, `1.5 MiB`
+/// A size in binary units, as in `512 B` or `1.5 MiB`.
 pub(crate) fn bytes(value: u64) -> String {
     match (value.max(1).ilog2() / 10).min(4) {
         0 => format!("{value} B"),
@@ -108,7 +112,8 @@ pub(crate) fn bytes(value: u64) -> String {
     }
 }
 
-/// A share from 0 to 1. Only none is `0%`, and only all is `100%`.
+/// Writes a share from 0 to 1 as a percentage. It never rounds to `0%` or `100%`, which would hide
+/// that a few requests had another outcome.
 pub(crate) fn percent(share: f64) -> String {
     match share * 100.0 {
         percent if percent.is_nan() => "0%".to_owned(),
@@ -118,17 +123,17 @@ pub(crate) fn percent(share: f64) -> String {
     }
 }
 
-/// `2026-05-04 03:02:01`
+/// The date and the time of day, as in `2026-05-04 03:02:01`.
 pub(crate) fn time(at: Time) -> String {
     format!("{:.19}", at.to_string()).replace('T', " ")
 }
 
-/// `03:02:01`
+/// The time of day, as in `03:02:01`.
 pub(crate) fn clock(at: Time) -> String {
     time(at).split_off("2026-05-04 ".len())
 }
 
-/// `4 May`
+/// The day and the month, as in `4 May`.
 pub(crate) fn day(at: Time) -> String {
     const MONTHS: [&str; 12] =
         ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];

@@ -1,4 +1,8 @@
-//! What the browser sent: the query and the form, plain or multipart.
+//! Parses what the browser sent: the query, and the form of a POST, which is URL-encoded or
+//! multipart. Handlers read fields by name, wherever they came from.
+//!
+//! Most values are trimmed, because pasting often adds white space. Names of locks, domains and
+//! clients are not, because white space is a legal part of them.
 
 use crate::failure::{Block, Failure};
 use crate::format;
@@ -10,9 +14,11 @@ use percent_encoding::percent_decode;
 use std::convert::Infallible;
 
 const FIELDS_MAX: usize = 256;
-/// Pages repeat what was typed, so this also bounds their size.
+/// The limit on the text of a query or a form, without uploaded files. Pages repeat what was typed,
+/// so it also limits the size of a page.
 const TEXT_BYTES_MAX: usize = 256 << 10;
-/// Fields that are never trimmed: `a` and `a ` are two locks.
+/// The fields that hold names, and are never trimmed: with a space at its end, a name is that of
+/// another lock.
 const NAMES: [&str; 4] = ["resource", "prefix", "domain", "client_id"];
 
 /// An uploaded file.
@@ -22,7 +28,7 @@ pub(crate) struct File {
     pub(crate) bytes: Bytes,
 }
 
-/// The fields of one request. A field of the form hides that of the query.
+/// The fields of one request. If the form and the query both have a field, the form's value counts.
 #[derive(Debug, Default)]
 pub(crate) struct Input {
     pub(crate) query: Vec<(String, String)>,
@@ -73,27 +79,31 @@ impl Input {
         find(&self.form, key).or_else(|| find(&self.query, key))
     }
 
-    /// The field as it was typed; empty if it is absent.
+    /// The field exactly as it was typed, or an empty string if it is absent.
     pub(crate) fn raw(&self, key: &str) -> &str {
         self.find(key).unwrap_or_default()
     }
 
-    /// The field without what pasting adds around it, unless it is one of [`NAMES`] or the cursor.
-    /// A cursor may end in a name, so a trimmed one would repeat rows.
+    /// The field without surrounding white space, or an empty string if it is absent. [`NAMES`] and
+    /// the cursor of a list are not trimmed. A cursor may end in a name, so with a trimmed cursor
+    /// the next page would repeat rows.
     pub(crate) fn value(&self, key: &str) -> &str {
         if NAMES.contains(&key) || key == "cursor" { self.raw(key) } else { trim(self.raw(key)) }
     }
 
-    /// A field that was emptied stays empty: only an absent one has the default.
+    /// The field's value, or `default` if the field is absent. A field that the visitor has emptied
+    /// stays empty.
     pub(crate) fn value_or(&self, key: &str, default: impl ToString) -> String {
         self.find(key).map_or_else(|| default.to_string(), |_| self.value(key).to_owned())
     }
 
+    /// Whether at least one of these fields is filled in.
     pub(crate) fn has_any(&self, keys: &[&str]) -> bool {
         keys.iter().any(|key| !self.value(key).is_empty())
     }
 
-    /// A name with spaces around it. The page points it out, since it may be a slip.
+    /// The first of the [`NAMES`] that has white space around it. The page points that out, since
+    /// it may be a mistake.
     pub(crate) fn padded_name(&self) -> Option<&str> {
         NAMES.iter().map(|key| self.raw(key)).find(|name| trim(name) != *name)
     }
@@ -105,7 +115,8 @@ impl Input {
         }
     }
 
-    /// Also reads `1,234`, as the pages write it.
+    /// Reads a whole number, or `None` from an empty field. It also accepts `1,234`, so that a
+    /// number can be copied from a page.
     pub(crate) fn number(&self, key: &str) -> Block<Option<u64>> {
         let text = self.value(key);
         match text.replace(',', "").parse() {
@@ -118,18 +129,21 @@ impl Input {
         }
     }
 
-    /// A browser sends a file without a name if none was chosen.
+    /// The file that was uploaded in this field. If none was chosen, a browser sends a file without
+    /// a name, which counts as none.
     pub(crate) fn file(&self, key: &str) -> Option<&File> {
         let (_, file) = self.files.iter().find(|(other, _)| other == key)?;
         (!file.name.is_empty()).then_some(file)
     }
 }
 
+/// Removes white space and byte order marks from both ends.
 fn trim(text: &str) -> &str {
     text.trim_matches(|c: char| c.is_whitespace() || c == '\u{feff}')
 }
 
-/// Reads a query or a plain form. It repairs nothing: a repaired name would be another name.
+/// Decodes a query or a URL-encoded form. Invalid UTF-8 is refused and not repaired, because a
+/// repaired name would be the name of another lock.
 pub(crate) fn decode(encoded: &[u8]) -> Block<Vec<(String, String)>> {
     let pairs = encoded.split(|byte| *byte == b'&').filter(|pair| !pair.is_empty());
     check_size(0, encoded.len())?;

@@ -1,6 +1,9 @@
-//! The dashboard: a client of the API that renders pages. It has no I/O and no clock of its own.
+//! The dashboard that every node serves below `/ui/`, as HTML pages that are rendered on the
+//! server.
 //!
-//! So a page shows only what the API says, and an action passes the API's own checks.
+//! It is a client of the service's API, and has no I/O and no clock of its own: the server passes
+//! each request to [`respond`], together with an [`Api`] that acts with the visitor's rights. So a
+//! page shows only what the API would tell that visitor, and an action passes the API's own checks.
 //!
 //! | file | holds |
 //! | --- | --- |
@@ -10,10 +13,11 @@
 //! | `filters`, `format`, `text`, `chart`, `zone` | how values are shown |
 //! | `link`, `notice`, `csv`, `assets` | URLs, results of actions, exports, embedded files |
 //!
-//! URLs are flat and links are relative, so the pages work below any prefix of a proxy.
+//! Every page lies directly below `/ui/` and all links are relative, so the pages work below any
+//! path prefix of a proxy.
 //!
-//! Pages have no fragments: `assets/app.js` fetches the whole page at each tick, and morphs its
-//! `data-live` elements.
+//! There are no routes for parts of a page. To stay up to date, `assets/app.js` fetches the whole
+//! page every two seconds, and updates the elements that have the attribute `data-live`.
 
 mod assets;
 mod call;
@@ -50,7 +54,8 @@ pub const HEADERS: &[(&str, &str)] = &[
     ("x-content-type-options", "nosniff"),
 ];
 
-/// Answers a request below `/ui/`. The caller bounds the body and refuses cross-site posts.
+/// Answers a request below `/ui/`. The caller must limit the size of the body, and must refuse
+/// cross-site posts.
 pub async fn respond(request: Request, api: &dyn Api) -> Response {
     secure(match assets::serve(&request) {
         Some(asset) => asset,

@@ -1,8 +1,11 @@
-//! Relative URLs. Names go into the query, where `/` and `..` have no meaning.
+//! Builds the URLs of pages and of API calls. Links to pages are relative, so that they work below
+//! any path prefix of a proxy. The name of a lock always goes into the query, because in a path a
+//! browser would interpret the `/` and `..` in it.
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use std::fmt::{self, Display};
 
+/// The characters to percent-encode: all but ASCII letters, digits, `-`, `_` and `.`.
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 
 /// A page with its query.
@@ -12,7 +15,7 @@ pub(crate) struct Link {
     pub(crate) pairs: Vec<(String, String)>,
 }
 
-/// The overview is `link("")`.
+/// A link to a page, without a query. The overview has the empty name.
 pub(crate) fn link(page: impl Display) -> Link {
     Link { page: page.to_string(), pairs: Vec::new() }
 }

@@ -1,35 +1,42 @@
-//! HTTP messages, from the browser to the dashboard and from the dashboard to the API.
+//! The interface between the dashboard and the server that embeds it.
+//!
+//! The same `Request` and `Response` carry the messages from the browser to the dashboard, and from
+//! the dashboard to the API. The server implements `Api`, through which the dashboard gets all of
+//! its data and the time.
 
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use leasehold_wire::api::{Problem, Time};
 
-/// The API, as the person at the browser may use it.
+/// The service's API, called with the rights of the person at the browser.
 pub trait Api {
-    /// Answers within the request's `leasehold-timeout-ms`.
+    /// Sends a request to the API, which answers within the time in the request's header
+    /// `leasehold-timeout-ms`.
     fn call(&self, request: Request) -> LocalBoxFuture<'_, Response>;
-    /// What the pages call the cluster.
+    /// The name of the cluster, which pages show in their title.
     fn cluster_name(&self) -> String;
     /// The ids of the other members, each with the URL of its dashboard.
     fn other_nodes(&self) -> Vec<(u64, String)>;
     /// The wall clock.
     fn now(&self) -> Time;
-    /// `None` unless the node has an OIDC provider.
+    /// The sign-in through the node's OIDC provider, or `None` if the node has no provider.
     fn single_sign_on(&self) -> Option<&dyn SingleSignOn> {
         None
     }
 }
 
-/// Where the browser goes on to, and the `Set-Cookie` values that it gets.
+/// The result of one step of single sign-on: the address to which the browser is redirected, and
+/// the `Set-Cookie` values that it gets.
 pub type SignInStep = Result<(String, Vec<String>), Box<Problem<'static>>>;
 
 /// A sign-in through an OIDC provider, for the person at the browser.
 pub trait SingleSignOn {
-    /// The address that the provider must have on record.
+    /// The redirect URI that must be registered with the provider.
     fn redirect_url(&self) -> String;
-    /// Leads to the provider.
+    /// Starts a sign-in with a redirect to the provider. `next` is the page to show afterwards.
     fn begin<'a>(&'a self, next: &'a str) -> LocalBoxFuture<'a, SignInStep>;
-    /// Takes the provider's code or its error, and leads to the `next` of the beginning.
+    /// Completes a sign-in when the provider sends the browser back with an authorisation code or
+    /// an error. It returns the `next` that was given to `begin`.
     fn finish<'a>(
         &'a self,
         state: &'a str,
@@ -37,18 +44,18 @@ pub trait SingleSignOn {
     ) -> LocalBoxFuture<'a, SignInStep>;
 }
 
-/// A whole request.
+/// An HTTP request whose body has been read completely.
 #[derive(Debug, Clone, Default)]
 pub struct Request {
-    /// In upper case.
+    /// The HTTP method, in upper case.
     pub method: String,
-    /// Percent-encoded, from the root.
+    /// The absolute path, percent-encoded.
     pub path: String,
-    /// Percent-encoded, without the `?`.
+    /// The query, percent-encoded and without the `?`.
     pub query: String,
-    /// Names are in lower case.
+    /// The headers, with their names in lower case.
     pub headers: Vec<(String, String)>,
-    /// Empty if there is none.
+    /// The body, which is empty if the request has none.
     pub body: Bytes,
 }
 
@@ -59,14 +66,14 @@ impl Request {
     }
 }
 
-/// A whole response.
+/// An HTTP response with its complete body.
 #[derive(Debug, Clone)]
 pub struct Response {
     /// The HTTP status.
     pub status: u16,
-    /// Names are in lower case.
+    /// The headers, with their names in lower case.
     pub headers: Vec<(String, String)>,
-    /// Empty if there is none.
+    /// The body, which is empty if the response has none.
     pub body: Bytes,
 }
 
@@ -79,6 +86,7 @@ impl Response {
         Self::new(303, "text/plain", "").with("location", to)
     }
 
+    /// Adds a header.
     pub(crate) fn with(mut self, name: &str, value: impl ToString) -> Self {
         self.headers.push((name.to_owned(), value.to_string()));
         self

@@ -1,8 +1,13 @@
-//! What a page says after an action. The URL carries only a key, so a link cannot add text.
+//! The confirmations that a page shows after an action, such as "Lease revoked."
+//!
+//! An action ends with a redirect, whose URL names the confirmation by a key. The text itself is
+//! not in the URL, or anybody could craft a link that makes the dashboard say anything.
 
-/// The key of the query.
+/// The query parameter that holds the key of a confirmation.
 pub(crate) const KEY: &str = "done";
 
+/// Defines the enum `Notice` and the table `NOTICES` of keys and texts in the same order, so that a
+/// variant is an index into the table.
 macro_rules! notices {
     ($($variant:ident $key:literal $text:literal;)+) => {
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]

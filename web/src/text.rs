@@ -1,17 +1,23 @@
-//! Users' text on a page. Characters that hide or reorder text are shown by their number, so that
-//! one name cannot use them to pass for another.
+//! Makes text that users chose, such as the names of locks and clients, safe to show on a page.
+//!
+//! Besides escaping HTML, it replaces characters that are invisible or that reorder text with their
+//! code point, as in `U+202E`. Otherwise a client could choose a name that looks exactly like
+//! another, and an operator might act on the wrong one.
 
-/// Escaped, and isolated from the direction of the text around it.
+/// Escapes a text, and wraps it in `bdi`, so that right-to-left text cannot reorder the words
+/// around it.
 pub(crate) fn html(text: &str) -> String {
     format!("<bdi>{}</bdi>", reveal(text, true))
 }
 
-/// For titles and attributes, where markup has no place. The template still escapes it.
+/// Shows invisible characters without markup, as in `[U+202E]`, for titles and attributes. The
+/// result is not escaped, because the template does that.
 pub(crate) fn plain(text: &str) -> String {
     reveal(text, false)
 }
 
-/// A sentence of the API, in which backticks enclose names and values.
+/// Turns a message of the API into HTML. Backticks in it enclose names and values, which become
+/// `code` elements. If the backticks do not pair up, they are left as they are.
 pub(crate) fn prose(text: &str) -> String {
     let parts: Vec<_> = text.split('`').collect();
     if parts.len().is_multiple_of(2) {
@@ -24,23 +30,28 @@ pub(crate) fn prose(text: &str) -> String {
     parts.collect()
 }
 
-/// Source code for a `pre`, which shows spaces and line breaks by itself.
+/// Escapes source code for a `pre` element. Spaces and line breaks are left as they are, because
+/// that element shows them.
 pub(crate) fn code(text: &str) -> String {
     text.split('\n').map(reveal_words).collect::<Vec<_>>().join("\n")
 }
 
+/// Applies `reveal` to each word, so that the spaces between words are never marked.
 fn reveal_words(text: &str) -> String {
     text.split([' ', '\n']).map(|word| reveal(word, true)).collect::<Vec<_>>().join(" ")
 }
 
+/// Replaces each character that a reader would not see with a visible sign. With `markup`, the
+/// result is escaped HTML, and otherwise it is plain text.
 fn reveal(text: &str, markup: bool) -> String {
     let mut shown = String::with_capacity(text.len());
     let mut before = ' ';
     for (at, c) in text.char_indices() {
         let hidden = match c {
-            // A browser drops these spaces.
+            // A browser drops leading, trailing and repeated spaces.
             ' ' => before == ' ' || at + 1 == text.len(),
-            // Emoji and several scripts are spelt with these.
+            // Emoji and scripts from Arabic (U+0600) upwards need these joiners and this variation
+            // selector. They are marked only after a lower character, or if repeated.
             '\u{200c}' | '\u{200d}' | '\u{fe0f}' => before < '\u{600}' || before == c,
             _ => is_invisible(c),
         };
@@ -59,7 +70,8 @@ fn reveal(text: &str, markup: bool) -> String {
     shown
 }
 
-/// Controls, white space, the blank of Braille, and Unicode's default ignorable code points.
+/// Whether a character is a control, white space, the blank of Braille, or one of Unicode's default
+/// ignorable code points.
 pub(crate) fn is_invisible(c: char) -> bool {
     c.is_control()
         || c.is_whitespace()

@@ -1,4 +1,5 @@
-//! The time zone in which a reader sees and types times. A cookie names it; without one it is UTC.
+//! The time zone in which a reader sees and types times. A cookie holds its name, and without that
+//! cookie it is UTC.
 
 use crate::format;
 use crate::message::{Request, find};
@@ -23,17 +24,20 @@ impl Zone {
         leasehold_times::Zone::named(name).map(Self)
     }
 
-    /// It has no path, so it covers the dashboard below any prefix of a proxy.
+    /// The `Set-Cookie` value that stores this zone for a year. It has no `Path`, so the browser
+    /// uses the dashboard's own directory, whatever prefix a proxy has put before it.
     pub(crate) fn cookie(&self) -> String {
         format!("{COOKIE}{}; Max-Age=31536000; HttpOnly; SameSite=Lax", self.name())
     }
 
-    /// `2026-05-04 03:02:01.000`. A time cut to the second may lie before the grant that it dates.
+    /// A local time with milliseconds, as in `2026-05-04 03:02:01.000`. If the time of a grant were
+    /// cut to the second, a search for that time could fall before the grant and miss it.
     pub(crate) fn exact(&self, at: Time) -> String {
         format!("{}.{:03}", format::time(self.local(at)), at.0 % 1_000)
     }
 
-    /// With its offset, so that it means the same to every reader.
+    /// The exact time with its UTC offset. Links use this form, because it means the same instant
+    /// to every reader, in any zone and on any later day.
     pub(crate) fn pinned(&self, at: Time) -> String {
         let (exact, minutes) = (self.exact(at), self.offset_s(at) / 60);
         let sign = if minutes < 0 { '-' } else { '+' };
@@ -44,10 +48,10 @@ impl Zone {
     }
 }
 
-/// `UTC`, `New York`
+/// The short name of the zone, such as `UTC` or `New York`.
 impl Display for Zone {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // `Etc/GMT+5` is five hours behind, so it needs its whole name.
+        // `Etc/GMT+5` is five hours behind UTC, so the short name `GMT+5` would mislead.
         let city = self.name().rsplit('/').next().filter(|_| !self.name().starts_with("Etc/"));
         f.write_str(&city.unwrap_or(self.name()).replace('_', " "))
     }

@@ -1,4 +1,10 @@
-// The dashboard "Admission and shedding".
+// Defines the Grafana dashboard "Admission and shedding": what is refused, for whom, and at which
+// limit. To shed a request is to refuse it because of load. Metrics call admission control the
+// `gate`, and a limit a `bound`.
+//
+// In `rows`, a string is a heading, and an array is one line of panels. The `show` of a panel maps
+// each legend to its PromQL query. ../panels.mjs describes the other options, and ../dashboard.mjs
+// limits the queries to the chosen cluster.
 
 import { dashboard } from "../dashboard.mjs";
 import { graph } from "../panels.mjs";
@@ -6,7 +12,10 @@ import { BOUND_USAGE, SHED, percentiles, quantile, rate, rateFromZero } from "..
 
 const REFUSED = 'leasehold_operations_total{outcome=~"unavailable|policy"}';
 
-/** @param {string} part A rate of operations. */
+/**
+ * The rate `part` as a share of all operations. It is absent while there are none.
+ * @param {string} part A rate of operations.
+ */
 const share = (part) => `${part} / on () group_left () (${rate("leasehold_operations_total")} > 0)`;
 
 export default dashboard({

@@ -1,4 +1,10 @@
-// The dashboard "Fencing".
+// Defines the Grafana dashboard "Fencing": whether clients use locks that they have lost, and
+// whether the fence proxies stop them. A fence proxy stands in front of a storage system, and
+// refuses requests with an outdated fencing token.
+//
+// In `rows`, a string is a heading, and an array is one line of panels. The `show` of a panel maps
+// each legend to its PromQL query. ../panels.mjs describes the other options, and ../dashboard.mjs
+// limits the queries to the chosen cluster.
 
 import { dashboard, filter } from "../dashboard.mjs";
 import { graph, stat } from "../panels.mjs";
@@ -6,11 +12,18 @@ import { rate, total } from "../queries.mjs";
 
 const NO_PROXY = "No fence proxy is scraped";
 
-/** A proxy runs beside its storage, so it has a job of its own. @param {string} name */
+/**
+ * The selector for a metric of the fence proxies. A proxy runs beside its storage, so Prometheus
+ * scrapes it in another job than the cluster, which the variable `proxy` chooses.
+ * @param {string} name
+ */
 const proxy = (name, matcher = "") =>
   `leasehold_fence_proxy_${name}{job=~"$proxy"${matcher && `, ${matcher}`}}`;
 
-/** @param {string} kind */
+/**
+ * How often clients used an ended grant in this way during the time range.
+ * @param {string} kind
+ */
 const uses = (kind) => total(`leasehold_stale_uses_total{kind="${kind}"}`);
 
 export default dashboard({

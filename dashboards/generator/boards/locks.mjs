@@ -1,10 +1,19 @@
-// The dashboard "Locks".
+// Defines the Grafana dashboard "Locks": how long clients wait for locks and hold them, and whether
+// they lose them.
+//
+// In `rows`, a string is a heading, and an array is one line of panels. The `show` of a panel maps
+// each legend to its PromQL query. ../panels.mjs describes the other options, and ../dashboard.mjs
+// limits the queries to the chosen cluster.
 
 import { dashboard } from "../dashboard.mjs";
 import { bars, graph, stat } from "../panels.mjs";
 import { HOLDERS, ofLeader, percentiles, quantile, rate } from "../queries.mjs";
 
-/** @param {string} gauge */
+/**
+ * The ten locks with the highest value of a gauge. Metrics of single locks come from an optional
+ * scrape job, whose name is that of the cluster's job with the suffix `-resources`.
+ * @param {string} gauge
+ */
 const top = (gauge) =>
   `sort_desc(topk(10, max by (resource) (${gauge}{job="$job-resources", namespace="$namespace"} > 0)))`;
 

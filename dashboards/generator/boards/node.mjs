@@ -1,4 +1,9 @@
-// The dashboard "Node".
+// Defines the Grafana dashboard "Node": the restarts, releases, resources and HTTP traffic of the
+// nodes. The variable `instance` limits every panel to the chosen nodes.
+//
+// In `rows`, a string is a heading, and an array is one line of panels. The `show` of a panel maps
+// each legend to its PromQL query. ../panels.mjs describes the other options, and ../dashboard.mjs
+// limits the queries to the chosen cluster.
 
 import { dashboard, filter } from "../dashboard.mjs";
 import { graph, stat, table } from "../panels.mjs";

@@ -1,4 +1,8 @@
-// The dashboard "Overview".
+// Defines the Grafana dashboard "Overview", which shows whether the service is healthy now.
+//
+// In `rows`, a string is a heading, and an array is one line of panels. The `show` of a panel maps
+// each legend to its PromQL query. ../panels.mjs describes the other options, and ../dashboard.mjs
+// limits the queries to the chosen cluster.
 
 import { dashboard } from "../dashboard.mjs";
 import { bars, graph, stat, table } from "../panels.mjs";
@@ -15,7 +19,9 @@ import {
 } from "../queries.mjs";
 
 const ACQUIRE = 'leasehold_operation_seconds{operation="acquire"}';
-// The failures of recording.yml.
+// The operations that count as failures of the service. They must be the same as in
+// `job:leasehold_operations_failed:rate2m` of ../../prometheus/recording.yml, or the panel "Served"
+// would disagree with the alerts.
 const FAILED = [
   total('leasehold_operations_total{outcome="unavailable"}'),
   total('leasehold_shed_total{reason=~"capacity|connections|overloaded|timeout"}'),

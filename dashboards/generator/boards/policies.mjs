@@ -1,16 +1,26 @@
-// The dashboard "Policies".
+// Defines the Grafana dashboard "Policies": what the policies decide, whether they fail, and what
+// they cost. A policy is a WebAssembly program that gives a verdict on a request, and a binding
+// applies it to some locks. In shadow mode, a binding's verdicts are only counted.
+//
+// In `rows`, a string is a heading, and an array is one line of panels. The `show` of a panel maps
+// each legend to its PromQL query. ../panels.mjs describes the other options, and ../dashboard.mjs
+// limits the queries to the chosen cluster.
 
 import { dashboard, filter } from "../dashboard.mjs";
 import { graph, stat, table } from "../panels.mjs";
 import { mean, orRow, quantile, rate, rateFromZero, total } from "../queries.mjs";
 
+/** The matcher for the policies that are chosen in the dashboard's variable `policy`. */
 const CHOSEN = 'policy=~"$policy"';
 const VERSION = "{{policy}}@{{version}}";
 
 /** @param {string} counter */
 const byVersion = (counter) => rate(`${counter}{${CHOSEN}}`, "policy, version");
 
-/** @param {string} mode */
+/**
+ * The rates of the verdicts of each binding in one mode, by legend.
+ * @param {string} mode
+ */
 function verdicts(mode) {
   const counter = `leasehold_binding_verdicts_total{${CHOSEN}, mode="${mode}"}`;
   const rates = rateFromZero(counter, "binding, policy, mode, verdict", "binding, verdict");

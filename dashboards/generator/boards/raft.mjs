@@ -1,9 +1,15 @@
-// The dashboard "Raft".
+// Defines the Grafana dashboard "Raft": whether the quorum is stable, whether the followers keep
+// up, and what slows a write.
+//
+// In `rows`, a string is a heading, and an array is one line of panels. The `show` of a panel maps
+// each legend to its PromQL query. ../panels.mjs describes the other options, and ../dashboard.mjs
+// limits the queries to the chosen cluster.
 
 import { dashboard } from "../dashboard.mjs";
 import { graph, stat, table } from "../panels.mjs";
 import { byMember, mean, percentiles, quantile, total } from "../queries.mjs";
 
+/** The time at which a node last had an answer from each other member. */
 const ANSWERED = "leasehold_member_answered_timestamp_seconds";
 
 export default dashboard({

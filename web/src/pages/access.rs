@@ -1,4 +1,12 @@
-//! Signing in and out, the credentials, and who was denied.
+//! The Access page, the forms that create and revoke credentials, and signing in and out.
+//!
+//! The Access page shows the visitor's own rights, the credentials of the service, and the requests
+//! that were denied access. A visitor signs in with a secret or a JWT, or through single sign-on
+//! (SSO) with an OIDC provider. The session cookie comes from the server, and these handlers only
+//! pass it on to the browser.
+//!
+//! A `Block` is the result of one read of the API. If that read fails, the page shows the error in
+//! its place, and still shows its other parts.
 
 use super::entries::EntryText;
 use super::period::Period;
@@ -7,11 +15,11 @@ use crate::message::{Response, SignInStep};
 use leasehold_util::secret;
 use serde::de::IgnoredAny;
 
-/// The Journal has the rest.
+/// How many failed credentials the page asks for. The Journal page lists the rest.
 const FAILED_SHOWN: usize = 20;
-/// As many as the service keeps.
+/// The most credentials that the service stores.
 const CREDENTIALS_MAX: usize = 4_096;
-/// The longest life that the service gives a credential.
+/// The longest lifetime that the service allows for a credential.
 const DAYS_MAX: u64 = 36_525;
 
 #[derive(Template)]
@@ -20,8 +28,10 @@ struct Page<'a> {
     cx: &'a Context<'a>,
     who: api::Caller,
     credentials: Block<List<api::Credential>>,
+    /// The denied requests by source address, and the clients that `--auth required` would refuse.
     visitors: Block<api::Access>,
     period: Period,
+    /// The requests of the period whose credential was missing, invalid or insufficient.
     failed: Block<api::Journal>,
 }
 
@@ -42,12 +52,16 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
 #[template(path = "access/create.html")]
 struct Create<'a> {
     cx: &'a Context<'a>,
+    /// The new credential, once the form has been posted successfully.
     made: Option<api::CredentialCreated>,
-    /// Tells a form that is sent again from a new form with the same values.
+    /// A random value in a hidden field, from which the idempotency key is made. A form that is
+    /// sent twice therefore creates one credential, while a new form with the same values creates
+    /// another.
     once: String,
 }
 
-/// The answer is a page and no redirect, so that the secret is in no URL.
+/// Creates a credential. Unlike most actions it answers with a page and not with a redirect, which
+/// would have to carry the secret in its URL.
 pub(super) async fn create(cx: &Context<'_>) -> Reply {
     let create = async {
         let days = cx.number("days")?;
@@ -65,6 +79,7 @@ pub(super) async fn create(cx: &Context<'_>) -> Reply {
             "expires_in_ms": days.map(|days| days * format::DAY_MS),
             "reason": cx.required("reason")?,
         });
+        // `kind` is the name of the API's field that takes the subject, or empty for a secret.
         match (cx.value("kind"), text("subject")) {
             ("", None) => {}
             ("", Some(_)) => {
@@ -81,7 +96,8 @@ pub(super) async fn create(cx: &Context<'_>) -> Reply {
         }
         let mut call = cx.post("/v1/credentials").json(&body);
         if cx.has_any(&["once"]) {
-            // With the values in the key, somebody who goes back and edits the form gets a new credential.
+            // The key includes the values, so that somebody who goes back and edits the form gets a
+            // new credential.
             let key = secret::sha256(format!("{}{body}", cx.value("once")).as_bytes());
             call = call.header("idempotency-key", secret::to_hex(&key));
         }
@@ -91,7 +107,8 @@ pub(super) async fn create(cx: &Context<'_>) -> Reply {
     cx.page(Create { cx, made: cx.run_if_posted(create).await, once })
 }
 
-/// An empty list means all locks, so only an empty field may give one.
+/// Reads a comma-separated list of scopes. To the API an empty list of scopes means all locks, so a
+/// field that has only commas is refused, and only an empty field gives an empty list.
 fn scopes<'a>(cx: &'a Context<'_>, key: &str) -> Block<Vec<&'a str>> {
     let typed = cx.value(key);
     let scopes: Vec<_> = typed.split(',').map(str::trim).filter(|it| !it.is_empty()).collect();
@@ -134,7 +151,7 @@ struct SignIn<'a> {
     next: String,
 }
 
-/// Stands in for any other page.
+/// Shows the sign-in form in place of the page that a signed-out visitor has asked for.
 pub(super) fn ask_to_sign_in(cx: &Context<'_>) -> Reply {
     let page = cx.page(SignIn { cx, next: format!("{}?{}", cx.name, cx.request.query) })?;
     let status = cx.who.as_ref().err().map_or(401, |failure| failure.status);
@@ -150,7 +167,8 @@ pub(super) async fn sign_in(cx: &Context<'_>) -> Reply {
                 "The secret must contain only visible ASCII characters, without spaces.",
             ));
         }
-        // The browser knows best, also behind a proxy.
+        // The API must know whether the browser uses HTTPS. The browser's `Origin` header tells
+        // that even behind a proxy that does not.
         let origin = cx.header("origin").and_then(|origin| origin.split_once("://"));
         let mut call = cx.post("/v1/sign-in").header("authorization", format!("Bearer {secret}"));
         if let Some(scheme) = origin.map(|(scheme, _)| scheme).or(cx.header("x-forwarded-proto")) {
@@ -164,12 +182,14 @@ pub(super) async fn sign_in(cx: &Context<'_>) -> Reply {
     Ok(with_cookie(cx, Response::redirect(super::next_page(cx))))
 }
 
-/// A link and no form, because the content security policy keeps a form from leading to another site.
+/// Redirects to the OIDC provider. The sign-in page comes here by a link and not by a form, because
+/// the content security policy forbids a form to redirect to another site.
 pub(super) async fn begin_sso(cx: &Context<'_>) -> Reply {
     let Some(sso) = cx.sso else { return sign_in(cx).await };
     follow_step(cx, sso.begin(cx.value("next")).await)
 }
 
+/// Handles the browser's return from the OIDC provider.
 pub(super) async fn finish_sso(cx: &Context<'_>) -> Reply {
     let Some(sso) = cx.sso else { return sign_in(cx).await };
     let error = format!("{} {}", cx.value("error"), cx.value("error_description"));
@@ -178,6 +198,8 @@ pub(super) async fn finish_sso(cx: &Context<'_>) -> Reply {
     follow_step(cx, step.map(|(next, cookies)| (super::own_page(&next).to_string(), cookies)))
 }
 
+/// Redirects the browser as a step of single sign-on demands, or shows the sign-in form with the
+/// error.
 fn follow_step(cx: &Context<'_>, step: SignInStep) -> Reply {
     match step {
         Ok((to, cookies)) => Ok(cookies
@@ -204,6 +226,7 @@ pub(super) async fn sign_out(cx: &Context<'_>) -> Reply {
     }
 }
 
+/// Passes the cookie that the API has set on to the browser.
 fn with_cookie(cx: &Context<'_>, response: Response) -> Response {
     cx.client
         .cookie

@@ -1,4 +1,10 @@
-//! A job's story: each attempt at a lock, from the history if it was granted and else from the journal.
+//! Lists the attempts of a client to acquire locks, or the attempts of all clients at one lock. The
+//! list fills the page `job`, and a section of a client's page.
+//!
+//! No single source has all attempts. Those that were granted come from the history of grants.
+//! Those that were refused, timed out or gave up come from the journal, the week of notable events
+//! that every node keeps. This file merges the two lists, and shortens each *burst*: a quick series
+//! of similar refusals, such as a retry loop causes.
 
 use super::entries::{EntryText, REFUSALS, giving_up, has_code};
 use super::grants::{Grant, Grants, behind};
@@ -8,33 +14,42 @@ use api::journal::JournalOperation;
 use api::{Code, GrantRecord, Journal, JournalEntry, JournalKind, Time};
 use std::cmp::Reverse;
 
+/// The fields of the query that select the attempts.
 const NAMES: [&str; 2] = ["resource", "client_id"];
-/// The rows of the page for a job. Other pages show fewer.
+/// The most rows on the page `job`. A client's page shows fewer.
 const ROWS: usize = 100;
-/// The page and the journal read their clocks at different times.
+/// The page and the journal read their clocks at different moments. Without this margin, a page for
+/// the last week could warn that the journal begins too late.
 const CLOCKS_APART_MS: u64 = 60_000;
 
-/// Refusals that follow each other faster than any schedule are a burst.
+/// Similar refusals that follow each other within this time form a burst. The runs of a scheduled
+/// job are normally further apart, so each keeps its own row.
 const BURST_MS: u64 = 30_000;
-/// The last of these rows counts the rest of a burst.
+/// The most rows that a burst gets. The last of them counts all older refusals of the burst.
 const BURST_ROWS: usize = 4;
 
-/// One try to get a lock, or several that were refused alike.
+/// One attempt to acquire a lock, or several that were refused for the same reason.
 pub(super) struct Attempt {
+    /// Identifies the row across refreshes of the page.
     pub(super) key: String,
     pub(super) asked_at: Time,
     pub(super) resource: Option<String>,
     pub(super) client_id: Option<String>,
     pub(super) waited_ms: u64,
+    /// The client that held the lock while this attempt waited or was refused.
     pub(super) behind: Option<String>,
-    /// `behind` held the lock at the end, and need not have caused the wait.
+    /// Whether `behind` is merely the client that held the lock when the attempt ended, and need
+    /// not have caused the wait. Otherwise it is the client that held the lock for most of the
+    /// wait.
     pub(super) is_last_holder: bool,
-    /// Its token, and how long it held.
+    /// The token and the hold time in milliseconds, if the lock was granted.
     pub(super) grant: Option<(u64, u64)>,
     pub(super) outcome: &'static str,
+    /// The CSS class that colours `outcome`.
     pub(super) tone: &'static str,
-    /// Why it ended so.
+    /// The explanation of the outcome, such as the message of a policy. It may be empty.
     pub(super) words: String,
+    /// The policy binding that refused the attempt.
     pub(super) binding: Option<String>,
     pub(super) count: u64,
 }
@@ -43,9 +58,9 @@ pub(super) struct Attempts {
     /// Newest first.
     pub(super) rows: Vec<Attempt>,
     pub(super) has_more: bool,
-    /// Why the granted ones, or the others, are missing.
+    /// The errors of reading the history or the journal. The attempts from that source are missing.
     pub(super) failures: Vec<Failure>,
-    /// Why some may be missing.
+    /// Why the journal may lack some attempts, as a clause that follows "because".
     pub(super) incomplete: Option<String>,
 }
 
@@ -58,14 +73,14 @@ struct Job<'a> {
     attempts: Attempts,
 }
 
-/// A job that has a new client id for each run is known by its lock.
+/// The page `job`. A job that has a new client id for each run is selected by its lock instead.
 pub(super) async fn page(cx: &Context<'_>) -> Reply {
     let name = cx.required("client_id").or_else(|_| cx.required("resource"))?;
     let period = Period::read(cx, Journal::KEPT_MS)?;
     cx.page(Job { cx, name, period, attempts: read(cx, period, ROWS).await })
 }
 
-/// The newest attempts of the page's resource and client.
+/// Reads the newest attempts that match the `resource` and the `client_id` of the page's query.
 pub(super) async fn read(cx: &Context<'_>, period: Period, limit: usize) -> Attempts {
     let journal = period.get(cx, "/v1/journal").copy_fields(&NAMES).query("limit", ROWS);
     let (grants, journal) = join!(
@@ -88,11 +103,13 @@ pub(super) async fn read(cx: &Context<'_>, period: Period, limit: usize) -> Atte
     Attempts { rows, has_more, failures, incomplete }
 }
 
-/// Whether it is an acquire that got no grant.
+/// Whether the entry is about an acquire that got no grant. An entry with `others` is left out,
+/// because it only counts events that have no entry of their own.
 fn is_refused_attempt(entry: &JournalEntry) -> bool {
     let is_refused_acquire = match entry.operation {
         Some(operation) => operation == JournalOperation::Acquire,
-        // A wait has no operation, nor has a refusal that release 0.7.0 has stored.
+        // Entries about waits have no operation, nor have the refusals that release 0.7.0 has
+        // stored. The kind `Wait` ended in a grant, and `GrantEnded` answers a late use of a grant.
         None => entry.kind != JournalKind::Wait && !has_code(entry, Code::GrantEnded),
     };
     is_refused_acquire && !entry.others
@@ -112,7 +129,8 @@ fn why_incomplete(cx: &Context<'_>, period: Period, journal: &Journal) -> Option
     }
 }
 
-/// Leaves the newest few of a burst of like refusals, and one row that counts the rest.
+/// Keeps the newest few refusals of each burst, and replaces the others with one row that counts
+/// them.
 fn fold_bursts(newest_first: Vec<Attempt>) -> Vec<Attempt> {
     let mut rows: Vec<Attempt> = Vec::new();
     let mut in_burst = 0;
@@ -136,6 +154,7 @@ impl Attempt {
         is_at_once(self) && is_at_once(older) && is_alike && is_close
     }
 
+    /// Adds an older refusal to this row. The row keeps only the names that both share.
     fn absorb(&mut self, older: &Self) {
         self.asked_at = older.asked_at;
         self.count += older.count;

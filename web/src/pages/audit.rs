@@ -1,4 +1,4 @@
-//! The audit records, and their export.
+//! The Audit page, which lists the actions of operators, and its export as CSV.
 
 use super::grants::cell;
 use super::prelude::*;
@@ -20,7 +20,9 @@ pub(super) async fn list(cx: &Context<'_>) -> Reply {
     cx.page(Audit { cx, records })
 }
 
-/// A change of the cluster has a record of its start, which matters only while it has no result.
+/// A change of the cluster writes two audit records: one when it begins, and one with its result.
+/// This drops the first where the list also has the second, so that "Begun" marks only the changes
+/// whose result is not listed.
 fn drop_completed_starts(newest_first: &mut Vec<api::AuditRecord<'_>>) {
     let mut completed = HashSet::new();
     newest_first.retain(|record| {
@@ -44,7 +46,7 @@ pub(super) fn action_label(action: &str) -> String {
     }
 }
 
-/// The word and its tone.
+/// The label for the result of an action, and the CSS class that colours it.
 pub(super) fn result_label(result: &str) -> (&str, &'static str) {
     match result {
         "done" => ("Done", "ok"),
@@ -58,11 +60,13 @@ pub(super) fn result_label(result: &str) -> (&str, &'static str) {
     }
 }
 
-/// The audit has no filter to narrow it. So a long one comes in parts, and the last row of a part
-/// names the next.
+/// Exports the audit. Other exports refuse too many rows and ask for a narrower search, but the
+/// audit has no filter. So a long audit comes in several files, and the last row of each file has
+/// the address of the next.
 pub(super) async fn export(cx: &Context<'_>) -> Reply {
     const PAGE: usize = 1_000;
-    /// A part ends with the page that reaches this. `ROWS_MAX` rules would not fit a node's memory.
+    /// A record can contain the text of a policy's rule, and `ROWS_MAX` long rules would not fit
+    /// into a node's memory. So a file ends with the page at which its rules reach this size.
     const RULE_BYTES_MAX: usize = 2 << 20;
     let (mut records, mut cursor) = (Vec::new(), Some(cx.value("cursor").into()));
     for _ in 0..ROWS_MAX / PAGE {

@@ -1,12 +1,16 @@
-//! The list of clients, and what one client holds, waits for and has tried.
+//! The list of clients, and the page of one client: what it holds and waits for, its leases, and
+//! its recent attempts to acquire locks.
+//!
+//! A `Block` is the result of one read of the API. If that read fails, the page shows the error in
+//! its place, and still shows its other parts.
 
 use super::attempts::{self, Attempts};
 use super::period::Period;
 use super::prelude::*;
 
-/// The list of leases has the rest.
+/// How many leases a client's page shows. It links to the list of leases for the rest.
 const LEASES_SHOWN: usize = 10;
-/// The page of the job has the rest.
+/// How many attempts a client's page shows. It links to the page `job` for more.
 const ATTEMPTS_SHOWN: usize = 20;
 
 #[derive(Template)]
@@ -28,7 +32,7 @@ pub(super) async fn list(cx: &Context<'_>) -> Reply {
 struct Client<'a> {
     cx: &'a Context<'a>,
     name: &'a str,
-    /// One for each principal that uses the name.
+    /// One summary for each principal (authenticated identity) that uses this client id.
     summaries: Block<api::Page<'a, api::ClientSummary<'a>>>,
     locks: Block<List<api::LockSummary<'a>>>,
     leases: Block<api::Page<'a, api::Lease<'a>>>,
@@ -37,6 +41,7 @@ struct Client<'a> {
 }
 
 impl Client<'_> {
+    /// This client's grant of the lock, or `None` if the lock does not list it as a holder.
     fn grant_on<'a>(&self, lock: &'a api::LockSummary<'_>) -> Option<&'a api::Holder<'a>> {
         lock.holders.iter().find(|holder| holder.client_id == self.name)
     }

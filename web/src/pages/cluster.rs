@@ -1,10 +1,12 @@
-//! The cluster: its quorum in words, and each node.
+//! The Cluster page: whether there is a quorum and how many voters may still fail, the state of
+//! each node, and how much of each limit is used. The overview shares its sentence about the quorum
+//! and its warnings.
 
 use super::concerns::Concern;
 use super::prelude::*;
 use api::{Cluster, ClusterNode, NodeRole};
 
-/// How many voters there are, and how many of them answer.
+/// How many voters there are, and how many of them could help to form a quorum now.
 #[derive(Clone, Copy)]
 pub(super) struct Quorum {
     pub(super) voters: usize,
@@ -12,14 +14,15 @@ pub(super) struct Quorum {
 }
 
 impl Quorum {
-    /// Counts the nodes that `votes` selects, so it can also describe a planned membership.
+    /// Counts the nodes for which `votes` is true as the voters. A form can thus also show the
+    /// quorum as it would be after a change of the members.
     pub(super) fn of(cluster: &Cluster<'_>, votes: impl Fn(&ClusterNode<'_>) -> bool) -> Self {
         let voters = || cluster.nodes.iter().filter(|node| votes(node));
         let up = voters().filter(|node| node.is_fit()).count();
         Self { voters: voters().count(), up }
     }
 
-    /// How many more voters may fail. `None` without a quorum.
+    /// How many more voters may fail, or `None` if the quorum is already lost.
     pub(super) fn spare(self) -> Option<usize> {
         self.up.checked_sub(self.voters / 2 + 1)
     }
@@ -43,10 +46,11 @@ impl Quorum {
     }
 }
 
-/// The limit of tokens is so high that its digits say nothing.
+/// The limit on tokens is so high that its exact digits tell a reader nothing, so it is shown in
+/// this unit.
 const QUADRILLION: u64 = 10_u64.pow(15);
 
-/// A figure of the named limit, short enough for a column on a phone.
+/// Formats the use or the maximum of the named limit, briefly enough for a column on a phone.
 fn amount(limit: &str, value: u64) -> String {
     if limit.ends_with("_bytes") {
         format::bytes(value)
@@ -63,7 +67,7 @@ struct Page<'a> {
     cx: &'a Context<'a>,
     cluster: &'a Cluster<'a>,
     quorum: Quorum,
-    /// Those that lead here.
+    /// The concerns (problems that need an operator) that link to this page from the overview.
     concerns: Vec<Concern>,
 }
 
@@ -72,14 +76,15 @@ impl Page<'_> {
         self.cluster.round_trip_ms(node.id).map(|ms| format!("{ms:.1} ms"))
     }
 
-    /// Committed entries that the node has not applied yet.
+    /// The number of committed log entries that the node has not applied yet.
     fn lag(&self, node: &ClusterNode<'_>) -> Option<u64> {
         let committed = self.cluster.nodes.iter().filter_map(|node| node.committed_index).max()?;
         Some(committed.saturating_sub(node.applied_index?))
     }
 }
 
-/// What is wrong with single nodes, and where nodes differ although they should not.
+/// Sentences about each node that is in trouble, and about releases or settings that differ between
+/// the nodes although they should not.
 pub(super) fn warnings(cluster: &Cluster<'_>) -> Vec<String> {
     let nodes = &cluster.nodes;
     let mut warnings = Vec::new();

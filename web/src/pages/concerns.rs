@@ -1,20 +1,28 @@
-//! Where each concern leads.
+//! Prepares concerns for the overview and the Cluster page. A *concern* is a problem that needs an
+//! operator's attention, as `/v1/attention` reports it. This file drops the concerns that would
+//! repeat something else on the page, and gives each of the others its links to the pages that tell
+//! more.
 
 use super::prelude::*;
 
-/// A sentence, and the pages that tell more.
+/// The message of a concern, and its links with their labels.
 pub(super) struct Concern {
     pub(super) text: String,
     pub(super) links: Vec<(&'static str, Link)>,
 }
 
 impl Concern {
+    /// A concern that links only to the Cluster page, if the visitor may open that.
     pub(super) fn of_cluster(cx: &Context<'_>, text: String) -> Self {
         let links = cx.may_open("cluster").then(|| ("Cluster", link("cluster")));
         Self { text, links: links.into_iter().collect() }
     }
 
-    /// The concerns that the cluster's own warnings, its title and other concerns do not say better.
+    /// The concerns to show. Three kinds are left out, because the page says the same elsewhere:
+    ///
+    /// - `no_leader`, if `cluster` has no leader, which the page's heading then says;
+    /// - the concerns about members, if `cluster` yields warnings about the nodes;
+    /// - `shedding`, if the same domain also has the graver concern `always_shed`.
     pub(super) fn all(
         cx: &Context<'_>,
         attention: &api::Attention<'_>,
@@ -72,10 +80,12 @@ impl Concern {
             code if code.contains("_max") || code == "tokens" => page("Limits", link("cluster")),
             _ => None,
         };
+        // A concern without a page of its own is taken to be about a node, as a slow fsync is.
         let of_node = by_code.is_none() || concern.code == "fsync_slow";
         let text =
             if of_node { concern.message_naming_node() } else { concern.message.to_string() };
-        // The likely cause comes before its victims.
+        // The domain and the binding are the likely cause, so their links come before those of the
+        // lock and the client that suffer from it.
         let links = [
             named("Domain", "domain", "domain", domain),
             named("Binding", "binding", "name", binding),

@@ -1,4 +1,8 @@
-//! One domain: its locks, its figures, what happened in it, and its policies.
+//! The page of one domain: its locks, its statistics, its events, its settings and the policies
+//! that apply to it. A *domain* is the part of a lock's name before the first slash.
+//!
+//! A `Block` is the result of one read of the API. If that read fails, the page shows the error in
+//! its place, and still shows its other parts.
 
 use super::domains;
 use super::entries::{self, EntryText};
@@ -16,9 +20,13 @@ struct Domain<'a> {
     cx: &'a Context<'a>,
     name: &'a str,
     period: Period,
+    /// The few locks with the longest waits and holds.
     holders: Block<Holders<'a>>,
+    /// The domain's hold target, and the limit that it puts on holders at present.
     protection: Block<Protection>,
+    /// `None` if the domain has no settings of its own.
     settings: Block<Option<api::Domain<'a>>>,
+    /// The latencies, refusals and outages of the period.
     figures: Block<Figures>,
     journal: Block<Journal>,
     bindings: Block<Vec<api::Binding>>,
@@ -37,6 +45,7 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
         policies::reaching(cx, name),
     );
     let journal = journal.map(Journal::merged);
+    // Only an invalid query fails the whole page. Any other failure stays in the inner `Block`.
     let figures = figures?;
     cx.page(Domain { cx, name, period, holders, protection, settings, figures, journal, bindings })
 }

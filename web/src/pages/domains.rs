@@ -1,4 +1,13 @@
-//! The domains that have had requests, and their settings.
+//! The list of domains, and the forms that change and reset the settings of one. A *domain* is the
+//! part of a lock's name before the first slash.
+//!
+//! Two admins may edit the same domain at once. So the form remembers in hidden fields which
+//! version and values it showed, and the change is sent on the condition that the version is still
+//! current. If it is not, nothing is saved. The form comes back with the other admin's values in
+//! the fields that this visitor has not edited, so that the next Save keeps both changes.
+//!
+//! A `Block` is the result of one read of the API. If that read fails, the page shows the error in
+//! its place, and still shows its other parts.
 
 use super::period::{HOUR_MS, Period};
 use super::prelude::*;
@@ -18,7 +27,8 @@ struct Domains<'a> {
 
 /// The domains that had requests in the period.
 struct Active {
-    /// The throttled first, then the busiest, so that generated names bury neither.
+    /// The domains that are throttled or limited come first, and then the busiest. In the order of
+    /// names, many generated domain names could hide both.
     rows: Vec<(String, Row)>,
     window: api::Window,
 }
@@ -28,11 +38,13 @@ struct Row {
     acquires: u64,
     wait_p99_us: Option<u64>,
     hold_p50_us: Option<u64>,
-    /// Shed or denied, without the pauses.
+    /// The requests that were shed or denied. Those that a policy only told to come back later
+    /// (`not_yet`) are not counted, because that policy works as intended.
     refused: u64,
-    /// The gate holds it back now.
+    /// Whether admission control (`/v1/gate`) is throttling the domain now.
     is_throttled: bool,
-    /// Its holders are slow, and are limited to so many now.
+    /// The present limit on the number of holders, if they are slower than the domain's hold
+    /// target.
     holders_limit: Option<u64>,
 }
 
@@ -43,7 +55,8 @@ pub(super) async fn list(cx: &Context<'_>) -> Reply {
 }
 
 async fn active(cx: &Context<'_>, period: Period) -> Block<Active> {
-    // The rows cover all domains in the scope, whichever one is named.
+    // A visitor with a scope must name a domain in that scope. Whichever one it names, the rows of
+    // the response cover all domains in the scope.
     let own = cx.own_domains().next().unwrap_or_default();
     let get = |path| period.get(cx, path).query("domain", own);
     let present = Period::Last(api::Window::MIN_MS).get(cx, "/v1/performance").query("domain", own);
@@ -87,7 +100,8 @@ async fn active(cx: &Context<'_>, period: Period) -> Block<Active> {
     Ok(Active { rows, window: figures.window })
 }
 
-/// The fields of the form. Beside each, a hidden field `was_NAME` has the value that the form began with.
+/// The fields of the form. For each, a hidden field `was_NAME` holds the stored value that the form
+/// was based on.
 const FIELDS: [&str; 5] = ["hold_target_ms", "share", "latency", "waits", "queue_max"];
 
 #[derive(Template)]
@@ -95,8 +109,9 @@ const FIELDS: [&str; 5] = ["hold_target_ms", "share", "latency", "waits", "queue
 struct Change<'a> {
     cx: &'a Context<'a>,
     domain: &'a str,
-    /// `None` if it has no settings.
+    /// The settings that are stored now, or `None` if the domain has none.
     now: Block<Option<api::Domain<'a>>>,
+    /// Whether the form resets the domain to the defaults, instead of editing its settings.
     resets: bool,
 }
 
@@ -109,12 +124,16 @@ impl Change<'_> {
         if self.resets { "Reset" } else { "Save" }
     }
 
-    /// Whether the form can be sent. One that was sent keeps its button, so that it can be repeated.
+    /// Whether the form gets its submit button. A domain without settings cannot be reset. If the
+    /// settings cannot be read, only a form that was already sent keeps its button, so that the
+    /// visitor can try again.
     fn is_ready(&self) -> bool {
         self.now.as_ref().map_or(self.cx.is_post(), |now| now.is_some() || !self.resets)
     }
 
-    /// What saving replaces. Once a change by somebody else is shown, it is that change.
+    /// The value for a hidden `was_` field: the stored value that saving would replace. After a
+    /// conflict that is the other admin's value, which the form then shows. If the settings cannot
+    /// be read, the hidden field keeps the value that was posted.
     fn base(&self, field: &str) -> String {
         match &self.now {
             Ok(now) => value_in(now.as_ref(), field),
@@ -122,15 +141,16 @@ impl Change<'_> {
         }
     }
 
-    /// A field that was not edited follows the settings. Otherwise the next Save would undo a change
-    /// by somebody else.
+    /// The value to show in a field: what the visitor typed if the field was edited, and otherwise
+    /// the stored value. If an unedited field kept its old value, the next Save would undo somebody
+    /// else's change.
     fn shown(&self, field: &str) -> String {
         let is_edited = !self.cx.is_post() || self.cx.value(field) != was(self.cx, field);
         if is_edited { self.cx.value_or(field, self.base(field)) } else { self.base(field) }
     }
 }
 
-/// A setting as its field of the form has it.
+/// A stored setting, written as the value of its form field.
 fn value_in(settings: Option<&api::Domain<'_>>, field: &str) -> String {
     let Some(now) = settings else { return String::new() };
     let number = |number: Option<u64>| number.map(|it| it.to_string()).unwrap_or_default();
@@ -161,7 +181,7 @@ pub(super) async fn set(cx: &Context<'_>) -> Reply {
         };
         let (strict_latency, long_waits) = (is("latency", "strict")?, is("waits", "long")?);
         let (queue_max, share) = (cx.number("queue_max")?, cx.number("share")?);
-        // An omitted hold target would stay, so an emptied field must send 0.
+        // The API keeps the hold target if the request omits it, so emptying the field must send 0.
         let emptied = (!was(cx, "hold_target_ms").is_empty()).then_some(0);
         let hold_target_ms = cx.number("hold_target_ms")?.or(emptied);
         let mut body = json!({"queue_max": queue_max, "share": share, "strict_latency": strict_latency, "long_waits": long_waits.then_some(true)});
@@ -183,7 +203,9 @@ pub(super) async fn reset(cx: &Context<'_>) -> Reply {
     }
 }
 
-/// A change is conditional on the version that its form showed.
+/// Sends a change on the condition that the settings still have the version that the form showed,
+/// or that there are still none. On a conflict, the failure names the fields that have changed
+/// meanwhile.
 async fn change(cx: &Context<'_>, call: Call<'_>, resets: bool) -> Block<()> {
     let domain = cx.required("domain")?;
     let call = match cx.number("was_version")? {
@@ -198,7 +220,8 @@ async fn change(cx: &Context<'_>, call: Call<'_>, resets: bool) -> Block<()> {
     let now = settings(cx, domain).await?;
     let present = |field: &str| value_in(now.as_ref(), field);
     let is_as_typed = FIELDS.iter().all(|it| present(it) == cx.value(it).replace(',', ""));
-    // A form that is sent twice finds its own change.
+    // A form that is sent twice conflicts with its own first change. The settings are then as the
+    // visitor wants them, so that is a success.
     if now.is_none() == resets && is_as_typed {
         return Ok(());
     }
@@ -219,7 +242,7 @@ async fn change(cx: &Context<'_>, call: Call<'_>, resets: bool) -> Block<()> {
     })
 }
 
-/// `None` if the domain has no settings.
+/// Reads the settings of a domain, which are `None` if it has only the defaults.
 pub(super) async fn settings(
     cx: &Context<'_>,
     domain: &str,

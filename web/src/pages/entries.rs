@@ -1,4 +1,13 @@
-//! The entries of the journal in words.
+//! Turns entries of the journal into the words, colours and links that pages show, and chooses the
+//! entries for a summary.
+//!
+//! The *journal* is the record of statistics and notable events that every node keeps for a week.
+//! An entry stands for one event, or for `count` similar events from `at` to `until`. Of a flood,
+//! the journal keeps a few examples, and one entry with the flag `others` that counts the rest.
+//!
+//! A *tone* is the CSS class that gives a word its colour: `ok`, `info`, `warn`, `bad` or none. A
+//! *pause* is the denial by a policy that tells the client when to come back. A *stale holder* is a
+//! client that uses a grant after it has ended.
 
 use super::prelude::*;
 use super::{audit, floods, shedding};
@@ -7,22 +16,25 @@ use leasehold_util::name_form::ANY;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-/// Enough entries for one of each cause.
+/// The `limit` with which a summary reads the journal. It is meant to be enough for one entry of
+/// each cause.
 pub(super) const READ: u64 = 50;
-/// The kinds that may explain a turn in a chart.
+/// The filter for the kinds of entry that are changes, and so may explain a sudden shift in a
+/// chart.
 pub(super) const CHANGES: &str = "outage,crash,member,action,binding,leader,stop,start";
-/// The kinds that keep a client from a lock.
+/// The filter for the kinds of entry in which a client was refused or did not get its lock.
 pub(super) const REFUSALS: &str = "timeout,gave_up,denial,access,shed,refusal";
-/// The actions that take something from a client begin with these words.
+/// The prefixes of the operators' actions that hurt clients: forced releases, revocations, and the
+/// pause of all grants (`hold`).
 const HARSH_ACTIONS: [&str; 3] = ["force_release", "revoke", "hold"];
 /// A link to an event shows this much time on each side of it.
 const MARGIN_MS: u64 = 120_000;
-/// Times are shown in whole seconds, so anything shorter is one moment.
+/// Times are shown in whole seconds, so an entry that is shorter than this is shown without an end.
 const MOMENT_MS: u64 = 1_000;
 /// The name and the tone of a pause.
 const PAUSE: (&str, &str) = ("Paused", "info");
 
-/// The name of a kind for one event, its name for a list, and its tone.
+/// For a kind of entry: the label of one event, the label of a list of such events, and the tone.
 pub(super) fn names(kind: &JournalKind) -> (&'static str, &'static str, &'static str) {
     match kind {
         JournalKind::Outage => ("Outage", "Outages", "bad"),
@@ -47,12 +59,13 @@ pub(super) fn names(kind: &JournalKind) -> (&'static str, &'static str, &'static
     }
 }
 
-/// The name for a list of such entries.
+/// The label for a list of entries like this one.
 pub(super) fn plural(entry: &JournalEntry) -> &'static str {
     if is_pause(entry) { "Pauses" } else { names(&entry.kind).1 }
 }
 
-/// The number of events under each name for a list, with the kind and the tone of that name.
+/// Counts the events of each kind, worst kind first, with pauses apart from other denials. Each row
+/// has the label, the kind, the tone and the count.
 pub(super) fn counts(journal: &Journal) -> Vec<(&'static str, JournalKind, &'static str, u64)> {
     let mut counts: BTreeMap<_, (JournalKind, u64)> = BTreeMap::new();
     for entry in &journal.entries {
@@ -64,17 +77,21 @@ pub(super) fn counts(journal: &Journal) -> Vec<(&'static str, JournalKind, &'sta
     counts.into_iter().map(|((_, name, tone), (kind, count))| (name, kind, tone, count)).collect()
 }
 
-/// Whether a policy has paused the request, as it is meant to. The API lists that among the denials.
+/// Whether a policy has told the client to come back later. The API lists that among the denials,
+/// but the policy works as intended, so pages do not show it as trouble.
 pub(super) fn is_pause(entry: &JournalEntry) -> bool {
     entry.reason.as_deref() == Some(Problem::NOT_YET)
 }
 
-/// At most `rows` events of a merged journal, worst first. Each kind gets a row before any gets a
-/// second, but outages may take half of the rows.
+/// Chooses at most `rows` entries for a summary, worst first. Each kind gets one row before any
+/// kind gets a second, so that a frequent kind does not hide a rare one. Only outages may take up
+/// to half of the rows at once. The journal must have been through `Journal::merged`.
 pub(super) fn worst(journal: &Journal, rows: usize) -> Vec<JournalEntry> {
     let mut entries = floods::folded(&journal.entries);
     entries.retain(|entry| !is_routine(entry));
     entries.sort_by_key(|it| (it.kind.rank(), Reverse((it.waited_ms, it.count, span_ms(it)))));
+    // The round in which an entry is chosen: 0 for the first of its kind, 1 for the second, and so
+    // on.
     let turn = |index: &usize| match entries[*index].kind {
         JournalKind::Outage if *index < rows / 2 => 0,
         kind => entries[..*index].iter().filter(|before| before.kind == kind).count(),
@@ -86,7 +103,8 @@ pub(super) fn worst(journal: &Journal, rows: usize) -> Vec<JournalEntry> {
     chosen.into_iter().map(|index| entries[index].clone()).collect()
 }
 
-/// Whether it hurts nobody, or only repeats the row of a stale holder.
+/// Whether a summary leaves the entry out, because it hurts nobody or only repeats the entry of a
+/// stale holder.
 fn is_routine(entry: &JournalEntry) -> bool {
     let reason = entry.reason.as_deref().unwrap_or_default();
     match entry.kind {
@@ -104,8 +122,8 @@ pub(super) fn span_ms(entry: &JournalEntry) -> u64 {
     entry.until.0.saturating_sub(entry.at.0)
 }
 
-/// The rows for the page of one name. A late renewal or release is both a refusal and the act of a
-/// stale holder, and is shown only as the latter.
+/// The rows to list, with each flood folded into one row. The journal records a late renewal or
+/// release twice, as a refusal and as the act of a stale holder. Only the latter is kept.
 pub(super) fn without_repeats(entries: &[JournalEntry]) -> Vec<JournalEntry> {
     let mut rows = floods::folded(entries);
     rows.retain(|row| {
@@ -116,39 +134,45 @@ pub(super) fn without_repeats(entries: &[JournalEntry]) -> Vec<JournalEntry> {
     rows
 }
 
-/// A page for the time from `from` to `to`, with a margin.
+/// A link to `page` for the time from `from` to `to`, with a margin on each side.
 pub(super) fn around(cx: &Context<'_>, page: &str, from: Time, to: Time) -> Link {
     let from = cx.zone.pinned(Time(from.0.saturating_sub(MARGIN_MS)));
     link(page).with("from", from).with("to", cx.zone.pinned(Time(to.0.saturating_add(MARGIN_MS))))
 }
 
-/// What templates ask of an entry.
+/// The texts and links that templates show for an entry of the journal.
 pub(super) trait EntryText {
-    /// The name of its kind, and the tone of that.
+    /// The label of the entry's kind, and the tone of that label.
     fn title(&self) -> (&'static str, &'static str);
 
     /// What happened, without the names of locks and clients.
     fn summary(&self) -> String;
 
-    /// How often it happened and how long that took; empty for one event of a moment.
+    /// How often the event happened and over what time, as in `3 times in 10 s`. It is empty for a
+    /// single, brief event.
     fn extent(&self) -> String;
 
-    /// Its end, if it lasted. The two times of a crash only enclose its moment.
+    /// The end of the entry, if it lasted a second or more. A crash has no end: its two times are
+    /// only the earliest and the latest moment at which it can have happened.
     fn end(&self) -> Option<Time>;
 
-    /// The service's or the operator's own words, unless the summary has them.
+    /// The explanation to show below the summary, such as the message of a policy or an operator's
+    /// reason. It is `None` if it would repeat what the row already says.
     fn words(&self) -> Option<&str>;
 
-    /// Whether it is an outage that only this node may have had, because it is cut off.
+    /// Whether this is an outage that only this node may have had, because it may be cut off from
+    /// nodes that still serve.
     fn is_unconfirmed(&self) -> bool;
 
-    /// Whether one of its names stands for several, as `report-*` does.
+    /// Whether a lock or client name of this entry is a pattern for several names, as `report-*`
+    /// is. A pattern has no page to link to.
     fn is_pattern(&self, name: &str) -> bool;
 
-    /// Where it leads, and the label of that link.
+    /// The label and the target of the button that leads to more about the entry.
     fn details_link(&self, cx: &Context<'_>) -> Option<(&'static str, Link)>;
 
-    /// It stays the same while the entry grows.
+    /// Identifies the entry across refreshes of the page. It does not change when the entry counts
+    /// further events.
     fn key(&self) -> String;
 }
 
@@ -185,7 +209,8 @@ impl EntryText for JournalEntry {
             JournalKind::Leader => format!("Node {node} became the leader"),
             JournalKind::Binding | JournalKind::Member | JournalKind::Action => action(self),
             JournalKind::Concern => {
-                // The later sentences are advice for the time when it was current.
+                // Only the first sentence is shown. The others are advice, which applied only while
+                // the concern lasted.
                 let first = self.detail.as_deref().and_then(|words| words.split(". ").next());
                 first.unwrap_or(reason).trim_end_matches('.').to_owned()
             }
@@ -233,7 +258,8 @@ impl EntryText for JournalEntry {
             JournalKind::Concern => None,
             // The row already names the holder that the request waited for.
             _ if self.behind.is_some() => None,
-            // The API's own sentence is written for a program's log.
+            // The API's message is written for the log of a client, so the dashboard's own
+            // explanation of the reason is preferred.
             JournalKind::Shed | JournalKind::Refusal if self.binding.is_none() => {
                 let (_, meaning) = shedding::explain(self.reason.as_deref().unwrap_or_default());
                 if meaning.is_empty() { self.detail.as_deref() } else { Some(meaning) }
@@ -275,7 +301,8 @@ impl EntryText for JournalEntry {
     }
 }
 
-/// What an operator did, as in "Remove node 3 (refused)". A lock and a binding are linked apart.
+/// What an operator did, as in "Remove node 3 (refused)". If the target is a lock or a binding, it
+/// is left out, because the template shows it as a link.
 fn action(entry: &JournalEntry) -> String {
     let mut words = audit::action_label(entry.reason.as_deref().unwrap_or("change"));
     let is_linked = entry.resource.is_some() || entry.binding.is_some();
@@ -306,7 +333,8 @@ pub(super) fn giving_up(reason: &str) -> &'static str {
     }
 }
 
-/// Identifies a row. A batch can yield several equal entries.
+/// Identifies a row across refreshes of the page. A batch request can cause several equal entries,
+/// so the key of the entry is followed by its number among them, counted from the end of the list.
 pub(super) fn row_key(entries: &[JournalEntry], index: &usize) -> String {
     let rest = &entries[*index..];
     let alike = rest.iter().take_while(|other| other.at == rest[0].at);

@@ -1,4 +1,10 @@
-//! The latency, refusals and outages of a period, and the tiles that sum them up.
+//! Reads the *figures* of a period, which are its latencies, refusals and outages, and sums them up
+//! in six *tiles*: boxes with one large number each. Overview, Performance and the page of a domain
+//! all show them.
+//!
+//! The figures come from the journal, the week of statistics and events that every node keeps. A
+//! *gap* is a time for which a node's part of the journal is lost, usually because the node
+//! crashed.
 
 use super::period::Period;
 use super::prelude::*;
@@ -7,20 +13,23 @@ use crate::format::Unit;
 use api::{Journal, Performance, RefusalKind, Refusals, Stage, Time, Window};
 use std::ops::Range;
 
-/// The most that the API lists.
+/// The largest `limit` that the API accepts.
 const OUTAGES_READ: usize = 1_000;
-/// A longer gap in the leader's record, as the crash of an idle node leaves it, may hide an outage.
+/// A crash of the leader normally leaves a shorter gap than this. An idle node saves its record
+/// less often, and leaves a longer gap, which may hide an outage. Unless an outage is on record,
+/// the downtime is then shown as unknown.
 const CRASH_GAP_MS_MAX: u64 = 10_000;
 
-/// The figures of the page's domain, or of all.
+/// The figures of the domain that the page shows, or of all domains.
 pub(super) struct Figures {
     pub(super) performance: Performance,
     pub(super) refusals: Refusals,
-    /// Has only the outages and the gaps.
+    /// The journal of the period, filtered to its outages. It also lists the gaps.
     pub(super) journal: Journal,
-    /// The parts of the outages that the charts cover.
+    /// The outages, cut to the period that the charts cover.
     pub(super) outages: Vec<Range<Time>>,
-    /// Some of the domain's requests may be counted among those of other domains.
+    /// Whether there were too many domains to count each one, so that some requests of this domain
+    /// may be missing from its figures.
     pub(super) is_crowded_out: bool,
 }
 
@@ -28,13 +37,15 @@ pub(super) struct Tile {
     pub(super) id: &'static str,
     pub(super) label: &'static str,
     pub(super) value: String,
+    /// The CSS class that colours the value.
     pub(super) tone: &'static str,
     pub(super) note: String,
     pub(super) href: String,
 }
 
 impl Figures {
-    /// Only a wrong query fails the whole page.
+    /// Reads the figures. The outer error means that the query is invalid, and fails the whole
+    /// page. Any other failure is in the inner `Block`, and only replaces the figures on the page.
     pub(super) async fn read(cx: &Context<'_>, period: Period) -> Result<Block<Self>, Failure> {
         match Self::fetch(cx, period).await {
             Err(failure) if failure.status == 400 => Err(failure),
@@ -59,19 +70,21 @@ impl Figures {
         Ok(Self { performance, refusals: refusals?, journal, outages, is_crowded_out })
     }
 
-    /// Whether the period has too few steps to show a course, and gets no more.
+    /// Whether the period has too few time steps for a chart. That applies only to a period with a
+    /// fixed end, because any other gains steps as time passes.
     pub(super) fn is_too_short(&self, period: &Period) -> bool {
         const STEPS_MIN: usize = 3;
         matches!(period, Period::Between(_, Some(_))) && self.performance.window.steps < STEPS_MIN
     }
 
-    /// The part of all requests that so many refusals are.
+    /// Formats `count` refusals as a percentage of all requests.
     pub(super) fn share(&self, count: &u64) -> String {
         format::percent(*count as f64 / self.refusals.requests.max(*count) as f64)
     }
 
-    /// Shedding spares renewals and releases. Among all requests, a hold target that refuses every
-    /// second acquire would seem to refuse a third at most.
+    /// Formats `count` shed requests as a percentage of all acquires, granted or refused. Renewals
+    /// and releases are spared from shedding, so counting them would understate it: refusing every
+    /// second acquire would show as a third of all requests at most.
     fn share_of_acquires(&self, count: u64) -> String {
         let kinds = [RefusalKind::Shed, RefusalKind::Policy, RefusalKind::Contention];
         let refused = self.refusals.reasons.iter().filter(|it| kinds.contains(&it.kind));
@@ -79,7 +92,8 @@ impl Figures {
         format::percent(count as f64 / (self.performance.acquire.total.count + refused) as f64)
     }
 
-    /// The rate in the recorded time. A window's first step may begin before the journal does.
+    /// The rate per second of `count` events in the recorded part of the window. The window's first
+    /// step may begin before the journal does, and that time must not lower the rate.
     pub(super) fn rate(&self, window: &Window, count: u64) -> Option<f64> {
         let from = window.from.max(self.journal.kept_since);
         Window { from, ..window.clone() }.mean(&[count])
@@ -128,7 +142,8 @@ impl Figures {
         }
     }
 
-    /// Its value is a count, because a few refusals vanish in a rate.
+    /// The tile for one kind of refusal. Its large number is a count and not a rate, in which a few
+    /// refusals would round to nothing.
     fn refusal_tile(
         &self,
         kind: RefusalKind,
@@ -184,6 +199,8 @@ impl Figures {
     }
 }
 
+/// The outages, cut to the window. An entry with `others` only counts several outages, and its
+/// times also span the good times between them, so it is left out.
 fn outages_within(journal: &Journal, window: &Window) -> Vec<Range<Time>> {
     let listed = journal.entries.iter().filter(|outage| !outage.others);
     let clipped = listed.map(|outage| outage.at.max(window.from)..outage.until.min(window.to));
@@ -194,7 +211,8 @@ fn latency(us: Option<u64>) -> String {
     us.map_or_else(|| "–".to_owned(), format::micros)
 }
 
-/// A domain with settings keeps its own figures among many others.
+/// Whether the domain has settings. Such a domain keeps figures of its own even if there are too
+/// many domains to count each one.
 async fn has_settings(cx: &Context<'_>, domain: &str) -> bool {
     cx.get("/v1/domains").query("domain", domain).send::<api::Domain<'_>>().await.is_ok()
 }

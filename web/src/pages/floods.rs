@@ -1,11 +1,19 @@
-//! The journal lists a flood as a few examples and a count of the rest. A page gives it one row.
+//! Folds each flood of similar events in the journal into one row.
+//!
+//! So that a flood does not push out rare events, the journal keeps only a few of its events as
+//! *examples*, and adds one *counting entry* for the rest. If all counted events belong to one
+//! *job*, which means that their locks and clients differ only in numbers and ids, that entry has
+//! patterns such as `report-*` in place of names. Shown as they are, the examples and the count
+//! would look like separate troubles, so this file adds the examples to their counting entry.
 
 use leasehold_util::name_form::{common_name, hash_form};
 use leasehold_wire::api::JournalEntry;
 use std::cmp::Reverse;
 
-/// Newest first, with the same sum of counts. A count takes in the examples of its own job, rule and
-/// spell. A count that names no job stays a row without names.
+/// Returns the folded rows, newest first. Their counts have the same sum as those of `entries`.
+///
+/// A counting entry absorbs the entries with the same job and cause that are near to it in time. A
+/// counting entry without patterns is left as it is.
 pub(super) fn folded(entries: &[JournalEntry]) -> Vec<JournalEntry> {
     let is_of_job = |entry: &JournalEntry| entry.resource_pattern.is_some();
     let (counts, examples): (Vec<_>, Vec<_>) = entries.iter().cloned().partition(is_of_job);
@@ -24,18 +32,19 @@ pub(super) fn folded(entries: &[JournalEntry]) -> Vec<JournalEntry> {
     rows
 }
 
-/// What the entries of one job share: their cause, and their names apart from numbers and ids.
+/// What the entries of one flood share: their cause, and their names apart from numbers and ids.
 fn job_of(entry: &JournalEntry) -> impl PartialEq + use<> {
     let forms = [&entry.resource, &entry.client_id].map(|name| name.as_deref().map(hash_form));
     let JournalEntry { kind, operation, reason, domain, binding, .. } = entry.clone();
     (forms, kind, operation, reason, domain, binding)
 }
 
-/// Whether no calm lies between the two.
+/// Whether two entries overlap, or are at most five minutes (`CALM_MS`) apart.
 fn is_near(one: &JournalEntry, other: &JournalEntry) -> bool {
     one.at.max(other.at).0.saturating_sub(one.until.min(other.until).0) <= JournalEntry::CALM_MS
 }
 
+/// Adds the events of `other` to `row`. Where their names differ, the result has a `*`.
 fn absorb(mut row: JournalEntry, other: JournalEntry) -> JournalEntry {
     row.count = row.count.saturating_add(other.count);
     row.at = row.at.min(other.at);

@@ -1,14 +1,19 @@
-//! The leader's gate in words and in a chart.
+//! Shows the leader's admission control on the Performance page, in words and in a chart.
+//!
+//! The API calls admission control the *gate*. It limits how many acquires are in flight on the
+//! leader, and refuses (sheds) the excess when requests arrive faster than the Raft log can commit
+//! them.
 
 use crate::chart::{Chart, Frame, Kind, Series};
 use crate::context::Context;
 use crate::format::Unit;
 use leasehold_wire::api::{Gate, GatePoint, GateState};
 
-/// The name of a state, its tone and its meaning.
+/// The label of a state, the CSS class that colours it, and its meaning.
 pub(super) fn explain(state: &GateState) -> (&'static str, &'static str, &'static str) {
     match state {
-        // It is not green, because policies and bounds may still shed.
+        // This state is not green, which would suggest that nothing is refused. Policies and other
+        // limits may still shed requests.
         GateState::Normal => ("Keeping up", "", "The log is not overloaded"),
         GateState::Shedding => ("Shedding", "warn", "Excess requests are refused"),
         GateState::Stalled => ("Stalled", "bad", "Disk or quorum is not responding"),

@@ -1,24 +1,31 @@
-//! What the pages of locks, clients and the history share.
+//! Reads and describes the records of grants in the history, for the pages of locks, clients and
+//! the history itself.
+//!
+//! The history drops old grants. Its *reserve* keeps the newest grants of each domain that has
+//! settings for longer. A *tone* is the CSS class that gives a word its colour: `ok`, `info`,
+//! `warn`, `bad` or none.
 
 use super::period::Period;
 use super::prelude::*;
 use api::{EndedHow, GrantRecord, JournalEntry, Page, Time};
 
-/// The most that one page of the API has.
+/// How many grants are read when the search cannot name any time. It is the largest page that the
+/// API returns.
 const RESERVED_READ: usize = 1_000;
-/// The metadata that marks an election.
+/// The metadata that marks a lock with which an application elects its own leader.
 const ELECTION: (&str, &str) = ("leasehold.election", "true");
 
-/// What templates ask of a record.
+/// What templates need to know about the record of a grant.
 pub(super) trait Grant {
-    /// How it ended, and the tone of that word.
+    /// The label for how the grant ended, and the tone of that label.
     fn outcome(&self) -> (&'static str, &'static str);
 
     fn held_ms(&self, now: &Time) -> u64;
 
     fn waited_ms(&self) -> u64;
 
-    /// Whether its holder was an elected leader, and its wait that of a standby.
+    /// Whether the holder was the elected leader of an application. Its wait was then that of a
+    /// standby, which is long by design.
     fn is_elected(&self) -> bool;
 }
 
@@ -46,12 +53,17 @@ impl Grant for GrantRecord<'_> {
 pub(super) struct Grants<'a> {
     pub(super) items: Vec<GrantRecord<'a>>,
     pub(super) has_more: bool,
-    /// The history no longer has every grant of the period.
+    /// Whether the history has dropped grants that may belong to the period.
     pub(super) is_thinned: bool,
 }
 
 impl Grants<'_> {
-    /// Those that match the page's fields `names`.
+    /// Reads the newest `limit` grants of the period that match the fields `names` of the page's
+    /// query.
+    ///
+    /// The API refuses a search for a time that the history has already dropped. The search is then
+    /// repeated without its start, and if need be without its end, to find what is still kept. The
+    /// result is cut to the period here.
     pub(super) async fn read(
         cx: &Context<'_>,
         names: &[&str],
@@ -59,14 +71,15 @@ impl Grants<'_> {
         limit: usize,
     ) -> Block<Self> {
         let (from, to) = period.times(cx.now);
-        // The leader's clock may be ahead of this node's.
+        // A period that lasts until now is sent without an end. The leader's clock may be ahead of
+        // this node's, and an end would then hide the newest grants.
         let to = Some(to).filter(|to| *to < cx.now);
         let named = cx.get("/v1/grants").copy_fields(names);
         let timed = named.clone().query("from", from).query("to", cell(to));
         let mut page: Block<Page<'_, GrantRecord<'_>>> = timed.query("limit", limit).send().await;
         let is_thinned = page.as_ref().is_err_and(Failure::is_forgotten);
         if is_thinned {
-            // A search without that time finds what a domain's reserve has kept.
+            // A search without a start also finds the grants in the reserve.
             let older = named.clone().query("to", cell(to));
             page = older.query("limit", limit).send().await;
         }
@@ -83,14 +96,16 @@ impl Grants<'_> {
     }
 }
 
-/// The client that caused most of a grant's wait, if these entries have that wait.
+/// The client that held the lock for most of the time that this grant waited, if these entries of
+/// the journal include that wait.
 pub(super) fn behind(grant: &GrantRecord<'_>, entries: &[JournalEntry]) -> Option<String> {
     let is_its_wait =
         |it: &&JournalEntry| it.kind == api::JournalKind::Wait && it.token == Some(grant.token);
     entries.iter().find(is_its_wait)?.behind.clone()
 }
 
-/// The word for an ending, and its tone.
+/// The label for the way in which a grant ended, and the tone of that label. `None` is a live
+/// grant.
 pub(super) fn outcome_of(how: Option<EndedHow>) -> (&'static str, &'static str) {
     match how {
         None => ("Held", "ok"),
@@ -104,7 +119,8 @@ pub(super) fn outcome_of(how: Option<EndedHow>) -> (&'static str, &'static str) 
     }
 }
 
-/// A field of an export, as the API writes it; empty if it is absent.
+/// Writes a value as the API would, without quotes, for a CSV cell or a query. `None` becomes an
+/// empty string.
 pub(super) fn cell(value: impl serde::Serialize) -> String {
     match serde_json::to_value(value).unwrap_or_default() {
         serde_json::Value::Null => String::new(),

@@ -1,4 +1,18 @@
-//! The search over all grants: who held a lock at a time, and whether a token was valid.
+//! The History page, which searches all recorded grants, and its export as CSV. The fields of its
+//! form decide which question it answers:
+//!
+//! - With `token`: whose token is this, and was it valid at the time `at`, or is it valid now?
+//! - With `until` or `how` (the way in which a grant ended): which grants were held in the period
+//!   that begins at `at`?
+//! - Otherwise: who held the matching locks at the instant `at`? Without `at`, all matching grants
+//!   are listed.
+//!
+//! A typed time is rarely exact. So for an instant the page may also list the *nearby* grants,
+//! which began within the following minute. If it finds no grant, it checks whether the time is too
+//! early or the name is unknown, so that a reader does not conclude that nobody held the lock.
+//!
+//! A `Block` is the result of one read of the API. If that read fails, the page shows the error in
+//! its place, and still shows its other parts.
 
 use super::grants::{Grant, behind, cell};
 use super::instant::Fields;
@@ -8,9 +22,12 @@ use crate::csv::ROWS_MAX;
 use crate::message::Response;
 use api::{EndedHow, GrantRecord, Page, Time};
 
+/// The fields that select grants by the names of their locks and clients.
 const NAMES: &[&str] = &["resource", "prefix", "client_id"];
 const TIMES: Fields = Fields { start: "at", end: "until" };
-/// People mean a minute by `03:12`, and a second by `03:12:07`. Many grants begin or end within that.
+/// People mean a whole minute by `03:12`, and a whole second by `03:12:07`, and many grants begin
+/// or end within such a span. So a time that is a multiple of one of these units stands for that
+/// unit.
 const UNITS: [(u64, &str); 2] = [(60_000, "minute"), (1_000, "second")];
 /// The grants that began this soon after an instant are listed too.
 const NEARBY_MS: u64 = 60_000;
@@ -21,26 +38,31 @@ const NEARBY_SHOWN: usize = 50;
 #[template(path = "locks/history.html")]
 struct History<'a> {
     cx: &'a Context<'a>,
-    /// The instant that was asked about. A period has none.
+    /// The instant that was asked about. It is `None` in a search for a period.
     at: Option<Time>,
     token: Option<u64>,
-    /// Whether the token has no record although the history has never dropped a grant.
+    /// Whether the token has no record although the history has never dropped a grant. The cluster
+    /// has then skipped the token, as it does when its token counter jumps at a start.
     is_skipped: bool,
     grants: Block<List<GrantRecord<'a>>>,
-    /// The client that caused most of the token's wait.
+    /// The client that held the lock for most of the time that the token's holder waited.
     blocker: Option<String>,
+    /// The grants that began within a minute after `at`, if the page lists them.
     nearby: Option<Block<Page<'a, GrantRecord<'a>>>>,
     /// False if the names match no grant of any time.
     known: bool,
-    /// Whether the history has no grant as old as the time or period.
+    /// Whether the time or period lies before the first grant in the history.
     too_early: bool,
 }
 
 pub(super) async fn list(cx: &Context<'_>) -> Reply {
+    // A time such as `10 min ago` is first replaced with an absolute one, or its meaning would
+    // change with every refresh.
     if let Some(pinned) = TIMES.pinned(cx) {
         return Ok(Response::redirect(pinned));
     }
-    // The menu brings the period of another page, which fills this page's own fields.
+    // A link in the menu carries the period of another page as `from` and `to`. This page calls its
+    // fields `at` and `until`, so the period is copied into them.
     let is_from_menu = cx.query.iter().all(|(key, _)| key == "from" || key == "to");
     if is_from_menu && cx.has_any(&["to"]) {
         let filled = cx.here().with("at", cx.value("from")).with("until", cx.value("to"));
@@ -54,7 +76,8 @@ pub(super) async fn list(cx: &Context<'_>) -> Reply {
         Ok([grant]) if token.is_some() && grant.waited_ms() > 0 => blocker_of(cx, grant).await,
         _ => None,
     };
-    // The API refuses a search for the year 1970 once the history has dropped a grant.
+    // A search for the year 1970 tests whether the history is complete: the API refuses it once the
+    // history has dropped any grant.
     let is_skipped = token.is_some()
         && grants.as_ref().is_err_and(Failure::is_forgotten)
         && finds_none(cx.get("/v1/grants").query("to", Time(0))).await;
@@ -92,20 +115,24 @@ pub(super) async fn list(cx: &Context<'_>) -> Reply {
     cx.page(page)
 }
 
+/// Looks up in the journal which client this grant waited for.
 async fn blocker_of(cx: &Context<'_>, grant: &GrantRecord<'_>) -> Option<String> {
     let call = cx.get("/v1/journal").query("kind", api::JournalKind::Wait);
     let call = call.query("resource", &grant.resource).query("client_id", &grant.client_id);
-    // The wait is noted a little after its grant.
+    // The journal records a wait a little after its grant, so the search must end later.
     let call = call.query("from", grant.asked_at).query("to", Time(grant.granted_at.0 + NEARBY_MS));
     behind(grant, &call.send::<api::Journal>().await.ok()?.entries)
 }
 
+/// Whether a search succeeds and finds no grant at all.
 async fn finds_none(call: Call<'_>) -> bool {
     let page: Block<Page<'_, GrantRecord<'_>>> = call.query("limit", 1).send().await;
     page.is_ok_and(|page| page.items.is_empty() && page.next_cursor.is_none())
 }
 
-/// A token names one grant. The page compares its resource and client, to say whose it was.
+/// Builds the search that the form asks for. A search by token leaves out the names of the lock and
+/// the client. `History::verdict` compares them instead, so that the page can say that the token
+/// belongs to somebody else, and not merely that nothing was found.
 fn search<'a>(cx: &'a Context<'_>) -> Block<Call<'a>> {
     let call = cx.get("/v1/grants");
     let at = TIMES.time(cx, "at")?;
@@ -144,13 +171,14 @@ fn times(grant: &GrantRecord<'_>) -> impl Iterator<Item = (&'static str, Time)> 
 }
 
 impl History<'_> {
-    /// The list of all grants in the minute after `at`.
+    /// The link that lists all grants of the minute after `at`.
     fn minute(&self) -> Link {
         let end = self.at.map(|at| self.cx.zone.pinned(Time(at.0 + NEARBY_MS - 1)));
         self.cx.here().with("until", end.unwrap_or_default())
     }
 
-    /// The minute or second that begins at `at`: its end, and its name.
+    /// If `at` is a whole minute or second, the end of that minute or second, and the name of the
+    /// unit.
     fn span(&self) -> Option<(Time, &'static str)> {
         let at = self.at?.0;
         let (ms, unit) = UNITS.into_iter().find(|(ms, _)| at.is_multiple_of(*ms))?;
@@ -174,7 +202,8 @@ impl History<'_> {
         is_within(Some(grant.granted_at)) || is_within(grant.ended_at)
     }
 
-    /// The verdict on a token, its tone, and the reason.
+    /// The answer about a token: the words that follow "Token 42", the CSS class that colours them,
+    /// and an explanation.
     fn verdict(&self, grant: &GrantRecord<'_>) -> (&'static str, &'static str, &'static str) {
         let differs = |key, name: &str| !["", name].contains(&self.cx.value(key));
         match (grant.valid, grant.how) {

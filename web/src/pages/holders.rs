@@ -1,23 +1,33 @@
-//! Who holds and waits now: the few locks that a summary has room for.
+//! Chooses the few locks that the overview and the page of a domain show under "Now": those with
+//! the longest waits, and then those that have been held longest.
+//!
+//! Sorting is costly on a large cluster, and these pages refresh every two seconds. So the locks
+//! are first read unsorted. If they all fit, they are sorted here, and only otherwise is the API
+//! asked to sort.
+//!
+//! An *election* is a lock with which an application chooses its own leader, and its waiters are
+//! *standbys*. Such locks are held and waited for indefinitely by design, so they come last, and
+//! standbys are not counted as waiters. A lock is *contended* if it has waiters.
 
 use super::prelude::*;
 use api::{LockSummary, Page};
 
-/// The page Locks has the rest.
+/// How many locks are shown. The page Locks lists the rest.
 const ROWS: usize = 5;
-/// Above this many contended locks, they come in the order of names.
+/// With more contended locks than this, sorting them by their waits costs too much, and they are
+/// taken in the order of their names.
 const SORTED_MAX: u64 = 500;
-/// The standbys of so many elections are told apart from the waiters.
+/// The most elections whose standbys are subtracted from the count of waiters.
 const ELECTIONS_READ: usize = 100;
 
 type Locks<'a> = Page<'a, LockSummary<'a>>;
 
 pub(super) struct Holders<'a> {
-    /// Those with the oldest waiters, then those held longest, then elections.
+    /// The locks with the oldest waiters, then those held longest, then elections.
     pub(super) locks: Vec<LockSummary<'a>>,
-    /// The waiters in elections, who wait for as long as they run.
+    /// The number of waiters in elections.
     standbys: u64,
-    /// Whether there are no other locks.
+    /// Whether `locks` has all locks that there are.
     is_complete: bool,
 }
 
@@ -31,32 +41,36 @@ impl<'a> Holders<'a> {
         Self { locks, standbys, is_complete: true }
     }
 
-    /// Prefers the list, because `stats` is from another moment.
+    /// The number of locks. A complete list is counted, because `stats` was read at another moment,
+    /// and could contradict the rows beside the number.
     pub(super) fn lock_count(&self, stats: &api::Stats<'_>) -> u64 {
         if self.is_complete { self.locks.len() as u64 } else { stats.locks }
     }
 
-    /// Prefers the list too, and leaves out the standbys.
+    /// The number of waiters, without standbys. It is counted in the list if that is complete, so
+    /// that it agrees with the rows.
     pub(super) fn waiter_count(&self, stats: &api::Stats<'_>) -> u64 {
         let all = if self.is_complete { queued(self.locks.iter()) } else { stats.waiters };
         all.saturating_sub(self.standbys)
     }
 }
 
-/// An empty `domain` means all.
+/// Reads the locks of one domain, or of all domains if `domain` is empty.
 pub(super) async fn read<'a>(cx: &Context<'_>, domain: &str) -> Block<Holders<'a>> {
     let all = || cx.get("/v1/locks").query("domain", domain).query("limit", ROWS);
     // One row is left for the longest hold, which may have no queue.
     let contended = || all().query("state", "contended").query("limit", ROWS - 1);
     let (any, queues) = join!(all().send::<Locks<'a>>(), contended().send::<Locks<'a>>());
     let mut any = any?;
-    // Unless it can fill its page, the search for the oldest reads every grant of the cluster.
+    // There are so few locks that this page has them all. Returning here also avoids the search for
+    // the oldest grants, which reads every grant of the cluster if it cannot fill its page.
     if any.next_cursor.is_none() {
         return Ok(Holders::complete(any.items));
     }
     let queues = queues?;
 
-    // Sorting reads every contended lock, and so does a search for elections.
+    // The API reads every contended lock to sort them or to find the elections among them, so both
+    // are skipped if there are many.
     let is_few = queues.total.is_none_or(|total| total <= SORTED_MAX);
     let order = if is_few { "waiting" } else { "" };
     let elections = async {

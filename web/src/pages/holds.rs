@@ -1,4 +1,8 @@
-//! How long locks are held, by how many, and the limit that a hold target has put on them.
+//! The charts of hold times and of the number of holders, and the state of a domain's hold target.
+//!
+//! A *hold time* is the time from a grant to its release, so it shows how fast the resource behind
+//! the locks is. A *hold target* is a setting of a domain that protects that resource: while
+//! holders take longer than the target, the leader limits their number and sheds further acquires.
 
 use super::figures::Figures;
 use super::performance::latency;
@@ -8,13 +12,13 @@ use crate::chart::{Chart, Frame, Kind, Series};
 use crate::format::Unit;
 use api::{Performance, Problem, Refusals, Window};
 
-/// A domain's hold target, and what that does at present.
+/// A domain's hold target, and its effect at present.
 pub(super) struct Protection {
     pub(super) target_ms: Option<u64>,
-    /// `None` while the holders are not limited.
+    /// The most holders that the leader admits now, or `None` while they are not limited.
     pub(super) limit: Option<u64>,
     pub(super) holders: u64,
-    /// In the last [`Window::MIN_MS`].
+    /// The acquires that the limit has refused in the last [`Window::MIN_MS`].
     pub(super) refused: u64,
 }
 
@@ -30,7 +34,8 @@ pub(super) async fn protection(cx: &Context<'_>, domain: &str) -> Block<Protecti
         settings => settings?.hold_target_ms,
     };
     let figures = figures?;
-    // The newest second may not have its sample yet.
+    // The window has one step for each second. The newest step may not have its sample yet, so the
+    // one before it is used.
     let sampled = figures.window.steps.saturating_sub(2);
     let shed = refusals?.reasons.into_iter().find(|it| it.reason == Problem::HOLDERS);
     Ok(Protection {
@@ -48,8 +53,9 @@ pub(super) fn time_chart(cx: &Context<'_>, figures: &Figures) -> String {
 pub(super) fn holders_chart(cx: &Context<'_>, figures: &Figures) -> String {
     let Performance { window, holder_seconds, holders_limit, .. } = &figures.performance;
     let series = |name: &str, values| Series { name: name.to_owned(), colour: None, values };
+    // Holder-seconds per second are the mean number of holders.
     let mut all = vec![series("Holders", window.rates(holder_seconds.iter().copied()))];
-    // The limit of one domain says nothing beside the holders of all.
+    // A limit applies to one domain, so it is not drawn beside the holders of all domains.
     if !cx.domain().is_empty() && holders_limit.iter().any(Option::is_some) {
         all.push(series("Limit", holders_limit.iter().map(|it| Some((*it)? as f64)).collect()));
     }

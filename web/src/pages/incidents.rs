@@ -1,8 +1,20 @@
-//! Folds the rows of the journal that belong together, such as an outage with its crashes, its
-//! refusals and its new leader. It is only a view: nothing is stored.
+//! Groups the rows of the journal into *incidents*, such as an outage with the crash that caused
+//! it, the requests that it failed and the election that ended it. The Journal page shows one
+//! *line* for each incident, which opens to show its rows. Incidents are only a view, and nothing
+//! is stored.
 //!
-//! An incident never spans a calm, and its line says only what all of its rows share. Otherwise the
-//! line would tell of one row what happened in another.
+//! The *journal* is the record of statistics and notable events that every node keeps for a week. A
+//! row is one event, or counts several similar ones. A row with the flag `others` counts events
+//! that have no row of their own. If it also has the flag `scattered`, those events may lie far
+//! apart. A *concern* is a problem that a node has reported for an operator's attention, and a
+//! *pause* is a policy's denial that tells the client when to come back.
+//!
+//! Each row joins an incident that explains it (`Incident::explains`). Failing that, it joins an
+//! incident with the same `Topic` that ended shortly before, or begins a new one.
+//!
+//! Two rules keep a line from claiming of one row what happened in another. An incident never spans
+//! a *calm*, which is more than five minutes without one of its events. And the line quotes only
+//! the reasons and messages on which its rows agree.
 
 use super::audit;
 use super::entries::{self, EntryText, is_pause};
@@ -13,16 +25,19 @@ use std::collections::BTreeSet;
 
 /// Changes of the cluster that follow each other within this time are one incident.
 const CLUSTER_PAUSE_MS: u64 = 15_000;
-/// Nodes sample their roles, so the times of an outage can be so much off.
+/// Nodes only sample whether they have a leader, so the times of an outage can be wrong by this
+/// much.
 const SAMPLED_MS: u64 = 1_500;
-/// A line has room for so many names, and a story for twice as many sentences.
+/// The most names that a line lists. The story of an incident lists up to twice as many steps.
 const NAMES_SHOWN: usize = 3;
 
 /// What the rows of an incident have in common.
 #[derive(PartialEq)]
 enum Topic<'a> {
+    /// Outages, crashes, starts, stops, and changes of the leader or the members.
     Cluster,
-    /// A row that counts events of many times. It would bridge the calms between other rows.
+    /// A row that counts events which lie far apart. It always stays alone, because its long span
+    /// would join rows across the calms between them.
     Scattered,
     /// The pauses of one binding.
     Pause(Option<&'a str>),
@@ -44,14 +59,16 @@ pub(super) struct Incident<'a> {
     pub(super) to: Time,
 }
 
-/// The incidents that have hurt somebody, and the routine ones. In both lists the newest comes first.
+/// Groups the rows, and returns the incidents that have hurt somebody and the routine ones. In both
+/// lists the newest comes first.
 pub(super) fn of(rows: &[JournalEntry]) -> (Vec<Incident<'_>>, Vec<Incident<'_>>) {
     let order = |row: &JournalEntry| {
         // Of rows with the same time, a crash is the cause and an outage the effect.
         (row.at, row.kind != JournalKind::Crash, row.kind == JournalKind::Outage)
     };
     let mut oldest_first = Vec::from_iter(rows);
-    // Causes come first, so that the rows of their effects can join them.
+    // The rows about the cluster are grouped first and the concerns last, so that the incident of a
+    // cause exists before the rows of its effects look for it.
     oldest_first.sort_by_cached_key(|row| (!is_of_cluster(row), is_concern(row), order(row)));
     let mut incidents: Vec<Incident<'_>> = Vec::new();
     for row in oldest_first {
@@ -79,10 +96,11 @@ pub(super) fn of(rows: &[JournalEntry]) -> (Vec<Incident<'_>>, Vec<Incident<'_>>
     incidents.into_iter().partition(Incident::is_trouble)
 }
 
+/// Whether the row is a step in the life of the cluster, and so has the topic `Cluster`.
 fn is_of_cluster(row: &JournalEntry) -> bool {
     use JournalKind::{Crash, Leader, Member, Outage, Start, Stop};
     let is_transfer = row.reason.as_deref() == Some("transfer_leadership");
-    // A row that counts the older outages spans the calm times between them too.
+    // A row with `others` counts several older events, and also spans the calms between them.
     !row.others
         && (is_transfer || matches!(row.kind, Outage | Crash | Leader | Member | Start | Stop))
 }
@@ -112,12 +130,13 @@ fn is_concern(row: &JournalEntry) -> bool {
     row.kind == JournalKind::Concern
 }
 
+/// Whether the row counts requests that were refused because the cluster had no working leader.
 fn is_unavailable(row: &JournalEntry) -> bool {
     let reason = row.reason.as_deref().unwrap_or_default();
     row.kind == JournalKind::Refusal && JournalEntry::UNAVAILABLE.contains(&reason)
 }
 
-/// The value that all rows give, if they agree.
+/// The value that `value_of` gives for all rows, or `None` if they differ.
 fn shared<'a, T: PartialEq>(
     mut rows: impl Iterator<Item = &'a JournalEntry>,
     value_of: impl Fn(&'a JournalEntry) -> T,
@@ -126,8 +145,10 @@ fn shared<'a, T: PartialEq>(
     rows.all(|row| value_of(row) == first).then_some(first)
 }
 
-/// What joins two steps of a story. Of a crash only two enclosing times are known, so a step between
-/// them may have come first. An election is the exception, because a crash is what causes it.
+/// The separator between two steps of a story: an arrow if their order is certain, and otherwise a
+/// comma. The moment of a crash is only known to lie between two times, so a step between those
+/// times may have come before it. An election gets the arrow anyway, because the crash is what
+/// causes it.
 fn separator(step: &JournalEntry, next: &JournalEntry) -> &'static str {
     let may_be_later = step.kind == JournalKind::Crash && next.at < step.until;
     if may_be_later && next.kind != JournalKind::Leader { ", " } else { " → " }
@@ -141,7 +162,9 @@ impl Incident<'_> {
             Topic::Cluster => CLUSTER_PAUSE_MS,
             _ => JournalEntry::CALM_MS,
         };
-        // The start of a cluster ends with its first leader, and is no cause of what follows.
+        // An incident of nothing but starts and elections is the start of the cluster. It ends with
+        // its first leader. Whatever follows begins a new incident, or the line would present the
+        // start as its cause.
         let has = |kind| self.rows.iter().any(|it| it.kind == kind);
         let is_start_or_election =
             |it: &JournalEntry| matches!(it.kind, JournalKind::Start | JournalKind::Leader);
@@ -151,13 +174,19 @@ impl Incident<'_> {
         self.topic == *topic && row.at.0 <= self.to.0 + pause_ms && !is_new
     }
 
-    /// Whether the row is an effect of this incident: a concern about its nodes or its jobs, or a
-    /// refusal by a cluster in trouble.
+    /// Whether the row is an effect of this incident, at about the same time. There are three
+    /// cases:
+    ///
+    /// - A request was refused as unavailable during an incident of the cluster.
+    /// - A concern that names no lock began during an incident of the cluster.
+    /// - A concern is about the domain in which this incident's requests were denied or shed, or
+    ///   its grants expired.
     fn explains(&self, row: &JournalEntry) -> bool {
         use JournalKind::{Denial, Expiry, Shed};
         let around = |margin_ms| self.from.0.saturating_sub(margin_ms)..=self.to.0 + margin_ms;
         if is_unavailable(row) {
-            // The line counts these as the requests that have failed in its time.
+            // The line says that these requests failed during the incident, so the whole row must
+            // lie within its time.
             let within = around(SAMPLED_MS);
             let is_within = within.contains(&row.at.0) && within.contains(&row.until.0);
             return self.topic == Topic::Cluster && is_within;
@@ -180,21 +209,24 @@ impl Incident<'_> {
             .expect("an incident begins with a row")
     }
 
-    /// The rows that tell what happened, without those that tell its effects.
+    /// The rows that tell what happened. For an incident of the cluster, that leaves out the rows
+    /// of its effects.
     fn own_rows(&self) -> impl Iterator<Item = &JournalEntry> {
         self.rows.iter().filter(|row| {
             self.topic != Topic::Cluster || is_of_cluster(row) || self.is_unexplained_silence(row)
         })
     }
 
-    /// A frozen node neither stops nor crashes, so its silence is all that explains an election.
+    /// Whether the row is the concern about unreachable members, in an incident that otherwise has
+    /// only elections. A frozen node records neither a stop nor a crash, so that concern is the
+    /// only explanation of the election.
     fn is_unexplained_silence(&self, row: &JournalEntry) -> bool {
         let is_election = |it: &JournalEntry| it.kind == JournalKind::Leader;
         row.reason.as_deref() == Some("members_unreachable")
             && self.rows.iter().filter(|it| is_of_cluster(it)).all(is_election)
     }
 
-    /// The rows of the same kind as the worst. The line is about these.
+    /// The rows of the same kind as the worst row. The headline describes and counts these rows.
     fn alike(&self) -> impl Iterator<Item = &JournalEntry> {
         let kind = self.worst().kind;
         self.own_rows().filter(move |row| row.kind == kind)
@@ -241,7 +273,8 @@ impl Incident<'_> {
             JournalKind::Wait if total == 1 => format!("A wait of {longest}"),
             JournalKind::Wait => format!("{}, up to {longest}", count("long wait")),
             JournalKind::Timeout => format!("{} timed out", count("wait")),
-            // Each change of leader cuts a concern in two.
+            // A concern is not counted, because every change of leader gives the same concern a new
+            // row.
             _ if total > 1 && !is_concern(worst) => {
                 format!("{}, {}", self.subject(), count("time"))
             }
@@ -249,7 +282,8 @@ impl Incident<'_> {
         }
     }
 
-    /// The most exact words that are true of all like rows.
+    /// The most specific words that are true of all rows of the worst kind: their summary if they
+    /// share one, or else their reason, or else the label of their kind.
     fn subject(&self) -> String {
         use JournalKind::{Action, Binding, Concern, Member};
         let worst = self.worst();
@@ -270,7 +304,9 @@ impl Incident<'_> {
         }
     }
 
-    /// The steps of an incident of the cluster in their order, or else its cause.
+    /// The text below the headline. For an incident of the cluster it lists the steps in their
+    /// order, as in "Node 1 crashed → Node 2 became the leader". For any other it is the
+    /// explanation that the rows share, if there is one.
     pub(super) fn story(&self) -> String {
         match self.topic {
             Topic::Cluster => {}
@@ -284,7 +320,8 @@ impl Incident<'_> {
                     .to_owned();
             }
         }
-        // A silence is noticed only after the election that it has caused, so it is no step.
+        // The concern about an unreachable member is raised only after the election that this
+        // member has caused. As a step, it would stand in the wrong order.
         let is_step = |row: &&JournalEntry| is_of_cluster(row) && row.kind != JournalKind::Outage;
         let rows = Vec::from_iter(self.rows.iter().filter(is_step));
         let mut steps = Vec::from_iter(rows.iter().map(|row| row.summary()));
@@ -316,7 +353,8 @@ impl Incident<'_> {
         }
     }
 
-    /// The locks that were hit, or the requests that the cluster has refused.
+    /// The locks or domains that were hit. For an incident of the cluster, it also says how many
+    /// requests failed.
     pub(super) fn place(&self) -> String {
         let refused = self.rows.iter().filter(|row| is_unavailable(row)).map(|row| row.count).sum();
         let has_locks = self.rows.iter().any(|row| row.resource.is_some() && !is_concern(row));
@@ -336,6 +374,8 @@ impl Incident<'_> {
         }
     }
 
+    /// Lists the first few names that `name_of` finds in the rows, with "and more" if there are
+    /// others.
     fn names(&self, name_of: fn(&JournalEntry) -> Option<&String>) -> String {
         // A concern that has joined its cause only repeats one of its names.
         let is_of_concerns = is_concern(self.worst());
@@ -350,12 +390,15 @@ impl Incident<'_> {
         }
     }
 
-    /// Whether its end is only the latest possible moment of a crash, and not the node's return.
+    /// Whether the incident's end is only the latest moment at which its crash can have happened.
+    /// The page then writes "or later", because a range would read as the time for which the node
+    /// was down.
     pub(super) fn ends_vaguely(&self) -> bool {
         self.worst().kind == JournalKind::Crash && self.worst().until == self.to
     }
 
-    /// It stays the same while the incident grows.
+    /// Identifies the incident across refreshes of the page. It does not change when later rows
+    /// join.
     pub(super) fn key(&self) -> String {
         self.rows.first().map(EntryText::key).unwrap_or_default()
     }

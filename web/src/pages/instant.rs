@@ -1,4 +1,6 @@
-//! Times in the past, as people type them. Without a zone they are in the reader's, as on every page.
+//! Reads the times that people type into the two fields of a period, such as `03:12` or
+//! `10 min ago`. The crate `leasehold_times` does the parsing, and this file adds the error
+//! messages. A time that names no zone is in the reader's time zone.
 
 use super::prelude::{Block, Context, Failure, Link};
 use crate::format;
@@ -15,7 +17,12 @@ pub(super) struct Fields {
 }
 
 impl Fields {
-    /// The time in one of the two. Only the end may lie in the future.
+    /// Reads the time in the field `key`, which is the start or the end. An empty field gives
+    /// `None`. Only the end may lie in the future.
+    ///
+    /// An end that is a bare time of day means its first occurrence after the start, so that
+    /// `22:00` to `06:00` is one night. If the end lies only a little before the start, it is
+    /// refused as a typing mistake (`is_slip`), and not moved to the next day.
     pub(super) fn time(self, cx: &Context<'_>, key: &str) -> Block<Option<Time>> {
         let text = cx.value(key);
         let start = read(cx.value(self.start), cx.now, &cx.zone).filter(|_start| key == self.end);
@@ -42,8 +49,10 @@ impl Fields {
         Err(Failure::invalid(key, format!("`{text:.64}` {fault}.")))
     }
 
-    /// This page with both times written out, unless it has them so. Then a live page and a shared
-    /// link keep their meaning.
+    /// A link to this page with both times *pinned*, which means written out with their date and
+    /// UTC offset. It is `None` if they already are. The page redirects there, because `10 min ago`
+    /// would otherwise move with every refresh, and a shared link would mean another time to a
+    /// reader in another zone.
     pub(super) fn pinned(self, cx: &Context<'_>) -> Option<Link> {
         let mut pinned = None;
         for key in [self.start, self.end] {

@@ -1,4 +1,9 @@
-//! What happened in a period: its incidents, or the events of one kind or name as a list.
+//! The Journal page, which shows what happened in a period. The *journal* is the record of
+//! statistics and notable events that every node keeps for a week.
+//!
+//! The page normally groups related events into incidents. If the visitor filters by one kind of
+//! event, one lock or one client, it lists the single entries instead. Above both is the *strip*, a
+//! bar that marks when in the period there was trouble.
 
 use super::entries::{self, EntryText};
 use super::period::Period;
@@ -9,7 +14,8 @@ use api::{Journal, JournalKind, Refusals};
 
 const NAMES: [&str; 2] = ["resource", "client_id"];
 const FILTERS: [&str; 4] = ["kind", "domain", "resource", "client_id"];
-/// Enough for a bad night. The page folds the rows into far fewer lines.
+/// The default number of entries to read, which is meant to cover a night with much trouble. The
+/// page groups them into far fewer lines.
 const ROWS: u64 = 200;
 
 #[derive(Template)]
@@ -18,7 +24,9 @@ struct Page<'a> {
     cx: &'a Context<'a>,
     period: Period,
     journal: Block<Journal>,
-    /// For the strip. `None` if the visitor may not read them, or has asked for a kind or a name.
+    /// The counts of refusals over time, for the strip. They are `None` if they cannot be read, or
+    /// if the visitor filters by a kind, a lock or a client, which these counts cannot be filtered
+    /// by.
     refusals: Option<Refusals>,
     limit: u64,
 }
@@ -28,7 +36,8 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
     let period = match Period::read(cx, format::DAY_MS) {
         Ok(period) => period,
         Err(failure) => {
-            // The form stays, with the wrong field marked.
+            // An invalid period does not lead to the error page. The form is shown again, with the
+            // invalid field marked.
             let journal = Err(cx.failure.get_or_init(|| failure).clone());
             let period = Period::Last(format::DAY_MS);
             return cx.page(Page { cx, period, journal, refusals: None, limit });
@@ -43,12 +52,15 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
     cx.page(Page { cx, period, journal: journal.map(Journal::merged), refusals, limit })
 }
 
-/// Runbooks and bookmarks have this address.
+/// Redirects `/ui/stale-holders`, which runbooks and bookmarks name, to the Journal's list of
+/// clients that used a grant after its end.
 pub(super) async fn stale_holders(cx: &Context<'_>) -> Reply {
     Ok(Response::redirect(cx.here().to("journal").with("kind", JournalKind::StaleHolder)))
 }
 
 impl Page<'_> {
+    /// The options of the filter "Event", as values and labels: the groups first, then each kind
+    /// from the worst down.
     fn kinds() -> Vec<(&'static str, &'static str)> {
         let mut kinds: Vec<JournalKind> =
             JournalKind::WORDS.iter().filter_map(|word| word.parse().ok()).collect();
@@ -59,7 +71,9 @@ impl Page<'_> {
         groups.into_iter().chain(kinds).collect()
     }
 
-    /// A visitor who asks for one kind or one name gets every row, with the examples of a flood.
+    /// Whether the page lists single entries instead of incidents. It does for a visitor who asks
+    /// for one kind, lock or client, and who then also sees the examples that the journal keeps of
+    /// a flood.
     fn is_list(&self) -> bool {
         JournalKind::WORDS.contains(&self.cx.value("kind")) || self.cx.has_any(&NAMES)
     }
@@ -69,7 +83,7 @@ impl Page<'_> {
         self.period.times(self.cx.now).0 < journal.kept_since
     }
 
-    /// The grants of the same time.
+    /// A link to the History page for the same period, lock and client.
     fn history(&self, journal: &Journal) -> Link {
         let [at, until] = [journal.from, journal.to].map(|time| self.cx.zone.pinned(time));
         let history = link("history").with("at", at).with("until", until);

@@ -2,6 +2,7 @@
 
 use super::prelude::*;
 
+/// How many of a lease's grants, and how many of its waits, the confirmation form lists.
 const LOCKS_SHOWN: usize = 20;
 
 #[derive(Template)]

@@ -1,4 +1,8 @@
-//! One lock with its holders, queue and timeline, and the forced release.
+//! The page of one lock, with its holders, its queue, its past grants and its refusals, and the
+//! form that force-releases a grant.
+//!
+//! A `Block` is the result of one read of the API. If that read fails, the page shows the error in
+//! its place, and still shows its other parts.
 
 use super::entries::{EntryText, REFUSALS};
 use super::grants::{Grant, Grants};
@@ -8,11 +12,14 @@ use super::prelude::*;
 use super::timeline::{Sources, Timeline};
 use crate::message::Response;
 
-/// The history has the rest.
+/// How many grants the page shows by default, and the limit on its refusals. The History page has
+/// the older grants.
 const TIMELINE_ROWS: usize = 20;
+/// How many grants the page shows if the visitor has chosen a period.
 const PERIOD_ROWS: usize = 100;
 const HOLDERS_SHOWN: usize = 50;
-/// So many contended locks of the holder are searched for its waits.
+/// How many of the contended locks that the holder holds or waits for are read, to find those that
+/// it waits for.
 const WAITS_SEARCHED: usize = 20;
 
 #[derive(Template)]
@@ -21,20 +28,25 @@ struct Lock<'a> {
     cx: &'a Context<'a>,
     resource: &'a str,
     lock: Block<api::Lock<'a>>,
-    /// For the client that was asked about, or else the first in the queue.
+    /// The explanation of why a client waits. It is about the `client_id` of the query, or else
+    /// about the first client in the queue.
     why: Option<Block<api::Why<'a>>>,
+    /// The newest grants of the period.
     timeline: Block<Grants<'a>>,
     /// The attempts that got no grant, and the uses of grants after their ends.
     journal: Block<api::Journal>,
     period: Period,
-    /// Unless the visitor has chosen the period, the picture spans only the time of its grants.
+    /// Whether the visitor has chosen the period. If not, the timeline's picture spans only the
+    /// time of its grants, and not the default period of a week.
     is_chosen: bool,
     bindings: Block<Vec<api::Binding>>,
-    /// The locks that its only holder waits for.
+    /// If the lock has a single holder, the other locks that this holder waits for. They may reveal
+    /// a deadlock.
     holder_waits: Vec<api::LockSummary<'a>>,
 }
 
 impl Lock<'_> {
+    /// Draws the waits and grants over time, as HTML.
     fn picture(&self, grants: &Grants<'_>) -> String {
         let sources = Sources {
             grants: &grants.items,
@@ -46,10 +58,12 @@ impl Lock<'_> {
         Timeline::of(self.cx, &sources).to_string()
     }
 
-    /// The history of the lock, in the chosen period if the history still covers that.
+    /// The link to this lock's older grants on the History page. It keeps the chosen period if the
+    /// history still covers that period.
     ///
-    /// Only the history pages by the API's cursor. Paging by time would never get past the grants of
-    /// one millisecond, or those that are still held.
+    /// This page cannot show them itself, because only the History page uses the API's cursor.
+    /// Paging by time would never get past many grants of one millisecond, or past those that are
+    /// still held.
     fn older(&self, grants: &Grants<'_>) -> Link {
         let history = link("history").with("resource", self.resource);
         if !self.is_chosen || grants.is_thinned {
@@ -63,6 +77,7 @@ impl Lock<'_> {
         self.lock.as_ref().is_ok_and(|lock| lock.election)
     }
 
+    /// The slot that a holder has, if the lock is a semaphore.
     fn slot(&self, holder: &api::Holder<'_>) -> Option<u16> {
         self.lock.as_ref().ok()?.semaphore.as_ref()?.slot_of(holder.token)
     }
@@ -109,6 +124,8 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
     })
 }
 
+/// The locks that a client waits for. The API also returns those that the client holds, which are
+/// dropped here.
 async fn waits_of<'a>(cx: &Context<'_>, client: &str) -> Vec<api::LockSummary<'a>> {
     let call = cx.get("/v1/locks").query("client_id", client).query("state", "contended");
     let page: Block<api::Page<'_, api::LockSummary<'_>>> =
@@ -118,12 +135,15 @@ async fn waits_of<'a>(cx: &Context<'_>, client: &str) -> Vec<api::LockSummary<'a
     locks
 }
 
-/// The wait of a new request, and a typical hold.
+/// The predicted wait of a new request and the typical hold time, if a new request would have to
+/// wait.
 fn prediction_ms(lock: &api::Lock<'_>) -> Option<(u64, u64)> {
     lock.predicted_wait_ms.filter(|wait_ms| *wait_ms > 0).zip(lock.typical_hold_ms)
 }
 
-/// The earlier tickets of the same client. Tickets have no public id, and a position changes.
+/// Counts the waiters with the same client id that are ahead of this one. With the client id, that
+/// number identifies a row across refreshes of the page. A waiter has no public id, and its
+/// position changes whenever the queue moves.
 fn repeats(queue: &[api::Waiter<'_>], waiter: &api::Waiter<'_>) -> usize {
     let ahead = queue.iter().take_while(|other| other.position < waiter.position);
     ahead.filter(|other| other.client_id == waiter.client_id).count()
@@ -139,13 +159,16 @@ struct ForceRelease<'a> {
     lock: Block<api::Lock<'a>>,
     /// Whether the grant may still be live.
     releasable: bool,
+    /// Whether the grant is shared. A shared token does not fence writes, so the form's warning
+    /// differs.
     shared: bool,
 }
 
 pub(super) async fn force_release(cx: &Context<'_>) -> Reply {
     let resource = cx.required("resource")?;
     let back = link("lock").with("resource", resource);
-    // No default: the holder may have changed since the operator looked.
+    // The form must name the token, and never defaults to the current holder. The lock may have
+    // changed hands since the operator looked, and the new holder must not lose it.
     let token = cx.required("token").and(cx.number("token"))?.unwrap_or_default();
     let action = async {
         let (reason, when) = (cx.required("reason")?, cx.value_or("when", "drain"));
@@ -153,7 +176,8 @@ pub(super) async fn force_release(cx: &Context<'_>) -> Reply {
         cx.post("/v1/lock/force-release").json(body).send::<api::ForceReleased>().await
     };
     if let Some(answer) = cx.run_if_posted(action).await {
-        // The lock's page marks a draining holder by itself, and only for as long as it drains.
+        // A drain only stops renewals, so the grant has not ended yet. It gets no confirmation,
+        // because the lock's page itself marks the holder for exactly as long as it drains.
         return if answer.ended {
             cx.done(back, Notice::Released)
         } else {

@@ -1,4 +1,4 @@
-//! The list of locks, and its export.
+//! The Locks page, which lists the locks that are held or waited for, and its export as CSV.
 
 use super::grants::cell;
 use super::prelude::*;
@@ -11,16 +11,17 @@ const FILTERS: &[&str] = &["search", "prefix", "domain", "client_id", "state", "
 struct Locks<'a> {
     cx: &'a Context<'a>,
     locks: Block<List<api::LockSummary<'a>>>,
-    /// Empty if the visitor may not read them.
+    /// The problems that need an operator's attention, with which the page marks the locks that
+    /// they name. The list is empty if they cannot be read, for example for lack of rights.
     concerns: Vec<api::Concern<'a>>,
     filtered: bool,
-    /// The API's order without `sort`.
+    /// The label of the order in which the API lists the locks if no `sort` is given.
     order: &'static str,
 }
 
 impl Locks<'_> {
-    /// The choices of "Sort by". They must include each order of a column's head, or the form would
-    /// drop that order.
+    /// The options of "Sort by", as values and labels. They must include every order that a
+    /// column's heading links to, or submitting the form would lose that order.
     fn orders(&self) -> Vec<(&'static str, &'static str)> {
         let mut orders = vec![
             ("", self.order),
@@ -34,8 +35,9 @@ impl Locks<'_> {
         orders
     }
 
-    /// The history with this page's filters. It has no field for a domain, so that becomes a prefix,
-    /// except for the default domain, whose names have none.
+    /// A link to the History page with this page's filters. That page has no field for a domain, so
+    /// the domain becomes a prefix. The default domain is dropped, because its locks share no
+    /// prefix.
     fn history(&self) -> Link {
         let prefix = match (self.cx.value("prefix"), self.cx.value("domain")) {
             (prefix, "" | "default") => prefix.to_owned(),
@@ -64,8 +66,8 @@ pub(super) async fn list(cx: &Context<'_>) -> Reply {
     cx.page(Locks { cx, locks, concerns, order, filtered: cx.has_any(FILTERS) })
 }
 
-/// One row a lock. The API lists only some holders of a shared lock, so the row names the first
-/// and counts all.
+/// Exports one row for each lock. The API lists only some holders of a shared lock, so a row names
+/// the first holder and counts all of them.
 pub(super) async fn export(cx: &Context<'_>) -> Reply {
     let call = cx.get("/v1/locks").copy_fields(FILTERS).copy_fields(&["sort"]);
     let rows = call.all::<api::LockSummary<'_>>(ROWS_MAX).await?.into_iter().map(|lock| {

@@ -1,4 +1,5 @@
-//! Actions on the cluster: add, promote and remove a node, and transfer leadership.
+//! The forms that add, promote and remove a node, and that transfer the leadership. Each handler
+//! shows a confirmation on GET, acts on POST, and shows the confirmation again if the action fails.
 
 use super::cluster::Quorum;
 use super::prelude::*;
@@ -10,7 +11,8 @@ struct Confirmation<'a> {
     cx: &'a Context<'a>,
     title: String,
     cluster: &'a Cluster<'a>,
-    /// The node to promote or remove, and the quorum after that.
+    /// The node to promote or remove, and the quorum as it would be afterwards. The other two forms
+    /// have `None`.
     change: Option<(&'a ClusterNode<'a>, Quorum)>,
 }
 
@@ -49,7 +51,9 @@ pub(super) async fn promote(cx: &Context<'_>) -> Reply {
 
 pub(super) async fn remove(cx: &Context<'_>) -> Reply {
     let id = id(cx)?;
-    // A node that removes itself stops: it can serve neither a later read nor a redirect.
+    // A node that is removed stops, so it could neither read the cluster afterwards nor serve the
+    // target of a redirect. If this node is the one, the members are read first, and the response
+    // is a last page that lists the other nodes.
     let itself = cx.is_post() && cx.stats.as_ref().is_ok_and(|stats| stats.node_id == id);
     let before: Option<Cluster<'_>> =
         if itself { Some(cx.get("/v1/cluster").send().await?) } else { None };
@@ -64,7 +68,8 @@ pub(super) async fn remove(cx: &Context<'_>) -> Reply {
 
 pub(super) async fn transfer(cx: &Context<'_>) -> Reply {
     let body = || {
-        // Otherwise a form that is sent twice would move the leadership twice.
+        // The hidden field `leader` names the leader that the form showed. Without this check, a
+        // form that is sent twice would move the leadership twice.
         if let (Some(seen), Ok(stats)) = (cx.number("leader")?, &cx.stats)
             && stats.leader != Some(seen)
         {
@@ -93,7 +98,8 @@ async fn act(cx: &Context<'_>, path: &str, body: impl Fn() -> Block<serde_json::
     cx.run_if_posted(call).await.is_some()
 }
 
-/// `change` is a node's id, and whether it votes afterwards.
+/// Shows the confirmation form. `change` is the id of the node to promote or remove, and whether
+/// that node will be a voter afterwards.
 async fn confirm(cx: &Context<'_>, title: String, change: Option<(u64, bool)>) -> Reply {
     let cluster: &Cluster<'_> = &cx.get("/v1/cluster").send().await?;
     let change = change.map(|(id, votes)| {

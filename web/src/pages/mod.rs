@@ -1,4 +1,9 @@
-//! The routes below `/ui/`, and the page for an error.
+//! The router of the dashboard: the table of all pages below `/ui/`, and the steps that every
+//! request goes through.
+//!
+//! `serve` reads the node's statistics and the visitor's identity, and asks a signed-out visitor to
+//! sign in. It then checks the method and the visitor's rights, parses the query and the form, and
+//! calls the page's handler. A failure in any of these steps becomes the error page.
 
 mod access;
 mod attempts;
@@ -56,28 +61,33 @@ use futures_util::future::LocalBoxFuture;
 use prelude::*;
 use std::cell::{OnceCell, RefCell};
 
+/// What a page does, which decides the HTTP methods that it accepts and whether it refreshes
+/// itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
     /// Shows the state and refreshes itself.
     View,
     /// GET shows a form, and POST acts.
     Form,
-    /// Does not refresh itself.
+    /// Shows something once, or redirects. It does not refresh itself.
     Fixed,
+    /// Downloads a CSV file.
     Export,
 }
 
-/// Who has a use for a page. The API checks each call by itself.
+/// The least rights with which a page is of any use. This only hides links and gives a clear error
+/// early. It is not what protects the service, because the API checks every call itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Needs {
     Viewer,
     Operator,
-    /// An operator without a scope.
+    /// An operator whose credential is not limited to a scope of locks.
     Unscoped,
     Admin,
 }
 
-/// What a caller lacks for a page.
+/// What a caller lacks to open a page, as words that complete "This page needs", or `None` if the
+/// caller may open it.
 pub(crate) fn lacks(caller: &api::Caller, page: &str) -> Option<&'static str> {
     match find(page)?.needs {
         Needs::Admin if caller.role < api::Role::Admin => Some("the role admin"),
@@ -95,6 +105,7 @@ pub(crate) struct Route {
     pub(crate) name: &'static str,
     pub(crate) kind: Kind,
     needs: Needs,
+    /// The entry of the navigation to which the page belongs.
     section: &'static str,
     handler: for<'a> fn(&'a Context<'a>) -> LocalBoxFuture<'a, Reply>,
 }
@@ -111,6 +122,9 @@ macro_rules! routes {
     };
 }
 
+/// All pages. A row has the name in URLs, the `Kind`, the `Needs`, the section and the handler.
+/// `tests/suites/access/walk.rs` and `tests/suites/browser/sweep.test.js` parse these rows from
+/// this file, so keep each on one line.
 pub(crate) static ROUTES: &[Route] = routes! {
     ""                  View   Viewer   overview    overview::page;
     "search"            Fixed  Viewer   search      search::page;
@@ -173,11 +187,14 @@ fn find(name: &str) -> Option<&'static Route> {
     ROUTES.iter().find(|route| route.name == name)
 }
 
-/// The page in the field `next`. Only a page of ours can follow.
+/// The page to which a form returns, from its field `next`.
 fn next_page(cx: &Context<'_>) -> Link {
     own_page(cx.value("next"))
 }
 
+/// Turns an address of the form `page?query` into a link. Anything but a page of the dashboard
+/// becomes the overview, so that a crafted link cannot redirect a visitor to another site. The
+/// pages that sign in and out become the overview too.
 fn own_page(address: &str) -> Link {
     let (name, query) = address.split_once('?').unwrap_or_default();
     let page = find(name).map_or("", |route| route.name);
@@ -212,6 +229,7 @@ fn context<'a>(
     }
 }
 
+/// The error page for a request that the server has refused. It makes no call of the API.
 pub(crate) fn refuse(
     request: &Request,
     failure: Failure,
@@ -263,13 +281,17 @@ pub(crate) async fn serve(request: &Request, api: &dyn Api) -> Response {
             ));
         }
         cx.input = Input::read(request).await?;
+        // A period such as `10 min ago` is first replaced with absolute times, or it would move
+        // with every refresh.
         if let Some(pinned) = period::FIELDS.pinned(&cx).filter(|_link| route.kind == Kind::View) {
             return Ok(Response::redirect(pinned));
         }
         let is_below_section = !name.is_empty() && name != route.section;
         let is_bare = is_below_section && !cx.is_post() && request.query.is_empty();
         match (route.handler)(&cx).await {
-            // The address names no lock, policy or the like. The section lists them.
+            // The page needs the name of a lock, a policy or the like, and the address has no query
+            // at all. The main page of the section lists those names, which helps more than an
+            // error.
             Err(Failure { status: 400, field: Some(_), .. }) if is_bare => {
                 Ok(Response::redirect(link(route.section)))
             }
@@ -279,17 +301,21 @@ pub(crate) async fn serve(request: &Request, api: &dyn Api) -> Response {
     reply.await.unwrap_or_else(|failure| error_page(&cx, failure).with("allow", allowed))
 }
 
-/// The failure of an action comes before that of a later read: its outcome may be unknown.
+/// Renders the error page. If an action has already failed, that failure is shown instead of the
+/// failure of a later read, because the visitor must learn that the action's outcome may be
+/// unknown.
 fn error_page(cx: &Context<'_>, failure: Failure) -> Response {
     let failure = cx.failure.get_or_init(|| failure);
-    // The server refuses a file that is too large before the form's handler runs.
+    // The server refuses a policy file that is too large before the form's handler runs. The
+    // visitor should still get the upload form back, with the failed check.
     let is_bad_file = cx.name == "upload" && failure.code == api::Code::InvalidPolicy;
     let page =
         if is_bad_file { policies::upload_page(cx) } else { cx.page(ErrorPage { cx, failure }) };
     page.unwrap_or_else(|broken| Response::new(500, "text/plain; charset=utf-8", broken.detail))
 }
 
-/// Leads from `locks/` to `locks`. Relative links work only directly below `/ui/`.
+/// Redirects an address with a slash, such as `locks/`, to `locks`. The relative links of a page
+/// work only directly below `/ui/`.
 fn flatten(name: &str, query: &str) -> Response {
     let page = "../".repeat(name.matches('/').count()) + &segment(name.trim_matches('/'));
     let pairs = crate::input::decode(query.as_bytes()).unwrap_or_default();

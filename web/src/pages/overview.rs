@@ -1,4 +1,9 @@
-//! The overview: whether the service is healthy, who holds and waits now, and what happened lately.
+//! The overview, which is the dashboard's first page: whether the service is healthy, who holds and
+//! waits now, and the statistics and the worst events of a period.
+//!
+//! A *concern* is a problem that needs an operator's attention, as `/v1/attention` reports it. A
+//! `Block` is the result of one read of the API. If that read fails, the page shows the error in
+//! its place, and still shows its other parts.
 
 use super::cluster::{Quorum, warnings};
 use super::concerns::Concern;
@@ -9,7 +14,8 @@ use super::period::{HOUR_MS, Period};
 use super::prelude::*;
 use api::{Cluster, Journal, Severity};
 
-/// More would push the tiles off the first screen.
+/// How many concerns are shown unfolded. More would push the tiles with the key figures off the
+/// first screen.
 const CONCERNS_SHOWN: usize = 4;
 
 #[derive(Template)]
@@ -24,6 +30,7 @@ struct Overview<'a> {
     journal: Block<Journal>,
 }
 
+/// The box at the top of the page. `tone` is the CSS class that colours it.
 struct Health {
     tone: &'static str,
     title: &'static str,
@@ -44,7 +51,9 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
 }
 
 impl Overview<'_> {
-    /// Says "Healthy" only if every source answered and none has a concern.
+    /// Sums up the concerns and the state of the cluster. A read that fails counts as a concern,
+    /// unless the visitor merely lacks the right to it, so that missing data does not pass for
+    /// "Healthy".
     fn health(&self) -> Health {
         let mut items = self.attention.iter().flat_map(|attention| &attention.items);
         let critical = items.any(|item| item.severity == Severity::Critical);
@@ -68,7 +77,7 @@ impl Overview<'_> {
         } else if !concerns.is_empty() {
             ("warn", "Needs attention")
         } else if self.attention.is_err() {
-            // Its concerns are not for this caller.
+            // The visitor may not read the concerns, so the page cannot claim that there are none.
             ("ok", "Serving")
         } else {
             ("ok", "Healthy")
@@ -80,7 +89,8 @@ impl Overview<'_> {
         Quorum::of(cluster, |node| node.voter).words()
     }
 
-    /// Whether the cluster is ready, and has neither clients nor a history.
+    /// Whether the cluster has a leader, but neither clients nor a history. The page then shows how
+    /// to acquire a first lock.
     fn is_unused(&self) -> bool {
         let Ok(stats) = &self.cx.stats else { return false };
         let has_no_history = stats.usage.iter().any(|it| it.name == "history_max" && it.used == 0);

@@ -1,4 +1,10 @@
-//! What is slow and what is refused: by operation, stage, domain and reason.
+//! The Performance page: latencies by operation, stage and domain, refusals by reason, and the
+//! state of admission control, which the API calls the *gate*.
+//!
+//! An *operation* is something that a client does, such as an acquire. A *stage* is one part of the
+//! way of a write through the cluster, such as the fsync. A `Block` is the result of one read of
+//! the API. If that read fails, the page shows the error in its place, and still shows its other
+//! parts.
 
 use super::figures::Figures;
 use super::period::{HOUR_MS, Period};
@@ -15,19 +21,22 @@ struct Page<'a> {
     period: Period,
     figures: &'a Block<Figures>,
     admission: Block<api::Gate>,
-    /// Whether the leader's memory of its gate covers the period.
+    /// Whether the period ends now and is at most an hour long. The leader keeps no older
+    /// statistics of admission control, so for any other period the page shows only its present
+    /// state.
     is_recent: bool,
     operations: Vec<Row<'a>>,
     stages: Vec<Row<'a>>,
 }
 
-/// An operation or a stage.
+/// The latencies of one operation or stage.
 struct Row<'a> {
-    /// The value of `chart` in the query that selects it.
+    /// The value of the query's `chart` that selects this row for the latency chart.
     key: &'static str,
     name: &'static str,
     meaning: &'static str,
     total: Percentiles,
+    /// The percentiles of each time step.
     points: &'a [Percentiles],
 }
 
@@ -44,7 +53,7 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
     cx.page(Page { cx, period, figures, admission, is_recent, operations, stages })
 }
 
-/// The Journal's filter for a kind of refusal.
+/// The value of the Journal page's filter `kind` that lists the refusals of this kind.
 fn journal_kinds(kind: &RefusalKind) -> &'static str {
     match kind {
         RefusalKind::Shed => "shed",
@@ -115,7 +124,8 @@ pub(super) fn latency(
     let mut series = vec![
         series("P50", |point| point.p50_us),
         series("P99", |point| point.p99_us),
-        // Below 1,000 samples it is the maximum, and hides under P99.
+        // With fewer than 1,000 samples P99.9 is merely the maximum, and its line would often lie
+        // on that of P99.
         series("P99.9", |point| point.p999_us.filter(|_| point.count >= 1_000)),
     ];
     series.pop_if(|last| last.values.iter().all(Option::is_none));
@@ -147,6 +157,7 @@ impl Page<'_> {
         Unit::PerSecond.show(rate.unwrap_or_default())
     }
 
+    /// The latency chart of the row that the query selects, by default that of acquires.
     fn latency(&self, figures: &Figures) -> String {
         let mut rows = self.operations.iter().chain(&self.stages);
         let row = rows.find(|row| row.key == self.cx.value("chart")).unwrap_or(&self.operations[0]);
@@ -155,7 +166,7 @@ impl Page<'_> {
 
     fn throughput(&self, figures: &Figures) -> String {
         let window = &figures.performance.window;
-        // A wait is a part of an acquire, and no request of its own.
+        // A wait is a part of an acquire, so counting it would count that request twice.
         let series = self.operations.iter().filter(|row| row.key != "wait").map(|row| Series {
             name: row.name.to_owned(),
             colour: None,
@@ -175,6 +186,7 @@ impl Page<'_> {
         .draw()
     }
 
+    /// The chart of the highest numbers of locks and waiters in each time step.
     fn levels(&self, figures: &Figures) -> String {
         let Performance { window, locks, waiters, .. } = &figures.performance;
         let series = |name: &str, steps: &[Option<u64>]| Series {

@@ -1,4 +1,9 @@
-//! The period that a page shows: the last `window_ms`, or the time from `from` to `to`.
+//! The period that a page shows, and the links that move it or zoom out.
+//!
+//! The query gives the period either as `window_ms`, which ends now and moves with the clock, or as
+//! the times `from` and `to`. The data comes from the journal, the week of statistics and events
+//! that every node keeps. This file also words the warning about *gaps*, the times for which a part
+//! of the journal is lost.
 
 use super::instant::Fields;
 use super::prelude::*;
@@ -10,14 +15,15 @@ pub(super) const FIELDS: Fields = Fields { start: "from", end: "to" };
 /// The journal's shortest step, and how often an idle node shares its record.
 const MINUTE_MS: u64 = 60_000;
 pub(super) const HOUR_MS: u64 = 3_600_000;
-/// The ranges that a page offers.
+/// The lengths of period that the buttons at the top of a page offer.
 pub(super) const RANGES_MS: [u64; 7] =
     [MINUTE_MS, 300_000, 900_000, HOUR_MS, 6 * HOUR_MS, format::DAY_MS, Journal::KEPT_MS];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Period {
+    /// This many milliseconds, up to now.
     Last(u64),
-    /// Without an end, it lasts until now.
+    /// From a start to an end, or up to now if there is no end.
     Between(Time, Option<Time>),
 }
 
@@ -26,7 +32,7 @@ impl Period {
         Ok(Self::given(cx)?.unwrap_or(Self::Last(default_ms)))
     }
 
-    /// `None` if the page's query names none.
+    /// Reads the period from the page's query, or returns `None` if the query names no period.
     pub(super) fn given(cx: &Context<'_>) -> Block<Option<Self>> {
         match (FIELDS.time(cx, FIELDS.start)?, FIELDS.time(cx, FIELDS.end)?) {
             (None, None) => Ok(cx.number("window_ms")?.map(Self::Last)),
@@ -43,7 +49,7 @@ impl Period {
         }
     }
 
-    /// A call of the API for this period.
+    /// Starts a GET of the API's `path` with this period in its query.
     pub(super) fn get<'a>(self, cx: &'a Context<'_>, path: &str) -> Call<'a> {
         let call = cx.get(path);
         match self {
@@ -54,7 +60,7 @@ impl Period {
         }
     }
 
-    /// Its start and its end.
+    /// The start and the end of the period. The end is never after `now`.
     pub(super) fn times(self, now: Time) -> (Time, Time) {
         match self {
             Self::Last(ms) => (Time(now.0.saturating_sub(ms)), now),
@@ -66,7 +72,7 @@ impl Period {
         self == Self::Last(*window_ms)
     }
 
-    /// Another page, for the same period.
+    /// A link to another page, for the same period.
     pub(super) fn link(self, cx: &Context<'_>, page: &str) -> Link {
         self.added_to(cx, &link(page))
     }
@@ -81,7 +87,7 @@ impl Period {
         }
     }
 
-    /// This page for the period before, unless no journal reaches so far.
+    /// A link to this page for the preceding period, unless the journal does not reach back so far.
     pub(super) fn earlier(self, cx: &Context<'_>) -> Option<Link> {
         let (from_ms, length_ms) = self.in_whole_minutes(cx.now);
         let is_kept = cx.now.0.saturating_sub(from_ms) < Journal::KEPT_MS;
@@ -89,14 +95,14 @@ impl Period {
         is_kept.then(|| before.added_to(cx, &cx.here_without_period()))
     }
 
-    /// This page for the period after, unless this one reaches the present.
+    /// A link to this page for the following period, unless this period reaches the present.
     pub(super) fn later(self, cx: &Context<'_>) -> Option<Link> {
         let (from_ms, length_ms) = self.in_whole_minutes(cx.now);
         let has_ended = self.times(cx.now).1 < cx.now;
         has_ended.then(|| moved(cx, from_ms + length_ms, length_ms))
     }
 
-    /// This page for the next longer range, around the same middle.
+    /// A link to this page for the next longer of the `RANGES_MS`, around the same middle.
     pub(super) fn wider(self, cx: &Context<'_>) -> Option<Link> {
         let (from_ms, length_ms) = self.in_whole_minutes(cx.now);
         let wider_ms = RANGES_MS.into_iter().find(|ms| *ms > length_ms)?;
@@ -104,14 +110,15 @@ impl Period {
         Some(moved(cx, from_ms.saturating_sub(margin_ms), wider_ms))
     }
 
-    /// Its start and its length.
+    /// The start, rounded down to a minute, and the length, rounded up to a minute. Both are in
+    /// milliseconds.
     fn in_whole_minutes(self, now: Time) -> (u64, u64) {
         let (from, to) = self.times(now);
         let length_ms = to.0.saturating_sub(from.0).clamp(1, Journal::KEPT_MS);
         (from.0 - from.0 % MINUTE_MS, length_ms.next_multiple_of(MINUTE_MS))
     }
 
-    /// `Last 5 min`, or the two times.
+    /// Describes the period, as in `Last 5 min` or `03:00:00 to 04:00:00`.
     pub(super) fn words(self, cx: &Context<'_>) -> String {
         let when = |at| format::when(cx.zone.local(at), cx.zone.local(cx.now));
         match self {
@@ -122,7 +129,8 @@ impl Period {
     }
 }
 
-/// This page for another period. One that reaches the present minute follows the clock.
+/// A link to this page for another period. A period that ends within the last minute or later
+/// becomes a `Period::Last`, so that the page follows the clock again.
 fn moved(cx: &Context<'_>, from_ms: u64, length_ms: u64) -> Link {
     let to_ms = from_ms + length_ms;
     let period = if to_ms + MINUTE_MS > cx.now.0 {
@@ -138,9 +146,11 @@ pub(super) fn notable_gaps(journal: &Journal) -> Vec<&api::JournalGap> {
     journal.gaps.iter().filter(|gap| gap.to.0.saturating_sub(gap.from.0) >= GAP_MS_MIN).collect()
 }
 
-/// Says which statistics a period lacks, if any.
+/// A sentence that says which statistics the period lacks, or `None` if it lacks none.
 pub(super) fn missing(cx: &Context<'_>, journal: &Journal) -> Option<String> {
     let when = |at| format::when(cx.zone.local(at), cx.zone.local(cx.now));
+    // A node that does not answer has already shared its older record with the other nodes. So it
+    // matters only to a period that reaches into the last minute.
     let is_unshared = journal.to.0.saturating_add(MINUTE_MS) >= cx.now.0;
     let lack = match notable_gaps(journal).as_slice() {
         [] if journal.missing_nodes.is_empty() || !is_unshared => return None,

@@ -1,4 +1,11 @@
-//! One search for locks, clients and tokens.
+//! The page behind the search box, which finds locks, clients and tokens.
+//!
+//! It first looks for exact matches. The search box sends `exact=open`, with which a single exact
+//! match opens its page directly. Otherwise the page lists the live locks and clients, the grants
+//! in the history, and the refused requests whose names contain the text.
+//!
+//! A `Block` is the result of one read of the API. If that read fails, the page shows the error in
+//! its place, and still shows its other parts.
 
 use super::entries::{EntryText, REFUSALS};
 use super::grants::Grant;
@@ -9,8 +16,8 @@ use api::{GrantRecord, Page};
 use serde::de::IgnoredAny;
 
 const SHOWN: usize = 10;
-/// The API searches the names of ended grants. For live ones and for a part of a token, the page
-/// looks through this many grants.
+/// The API's search of the history covers only the names of ended grants. To find a live grant or a
+/// part of a token, the page itself looks through this many of the newest grants.
 const GRANTS_SEARCHED: usize = 1_000;
 
 #[derive(Template)]
@@ -21,18 +28,20 @@ struct Search<'a> {
     exact: Vec<Exact<'a>>,
     locks: Block<Page<'a, api::LockSummary<'a>>>,
     clients: Block<Page<'a, api::ClientSummary<'a>>>,
+    /// The result of the API's search of the history. Its grants are also in `grants`.
     names: Block<api::GrantMatches<'a>>,
     grants: Block<Vec<GrantRecord<'a>>>,
-    /// It also has the names that never got a lock.
+    /// The refused requests of the last week. Only they reveal a client that never got a lock.
     journal: Block<api::Journal>,
 }
 
-/// What has exactly the typed name: its kind, that name, and its page.
+/// An exact match: its kind ("Lock", "Client" or "Token"), its name, and the link to its page.
 type Exact<'a> = (&'static str, &'a str, Link);
 
 pub(super) async fn page(cx: &Context<'_>) -> Reply {
     let text = cx.value("q");
-    // `a` and `a ` are two locks. Spaces count as a slip of pasting only if no name has them.
+    // Spaces can be a part of a name, so the text is first tried as it was typed. Only if that
+    // finds nothing are the spaces around it taken for an accident of pasting.
     let mut exact = named(cx, cx.raw("q")).await;
     if exact.is_empty() && cx.raw("q") != text {
         exact = named(cx, text).await;
@@ -63,8 +72,9 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
     cx.page(Search { cx, text, exact, locks, clients, names, grants, journal })
 }
 
-/// The lock and the client with this name. We ask for the whole name, because the first matches of a
-/// part may all be longer names.
+/// Finds the lock and the client that have exactly this name, now or in the history or the journal.
+/// The search for a part of a name cannot tell that, because its first matches may all be longer
+/// names.
 async fn named<'a>(cx: &Context<'_>, name: &'a str) -> Vec<Exact<'a>> {
     if name.is_empty() {
         return Vec::new();
@@ -98,7 +108,8 @@ async fn finds_any(call: Call<'_>) -> bool {
     call.send::<Page<'_, IgnoredAny>>().await.is_ok_and(|page| !page.items.is_empty())
 }
 
-/// The newest grant of each lock and client that match: of any time for a whole name or token.
+/// Finds the newest matching grant of each pair of a lock and a client. A whole name or token is
+/// found in the entire history, and a part of one only among the newest `GRANTS_SEARCHED` grants.
 async fn grants<'a>(cx: &Context<'_>, text: &str) -> Block<Vec<GrantRecord<'a>>> {
     let get = |key, value: &str, limit| {
         cx.get("/v1/grants")
@@ -113,7 +124,8 @@ async fn grants<'a>(cx: &Context<'_>, text: &str) -> Block<Vec<GrantRecord<'a>>>
         get("client_id", text, 1),
         get("resource", "", GRANTS_SEARCHED)
     );
-    // The text may be no valid name, or a token that was never issued.
+    // The failures of these three searches are ignored: the text need not be a valid name, or a
+    // token that was ever issued.
     let whole =
         [by_token, by_resource, by_client].into_iter().flatten().flat_map(|page| page.items);
     let part = if token.is_empty() { text.to_lowercase() } else { token };

@@ -1,4 +1,7 @@
-//! Refusals in words and in a chart.
+//! Explains the reasons for which the service refuses requests, and draws the chart of refusals.
+//!
+//! The API groups the reasons into kinds. To *shed* a request is to refuse it because of load.
+//! *Contention* means that the lock was held by somebody else.
 
 use super::figures::Figures;
 use crate::chart::{Chart, Frame, Kind, Series};
@@ -6,7 +9,8 @@ use crate::context::Context;
 use crate::format::Unit;
 use leasehold_wire::api::{Code, Problem, RefusalKind, RefusalReason, Refusals};
 
-/// Contention is left out: it is normal, and would dwarf the rest.
+/// The kinds that the chart shows, with their labels. Contention is left out, because it is normal
+/// and would dwarf the rest.
 const CHARTED: [(RefusalKind, &str); 4] = [
     (RefusalKind::Shed, "Shed"),
     (RefusalKind::Policy, "Denied by policy"),
@@ -14,7 +18,8 @@ const CHARTED: [(RefusalKind, &str); 4] = [
     (RefusalKind::Client, "Client error"),
 ];
 
-/// A reason's name and meaning.
+/// The label of a reason, and a sentence that explains it. The sentence is empty for a reason that
+/// is not listed here.
 pub(super) fn explain(reason: &str) -> (&str, &'static str) {
     match reason {
         "queue_full" => ("Queue full", "Too many waiters for one lock"),
@@ -46,7 +51,8 @@ pub(super) fn explain(reason: &str) -> (&str, &'static str) {
     }
 }
 
-/// The refusals of a kind, without the pauses: a policy that pauses a lock works as intended.
+/// The refusals of one kind, without those in which a policy told the client to come back later
+/// (`not_yet`). Such a policy works as intended, so its refusals are not shown as trouble.
 pub(super) fn of_kind(
     refusals: &Refusals,
     kind: RefusalKind,
@@ -54,7 +60,7 @@ pub(super) fn of_kind(
     refusals.reasons.iter().filter(move |it| it.kind == kind && it.reason != Problem::NOT_YET)
 }
 
-/// The refusals of a kind in each step.
+/// The number of refusals of one kind in each time step.
 pub(super) fn points(refusals: &Refusals, kind: RefusalKind) -> Vec<u64> {
     let sum = |step| of_kind(refusals, kind).filter_map(|reason| reason.points.get(step)).sum();
     (0..refusals.window.steps).map(sum).collect()
@@ -68,7 +74,8 @@ pub(super) fn chart(cx: &Context<'_>, figures: &Figures) -> String {
     let series = kinds.map(|(kind, name)| Series {
         name: name.to_owned(),
         colour: Some(kind.as_str()),
-        // A flood just before a crash of the leader must not vanish in the gap.
+        // Followers count refusals even while the leader's statistics are lost. This kind of rate
+        // keeps them, so that a flood just before a crash of the leader is still drawn.
         values: window.rates_at_least(points(refusals, kind)),
     });
     Chart {

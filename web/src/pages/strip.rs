@@ -1,14 +1,20 @@
-//! The strip above the Journal: where in the period the trouble lies.
+//! The *strip* on the Journal page: a bar that spans the period, and is coloured where there was
+//! trouble.
+//!
+//! Each entry of the journal gives *marks*, which are the times at which it is known to have
+//! happened. The bar is divided into equal *cells*, and a cell takes the colour of the worst mark
+//! that touches it. The colour is a *tone*, the CSS class `bad` or `warn`. Marks with any other
+//! tone colour no cell.
 
 use super::entries::EntryText;
 use super::prelude::*;
 use super::shedding;
 use api::{Journal, JournalEntry, JournalKind, RefusalKind, Refusals, Time};
 
-/// A cell is wide enough for a pointer.
+/// The number of cells. It is low enough for a cell to be hit with the pointer.
 const CELLS: u64 = 60;
 
-/// A part of the period that has trouble.
+/// One cell that has trouble. A click on it follows `zoom` to the time of that cell.
 pub(super) struct Cell {
     /// Its distance from the left, in percent.
     pub(super) x: f64,
@@ -17,10 +23,11 @@ pub(super) struct Cell {
     pub(super) zoom: Link,
 }
 
-/// A time that has trouble, with the name and the tone of that trouble.
+/// The start and the end of an event, with its label and its tone.
 type Mark = (Time, Time, (&'static str, &'static str));
 
-/// A row that counts many events has only their first and last time. `refusals` have the times between.
+/// The cells that have trouble. An entry that counts many events has only the times of the first
+/// and the last. `refusals`, which are counted for each time step, supply the times in between.
 pub(super) fn cells(cx: &Context<'_>, journal: &Journal, refusals: Option<&Refusals>) -> Vec<Cell> {
     let rows = &journal.entries;
     let mut marks = Vec::from_iter(rows.iter().flat_map(marks_of_row));
@@ -48,6 +55,8 @@ pub(super) fn cells(cx: &Context<'_>, journal: &Journal, refusals: Option<&Refus
     (0..CELLS).filter_map(cell).collect()
 }
 
+/// The marks at the start and the end of an entry. Only a single outage or crash also marks the
+/// time in between.
 fn marks_of_row(row: &JournalEntry) -> [Mark; 2] {
     let (from, to) = (row.at, row.until);
     let fills_its_time =
@@ -57,6 +66,7 @@ fn marks_of_row(row: &JournalEntry) -> [Mark; 2] {
     [(from, if fills_its_time { to } else { from }, row.title()), (last, last, row.title())]
 }
 
+/// A mark in the middle of each time step in which requests were shed or denied.
 fn marks_of_floods(refusals: &Refusals, rows: &[JournalEntry]) -> Vec<Mark> {
     let edge = |step: usize| Time(refusals.window.from.0 + step as u64 * refusals.window.step_ms);
     let floods =
@@ -65,7 +75,8 @@ fn marks_of_floods(refusals: &Refusals, rows: &[JournalEntry]) -> Vec<Mark> {
     for (refusal, kind) in floods {
         for (step, count) in shedding::points(refusals, refusal).into_iter().enumerate() {
             let middle = Time(edge(step).0.midpoint(edge(step + 1).0));
-            // A step can be much longer than a flood, so its middle counts only within a row.
+            // A step can be much longer than a flood, so its middle may be a quiet time. It is
+            // marked only if it lies within an entry of that kind.
             let spans = |row: &&JournalEntry| (row.at..=row.until).contains(&middle);
             let row = rows.iter().filter(|row| count > 0 && row.kind == kind).find(spans);
             marks.extend(row.map(|row| (middle, middle, row.title())));

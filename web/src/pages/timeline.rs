@@ -1,28 +1,37 @@
-//! The waits and grants of a lock as a picture: lanes for each client, and one for the times when the
-//! lock was free.
+//! Draws the waits and grants of one lock over time, for the lock's page. This file lays the
+//! picture out, and `templates/locks/timeline.html` writes the SVG.
+//!
+//! Time runs from left to right. Each client has a horizontal *lane*, in which each wait and each
+//! grant is a *bar*. A last lane shows when the lock was free. A *mark* is a dot at which a client
+//! used a grant after its end. A *tone* is the CSS class that gives a word its colour: `ok`,
+//! `info`, `warn`, `bad` or none.
 
 use super::entries::EntryText;
 use super::grants::Grant;
 use super::prelude::*;
 use api::{GrantRecord, JournalEntry, JournalKind, Time, Waiter};
 
-/// In percent. A grant of a millisecond must still be seen.
+/// The least width of a bar, in percent, so that a grant of a millisecond is still visible.
 const WIDTH_MIN: f64 = 0.5;
-/// The width of one sign of a label, and of the margin before it, in percent of the lanes on a phone
-/// and on a wide screen. A clipped token would read as another.
+/// The width of one character of a bar's label, in percent of a lane on a phone. A label is drawn
+/// only if it fits completely, because a clipped token would read as another token.
 const CHAR_WIDTH_ON_PHONE: f64 = 3.6;
+/// The width of one character of a bar's label, in percent of a lane on a wide screen.
 const CHAR_WIDTH_ON_DESKTOP: f64 = 1.0;
-/// A picture with more lanes shows nothing.
+/// How many of the present waiters are drawn. More lanes would make the picture unreadable.
 const WAITERS_DRAWN: usize = 10;
 
 /// What the picture is made of.
 pub(super) struct Sources<'a> {
     pub(super) grants: &'a [GrantRecord<'a>],
-    /// Whether these are all grants of the time that it shows.
+    /// Whether `grants` has every grant of the period.
     pub(super) is_complete: bool,
     pub(super) queue: &'a [Waiter<'a>],
+    /// The lock's entries in the journal, which have the waits that ended without a grant, and the
+    /// uses of grants after their ends.
     pub(super) entries: &'a [JournalEntry],
-    /// Without one, it shows the time of the grants.
+    /// The period that the visitor has chosen. Without one, the picture spans the time of the
+    /// grants.
     pub(super) period: Option<(Time, Time)>,
 }
 
@@ -30,36 +39,39 @@ pub(super) struct Sources<'a> {
 #[template(path = "locks/timeline.html")]
 pub(super) struct Timeline<'a> {
     cx: &'a Context<'a>,
-    /// In the order of their first bars, so that handovers run downwards.
+    /// The lanes in the order of each client's first bar, so that handovers run downwards.
     lanes: Vec<Lane<'a>>,
-    /// `None` if grants are missing that may have held it then.
+    /// The times without a holder. It is `None` if the lock can have several holders and some
+    /// grants are missing, because one of those may have held the lock at any time.
     free: Option<Vec<Bar>>,
-    /// The waits that it knows of and does not draw.
+    /// The number of known waits that are not drawn.
     undrawn: u64,
     from: Time,
     to: Time,
 }
 
-/// A client that waits or holds several times at once has several.
+/// One row of the picture. A client that waits or holds several times at once gets several lanes.
 struct Lane<'a> {
     client: &'a str,
     bars: Vec<Bar>,
-    /// The last uses of its grants after their ends.
+    /// The time and the tooltip of the last use of each grant after its end.
     marks: Vec<(Time, String)>,
 }
 
 struct Bar {
     from: Time,
     to: Time,
-    /// Its tone, and `waiting` for a wait.
+    /// The CSS classes: the tone, with `waiting` for a wait, or `free`.
     class: String,
     title: String,
     label: String,
-    /// It ended badly, and gets a thick end.
+    /// Whether the wait or grant ended badly, for example by a timeout or an expiry. The bar then
+    /// gets a thick line at its end.
     is_cut_short: bool,
 }
 
-/// One attempt: a wait, a grant, or one after the other.
+/// One attempt of a client: a wait, a grant, or a wait followed by its grant. Its bars stay
+/// together in one lane.
 struct Attempt<'a> {
     client: &'a str,
     bars: Vec<Bar>,
@@ -94,6 +106,8 @@ impl Bar {
 }
 
 impl<'a> Sources<'a> {
+    /// All attempts to draw: the grants, the present waiters, and the single waits that ended
+    /// without a grant.
     fn attempts(&self, now: Time) -> Vec<Attempt<'a>> {
         let mut attempts = Vec::new();
         for grant in self.grants {
@@ -131,7 +145,8 @@ impl<'a> Sources<'a> {
         Some((Time(grant.ended_at?.0.saturating_add(late_ms)), title))
     }
 
-    /// The journal has only counted these waits, or they are far back in the queue.
+    /// Counts the waits that are not drawn, because the journal has only counted them, or because
+    /// they are far back in the queue.
     fn undrawn(&self) -> u64 {
         let is_counted = |it: &&JournalEntry| {
             let is_wait = matches!(it.kind, JournalKind::GaveUp | JournalKind::Timeout);
@@ -141,7 +156,9 @@ impl<'a> Sources<'a> {
         counted + self.queue.len().saturating_sub(WAITERS_DRAWN) as u64
     }
 
-    /// The time of the grants and their waits. A standby may have waited for weeks.
+    /// The span of the grants, their waits and their late uses. The wait of an application's
+    /// elected leader is left out, because it may have been a standby for weeks, which would
+    /// squeeze everything else into a sliver.
     fn extent(&self, now: Time) -> (Time, Time) {
         let start =
             |it: &GrantRecord<'_>| if it.is_elected() { it.granted_at } else { it.asked_at };
@@ -155,7 +172,7 @@ impl<'a> Sources<'a> {
         let mut held: Vec<_> =
             self.grants.iter().map(|it| (it.granted_at, it.ended_at.unwrap_or(to))).collect();
         held.sort();
-        // Without all grants, only the times between the known ones are known.
+        // If older grants are missing, the lock need not have been free before the first known one.
         let first = held.first().map(|(start, _)| *start).filter(|_start| !self.is_complete);
         let mut held_until = first.unwrap_or(from).max(from);
         let mut bars = Vec::new();
@@ -193,6 +210,8 @@ impl<'a> Timeline<'a> {
         attempts.retain(|attempt| !attempt.bars.is_empty());
         attempts.sort_by_key(|attempt| attempt.bars[0].from);
 
+        // Each attempt goes into the first lane of its client that has room, or else into a new
+        // lane below that client's others.
         let mut lanes: Vec<Lane<'_>> = Vec::new();
         for Attempt { client, bars, mark } in attempts {
             let has_room = |lane: &Lane<'_>| {
@@ -223,8 +242,10 @@ impl<'a> Timeline<'a> {
         (self.x(&bar.to) - self.x(&bar.from)).max(WIDTH_MIN)
     }
 
-    /// The class of a label that fits on some screens; `None` if it fits on none.
+    /// The CSS class of a bar's label: empty if the label fits on every screen, and `on-desk` if it
+    /// fits only on a wide one. It is `None` if the label never fits.
     fn fit(&self, bar: &Bar) -> Option<&'static str> {
+        // The margin before the label counts as one more character.
         let room = self.width(bar) / (bar.label.len() + 1) as f64;
         match room {
             CHAR_WIDTH_ON_PHONE.. => Some(""),

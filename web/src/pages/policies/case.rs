@@ -1,15 +1,18 @@
-//! A request of the test form as a case for `leasehold policy test`.
+//! Turns the request that was tried in the form "Test a request" into a test case, which the
+//! visitor can save as a file and run with `leasehold policy test`.
 
 use crate::pages::prelude::*;
 use crate::text::is_invisible;
 use serde_json::Value;
 
-/// The file of one case, which is the body that the form has posted. The case expects the outcome
-/// that the form shows, or `allow` if the policy failed.
+/// The text of a file with one case. The case is `posted`, the body that the form sent to the API,
+/// plus a name and the expected outcome. That is the outcome of this test, or `allow` if the policy
+/// failed to give one.
 pub(super) fn file(posted: &Value, tested: &api::PolicyTested) -> String {
     let part = |key| posted["request"][key].as_str().unwrap_or_default();
     let name = format!("{} of {} by {}", part("operation"), part("resource"), part("client_id"));
-    // Other words for people must not fail the case.
+    // The reason and the notes are left out of the expectation, so that rewording them in the
+    // policy does not fail the case.
     let outcome = tested.outcome.clone().unwrap_or_default();
     let mut case = posted.clone();
     case["name"] = name.into();
@@ -17,7 +20,8 @@ pub(super) fn file(posted: &Value, tested: &api::PolicyTested) -> String {
     format!("{:#}", json!([case])).chars().map(copyable).collect()
 }
 
-/// A page shows an invisible character by its number, so a copy would have another text.
+/// Writes an invisible character as a JSON escape. The page would otherwise show its code point in
+/// its place, and the copied case would have a different text.
 fn copyable(letter: char) -> String {
     if letter.is_ascii_whitespace() || !is_invisible(letter) {
         return letter.to_string();

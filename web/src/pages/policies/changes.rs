@@ -1,4 +1,10 @@
-//! Changes of a binding. Each is conditional on the revision that its form showed.
+//! The forms that change a binding: create or edit it, switch its mode, roll it back, and remove
+//! it. A *binding* applies a version of a policy, with settings, to the locks that match a pattern.
+//! Each change gives it a new *revision*. In this file, a `rule` is the whole content of a binding.
+//!
+//! Every form has the hidden field `seen`, with the number of the revision that it showed. The
+//! change is sent on the condition that this revision is still current, so that nobody overwrites
+//! or enforces a change that they have not seen.
 
 use super::subject::Subject;
 use super::{all_policies, binding_path, diff, fields, is_deleted};
@@ -6,18 +12,20 @@ use crate::call::Call;
 use crate::pages::prelude::*;
 use serde::de::IgnoredAny;
 
-/// Each mode, and the button that leads to it.
+/// Each mode of a binding, with the label of the button that switches to it.
 pub(super) const SWITCHES: [(api::BindingMode, &str); 3] = [
     (api::BindingMode::Enforce, "Enforce"),
     (api::BindingMode::Shadow, "Switch to shadow"),
     (api::BindingMode::Off, "Turn off"),
 ];
 
-/// Sends a change that leads to `wanted`. The field `seen` is empty for a new binding.
+/// Sends a change on the condition that the binding still has the revision `seen`. For a new
+/// binding `seen` is empty, and the condition is that the name is free. `wanted` is the binding as
+/// it should be afterwards, or `None` for a removal.
 ///
-/// A form that is sent twice meets its own change. So a conflict is no failure if the binding is
-/// as wanted, and the only change since `seen` is the visitor's. Otherwise "Enforce" would report
-/// success for a rule that the visitor has never seen.
+/// A form that is sent twice conflicts with its own first change. So a conflict counts as a success
+/// if the binding is as wanted, and the only change since `seen` is the visitor's. Without the
+/// second condition, "Enforce" would report success for a rule that the visitor has never seen.
 async fn change(
     cx: &Context<'_>,
     name: &str,
@@ -57,7 +65,7 @@ async fn put(cx: &Context<'_>, name: &str, rule: &api::SetBinding) -> Block<()> 
     change(cx, name, cx.put(binding_path(name)).json(rule), Some(&wanted)).await
 }
 
-/// The earlier revision whose number is in this field, if it is still kept.
+/// The earlier revision whose number is in the field `key`, if the binding still keeps it.
 pub(super) fn revision<'a>(
     cx: &Context<'_>,
     binding: &'a api::Binding,
@@ -79,6 +87,8 @@ struct Bind<'a> {
     back: Link,
 }
 
+/// The form that creates or edits a binding. If saving fails, the form comes back with the
+/// visitor's edit, merged with any change that somebody else has made meanwhile.
 pub(crate) async fn bind(cx: &Context<'_>) -> Reply {
     let mut subject = Subject::read(cx).await?;
     if let Some(rule) = subject.run_if_posted(cx, async { typed(cx, &subject) }).await {
@@ -94,6 +104,7 @@ pub(crate) async fn bind(cx: &Context<'_>) -> Reply {
     cx.page(Bind { cx, subject, back })
 }
 
+/// The binding as the visitor has filled in the form.
 fn typed(cx: &Context<'_>, subject: &Subject) -> Block<api::SetBinding> {
     let mut rule = subject.typed(cx, subject.settings(cx)?)?;
     fields::update(cx, "mode", &mut rule.mode)?;
@@ -113,6 +124,7 @@ struct Mode<'a> {
     binding: api::Binding,
     mode: api::BindingMode,
     verb: &'static str,
+    /// The verdicts of the current revision so far, which show what enforcing it would do.
     said: api::VerdictCounts,
 }
 
@@ -142,11 +154,13 @@ struct Rollback<'a> {
     cx: &'a Context<'a>,
     binding: &'a api::Binding,
     target: &'a api::BindingRevision,
+    /// False if the version of the policy that `target` used has been deleted.
     is_possible: bool,
 }
 
 pub(crate) async fn rollback(cx: &Context<'_>) -> Reply {
     let (name, typed) = (cx.required("name")?, cx.required("revision")?);
+    // This reports a revision that is not a number as invalid, and not as unknown.
     cx.number("revision")?;
     let (binding, policies) = join!(cx.get(binding_path(name)).send(), all_policies(cx));
     let binding = &binding?;

@@ -1,4 +1,6 @@
-//! What differs between two revisions of a binding.
+//! Compares two revisions of a binding, field by field and setting by setting. A *binding* applies
+//! a version of a policy, with settings, to the locks that match a pattern. Each change gives it a
+//! new *revision*.
 
 use super::fields;
 use leasehold_wire::api::{Binding, BindingRevision};
@@ -7,8 +9,9 @@ use std::iter::once;
 
 pub(super) struct Difference {
     pub(super) label: String,
-    /// Absent for a setting that is not set.
+    /// The old value, or `None` for a setting that was not set.
     pub(super) from: Option<String>,
+    /// The new value, or `None` for a setting that is not set.
     pub(super) to: Option<String>,
 }
 
@@ -30,6 +33,7 @@ pub(super) fn between(old: &BindingRevision, new: &BindingRevision) -> Vec<Diffe
         compare("Role", &|of| Some(of.role.to_string())),
         compare("Order", &|of| Some(of.order.to_string())),
     ];
+    // A revision that a release up to 0.7.0 has stored has no rank, which is not a difference.
     if old.rank.is_some() && new.rank.is_some() {
         all.push(compare("Rank", &|of| of.rank.map(|rank| rank.to_string())));
     }
@@ -40,7 +44,8 @@ pub(super) fn between(old: &BindingRevision, new: &BindingRevision) -> Vec<Diffe
     all
 }
 
-/// Each kept revision, newest first, with what it changed. That is unknown for the oldest.
+/// Each revision that the binding keeps, newest first, with its differences from the revision
+/// before. The oldest has `None`, because there is nothing to compare it with.
 pub(super) fn history(binding: &Binding) -> Vec<(&BindingRevision, Option<Vec<Difference>>)> {
     let revisions = once(&binding.current).chain(&binding.earlier).enumerate();
     revisions.map(|(at, new)| (new, binding.earlier.get(at).map(|old| between(old, new)))).collect()

@@ -1,4 +1,9 @@
-//! The editor of rules: checks them against the recorded requests, and saves them as a binding.
+//! The editor for rules in the expression language CEL, which the built-in policy `cel` evaluates.
+//!
+//! Its form has two buttons. "Check rules" (the field `check`) runs the rules on the requests that
+//! the service has recorded, and shows whom they would have refused. "Save" stores them as the
+//! settings of a *binding*, which applies the policy to the locks that match a pattern. If the API
+//! finds mistakes in an expression, the editor marks them.
 
 use super::changes::save;
 use super::rules::{POLICY, Rules};
@@ -10,8 +15,10 @@ use crate::pages::prelude::*;
 #[template(path = "policies/editor.html")]
 struct Editor<'a> {
     cx: &'a Context<'a>,
+    /// The binding that is edited, and the version of the policy.
     subject: Subject,
     rules: Rules,
+    /// The result of "Check rules".
     report: Option<api::Backtested>,
 }
 
@@ -26,6 +33,8 @@ pub(crate) async fn editor(cx: &Context<'_>) -> Reply {
         if !is_check && let Some(name) = cx.run_if_posted(save(cx, &rule)).await {
             return cx.done(link("binding").with("name", name), Notice::Bound);
         }
+        // Nothing was saved. The form comes back with the visitor's edit, merged with any change
+        // that somebody else has made to the binding meanwhile.
         subject = subject.edited(cx, rule).await?;
         rules = Rules::stored(&subject.rule.settings);
         if is_check {

@@ -1,10 +1,16 @@
-//! A setting in a form: its label, and its value as one line of text, in the forms of `--set`.
+//! Converts between the settings of a policy and the fields of a form.
+//!
+//! A setting is a flag, an integer, a text or a list of texts. Its field holds one line of text,
+//! written as for the command line's `--set`. A field that the visitor does not touch must come
+//! back as the same value, or saving a form would silently change settings. So a value that plain
+//! text cannot carry is shown as JSON.
 
 use crate::pages::prelude::*;
 use api::SettingValue::{self, Flag, Int, Text, Texts};
 use leasehold_times::duration;
 use serde::de::DeserializeOwned;
 
+/// The name of a value's type, as a policy's description of its settings writes it.
 pub(super) fn kind(value: &SettingValue) -> &'static str {
     match value {
         Flag(_) => "flag",
@@ -14,9 +20,10 @@ pub(super) fn kind(value: &SettingValue) -> &'static str {
     }
 }
 
-/// A policy describes no labels, so they are made from its keys. The hint names a time's unit.
+/// Makes the label of a field from the setting's key, because a policy supplies no labels. The
+/// suffix `_ms` is dropped, since the hint below the field names the unit.
 pub(super) fn label(key: &str) -> String {
-    // The editor of rules has these two labels.
+    // These two settings get the labels that they have in the editor of CEL rules.
     let key = match key {
         "not_before" => "earliest_time",
         "max_ttl" => "longest_ttl",
@@ -39,7 +46,8 @@ pub(super) fn label(key: &str) -> String {
     label
 }
 
-/// Plain text, or JSON where plain text would come back from a form as another value.
+/// Writes a value as plain text, or as JSON if the plain text would come back from the form as
+/// another value.
 pub(super) fn show(value: &SettingValue) -> String {
     let plain = match value {
         Text(text) => text.clone(),
@@ -52,12 +60,12 @@ pub(super) fn show(value: &SettingValue) -> String {
     if survives { plain } else { json!(value).to_string() }
 }
 
-/// As [`show`], but an empty list is no text.
+/// Writes a list as [`show`] does, but an empty list as an empty field.
 pub(super) fn show_list(texts: &[String]) -> String {
     if texts.is_empty() { String::new() } else { show(&Texts(texts.to_vec())) }
 }
 
-/// The value in the form's field `name`, unless that is empty.
+/// Parses the form's field `name` as a value of the type `kind`. An empty field gives `None`.
 pub(super) fn read(cx: &Context<'_>, name: &str, kind: &str) -> Block<Option<SettingValue>> {
     let (key, text) = (name.strip_prefix("set.").unwrap_or(name), cx.value(name));
     let value = (!text.is_empty()).then(|| parse(key, kind, text)).transpose();
@@ -66,7 +74,8 @@ pub(super) fn read(cx: &Context<'_>, name: &str, kind: &str) -> Block<Option<Set
     })
 }
 
-/// Sets `value` to the word or the flag that is chosen in the field `name`, if the form has that.
+/// Sets an enum or a boolean to the option that is chosen in the field `name`. If the field is
+/// absent or empty, `value` stays as it is.
 pub(super) fn update<T: DeserializeOwned>(
     cx: &Context<'_>,
     name: &str,
@@ -79,6 +88,8 @@ pub(super) fn update<T: DeserializeOwned>(
     Ok(())
 }
 
+/// Parses the text of a field. The error describes the expected form, and completes the words "must
+/// be".
 fn parse(key: &str, kind: &str, text: &str) -> Result<SettingValue, &'static str> {
     match kind {
         "flag" => text.parse().map(Flag).or(Err("true or false")),
@@ -97,9 +108,10 @@ fn parse(key: &str, kind: &str, text: &str) -> Result<SettingValue, &'static str
     }
 }
 
-/// A plain number, a duration of the command line, or one as the pages write it: `1 min 30 s`.
+/// Parses a plain number of milliseconds, or a duration as the command line writes it (`1m30s`) or
+/// as the pages do (`1 min 30 s`).
 fn milliseconds(text: &str) -> Option<i64> {
-    // Without its space, `1 5s` would become 15 s.
+    // Spaces are removed below, which would turn the mistyped `1 5s` into 15 s.
     if text.split(char::is_alphabetic).any(|number| number.trim().contains(' ')) {
         return None;
     }

@@ -1,4 +1,8 @@
-//! The verdicts of a period, as counts and as a chart.
+//! The verdicts that policies gave in a period, as counts and as a chart.
+//!
+//! A *verdict* is a policy's answer to a request, such as allow or deny. Verdicts are counted for
+//! each *binding*, which applies a policy to some locks, and separately for its two modes: enforced
+//! verdicts take effect, while those in *shadow* mode are only counted.
 
 use crate::chart::{Chart, Frame, Kind, Series};
 use crate::format::Unit;
@@ -6,13 +10,16 @@ use crate::pages::period::{HOUR_MS, Period};
 use crate::pages::prelude::*;
 use api::{BindingMode, VerdictCounts};
 
-/// In the order of [`super::verdicts`]. Refusals have the colours that they have on Overview.
+/// The suffixes of the CSS classes `series-` for the verdicts, in the order of [`super::verdicts`].
+/// Verdicts that refuse a request have the same colours as in the overview's chart of refusals.
 const COLOURS: [&str; 5] = ["client", "3", "policy", "shed", "unavailable"];
 
 pub(super) struct History(api::Verdicts);
 
 impl History {
-    /// Of the binding with this name, or with none of all. Only a wrong query fails the whole page.
+    /// Reads the page's period, and the verdicts of one binding in it, or of all bindings if
+    /// `binding` is empty. The outer error means that the query is invalid, and fails the whole
+    /// page. Any other failure is in the inner `Block`, and only replaces the verdicts on the page.
     pub(super) async fn read(cx: &Context<'_>, binding: &str) -> Block<(Period, Block<Self>)> {
         let period = Period::read(cx, HOUR_MS)?;
         match period.get(cx, "/v1/verdicts").query("binding", binding).send().await {
@@ -21,12 +28,14 @@ impl History {
         }
     }
 
-    /// The times that the counts cover. They are whole steps, so they can exceed the chosen period.
+    /// The times that the counts cover. They are rounded to whole time steps, so they can exceed
+    /// the chosen period.
     pub(super) fn window(&self) -> &api::Window {
         &self.0.window
     }
 
-    /// The modes that have verdicts, or else this one.
+    /// The modes in which there were verdicts, or only `otherwise` if there were none. Each gets a
+    /// chart.
     pub(super) fn modes(&self, otherwise: &BindingMode) -> Vec<BindingMode> {
         let mut modes = vec![BindingMode::Enforce, BindingMode::Shadow];
         modes.retain(|mode| self.total(mode).total() > 0);
@@ -57,6 +66,8 @@ impl History {
         let series = occurred.map(|verdict| {
             let counts = self.points(*mode).iter().map(|step| super::verdicts(step)[verdict].1);
             let mut values = window.rates_at_least(counts);
+            // Releases before 0.7.0 did not count verdicts. A zero in one of their steps is
+            // unknown, and is not drawn.
             for (step, value) in values.iter_mut().enumerate() {
                 value.take_if(|rate| *rate == 0.0 && uncounted_steps.contains(&step));
             }

@@ -1,4 +1,8 @@
-//! The input of a policy in the test form: read from its fields, and written into them from a denial.
+//! Converts between the fields of the form "Test a request" and the input that a policy gets.
+//!
+//! That input has three parts: the `request` itself, `facts` such as the lock's previous grant, and
+//! the `load` of the service. `read` builds it from the form. `written` goes the other way, and
+//! fills the form from a recorded denial, so that the visitor can repeat the denied request.
 
 use super::fields;
 use crate::pages::prelude::*;
@@ -29,7 +33,7 @@ pub(super) const ENDINGS: [(&str, &str); 7] = [
     ("restored", "Restored"),
 ];
 
-/// The body of a test, without its settings.
+/// Builds the body of the API's test request from the form. The caller adds the policy's settings.
 pub(super) fn read(cx: &Context<'_>) -> Block<Value> {
     let ms = |key, default| fields::read(cx, key, "int").map(|ms| ms.unwrap_or(Int(default)));
     let holders = cx.required("resource_holders").unwrap_or("[]");
@@ -65,7 +69,7 @@ pub(super) fn read(cx: &Context<'_>) -> Block<Value> {
     Ok(body)
 }
 
-/// The text of each field.
+/// The text for each field of the form, by the field's name, that reproduces a denied request.
 pub(super) fn written(
     cx: &Context<'_>,
     denial: &api::DeniedRequest,
@@ -98,7 +102,8 @@ pub(super) fn written(
     texts
 }
 
-/// An empty field means now. A bare clock time is today's, also if that is still to come.
+/// Reads a time from a field. An empty field means now. A bare time of day means today, even if it
+/// is still to come, while the other pages would take it for yesterday.
 fn time(cx: &Context<'_>, key: &str) -> Block<api::Time> {
     let Ok(text) = cx.required(key) else { return Ok(cx.now) };
     let read = |text: &str| leasehold_times::read(text, cx.now, &cx.zone);
@@ -114,7 +119,7 @@ fn parsed<T: serde::de::DeserializeOwned>(key: &str, text: &str) -> Block<T> {
     serde_json::from_str(text).map_err(invalid)
 }
 
-/// Lines of `key=value`, or a JSON object.
+/// Parses metadata from lines of `key=value`, or from a JSON object.
 fn metadata(text: &str) -> Block<api::Metadata<'static>> {
     if text.starts_with('{') {
         return parsed("metadata", text);
@@ -132,7 +137,8 @@ fn metadata(text: &str) -> Block<api::Metadata<'static>> {
     Ok(pairs)
 }
 
-/// Lines, or JSON where lines would come back from the form as other metadata.
+/// Writes metadata as lines of `key=value`, or as JSON if such lines would come back from the form
+/// as different metadata.
 fn metadata_text(pairs: &api::Metadata<'static>) -> String {
     let lines: Vec<_> = pairs.0.iter().map(|(key, value)| format!("{key}={value}")).collect();
     let text = lines.join("\n");

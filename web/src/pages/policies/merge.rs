@@ -1,15 +1,23 @@
-//! Joins two edits of one revision of a binding, so that saving the later edit keeps the earlier.
+//! A three-way merge of two concurrent edits of a binding. A *binding* applies a version of a
+//! policy, with settings, to the locks that match a pattern.
+//!
+//! `base` is the revision that the visitor's form was opened with, `mine` is the visitor's edit,
+//! and `theirs` is what somebody else has saved meanwhile. The form then shows the merged binding,
+//! so that saving it keeps both edits. The merge works on the JSON form of a binding: objects are
+//! merged by field, and lists by item.
 
 use super::rules::{POLICY, Rules};
 use leasehold_wire::api::SetBinding;
 use serde_json::{Value, json};
 
-/// Where both have changed a single value, `mine` wins.
+/// Merges two edits of `base`. Where both have changed the same single value, `mine` wins.
 pub(super) fn bindings(base: &SetBinding, mine: &SetBinding, theirs: &SetBinding) -> SetBinding {
     let merged = serde_json::from_value(value(&json!(base), &json!(mine), &json!(theirs)));
     let mut merged: SetBinding = merged.unwrap_or_else(|_| mine.clone());
     if merged.policy == POLICY {
-        // Rules and messages are separate lists. Merged one by one, they would get out of step.
+        // The policy `cel` stores its rules and their messages in parallel lists. Merged
+        // separately, a message could end up with the wrong rule, so they are merged again as whole
+        // rules.
         let [base, mine, theirs] = [base, mine, theirs].map(|it| Rules::stored(&it.settings).list);
         let rules = Rules { list: list(&base, mine, theirs), ..Rules::stored(&merged.settings) };
         merged.settings = rules.applied_to(merged.settings.clone()).unwrap_or(merged.settings);
@@ -17,7 +25,7 @@ pub(super) fn bindings(base: &SetBinding, mine: &SetBinding, theirs: &SetBinding
     merged
 }
 
-/// `null` stands for an absent field.
+/// Merges one JSON value. `null` stands for an absent field.
 fn value(base: &Value, mine: &Value, theirs: &Value) -> Value {
     // An emptied list is absent, and a list of one item may be stored as a string.
     let items = |of: &Value| match of {
@@ -39,8 +47,9 @@ fn value(base: &Value, mine: &Value, theirs: &Value) -> Value {
     }
 }
 
-/// Keeps what either has added, and drops what either has removed. A new item of `mine`
-/// follows its predecessor, because in many lists the first match wins.
+/// Merges a list: it keeps the items that either side has added, and drops those that either has
+/// removed. An item that `mine` has added is put right after the item that precedes it in `mine`.
+/// Its position matters, because in many settings the first match wins.
 fn list<T: PartialEq>(base: &[T], mine: Vec<T>, mut theirs: Vec<T>) -> Vec<T> {
     if theirs == base {
         return mine;

@@ -1,4 +1,14 @@
-//! Policies and bindings: the pages that show them, and the reads that their forms share.
+//! The pages that show policies and bindings, and the reads that they share with the forms in the
+//! submodules.
+//!
+//! A *policy* is a WebAssembly program that the leader runs on a request, and its answer is a
+//! *verdict*. A *binding* applies a version of a policy, with settings, to the locks that match a
+//! pattern. Each change of a binding is a new *revision*, which the code also calls a `rule`. In
+//! *shadow* mode, a binding's verdicts are counted but have no effect. The API calls a built-in
+//! policy *ready* until its first binding stores it.
+//!
+//! A `Block` is the result of one read of the API. If that read fails, the page shows the error in
+//! its place, and still shows its other parts.
 
 mod case;
 mod changes;
@@ -23,7 +33,8 @@ use super::period::Period;
 use super::prelude::*;
 use history::History;
 
-/// The service keeps no more bindings than this, and fewer policies.
+/// The most bindings that the service stores. It stores fewer policies, so this limit serves for
+/// both lists.
 const CATALOG_MAX: usize = 1_024;
 
 #[derive(Template)]
@@ -32,8 +43,10 @@ struct Catalog<'a> {
     cx: &'a Context<'a>,
     bindings: Block<List<api::Binding>>,
     policies: Block<Vec<api::Policy>>,
+    /// The built-in policies on offer.
     ready: Vec<api::Policy>,
     period: Period,
+    /// The verdicts of the period.
     history: Block<History>,
 }
 
@@ -75,10 +88,11 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
 struct BindingPage<'a> {
     cx: &'a Context<'a>,
     binding: api::Binding,
+    /// The binding's CEL rules, if it binds the policy `cel`.
     rules: Option<rules::Rules>,
-    /// The settings that the binding leaves to its policy.
+    /// The settings that the binding does not set, so that the policy's defaults apply.
     defaults: Vec<api::SettingHelp>,
-    /// How to take a newer built-in policy.
+    /// Instructions for moving to a newer version of a built-in policy, if this release has one.
     update: Option<String>,
     /// The policy's newest version, unless the binding has it.
     newer: Option<u64>,
@@ -106,7 +120,8 @@ pub(super) async fn binding(cx: &Context<'_>) -> Reply {
     cx.page(BindingPage { cx, binding, rules, defaults, update, newer, policies, period, history })
 }
 
-/// Whether the version that a revision has used is known to be deleted.
+/// Whether the version of the policy that a revision used has been deleted. It is false if the
+/// stored policies could not be read.
 fn is_deleted(stored: &Block<Vec<api::Policy>>, rule: &api::BindingRevision) -> bool {
     let own = stored.iter().flatten().filter(|policy| policy.name == rule.policy);
     stored.is_ok() && own.flat_map(|policy| &policy.versions).all(|it| it.version != rule.version)
@@ -117,7 +132,9 @@ fn is_pause(outcome: &api::PolicyOutcome) -> bool {
     outcome.verdict == api::Verdict::Deny && outcome.retry_after_ms.is_some()
 }
 
-/// The counts cannot tell a working pause from a wrong rule, but the list of refusals can.
+/// Whether the binding has denied every request, which suggests a wrong rule. A policy that only
+/// pauses requests works as intended, but has the same counts, so the outcomes of the refused
+/// requests are checked too.
 fn denies_all(did: &api::BindingActivity) -> bool {
     let mut outcomes = did.refused.iter().filter_map(|row| row.outcome.as_ref());
     did.verdicts.deny > 0 && did.verdicts.deny == did.verdicts.total() && !outcomes.all(is_pause)
@@ -128,7 +145,7 @@ fn verdicts(counts: &api::VerdictCounts) -> [(&'static str, u64); 5] {
     [("Allowed", allow), ("Adjusted", adjust), ("Denied", deny), ("Shed", shed), ("Failed", failed)]
 }
 
-/// The input of a denial, as JSON.
+/// The input that the policy saw when it denied a request, as formatted JSON.
 fn seen(api::DeniedRequest { request, facts, load, .. }: &api::DeniedRequest) -> String {
     format!("{:#}", json!({"request": request, "facts": facts, "load": load}))
 }
@@ -142,7 +159,8 @@ fn earlier_label(rule: &api::BindingRevision) -> String {
     format!("Whom revision {} {did}", rule.revision)
 }
 
-/// The form that makes a new binding of a policy.
+/// A link to the form that creates a binding of this policy. The policy `cel` has an editor of its
+/// own.
 fn bind_link(policy: &str) -> Link {
     link(if policy == rules::POLICY { "rules" } else { "bind" }).with("policy", policy)
 }
@@ -163,14 +181,14 @@ async fn builtin_policies(cx: &Context<'_>) -> Block<Vec<api::Policy>> {
     cx.get("/v1/ready-policies").all(CATALOG_MAX).await
 }
 
-/// What is probably wrong with the patterns of a binding.
+/// Warnings about those patterns of a binding that probably do not match what their author meant.
 fn doubts(rule: &api::BindingRevision) -> impl Iterator<Item = String> {
     let patterns = [&rule.pattern].into_iter().chain(&rule.except);
     let of_settings = api::pattern::doubt_of_settings(&rule.policy, &rule.settings);
     patterns.filter_map(|it| api::pattern::doubt(it)).chain(of_settings)
 }
 
-/// The bindings whose patterns cover a resource.
+/// The bindings whose pattern matches this lock, and whose exceptions do not.
 pub(super) async fn covering(cx: &Context<'_>, resource: &str) -> Block<Vec<api::Binding>> {
     let covers =
         |text: &String| api::pattern::Pattern::parse(text).is_ok_and(|it| it.matches(resource));

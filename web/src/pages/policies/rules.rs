@@ -1,4 +1,11 @@
-//! The rules of a `cel` binding: as its settings hold them, and as the editor's form does.
+//! Converts the rules of the built-in policy `cel` between the settings of a binding and the fields
+//! of the editor.
+//!
+//! A rule is a condition in the expression language CEL that a request must meet, with an optional
+//! message for the denied client. The settings store the rules as three parallel lists: `rules`,
+//! `messages` and `message_expressions`. The editor has one row for each rule, with the fields
+//! `rule-N`, `message-N` and `computed-N`. Both also have the two single expressions `not_before`
+//! and `max_ttl`.
 
 use super::mistakes::Mistake;
 use crate::pages::prelude::*;
@@ -6,8 +13,9 @@ use api::SettingValue::{Text, Texts};
 
 /// The built-in policy that runs rules.
 pub(super) const POLICY: &str = "cel";
-/// The policy takes no more.
+/// The most rules that the policy accepts.
 const RULES_MAX: usize = 16;
+/// The settings that the editor shows and writes.
 const KEYS: [&str; 5] = ["rules", "messages", "message_expressions", "not_before", "max_ttl"];
 
 #[derive(Default, PartialEq)]
@@ -27,7 +35,7 @@ impl Expression {
 pub(super) struct Rule {
     pub(super) condition: Expression,
     pub(super) message: String,
-    /// It computes the message.
+    /// An expression that computes the message. `message` is used if it is empty or fails.
     pub(super) computed: Expression,
 }
 
@@ -39,22 +47,26 @@ impl Rule {
     }
 }
 
-/// One of the lists that a binding stores its rules in.
+/// Picks the part of a rule that goes into one of the three lists of the settings.
 type Column = fn(&Rule) -> &String;
 
 pub(super) struct Rules {
     pub(super) list: Vec<Rule>,
+    /// Computes the earliest time at which a request is allowed.
     pub(super) not_before: Expression,
+    /// Computes the longest TTL that a request gets.
     pub(super) max_ttl: Expression,
 }
 
 impl Rules {
-    /// Absent if the binding has other settings: an admin can upload any policy under that name.
+    /// The rules of a binding, or `None` unless it binds `cel` and has only the settings in `KEYS`.
+    /// The name alone proves nothing, because an admin can upload any policy under it.
     pub(super) fn of(bound: &api::BindingRevision) -> Option<Self> {
         let has_only_rules = bound.settings.keys().all(|key| KEYS.contains(&key.as_str()));
         (bound.policy == POLICY && has_only_rules).then(|| Self::stored(&bound.settings))
     }
 
+    /// Reads the rules from the settings of a binding.
     pub(super) fn stored(settings: &api::Settings) -> Self {
         let messages = texts(settings, "messages");
         let computed = texts(settings, "message_expressions");
@@ -67,9 +79,11 @@ impl Rules {
         Self { list: list.collect(), not_before: single("not_before"), max_ttl: single("max_ttl") }
     }
 
-    /// Empty rows are dropped, so that the form numbers the rules as the policy does.
+    /// Reads the rules from the posted form. Empty rows are dropped, so that the form numbers the
+    /// rules as the policy's error messages do.
     pub(super) fn typed(cx: &Context<'_>) -> Self {
-        // Two merged edits can have more rules than the policy takes. None may vanish unseen.
+        // After a merge of two edits, the form can have up to twice as many rules as the policy
+        // accepts. All are read, so that the visitor gets an error instead of silently losing some.
         let rows = (1..=2 * RULES_MAX).map(|number| Rule {
             condition: Expression::new(cx.value(&format!("rule-{number}"))),
             message: cx.value(&format!("message-{number}")).to_owned(),
@@ -117,7 +131,7 @@ impl Rules {
         Ok(settings)
     }
 
-    /// Gives each expression the mistakes that the API's refusal names in it.
+    /// Attaches to each expression the mistakes that the API's error names in it.
     pub(super) fn mark(&mut self, failure: &Failure) {
         for (at, Rule { condition, computed, .. }) in self.list.iter_mut().enumerate() {
             for (key, written) in [("rules", condition), ("message_expressions", computed)] {

@@ -1,31 +1,46 @@
-//! The version that a form binds or tries, with the settings that it describes.
+//! The state that four forms share: binding a policy, editing CEL rules, testing a request, and
+//! back-testing (running a policy on recorded requests).
+//!
+//! The *subject* of such a form is one version of a policy, and the binding that is being made of
+//! it. A *binding* applies a version of a policy, with settings, to the locks that match a pattern.
+//! Each version describes the settings that it takes, and the form has a field `set.KEY` for each.
+//!
+//! Somebody else may change the binding while the form is open. The hidden field `seen` therefore
+//! holds the number of the revision that the form is based on. If the binding has a newer one,
+//! `Subject::edited` merges both changes, and the form shows the result before it is saved.
 
 use super::changes::{is_changed_meanwhile, revision};
 use super::{all_policies, binding_path, builtin_policies, fields, merge, policy_path};
 use crate::pages::prelude::*;
 
 pub(super) struct Subject {
-    /// The binding that fills the form at first.
+    /// The stored binding that the form was opened for, if any.
     pub(super) binding: Option<api::Binding>,
-    /// The binding as it is now or as it was edited, or the defaults of a new one.
+    /// The content of the binding: as it is stored, as the visitor has edited it, or the defaults
+    /// for a new one.
     pub(super) rule: api::SetBinding,
-    /// Whether `rule` has gained somebody else's change. The form then shows it, not what was sent.
+    /// Whether somebody else's change has been merged into `rule`. The fields then show `rule`, and
+    /// not the values that the browser sent.
     pub(super) is_merged: bool,
     pub(super) policy: api::Policy,
     pub(super) version: u64,
     pub(super) summary: String,
+    /// Whether the version is a large policy, for which `leasehold policy test` needs `--large`.
     pub(super) is_large: bool,
     /// Each setting, and the text in its field.
     pub(super) fields: Vec<(api::SettingHelp, String)>,
 }
 
 impl Subject {
-    /// Reads `binding`, `policy` and `version`. The version is the bound one, or else the newest.
+    /// Finds the subject from the fields `binding`, `policy` and `version`. The field `switch`,
+    /// which the tab of another version sends, overrides `version`. The default is the version that
+    /// is bound, or else the newest.
     pub(super) async fn read(cx: &Context<'_>) -> Block<Self> {
         Self::read_or(cx, None).await
     }
 
-    /// As [`Self::read`], with the policy for a form that names neither one nor a binding.
+    /// As [`Self::read`], but uses the policy `default` if the form names neither a policy nor a
+    /// binding.
     pub(super) async fn read_or(cx: &Context<'_>, default: Option<&str>) -> Block<Self> {
         let binding: Option<api::Binding> = match cx.value("binding") {
             "" => None,
@@ -55,7 +70,8 @@ impl Subject {
         let (version, is_large) = (chosen.version, chosen.tier == api::Tier::Large);
         rule.version = Some(version);
         let api::PolicyAbout { summary, mut settings, .. } = chosen.about;
-        // Without a field, saving the form would drop such a setting unseen.
+        // The binding may have a setting that this version does not describe. It gets a field too,
+        // or saving the form would silently drop it.
         for (key, value) in &rule.settings {
             if settings.iter().all(|described| described.key != *key) {
                 let (key, kind) = (key.clone(), fields::kind(value).into());
@@ -71,7 +87,8 @@ impl Subject {
         Ok(Self { binding, rule, is_merged: false, policy, version, summary, is_large, fields })
     }
 
-    /// As [`Context::run_if_posted`], but a version's tab only sends the form to keep what was typed.
+    /// As [`Context::run_if_posted`], but does nothing if the visitor has only switched to another
+    /// version. The tab of a version posts the form merely to keep what was typed.
     pub(super) async fn run_if_posted<T>(
         &self,
         cx: &Context<'_>,
@@ -80,15 +97,17 @@ impl Subject {
         if cx.has_any(&["switch"]) { None } else { cx.run_if_posted(action).await }
     }
 
-    /// The binding with these settings, and with the fields that say which requests it evaluates.
-    /// Both a trial and a save send this, so that they cannot disagree.
+    /// The binding with these settings, and with the form's fields that say which requests it
+    /// evaluates. A back-test and a save both start from this, so that the binding that is saved is
+    /// the one that was tested.
     pub(super) fn typed(
         &self,
         cx: &Context<'_>,
         settings: api::Settings,
     ) -> Block<api::SetBinding> {
         let mut rule = self.rule.clone();
-        // Spaces around a pasted pattern are dropped, but those of the bound one are part of it.
+        // A pattern that was edited is trimmed, because pasting often adds spaces. An unedited
+        // pattern is kept exactly, because its spaces are a part of it.
         if cx.raw("pattern") != rule.pattern {
             cx.value("pattern").clone_into(&mut rule.pattern);
         }
@@ -105,7 +124,8 @@ impl Subject {
         Ok(rule)
     }
 
-    /// Takes an edit that is not saved, and adds what others have changed since the form was opened.
+    /// Makes the visitor's unsaved edit `mine` the content of the form. If somebody else has
+    /// changed the binding since the form was opened, both changes are merged.
     pub(super) async fn edited(self, cx: &Context<'_>, mine: api::SetBinding) -> Block<Self> {
         let Some(binding) = self.binding.as_ref().filter(|it| is_changed_meanwhile(cx, it)) else {
             return Ok(Self { rule: mine, ..self });
@@ -115,15 +135,19 @@ impl Subject {
         Ok(Self { is_merged: true, ..Self::of(cx, self.binding, rule).await? })
     }
 
-    /// The revision that saving may replace. It advances only once the form has the newer changes.
+    /// The value of the hidden field `seen`, which is the revision that saving may replace. It
+    /// advances to the current revision only after a merge. Otherwise the next Save would overwrite
+    /// a change that the form does not contain.
     pub(super) fn seen(&self, cx: &Context<'_>) -> Option<u64> {
         let sent = cx.number("seen").ok().flatten().filter(|_| !self.is_merged);
         self.binding.as_ref().map(|binding| sent.unwrap_or(binding.current.revision))
     }
 
-    /// A refusal in the words of the form, and not in those of the API or the command line.
+    /// Rewords an error of the API, so that it names the form's fields, and not the API's fields or
+    /// the options of the command line.
     pub(super) fn reworded(&self, failure: &Failure) -> Failure {
-        // The fields of the test form are those of the API without their group.
+        // The API's field `request.ttl_ms` is the test form's field `ttl_ms`, and likewise for
+        // `load` and `facts`.
         let path = failure.field.as_deref().unwrap_or_default();
         let mut failure = match path.split_once('.') {
             Some(("request" | "load" | "facts", name)) => failure.clone().of_field(path, name),
@@ -140,7 +164,8 @@ impl Subject {
         failure
     }
 
-    /// The settings that were posted. An empty field leaves the policy its default.
+    /// The settings that were posted. An empty field is left out, so that the policy's default
+    /// applies.
     pub(super) fn settings(&self, cx: &Context<'_>) -> Block<api::Settings> {
         let mut settings = api::Settings::new();
         for (api::SettingHelp { key, kind, .. }, _) in &self.fields {
@@ -155,12 +180,15 @@ impl Subject {
         self.policy.name == super::rules::POLICY
     }
 
+    /// The API's path for an action on this version, such as `test` or `backtest`.
     pub(super) fn path(&self, action: &str) -> String {
         format!("{}/versions/{}/{action}", policy_path(&self.policy.name), self.version)
     }
 }
 
-/// Reads the list: a single policy would wait for the report of every node.
+/// Finds a stored or built-in policy, and its version `number`, or else its newest version. It
+/// reads the lists of policies, because the API's route for a single policy would wait for a report
+/// from every node.
 pub(super) async fn find_version(
     cx: &Context<'_>,
     name: &str,

@@ -1,4 +1,8 @@
-//! Trying a version without effect: on one request, or on the recorded ones.
+//! The two forms that try a version of a policy without affecting any client.
+//!
+//! A *test* evaluates one request that the visitor describes, or that is copied from a recorded
+//! denial. A *back-test* runs the version on the past requests that the service has recorded, and
+//! shows which of them would get a different verdict.
 
 use super::input::{self, ENDINGS, LOAD};
 use super::subject::Subject;
@@ -11,7 +15,8 @@ const REDACTED: &str = "A part of this request is redacted, so the test may give
 const GONE: &str =
     "This denial is gone. A node keeps only the last ones, and forgets them when it restarts.";
 
-/// The tone and the word of an answer, or of the lack of one.
+/// The CSS class and the label for a policy's outcome. `None` means that the policy failed to give
+/// one.
 fn label(outcome: &Option<api::PolicyOutcome>) -> (&'static str, &'static str) {
     match outcome.as_ref().map(|outcome| outcome.verdict) {
         _ if outcome.as_ref().is_some_and(is_pause) => ("info", "Not yet"),
@@ -24,7 +29,7 @@ fn label(outcome: &Option<api::PolicyOutcome>) -> (&'static str, &'static str) {
     }
 }
 
-/// A time in the body of a test.
+/// The time at a JSON pointer in the body that a test has sent to the API.
 fn time_in(posted: &Value, pointer: &str) -> Option<api::Time> {
     posted.pointer(pointer)?.as_u64().map(api::Time)
 }
@@ -34,16 +39,16 @@ fn time_in(posted: &Value, pointer: &str) -> Option<api::Time> {
 struct Test<'a> {
     cx: &'a Context<'a>,
     subject: Subject,
-    /// The body that was posted, and its result.
+    /// The body that was sent to the API, and the result of the test.
     tested: Option<(Value, api::PolicyTested)>,
-    /// The fields of the denial that the form was opened with.
+    /// If the form was opened from a recorded denial, the text of each field that reproduces it.
     filled: BTreeMap<&'static str, String>,
-    /// What to know about that denial.
+    /// A warning that the recorded denial is redacted or gone.
     caveat: Option<&'static str>,
 }
 
 impl Test<'_> {
-    /// What a field has before anybody types into it.
+    /// The initial text of a field: that of the recorded denial, or else a default.
     fn first(&self, key: &str) -> &str {
         let default = match key {
             "ttl_ms" => "30s",
@@ -53,7 +58,7 @@ impl Test<'_> {
         self.filled.get(key).map_or(default, String::as_str)
     }
 
-    /// Whether one of the rarely used fields is set.
+    /// Whether the section with the rarely used fields is open. It is if one of them is filled in.
     fn is_expanded(&self) -> bool {
         !self.filled.is_empty()
             || self.cx.has_any(&["operation", "mode", "at", "priority", "principal"])
@@ -98,7 +103,8 @@ pub(crate) async fn backtest(cx: &Context<'_>) -> Reply {
     cx.page(Backtest { cx, subject, report })
 }
 
-/// Puts the recorded requests to the binding that saving `rule` would make.
+/// Runs a back-test: evaluates the recorded requests with the binding that saving `rule` would
+/// create.
 pub(super) async fn replay(
     cx: &Context<'_>,
     subject: &Subject,

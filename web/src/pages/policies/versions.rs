@@ -1,10 +1,12 @@
-//! Uploading and deleting versions of a policy.
+//! The forms that upload a WebAssembly file as a new version of a policy, and that delete a
+//! version.
 
 use super::subject::find_version;
 use super::{all_bindings, policy_path};
 use crate::pages::prelude::*;
 
-/// The checks of an upload, in their order. A refusal names only the one that failed.
+/// The checks that the service makes of an upload, in their order. Its error names only the check
+/// that failed, so the page needs this list to show which ones passed and which were not run.
 const STEPS: [&str; 7] = ["size", "parse", "structure", "component", "compile", "link", "describe"];
 
 #[derive(Template)]
@@ -14,11 +16,13 @@ struct Upload<'a> {
     uploaded: Option<api::PolicyUploaded>,
     /// The bindings that have another version of the uploaded policy.
     behind: Vec<api::Binding>,
-    /// The index of the check that failed, and what it found.
+    /// The index in `STEPS` of the check that failed, and its message.
     rejected: Option<(usize, &'a str)>,
 }
 
-/// Shows the checks instead of redirecting. A reload is harmless: equal bytes are one version.
+/// Uploads a policy. Unlike most actions it answers with a page, which lists the checks, and not
+/// with a redirect. A reload does no harm, because uploading the same bytes again creates no new
+/// version.
 pub(crate) async fn upload(cx: &Context<'_>) -> Reply {
     let upload = async {
         let file = cx
@@ -37,11 +41,14 @@ pub(crate) async fn upload(cx: &Context<'_>) -> Reply {
     cx.page(Upload { cx, uploaded: Some(new), behind, rejected: None })
 }
 
+/// The upload form, with the failed check if an upload was just refused.
 pub(crate) fn upload_page(cx: &Context<'_>) -> Reply {
     let rejected = cx.failure().and_then(failed_check);
     cx.page(Upload { cx, uploaded: None, behind: Vec::new(), rejected })
 }
 
+/// Takes the failed check and its message out of the API's error. The message loses its prefix, and
+/// its advice for users of `curl`.
 fn failed_check(failure: &Failure) -> Option<(usize, &str)> {
     let step = failure.reason.as_ref().filter(|_| failure.code == api::Code::InvalidPolicy)?;
     let found = failure.detail.trim_start_matches(&format!("the policy fails at step {step}: "));

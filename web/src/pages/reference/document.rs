@@ -1,4 +1,9 @@
-//! Reads the OpenAPI document: operations, the fields of schemas, and example commands.
+//! Reads the service's OpenAPI document for the pages of the API reference: its operations, the
+//! fields of its schemas, and an example `curl` command for each operation.
+//!
+//! The document stays untyped JSON. Indexing a `Value` gives `null` for a missing key, and `text`,
+//! `items` and `entries` treat that as empty, so optional parts of the document need no special
+//! cases.
 
 use leasehold_wire::api::order::{InOrder, rank};
 use serde_json::{Map, Value, json};
@@ -22,6 +27,7 @@ pub(super) struct Operation<'a> {
     pub(super) method: String,
     pub(super) path: &'a str,
     pub(super) summary: &'a str,
+    /// The operation's whole object in the document.
     pub(super) spec: &'a Value,
 }
 
@@ -29,7 +35,8 @@ pub(super) struct Operation<'a> {
 pub(super) struct Field<'a> {
     pub(super) name: &'a str,
     pub(super) required: bool,
-    /// The type in words. `schema` completes it, as in "list of" and "Holder".
+    /// The type in words, such as "integer" or "list of ". If the type is or contains a named
+    /// schema, the page appends `schema` as a link, which gives "list of Holder".
     pub(super) kind: String,
     pub(super) schema: Option<&'a str>,
     pub(super) description: &'a str,
@@ -45,6 +52,7 @@ pub(super) fn example_of(message: &Value) -> Option<InOrder<'_>> {
     entries(&message["content"]).find_map(|(_, body)| body.get("example")).map(InOrder::new)
 }
 
+/// The name of the schema that a `$ref` points to.
 fn reference(schema: &Value) -> Option<&str> {
     schema["$ref"].as_str()?.rsplit('/').next()
 }
@@ -83,13 +91,14 @@ impl Document {
         fields
     }
 
-    /// `spec` is a schema, or a parameter or header that has one.
+    /// Describes one field. `spec` is its schema, or a parameter or header that has a schema.
     pub(super) fn field<'a>(&'a self, name: &'a str, spec: &'a Value) -> Field<'a> {
         let (kind, schema) = self.kind(spec.get("schema").unwrap_or(spec));
         let description = text(&spec["description"]);
         Field { name, required: spec["required"] == true, kind, schema, description }
     }
 
+    /// The `kind` and the `schema` of a `Field` with this schema.
     fn kind<'a>(&'a self, schema: &'a Value) -> (String, Option<&'a str>) {
         for (key, words) in [("items", "list of "), ("additionalProperties", "map of ")] {
             if schema[key].is_object() {
@@ -142,7 +151,8 @@ impl Document {
         if is_signed_in {
             lines.push(r#"-H "Authorization: Bearer $LEASEHOLD_CREDENTIAL""#.to_owned());
         }
-        // A conditional change needs one of these, so the document requires neither.
+        // A conditional change needs one of these two headers. The document cannot mark either as
+        // required, but the command would fail without one.
         let takes = |name: &str| items(&operation.spec["parameters"]).any(|it| it["name"] == name);
         let conditions = [("If-None-Match", "*"), ("If-Match", "\"1\"")];
         let condition = conditions.into_iter().find(|(name, _)| takes(name));
@@ -162,7 +172,9 @@ impl Document {
         lines.join(" \\\n  ")
     }
 
-    /// A valid value. The names are ones that a service in use is unlikely to have.
+    /// Makes up a valid value for the field `name`, with only the required members of an object.
+    /// Its names and ids are ones that a real service is unlikely to have, so that running a copied
+    /// example does not hit a real lock or node.
     fn example(&self, name: &str, schema: &Value) -> Value {
         let schema = self.resolve(schema);
         if let Some(first) = items(&schema["oneOf"]).next() {

@@ -1,4 +1,6 @@
-//! The API reference: an index, and a page for each operation and each type.
+//! The API reference, which is rendered from the service's own OpenAPI document. Without a query
+//! the page is the index. With `operation=ID` or `type=NAME` it describes one operation or one
+//! schema.
 
 mod document;
 
@@ -10,9 +12,10 @@ use document::{Document, Field, Operation, content, entries, example_of, items, 
 struct Index<'a> {
     cx: &'a Context<'a>,
     description: &'a str,
-    /// Name, description, operations.
+    /// The name, the description and the operations of each tag of the document.
     groups: Vec<(&'a str, &'a str, Vec<Operation<'a>>)>,
     types: Vec<&'a String>,
+    /// The `curl` command that acquires a lock.
     example: Option<String>,
 }
 
@@ -22,13 +25,13 @@ struct Entry<'a> {
     cx: &'a Context<'a>,
     title: &'a str,
     description: &'a str,
-    /// With its example.
+    /// The operation with its example command, or `None` on the page of a type.
     operation: Option<(Operation<'a>, String)>,
-    /// The examples of its responses, each with its status.
+    /// The example responses, each with its HTTP status.
     answers: Vec<(&'a String, String)>,
-    /// Heading, media type, fields.
+    /// The heading, the media type and the fields of each table.
     tables: Vec<(&'a str, &'a str, Vec<Field<'a>>)>,
-    /// Status, and the meanings of its codes.
+    /// Each HTTP status of an error, with the meanings of its error codes.
     errors: Vec<(&'a String, &'a str)>,
 }
 
@@ -118,7 +121,9 @@ fn describe<'a>(
     }
 }
 
-/// The address that the browser used. It goes into a shell command, so an odd one is dropped.
+/// The base URL that the browser used, for the example commands. It comes from request headers, and
+/// readers paste it into a shell. So a header is ignored if it has any character that an address
+/// does not need.
 fn origin(cx: &Context<'_>) -> String {
     let plain =
         |text: &&str| text.chars().all(|c| c.is_ascii_alphanumeric() || ".-_:[]/".contains(c));
