@@ -1,4 +1,13 @@
-//! Acquire: a request is granted, queued or refused.
+//! Applies an acquire: the request is granted the lock, joins the lock's queue, or is refused.
+//!
+//! A queued request has a *ticket*, which is its place in the queue. Every grant and ticket belongs
+//! to a lease: either a *single* lease, which the acquire opens and which ends with that grant, or
+//! an *explicit* lease, which the client has opened before and which can hold many grants. A
+//! *repeat* is an acquire with a request id that the table already knows.
+//!
+//! The request's *approval* records what its policies saw on the leader. If that has changed since,
+//! nothing is granted until the policies have evaluated the request again. A ticket that waits for
+//! this evaluation is *called*, and the lock is reserved for it meanwhile.
 
 use crate::command::{Acquire, Basis, Command};
 use crate::ids::{LeaseId, TicketId, Token};

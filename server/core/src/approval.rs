@@ -23,7 +23,7 @@ use std::sync::Arc;
 /// When the list overflows, its oldest entry is widened to all locks, so a forgotten change is
 /// never missed. The only cost is that a waiter from before that change is evaluated once more.
 const REBINDINGS_MAX: usize = 64;
-/// The most recent grants that are remembered for policies that read a lock's previous grant.
+/// How many of the newest grants are remembered, for policies that read a lock's previous grant.
 ///
 /// Usually far fewer grants are made between an acquire's evaluation and its log entry. If more
 /// were made, we cannot tell whether one was of the same lock, so the acquire is evaluated again.

@@ -1,11 +1,17 @@
-//! Finds the grants, leases and clients of a scope or a prefix, by going through its locks.
+//! Finds the grants, leases and clients that belong to a few locks, such as those of a small team.
 //!
-//! The lists of those are not ordered by the names of locks. So a scan for a quiet team's page
-//! passes the entries of all other teams. A census costs as much as the team holds, which is too
-//! much for a busy team, so that team's lists use the scan.
+//! The lists of grants, leases and clients are not ordered by lock name. To fill a page for one
+//! scope or name prefix, a scan of such a list must skip the entries of everybody else, which is
+//! slow if the scope has few entries. A *census* works the other way round: it reads the matching
+//! locks, and collects the tokens, leases and owners of their holders and waiters. Pages are then
+//! taken from those sets.
 //!
-//! A census is taken in one step. In several, it could miss a client that moves from a lock that is
-//! still to be read to a lock that has been read.
+//! The cost of a census grows with the number of matching locks, grants and tickets. So it gives up
+//! at a limit, and the caller then falls back on the scan.
+//!
+//! A census reads all its locks from one state of the table. If the table could change in between,
+//! the census could miss a client that releases a lock which has not been read yet, and acquires
+//! one which has.
 
 use crate::ids::{LeaseId, Token};
 use crate::index::ByClientId;
@@ -19,7 +25,8 @@ use std::collections::BTreeSet;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
-/// What the locks that match a filter had at one revision.
+/// The tokens, leases and owners of all holders and waiters of the locks that match a filter, at
+/// one revision of the table.
 #[derive(Debug, Default)]
 pub struct Census {
     locks: usize,
@@ -53,7 +60,7 @@ impl Census {
         Some(census)
     }
 
-    /// The numbers of locks, grants, tickets, leases and owners.
+    /// The numbers of locks, grants, tickets, leases and owners in the census, in that order.
     #[must_use]
     pub fn totals(&self) -> [usize; 5] {
         [self.locks, self.tokens.len(), self.tickets, self.leases.len(), self.owners.len()]
@@ -71,9 +78,12 @@ impl Census {
         cut(tokens.map(|token| (*token, table.grant(*token))), limit, wanted)
     }
 
-    /// A page of [`LockTable::leases`] with at most one lease, which is either in the census or an
-    /// explicit lease of one of the `principals`. Such a lease may be empty, and then no lock leads
-    /// to it.
+    /// Returns the lease with the next id after the cursor `after`, as a page of
+    /// [`LockTable::leases`] with at most one item.
+    ///
+    /// Besides the leases in the census, this finds the leases that one of the `principals` has
+    /// opened explicitly. Such a lease may have no grant or ticket, and the census cannot find it
+    /// through any lock then.
     #[must_use]
     pub fn next_lease(
         &self,
@@ -91,7 +101,8 @@ impl Census {
         Slice { items, next: id.map(LeasesAfter::Lease) }
     }
 
-    /// A page of [`LockTable::clients`] with at most one owner, which is in the census.
+    /// Returns the census's next owner after the cursor `after`, as a page of
+    /// [`LockTable::clients`] with at most one item.
     #[must_use]
     pub fn next_client(&self, table: &LockTable, after: Option<Owner>) -> Slice<ClientView, Owner> {
         let from = after.map_or(Unbounded, |owner| Excluded(ByClientId(Arc::new(owner))));

@@ -1,4 +1,8 @@
-//! Explains a client's position on a resource and what blocks it.
+//! Explains a client's position on a resource: what the client holds or waits for there, who is
+//! ahead of it, and which limit or deadlock would refuse a new request. This only reads the table.
+//!
+//! A client is named by its client id. Several principals can use the same id, and each pair of a
+//! principal and a client id is a separate *owner*.
 
 use crate::command::Mode;
 use crate::index::Piece;

@@ -1,4 +1,8 @@
-//! Counts what each owner has, and stores each owner's name once for all its grants and leases.
+//! Counts the leases, grants, tickets and remembered requests of each *owner*, which is a principal
+//! together with a client id.
+//!
+//! The map also holds the one shared copy of each owner's names, to which all of that owner's
+//! grants and leases point.
 
 use crate::cow_map::CowMap;
 use crate::name::Owner;
@@ -66,7 +70,10 @@ impl Clients {
     }
 }
 
-/// Most searches are for the stored copy of an owner, whose address spares a comparison of the names.
+/// Returns a function that compares a key of the map with `owner`.
+///
+/// Most callers pass the very copy of the owner that the map stores. The function therefore
+/// compares the addresses first, and reads the names only if the addresses differ.
 fn compare_with(owner: &Owner) -> impl Fn(&Key) -> Ordering {
     let wanted = (owner.client.checksum(), owner);
     move |(checksum, stored)| match std::ptr::eq(&**stored, owner) {

@@ -93,7 +93,8 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
         self.get_or_default_by(|stored| stored.cmp(key), || key.clone())
     }
 
-    /// The same, with a search like that of [`Self::get_by`].
+    /// Returns the stored key and the value of the entry for whose key `compare` returns `Equal`.
+    /// If there is no such entry, inserts the default value under the result of `key` first.
     pub(crate) fn get_or_default_by(
         &mut self,
         compare: impl Fn(&K) -> Ordering,
@@ -205,8 +206,8 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
     /// one.
     fn find_by(&self, compare: impl Fn(&K) -> Ordering) -> Result<Place, Place> {
         let Some(last) = self.chunks.last() else { return Err((0, 0)) };
-        // Skip the search if no other key is higher. That is common, because tokens, tickets
-        // and the rows of a snapshot are inserted in ascending order.
+        // Skip the search if the wanted key is the map's highest key, or above it. That is common,
+        // because tokens, tickets and the rows of a snapshot are inserted in ascending order.
         match last.last().map(|(highest, _)| compare(highest)) {
             Some(Ordering::Less) => return Err((self.bounds.len(), last.len())),
             Some(Ordering::Equal) => return Ok((self.bounds.len(), last.len() - 1)),

@@ -1,4 +1,8 @@
-//! A digest of rows that is stable across builds.
+//! Feeds the rows of a snapshot into a hash. Nodes compare the resulting *digest* to check that the
+//! same log has given them the same state.
+//!
+//! Members may run different releases, so every release must compute the same digest for the same
+//! rows. A field that was added later is therefore hashed only if it is set.
 //!
 //! Each row starts with a tag for its kind, and each field of variable size with its length. So two
 //! different rows never feed the same bytes to the hash.

@@ -1,4 +1,8 @@
-//! Time-outs that the leader decides: expired leases, drained grants and unclaimed grants.
+//! Applies the timeouts that the leader has detected on its clock.
+//!
+//! There are three: a lease was not renewed in time; a grant that an operator is *draining*, by
+//! refusing its renewals, has reached its deadline; or a client has not received or claimed its new
+//! grant in time.
 
 use crate::command::EndedHow;
 use crate::ids::{LeaseId, Token};

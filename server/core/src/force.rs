@@ -1,4 +1,7 @@
-//! Forced release by an operator.
+//! Applies an operator's forced release of a grant.
+//!
+//! The grant either ends at once, or is *drained*: its renewals are refused, so that it ends at its
+//! deadline and the holder has time to stop.
 
 use crate::command::{EndedHow, ForceWhen};
 use crate::ids::Token;

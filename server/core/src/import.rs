@@ -2,6 +2,11 @@
 //!
 //! Any contradiction between the rows fails the whole import, because a node that accepted a broken
 //! state would pass it on to others.
+//!
+//! The rows must come in the order in which a snapshot writes them, beginning with the *head*,
+//! which holds the state's counters. Everything that can be derived, such as the queues, the
+//! indexes and the counts per client, is not in the rows and is rebuilt here. A *single* lease is
+//! one that was opened for one grant, and an *item* is a grant or a ticket.
 
 use crate::command::Mode;
 use crate::ids::{LeaseId, TicketId, Token};

@@ -3,10 +3,13 @@
 //!
 //! Snapshots omit them and an import rebuilds them. [`sound`](crate::LockTable::sound) checks them.
 //!
-//! The keys of clients omit the principal, so a list finds a client by its id alone. It shows that
-//! client's locks in the order of the index, not by name. Keys that hold a client id begin with the
-//! id's checksum, which is faster to compare. The resulting order of clients is arbitrary, and no
-//! outcome or row depends on it.
+//! An *item* is a grant or a ticket. A *single* lease has one item and ends with it, and an
+//! *explicit* lease can have many. An *owner* is a principal together with a client id.
+//!
+//! The indexes of items and leases by client ignore the principal, so a list can find them by the
+//! client id alone. Their keys begin with a checksum of the client id, which is faster to compare
+//! than the text. That puts the clients in an arbitrary order, which is safe because no outcome of
+//! a command and no row of a snapshot depends on it.
 
 use crate::cow_map::CowMap;
 use crate::ids::{LeaseId, TicketId, Token};
@@ -25,14 +28,16 @@ pub(crate) struct Index {
     /// The explicit leases, by client id. Single leases are not listed here, because each is found
     /// through its one grant or ticket in `items`.
     leases: CowMap<ClientKey<LeaseId>, ()>,
-    /// The explicit leases again, by principal. A team's empty leases are found through this.
+    /// The explicit leases, by the principal that opened them. A lease without items belongs to no
+    /// lock, so a list for one team finds it only through this index.
     opened: CowMap<(Principal, LeaseId), ()>,
     /// The owners that have a lease. Owners that have only ended requests are left out, because
     /// there may be a million of them.
     pub(crate) owners: CowMap<ByClientId, ()>,
     /// Resources with a queue.
     pub(crate) contended: CowMap<ResourceName, ()>,
-    /// The resources that winners of elections hold, each with the number of those grants.
+    /// The resources that are held by the winner of a client's leader election, each with the
+    /// number of such grants on it.
     pub(crate) elections: CowMap<ResourceName, usize>,
 }
 

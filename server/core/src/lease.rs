@@ -1,4 +1,9 @@
-//! Opens and ends leases, and tracks their grants and tickets.
+//! Opens and ends leases, and tracks their *items*, which are their grants and tickets.
+//!
+//! A *single* lease is opened by an acquire, has that one item, and ends with it. An *explicit*
+//! lease is opened by a command of its own, and can have thousands of items. Removing all of them
+//! in one command would delay other requests. So a large lease is first marked as *ending*, which
+//! makes it unusable, and the leader proposes `Continue` commands until all its items are gone.
 
 use crate::command::{Caller, EndedHow, LeftHow, OpenLease};
 use crate::ids::LeaseId;

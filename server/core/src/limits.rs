@@ -100,8 +100,9 @@ pub struct DomainLimits {
     /// No lock rule reads them.
     #[serde(skip)]
     pub share: Share,
-    /// The hold time above which the leader limits the domain's holders, stored from command
-    /// version 8 on. No lock rule reads it.
+    /// The domain's hold target, in milliseconds: while its holders keep their locks for longer
+    /// than this, the leader admits fewer of them. It is stored from command version 8 on. No lock
+    /// rule reads it.
     #[serde(skip)]
     pub hold_target_ms: Option<u32>,
 }

@@ -5,6 +5,10 @@
 //!
 //! A cursor must not reveal a name outside of the caller's scope. So a scan of locks skips from one
 //! part of the scope to the next, and a page of leases or clients ends at an item that is shown.
+//!
+//! An *item* of a client or a lease is one of its grants or tickets. A [`Piece`] is the sort key of
+//! an item in the index by client. A *single* lease has one item and ends with it, and an
+//! *explicit* lease can have many.
 
 use crate::ids::{LeaseId, TicketId, Token};
 use crate::index::Piece;
@@ -93,7 +97,8 @@ pub struct ClientView {
     pub tickets: u32,
 }
 
-/// A page being filled.
+/// A page that is being filled. It takes up to `limit` items and scans up to `scan_max` entries.
+/// `last` is the cursor from which the next page would continue.
 pub(crate) struct Page<T, K> {
     items: Vec<T>,
     limit: usize,
@@ -118,9 +123,10 @@ impl<T, K> Page<T, K> {
     /// Moves the cursor to `key`, and adds the item that was found there. Returns false if the page
     /// must end before `key`.
     ///
-    /// A full page goes on until it meets another item. Otherwise the last page of a filtered list
-    /// would have a cursor that leads to nothing. Its cursor stays at its last item, because a
-    /// later key may belong to a grant outside of the caller's scope.
+    /// A full page ends only when the scan meets one more matching item, or reaches its limit.
+    /// Otherwise the last page of a filtered list would have a cursor that leads to an empty page.
+    /// Meanwhile the cursor stays at the page's last item, because a later key could reveal a grant
+    /// outside of the caller's scope.
     fn advance(&mut self, key: K, found: Option<T>) -> bool {
         self.scanned += 1;
         if self.items.len() >= self.limit {
@@ -131,18 +137,23 @@ impl<T, K> Page<T, K> {
         true
     }
 
+    /// Ends the page before the end of the list, with a cursor for the next page.
     fn cut(self) -> Slice<T, K> {
         Slice { items: self.items, next: self.last }
     }
 
+    /// Ends the page as the last one of the list, without a cursor.
     fn end(self) -> Slice<T, K> {
         Slice { items: self.items, next: None }
     }
 }
 
 impl LockTable {
-    /// Lists locks by name, or one client's locks in the [`Piece`] order of its first item on each.
-    /// If that client holds a lock, its grant is among the holders that are shown.
+    /// Lists the locks that match `filter`, by name.
+    ///
+    /// If the filter names a client, the locks are instead in the [`Piece`] order of that client's
+    /// first grant or ticket on each. If the client holds a lock, its grant is then always among
+    /// the holders that are shown.
     #[must_use]
     pub fn locks(&self, filter: &LockFilter, limit: usize) -> Slice<LockView, LocksAfter> {
         let view = |name, lock| self.view_of(name, lock, HOLDERS_SHOWN, 0);
@@ -220,14 +231,18 @@ impl LockTable {
         page.end()
     }
 
-    /// Whether `piece` is the client's first grant on a lock in the list's order, or its first
-    /// ticket if it has no grant there. A list shows the lock only at that item, so that no later
-    /// page repeats the lock. Tickets count last, because a new ticket sorts before the grants that
-    /// the list has yet to reach, and would hide a held lock.
+    /// Whether the list of a client's locks shows this lock at the item `piece`.
     ///
-    /// An earlier item is both among the lock's items and among the client's. Either may be very
-    /// many, so we read both side by side until one ends. If both exceed `SCAN_MAX`, the lock may
-    /// be listed again, which is better than missing it.
+    /// The list goes through the client's items, and the client may have several on one lock. So
+    /// that no later page repeats the lock, it is shown only at the client's first grant on it, or
+    /// at its first ticket if it has no grant there. Grants take precedence because a new ticket
+    /// can sort before the cursor. If that ticket counted as the first item, the list would never
+    /// show a lock that the client holds all along.
+    ///
+    /// We could search for an earlier item either among the lock's items or among the client's, and
+    /// either set may be very large. So we read both side by side, and stop when the shorter one
+    /// ends. If both have more than `SCAN_MAX` items, we give up, and the lock may be listed twice,
+    /// which is better than missing it.
     fn is_first_item(
         &self,
         client: &ClientId,
@@ -464,7 +479,8 @@ impl LockTable {
 }
 
 impl LockFilter {
-    /// Whether a scan by name passes over some locks without reading them.
+    /// Whether a scan by name can skip some locks without reading them, because the filter has a
+    /// prefix, a domain or a limited scope, or selects only elections.
     #[must_use]
     pub fn skips_names(&self) -> bool {
         let has_prefix = self.prefix.is_some() || self.domain.is_some();

@@ -1,4 +1,8 @@
-//! Pages of live grants, newest first. Each page scans a bounded number of them.
+//! Pages of the grants that have not ended, newest first: of all locks, of one lock, or of one
+//! client.
+//!
+//! A page looks at no more than `SCAN_MAX` entries, so that it does not keep the table locked for
+//! long. It may therefore be short or empty, and still have a cursor for the next page.
 
 use crate::ids::Token;
 use crate::index::Piece;
@@ -71,6 +75,8 @@ impl LockTable {
     }
 }
 
+/// Fills a page with up to `limit` of the `grants` that are `wanted`. Each entry comes with the key
+/// that serves as its cursor. An entry without a grant is skipped, but counts towards `SCAN_MAX`.
 pub(crate) fn cut<'a, K: Copy>(
     grants: impl Iterator<Item = (K, Option<&'a Arc<Grant>>)>,
     limit: usize,

@@ -1,4 +1,8 @@
-//! The state machine: applies a log entry and returns outcomes and events.
+//! The entry point of the state machine: applies the commands of one log entry to the lock table,
+//! and returns their outcomes and the events that they have caused.
+//!
+//! Every node applies the same entries, and must reach the same state. So the rules use no clock,
+//! randomness or I/O, and take the time from the entry's header.
 
 use crate::command::{Command, Header};
 use crate::ids::{LeaseId, Revision, TicketId};

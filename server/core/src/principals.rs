@@ -91,7 +91,8 @@ impl Principals {
     }
 }
 
-/// The metadata of all grants, tickets and leases together.
+/// The total size of the metadata of all grants, tickets and leases: its bytes, and its number of
+/// key-value pairs.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct MetadataTotal {
     pub(crate) bytes: u64,

@@ -1,4 +1,10 @@
-//! A resource's queue: joining, ageing, granting and leaving.
+//! Manages a lock's queue: adds and removes waiters, grants to them in turn, and raises the
+//! priority of those that are overtaken too often.
+//!
+//! A *ticket* is a waiter's place in the queue. It is *attached* while a connected request waits on
+//! it. A client may repeat its request, and the ticket's `attachment` numbers these attempts. A
+//! ticket is *called* if its turn has come but its policies must be evaluated again, and the lock
+//! is reserved for it meanwhile.
 //!
 //! A ticket is *detached* while no request waits on it: between two parts of a long wait, and after
 //! a change of leader. It gets no grant then, because its client may be gone.
@@ -71,7 +77,8 @@ impl Step<'_> {
 
     /// The ticket whose turn is next, and whether the holders admit it.
     fn first_in_queue(&self, resource: &ResourceName) -> Option<(Arc<Ticket>, bool)> {
-        // Few locks have a queue, so the first search is short and usually spares the second.
+        // Look in the small index of locks with waiters first. Most locks have no queue, and then
+        // we need not search the large map of all locks.
         self.state.index.contended.get(resource)?;
         let lock = self.state.locks.get(resource)?;
         let (_, id) = self.state.next_in_turn(lock)?;
@@ -222,7 +229,7 @@ impl Step<'_> {
 
     /// Returns the ticket if `attachment` is still its latest attempt.
     ///
-    /// Fails if the ticket is gone, or if a repeat has attached to it since. So a late time-out or
+    /// Fails if the ticket is gone, or if a repeat has attached to it since. So a late timeout or
     /// hang-up of an earlier attempt cannot end the wait of the repeat.
     fn attached_as(&self, id: TicketId, attachment: u32) -> Result<Arc<Ticket>, Refusal> {
         let ticket = self.state.tickets.get(&id).ok_or(Refusal::NotWaiting)?;

@@ -1,4 +1,8 @@
-//! Release, and the steps common to every end of a grant.
+//! Applies a holder's release, and has the steps that every end of a grant shares, be it a release,
+//! an expiry or an operator's action.
+//!
+//! The grant is removed from its lock and its lease, its request id is remembered as ended, and its
+//! record is emitted for the history.
 
 use crate::command::{Command, EndedHow, GrantRef};
 use crate::ids::Token;

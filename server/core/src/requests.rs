@@ -1,4 +1,14 @@
-//! Idempotency: remembers request ids and handles repeats.
+//! Makes acquires idempotent, by remembering their request ids.
+//!
+//! A client that gets no response sends its acquire again with the same request id. Such a *repeat*
+//! finds the ticket or grant of the first attempt, instead of making a second one. The id is still
+//! remembered for a while after the request has ended, so that a delayed copy is refused instead of
+//! getting a lock that nobody would release.
+//!
+//! The records of ended requests, and those of ended leases, are numbered in the order of their
+//! end. Their number is limited for each client and for the whole cluster, and the oldest are
+//! forgotten first. The cluster's newest records are *spared*: the limit per client does not remove
+//! them.
 
 use crate::acquire::outdated;
 use crate::clients::Client;
@@ -17,10 +27,13 @@ use std::sync::Arc;
 /// its content, so this fingerprint matches any request with that id.
 pub(crate) const UNSEEN: u64 = 0;
 
-/// This many of the cluster's newest ended requests and leases are spared from the limit per client.
-/// A busy client ends 64 requests within milliseconds, and a repeat that was delayed for longer would
-/// be granted again, to nobody. The records take 6 MiB, and twice that while a snapshot or a backup
-/// still holds their predecessors.
+/// How many of the cluster's newest records of ended requests and leases are exempt from the limit
+/// per client.
+///
+/// A busy client reaches that limit, 64 by default, within milliseconds. Without the exemption, a
+/// copy of an acquire that was delayed for longer would count as new, and get a lock that no client
+/// is waiting for. This many records take 6 MiB, or twice that while a snapshot or a backup still
+/// refers to the records that they have replaced.
 const SPARED_MAX: u64 = 12_288;
 
 impl Step<'_> {
@@ -153,8 +166,10 @@ impl Step<'_> {
         let row = EndedRow { seq, how, ended_at_ms: self.now_ms(), what };
         self.state.ended.insert(seq, Arc::new(row));
 
-        // The limit per client applies to the owner of the record that this insertion pushes out
-        // of the spared ones. So a client's burst is forgotten even if that client never returns.
+        // With this insertion, the record numbered `unspared` stops being one of the spared newest
+        // ones. Enforce the limit per client on the owner of that record. If we enforced it on the
+        // owner of the new record, the excess of a client that sends a burst and never returns
+        // would stay.
         let unspared = seq.saturating_sub(self.spared());
         let owner = self.state.ended.get(&unspared).and_then(|row| match &row.what {
             EndedWhat::Request { owner, .. } => Some(owner.clone()),
@@ -165,8 +180,9 @@ impl Step<'_> {
         }
     }
 
-    /// How many of the newest records are spared. They get at most half of the cluster's limit, so
-    /// that one busy client cannot crowd out the records of quiet clients.
+    /// How many of the newest records are exempt from the limit per client; none before command
+    /// version 8. They take at most half of the cluster's limit, so that one busy client cannot
+    /// crowd out the records of quiet clients.
     fn spared(&self) -> u64 {
         match self.state.head.command_version {
             Command::EIGHTH.. => SPARED_MAX.min(self.state.limits.ended_max / 2),
@@ -174,8 +190,9 @@ impl Step<'_> {
         }
     }
 
-    /// Forgets the oldest record of `owner` and that of the cluster, each if it exceeds its limit.
-    /// Of the owner's records, only those up to the number `unspared` can go.
+    /// Forgets the oldest record of `owner` if the owner has too many, unless that record is
+    /// spared, which means that its number is above `unspared`. Then forgets the cluster's oldest
+    /// record if the cluster has too many.
     fn evict_oldest(&mut self, owner: Option<&Arc<Owner>>, unspared: u64) {
         let Limits { client_ended_max, ended_max, .. } = *self.state.limits;
         let of_client = owner.and_then(|owner| self.state.clients.get(owner));
@@ -198,7 +215,8 @@ impl Step<'_> {
             EndedWhat::Request { owner, id, .. } => {
                 self.state.requests.remove(&RequestKey::new(owner.clone(), id.clone()));
                 self.state.change_client(owner, |Client { ended, .. }| {
-                    // It is nearly always the oldest.
+                    // The record is nearly always the client's oldest, so this search ends at the
+                    // first element.
                     if let Some(at) = ended.iter().position(|other| *other == seq) {
                         ended.remove(at);
                     }

@@ -57,8 +57,8 @@ pub struct Restore {
     pub token_floor: u64,
     /// The wall clock, in milliseconds.
     pub now_ms: u64,
-    /// How long new grants are paused, at most a year. The state cannot tell this, because it knows
-    /// nothing of the TTLs that were granted after it was saved.
+    /// How long new grants are paused, in milliseconds; at most a year. The caller must supply
+    /// this, because the state knows nothing of the TTLs that were granted after it was saved.
     pub pause_ms: u64,
 }
 

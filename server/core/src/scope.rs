@@ -1,4 +1,5 @@
-//! The resources that a caller may use or see.
+//! Scopes, which limit the resources that a caller may use or see. A credential carries a scope,
+//! and lists use it to hide the locks of other teams.
 
 use crate::name::DEFAULT_DOMAIN;
 use std::fmt;

@@ -62,7 +62,8 @@ enum Source {
     /// The locks of the filter's client, or without a client the locks that have waiters. They are
     /// not in the order of the list, so the search must read all of them.
     Unsorted,
-    /// All locks that match the filter, by name. The search must read all of these too.
+    /// All locks that match the filter, by name. They are not in the order of the list, so the
+    /// search must read all of them.
     All,
 }
 
@@ -113,11 +114,13 @@ impl LockSearch {
         Self { filter, text, order, after, limit, sources, rank, position: None, best }
     }
 
-    /// A second search for the same page, if there is one that may need fewer steps. Call this
-    /// before the first step.
+    /// Returns a search that finds the same page in another way, if that way may need fewer steps.
+    /// The caller can run both in turns, and take the page of the one that finishes first. Call
+    /// this before the first step.
     ///
-    /// A search by age passes the grants of all other locks until its page is full. If the filter
-    /// takes few locks, reading all of those is cheaper.
+    /// A search by the age of grants reads the grants of all locks until its page is full, which
+    /// takes long if few locks match the filter. The alternative reads only the matching locks, and
+    /// sorts them.
     #[must_use]
     pub fn alternative(&self) -> Option<Self> {
         let may_be_cheaper = self.sources.contains(&Source::Grants) && self.filter.skips_names();

@@ -1,4 +1,5 @@
-//! The state as rows, and its digest.
+//! Takes a snapshot of the state, and turns it into a stream of rows for storage, or into a
+//! *digest*: a hash by which nodes check that their states are equal.
 
 use crate::approval::Outdating;
 use crate::catalog::Catalog;

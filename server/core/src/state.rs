@@ -1,4 +1,10 @@
-//! The data of the lock table.
+//! The data structures of the lock table. The rules that change them are in the other modules.
+//!
+//! A lock has holders, each with a grant, and a queue of *tickets*, which are the places of its
+//! waiters. A ticket is *attached* while a connected request waits on it, and *detached* otherwise.
+//! It is *called* while the lock is reserved for it and its policies are evaluated again. Every
+//! grant and ticket belongs to a lease: a *single* lease has just one and ends with it, and an
+//! *explicit* lease can have many. An *owner* is a principal together with a client id.
 
 use crate::approval::Outdating;
 use crate::catalog::Catalog;

@@ -1,4 +1,5 @@
-//! A value of the catalog.
+//! The type of the values in the catalog, which is the replicated map that stores policies,
+//! bindings and credentials.
 
 use crate::fnv::Digest;
 use std::fmt;

@@ -1,4 +1,9 @@
-//! Bounded reads of single items. Lists are in [`list`](crate::list).
+//! Reads single locks, leases, grants and counters from the lock table, without changing it. Pages
+//! of many items are in [`list`](crate::list).
+//!
+//! A *ticket* is a waiter's place in a queue. It is *called* while the lock is reserved for it and
+//! its policies are evaluated again. An *owner* is a principal together with a client id. A *stamp*
+//! is a time in milliseconds that follows the wall clock, but never goes back.
 
 use crate::calendar::Calendar;
 use crate::catalog::Catalog;
@@ -87,7 +92,7 @@ pub struct Counts {
     pub ended: usize,
     /// Bytes of metadata.
     pub metadata_bytes: u64,
-    /// Entries of metadata, each a key with its value.
+    /// The number of key-value pairs in all metadata.
     pub metadata_entries: u64,
     /// Bytes of the resource names and request ids of the grants.
     pub name_bytes: u64,
@@ -204,7 +209,8 @@ impl LockTable {
         self.state.queue_len(resource)
     }
 
-    /// Whether a resource has waiters. It searches only the locks that have some.
+    /// Whether a resource has waiters. This is cheaper than [`Self::queue_len`], because it
+    /// searches only the index of locks with waiters.
     #[must_use]
     pub fn has_waiters(&self, resource: &ResourceName) -> bool {
         self.state.index.contended.contains(resource)
@@ -235,7 +241,8 @@ impl LockTable {
         self.state.domains.get(name).copied()
     }
 
-    /// A domain's hold target, if it has one.
+    /// A domain's hold target, if it has one: the hold time above which the leader admits fewer
+    /// holders in that domain.
     #[must_use]
     pub fn hold_target(&self, domain: &str) -> Option<Duration> {
         let target_ms = self.state.domains.get(domain)?.limits.hold_target_ms?;

@@ -1,4 +1,4 @@
-//! The commands of clients, and their parts.
+//! The commands that clients send, such as an acquire, and the types of their fields.
 
 use super::verdict::PolicyVerdict;
 use crate::approval::Approval;

@@ -1,4 +1,8 @@
 //! The command versions, which let members of different releases share one log.
+//!
+//! Every command needs a minimum version, and the cluster has a current version in its replicated
+//! state. The leader raises the cluster's version only when all members support the new one, and
+//! proposes no command that needs a higher one. So no member gets a command that it cannot apply.
 
 use super::Command;
 use super::ending::LeftHow;
@@ -26,10 +30,12 @@ impl Command {
     /// It also changes two rules. Later requests can pass a detached ticket whenever the holders
     /// would admit that ticket. And stamps go on advancing after the wall clock was set back.
     pub const SEVENTH: u16 = 7;
-    /// Version 8 adds the hold targets of domains. It also remembers the cluster's newest ended
-    /// requests, however many of them one client has sent.
+    /// Version 8 adds the hold targets of domains. It also exempts the cluster's newest ended
+    /// requests from the limit per client, so that a busy client's request ids are not forgotten
+    /// within milliseconds.
     pub const EIGHTH: u16 = 8;
-    /// The lowest version at which a leader serves. Older versions only replay their logs.
+    /// The lowest version at which a leader serves requests. A new leader first raises an older
+    /// cluster to this version, so the rules of lower versions are needed only to replay old logs.
     pub const OLDEST_SERVED: u16 = Self::SEVENTH;
     /// The highest version that this build applies.
     pub const NEWEST: u16 = Self::EIGHTH;

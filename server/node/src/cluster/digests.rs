@@ -22,7 +22,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The time-out for a peer's reply.
+/// The timeout for a peer's reply.
 const REPLY_WITHIN: Duration = Duration::from_secs(2);
 /// The pause before the voters are asked again for a missing digest.
 const AGAIN: Duration = Duration::from_secs(2);

@@ -1,10 +1,14 @@
-//! Starts an election as soon as the leader is gone, without waiting for Raft's time-outs.
+//! Starts an election as soon as the leader is gone, without waiting for Raft's timeouts.
 //!
 //! A voter that sees that the leader is gone ([`Replica::sees_gone`]) asks the other voters for
 //! pre-votes. Raft would refuse these while the leader's lease runs, but a voter that also sees the
 //! leader gone grants them here. The election starts only with a quorum of pre-votes, and the vote
 //! guard and Raft decide it as always. A pre-vote changes nothing in Raft, so a single voter that
 //! is mistaken cannot disturb a healthy leader.
+//!
+//! A *pre-vote* asks a voter whether it would vote for the candidate, without starting a new term.
+//! The leader's *lease* is the time after its last heartbeat in which Raft lets no follower vote
+//! for another node.
 
 use crate::cluster::peers::PeerClient;
 use crate::cluster::replica::Replica;
@@ -23,7 +27,8 @@ use std::time::{Duration, Instant};
 /// How often a voter checks whether the leader has fallen silent. A refused connection wakes the
 /// check at once, but silence causes no event, and so needs polling.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
-/// The same under a profile that fails over quickly.
+/// How often a voter checks for a silent leader under the Raft profile `lan`, which replaces such a
+/// leader after about half a second.
 const LOOK_EVERY_IF_QUICK: Duration = Duration::from_millis(25);
 
 pub(crate) struct Failover {

@@ -41,11 +41,12 @@ impl FollowerReads {
         until_applied(replica, self.read_index(replica).await?).await
     }
 
-    /// Like [`Self::catch_up`], but waits without a time limit for as long as the leader stays the
+    /// Gets a read index from the leader, and waits until it is applied here. Unlike
+    /// [`Self::catch_up`], this waits without a time limit for as long as the leader stays the
     /// same.
     ///
-    /// It keeps waiting for the first read index. If it asked again after each time-out, a node
-    /// that lags behind under load would get a higher index each time, and might never reach it.
+    /// The read index is requested only once. If we asked again after each timeout, a node that
+    /// lags behind under load would get a higher index each time, and might never reach it.
     async fn catch_up_with_retries(&self, replica: &Replica) -> Result<(), Failure> {
         let vote = || replica.raft.server_metrics().borrow_watched().vote;
         let asked_under = vote();
@@ -75,6 +76,9 @@ async fn until_applied(replica: &Replica, index: u64) -> Result<(), Failure> {
 
 /// Makes this follower a [witness](crate::cluster::witness) by catching up with the leader, and
 /// does so again whenever it stops being a witness. Never returns.
+///
+/// A witness is a process that has had all committed entries. In a later election, it can therefore
+/// vouch that the winner's log is not an old copy.
 pub(crate) async fn stay_witness(replica: &Replica) {
     /// The pause after a failed attempt. It is short, because a starting node is not ready until it
     /// is a witness.

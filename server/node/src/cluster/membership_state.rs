@@ -1,4 +1,8 @@
-//! Whether a node is still joining, is a member, or was removed.
+//! Tracks whether this node is still starting or joining, is a member, or was removed from its
+//! cluster.
+//!
+//! While the node waits, the state holds a text that says what for. That text is logged, and is
+//! part of the node's status.
 
 use std::fmt;
 use tokio::sync::watch;
@@ -60,6 +64,7 @@ impl MembershipState {
         }
     }
 
+    /// Ends the wait, and marks this node as a member. Does nothing if the node was removed.
     pub(crate) fn admit(&self) {
         self.state.send_if_modified(|state| {
             let waiting = matches!(state, Stage::Waiting(_));

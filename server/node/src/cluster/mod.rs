@@ -5,7 +5,7 @@
 //! 1. A term has at most one leader, and a node that has stopped leading never leads that term
 //!    again (`leader::leadership`). So the term alone tells whether a decision that a leader took
 //!    from its memory, such as an expiry, is still valid.
-//! 2. A leader steps down if no quorum has answered it for twice the longest election time-out. A
+//! 2. A leader steps down if no quorum has answered it for twice the longest election timeout. A
 //!    process that was frozen first gets time to receive its pending messages. openraft has no call
 //!    to step down, so the leader votes for another member in the next term.
 //! 3. A follower reports that it knows no leader once the leader has been silent for so long that

@@ -1,4 +1,9 @@
-//! This node as a Raft replica: which node leads, how stale the state is, whether it may serve.
+//! This node as a Raft replica: which node leads, how stale the state is, and whether this node may
+//! serve.
+//!
+//! `Replica` bundles the handles that the rest of the node shares, and answers these questions from
+//! Raft's metrics and from the node's recent contact with its peers. An elected leader *serves*
+//! only after it has committed what must precede its first grant, such as a token jump.
 
 use crate::answer::Failure;
 use crate::cluster::membership_state::MembershipState;
@@ -35,8 +40,9 @@ pub(crate) struct Replica {
     pub(crate) guard: Arc<VoteGuard>,
     pub(crate) witnesses: Arc<Witnesses>,
     pub(crate) restored: Arc<RestoreMark>,
-    /// The token floor with which this process began a new cluster, or else 0. While the last token
-    /// is no higher, that cluster has granted nothing.
+    /// If this process has bootstrapped a new cluster, the last token right after the bootstrap,
+    /// and otherwise 0. A new cluster's tokens can start at a floor, so only a last token above
+    /// this value shows that the cluster has granted a lock.
     pub(crate) first_floor: AtomicU64,
     pub(crate) network: SharedNetworkState,
     pub(crate) timing: Timing,
@@ -168,15 +174,19 @@ impl Replica {
 
     /// Whether the leader's process or machine seems to have stopped.
     ///
-    /// That is so if the leader has closed its connection and its address refuses new ones, or if
-    /// it sends no heartbeats, has left a ping overdue, and then answers no new connection either.
-    /// The answer is a guess, and turns false again with the leader's next message.
+    /// The process seems to have ended if the leader has closed its connection, and its address
+    /// refuses new ones. It seems to be frozen or cut off if it sends no heartbeats, has not
+    /// answered a ping in time, and has not answered on a new connection since. The result is a
+    /// guess, and turns false again with the leader's next message.
     ///
-    /// The new connection tells a frozen leader from a firewall that has forgotten the open ones.
-    /// The ping tells it from a slow disk, which can delay Raft's messages, but never that answer.
+    /// Missing heartbeats alone would start needless elections. A slow disk can delay Raft's
+    /// messages, but not the answer to a ping. And a firewall that has forgotten the open
+    /// connections stops the pings too, but lets a new connection through.
     pub(crate) fn sees_gone(&self, leader: u64) -> bool {
-        /// Both limits under the profile `wan`: four times the time-out of a ping. Raft's own
-        /// time-out is 5 s there, and a lock with the default TTL would be lost in that time.
+        /// Under every Raft profile but `lan`: how long the heartbeats must be missing, and how
+        /// long the leader must be unreachable after an overdue ping. It is four times the timeout
+        /// of a ping. Under `wan`, Raft itself waits up to 5 s before an election, and a lock with
+        /// the default TTL would be lost in that time.
         const SILENCE_MAX: Duration = Duration::from_millis(1_600);
 
         let pools = &self.identity.pools;
@@ -210,7 +220,8 @@ impl Replica {
         self.wait_while(|| self.leader().is_none_or(|leader| leader == before)).await;
     }
 
-    /// Waits for as long as a condition on the leadership holds.
+    /// Waits until `holds` returns false. It is checked whenever Raft's metrics or this node's
+    /// leadership change, and at least every `ASK_AGAIN`.
     async fn wait_while(&self, holds: impl Fn() -> bool) {
         let mut metrics = self.raft.server_metrics();
         let mut leading = self.leading.clone();

@@ -1,4 +1,8 @@
-//! Builds this node's reports for its peers.
+//! Builds the reports that this node gives to its peers.
+//!
+//! The status report describes the node's Raft state, disk and network, and answers every ping. The
+//! reports on a [`Topic`] are written by higher layers, such as the statistics, and are opaque
+//! bytes here.
 
 use crate::cluster::membership_state::MembershipState;
 use crate::cluster::network_state::SharedNetworkState;

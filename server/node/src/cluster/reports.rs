@@ -29,6 +29,7 @@ pub(crate) struct Collector {
     lines: parking_lot::Mutex<Lines<Line>>,
 }
 
+/// The client for one member. `silent` says whether the last call to that member has timed out.
 #[derive(Clone)]
 struct Line {
     client: Arc<Mutex<PeerClient>>,

@@ -1,4 +1,5 @@
-//! Why a node did not start.
+//! The errors with which the start of a node can fail. Most of their messages tell the operator
+//! what to do next.
 
 use crate::config::NodeConfig;
 use crate::storage::fatal::AnyError;
@@ -57,7 +58,7 @@ pub enum StartError {
         #[source]
         cause: std::io::Error,
     },
-    /// The heartbeat interval and the election time-outs do not fit together.
+    /// The heartbeat interval and the election timeouts do not fit together.
     #[error("invalid Raft settings: {0}")]
     Settings(String),
     /// Raft did not start.

@@ -1,4 +1,6 @@
-//! A backup's head, history pieces and end. `backup::frame` frames them.
+//! Encodes the three kinds of frame that a backup has besides the chunks of its snapshot: the
+//! header, the pieces of the history, and the trailer. `backup::frame` adds each frame's length and
+//! checksum.
 
 use super::{DecodeError, Format, read, write};
 use crate::codec::{BackupEnd, BackupHead, Parcel};
@@ -8,7 +10,8 @@ const HEAD: Format = Format { what: "backup header", version: 1 };
 const PIECE: Format = Format { what: "history frame of a backup", version: 1 };
 const END: Format = Format { what: "backup trailer", version: 1 };
 
-/// Holds rows in their stored form, each with its own version byte.
+/// A piece of the history in a backup. Its fields are those of a `Parcel`. The rows stay encoded as
+/// they are in the history file, each with its own version byte.
 #[derive(Serialize, Deserialize)]
 struct StoredPiece<'a> {
     dropped_ms: u64,

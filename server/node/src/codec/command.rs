@@ -1,7 +1,12 @@
-//! Commands in log entries: a tag, then the fields.
+//! Encodes the commands in a log entry: each is a numeric tag, followed by its fields in postcard.
 //!
-//! Tags 0 to 18 are version 1 and equal the variant's position in [`Command`]. Later tags are
-//! listed here, because a command that gains a field takes a second tag.
+//! The tags 0 to 18 belong to the commands of command version 1, and equal the variant's position
+//! in [`Command`]. The later tags are the constants in this file. Some stand for a new command. The
+//! others stand for an old command with fields that were added later, which serde skips and this
+//! file writes after the old fields. A command that does not use the new fields keeps its old tag
+//! and bytes, so that older releases can still read it.
+//!
+//! The tags that end in `_FROM` add the address from which the client's request came.
 
 use super::{DecodeError, Grow, Reader};
 use leasehold_core::Command;
@@ -72,7 +77,8 @@ fn encode<F: Flavor>(command: &Command, out: F) -> F::Output {
         {
             write(&(SET_DOMAIN_SHARE, order, limits.share), out)
         }
-        // Version 1. There is no wildcard, so a new variant does not compile without a tag.
+        // These commands of version 1 use their derived encoding. The match has no wildcard, so
+        // that it fails to compile if somebody adds a command and forgets its tag.
         Command::Release(_)
         | Command::Renew { .. }
         | Command::EndLease { .. }

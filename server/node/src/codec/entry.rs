@@ -1,11 +1,12 @@
-//! Log entries.
+//! Encodes the entries of the Raft log, both for the log's file and for messages to peers.
 //!
-//! Layout: version byte, CRC-32 of all that follows (little endian), the highest version of the
-//! commands inside (two bytes, little endian), postcard. redb checks its pages only during repair,
-//! so without the CRC a flipped bit would be applied.
+//! An entry consists of a version byte, the CRC-32 of all that follows (little endian), the highest
+//! command version that its commands need (two bytes, little endian), and then its log id and
+//! payload in postcard. The CRC is checked whenever the entry is decoded, so that a flipped bit is
+//! never applied.
 //!
-//! The command version comes first, so that an older node reports it instead of misreading the
-//! commands.
+//! The command version precedes the commands, so that a node whose release is too old reports that,
+//! instead of misreading them.
 
 use super::command::{read_command, write_command};
 use super::raft::{StoredMembers, log_id_in, log_id_out, members_in, members_out};
@@ -23,11 +24,11 @@ const CRC_BYTES: usize = 4;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Peeked {
     pub(crate) log_id: LogId,
-    /// The command version required to apply it.
+    /// The command version that a node must support to apply the entry.
     pub(crate) needs: u16,
 }
 
-/// Follows the log id. A batch is followed by `count` commands.
+/// The start of an entry's payload, which follows the log id. After `Batch` come `count` commands.
 #[derive(Serialize, Deserialize)]
 enum StoredPayload {
     Blank,

@@ -1,4 +1,8 @@
-//! The history's values: ended grants, audit records and blocks of changes.
+//! Encodes the values in the history file: the records of ended grants, the audit records, and
+//! blocks of the changes that watchers read.
+//!
+//! A *tail* holds the fields that a later release has added to a value. It follows the original
+//! fields, and is left out while they are unset.
 
 use super::{DecodeError, Format, Reader, read, versioned, write, write_tail, write_tails};
 use crate::change::{Change, ChangeKind};
@@ -28,13 +32,16 @@ pub(crate) fn encode_audit(at_ms: u64, record: &AuditRecord, out: &mut Vec<u8>) 
     write(AUDIT, &(at_ms, record), out);
 }
 
-/// Returns the time and the record.
+/// Decodes an audit record, and returns its time in milliseconds together with it.
 pub(crate) fn decode_audit(bytes: &[u8]) -> Result<(u64, AuditRecord), DecodeError> {
     read(AUDIT, bytes)
 }
 
-/// The revisions must be consecutive: only the first is stored, as the block's key. The tail
-/// holds the verdicts of grants, each with the position of its change.
+/// Encodes a block of changes. Their revisions must be consecutive, because they are not encoded:
+/// the caller stores only the first, as the block's key.
+///
+/// The tail holds the policies' verdicts on the grants, each with the position of its change in the
+/// block.
 pub(crate) fn encode_changes(changes: &[Change], out: &mut Vec<u8>) {
     write(CHANGES, &changes, out);
     let verdicts = changes.iter().enumerate().filter_map(|(at, change)| match &change.kind {
@@ -44,7 +51,7 @@ pub(crate) fn encode_changes(changes: &[Change], out: &mut Vec<u8>) {
     write_tail(&verdicts.collect::<Vec<_>>(), out);
 }
 
-/// Numbers the changes from revision `first`.
+/// Decodes a block of changes, and gives them consecutive revisions from `first` on.
 pub(crate) fn decode_changes(first: u64, bytes: &[u8]) -> Result<Vec<Change>, DecodeError> {
     let mut reader = Reader::new(CHANGES, versioned(CHANGES, bytes)?);
     let mut changes: Vec<Change> = reader.read()?;

@@ -1,8 +1,10 @@
-//! The formats on disk and between peers: a version byte, then postcard.
+//! Encodes and decodes what a node stores on disk or sends to its peers. Most values are a version
+//! byte followed by postcard, a compact binary format for serde.
 //!
 //! postcard writes positions and no names, so fields keep their order and variants are only
 //! appended. Our own types derive their format (see [`leasehold_core::stored`]). openraft's types
-//! go through mirrors, so that an upgrade of openraft changes no byte.
+//! are first copied into structs of our own, so that an upgrade of openraft changes no byte. Fields
+//! that a later release adds to a value are written after it, as its *tail*.
 //!
 //! | file | holds |
 //! | --- | --- |
@@ -158,7 +160,9 @@ fn write_tail<T: Serialize + Default + PartialEq>(tail: &T, out: &mut Vec<u8>) {
     }
 }
 
-/// Appends a tail, and the fields that a still later release added behind it.
+/// Appends two tails: `first`, and `second`, which a still later release has added. If `second` is
+/// set, `first` is written even if it has its default value, because a reader finds `second` only
+/// by its position.
 fn write_tails<A: Serialize + Default + PartialEq, B: Serialize>(
     first: &A,
     second: Option<B>,
@@ -199,7 +203,7 @@ impl<'a> Reader<'a> {
         Ok(value)
     }
 
-    /// Takes raw bytes.
+    /// Takes the next `length` bytes without decoding them.
     fn take(&mut self, length: u32) -> Result<&'a [u8], DecodeError> {
         self.rest
             .split_off(..length as usize)
@@ -218,7 +222,7 @@ impl<'a> Reader<'a> {
         Ok((self.read_or_default()?, self.tail()?))
     }
 
-    /// Reads a tail that others may follow.
+    /// Reads a tail after which further tails may follow. Returns the default if no bytes are left.
     fn read_or_default<T: Deserialize<'a> + Default>(&mut self) -> Result<T, DecodeError> {
         if self.rest.is_empty() { Ok(T::default()) } else { self.read() }
     }
@@ -231,7 +235,8 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Appends to the caller's reusable buffer. `postcard::to_extend` would take it by value.
+/// An output for postcard that appends to a borrowed buffer, so that the caller can reuse the
+/// buffer. `postcard::to_extend` would take the buffer by value.
 struct Grow<'a>(&'a mut Vec<u8>);
 
 impl postcard::ser_flavors::Flavor for Grow<'_> {

@@ -1,4 +1,9 @@
-//! Mirrors of openraft's types: votes, log ids, memberships and snapshot metadata.
+//! Encodes openraft's votes, log ids, memberships and snapshot metadata.
+//!
+//! Each is first copied into a `Stored` struct of our own, so that an upgrade of openraft cannot
+//! change the bytes on disk or between peers. A function that ends in `_out` converts to such a
+//! struct, and one that ends in `_in` converts back. The order of their fields is the stored
+//! format.
 
 use super::{DecodeError, Format, Totals, read, write};
 use crate::types::{
@@ -24,7 +29,8 @@ pub(super) struct StoredLogId {
     index: u64,
 }
 
-/// Joint sets of voters, then every member with its addresses.
+/// A membership. `voters` has one set of ids, or two while Raft changes from one set to another.
+/// `members` has every voter and learner with its addresses.
 #[derive(Serialize, Deserialize)]
 pub(super) struct StoredMembers {
     voters: Vec<BTreeSet<u64>>,
@@ -38,7 +44,8 @@ pub(super) struct StoredMeta {
     members: StoredMembers,
 }
 
-/// Describes a complete snapshot.
+/// Describes the valid snapshot in `state.redb`. That file has two tables for snapshots, called
+/// *slots*, so that a new snapshot can be written while the old one stays valid.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct SlotHead {
     /// Which of the two slots holds the chunks.
@@ -46,11 +53,11 @@ pub(crate) struct SlotHead {
     pub(crate) meta: SnapshotMeta,
     pub(crate) chunks: u32,
     pub(crate) rows: u64,
-    /// Bytes of all chunks, without their own heads.
+    /// The total size of the snapshot's chunks, without the version byte and the checksum of each.
     pub(crate) bytes: u64,
-    /// The digest of the table that it holds.
+    /// The digest of the lock table in the snapshot.
     pub(crate) digest: u128,
-    /// The command version required to read it.
+    /// The command version that a release must support to read the snapshot.
     pub(crate) command_version: u16,
 }
 

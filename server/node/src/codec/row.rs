@@ -1,4 +1,10 @@
-//! Snapshot rows. The chunk carries the version byte. Fields of later releases are a row's tail.
+//! Encodes the rows of a snapshot. A row has no version byte of its own, because the chunk that
+//! contains it has one.
+//!
+//! The derived encoding of a row skips the fields that later releases have added. This file writes
+//! them after the row, as its *tail*, in the order in which they were added. Unset fields at the
+//! end are left out, so a row that uses no new feature keeps the bytes that an older release can
+//! read.
 
 use super::{DecodeError, Format, Reader, write_bare, write_tail, write_tails};
 use leasehold_core::row::Row;

@@ -1,7 +1,11 @@
-//! Session messages: requests forwarded to the leader, and their answers.
+//! Encodes the messages of a *session*: the connection over which a follower forwards its clients'
+//! requests to the leader, and gets the answers.
 //!
-//! They use the framing of all peer messages. A large body follows in parts, which may interleave
-//! with the messages of other requests.
+//! Many requests share one session, so every message except the heartbeat carries the id of its
+//! request.
+//!
+//! These messages have the same envelope as all others between peers. A large body follows in
+//! parts, which may interleave with the messages of other requests.
 
 use super::DecodeError;
 use super::peer::{MESSAGE, message, open, read_all, read_head};
@@ -11,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// Bytes of a body in one message.
+/// The most bytes of a body that one message carries.
 const PART_BYTES: usize = 128 << 10;
 
 /// One message of a session.
@@ -99,7 +103,8 @@ pub(crate) fn encode_beat() -> Vec<u8> {
     message(BEAT, &(), &[])
 }
 
-/// Bodies share the allocation of `bytes`. Copy them to keep them.
+/// Decodes one message of a session. The body in the result shares the allocation of `bytes`, so a
+/// caller that keeps the body should copy it, or the whole buffer stays in memory.
 pub(crate) fn decode_session_message(bytes: &Bytes) -> Result<SessionMessage, DecodeError> {
     let (kind, rest) = open(bytes)?;
     Ok(match kind {
@@ -159,7 +164,7 @@ fn headers_in(sent: &SentHeaders<'_>) -> Vec<(String, Vec<u8>)> {
     sent.iter().map(|(name, value)| ((*name).to_owned(), value.to_vec())).collect()
 }
 
-/// Rounds down, so that a request's wait is never overstated.
+/// Converts to microseconds. It rounds down, so that a request's wait is never overstated.
 fn micros(duration: Duration) -> u64 {
     u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }

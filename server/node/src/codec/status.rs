@@ -1,4 +1,4 @@
-//! The status that a node reports to its peers.
+//! Encodes the status request with which members ping each other, and the report that answers it.
 //!
 //! Later releases may append fields, which readers ignore. Existing fields never move, disappear or
 //! change their meaning.
@@ -15,14 +15,16 @@ use serde::{Deserialize, Serialize};
 /// The longest text in a status, in bytes.
 const TEXT_BYTES_MAX: usize = 1_024;
 
-/// Carries the sender's current addresses, which may differ from those in the membership.
+/// A request for a node's status. It also tells the sender's current addresses, which may differ
+/// from those in the membership.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct StatusRequest {
     pub(crate) from: u64,
     pub(crate) info: NodeInfo,
 }
 
-/// A node's status, and its membership if no change is pending.
+/// A node's answer to a status request. `members` is empty while a change of the membership is not
+/// committed yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Report {
     pub(crate) status: NodeStatus,
@@ -31,16 +33,19 @@ pub(crate) struct Report {
     pub(crate) notes: Notes,
 }
 
-/// What a node passes on to the other members. The order of fields is the format.
+/// What a node tells the other members to help them after addresses have changed. The order of
+/// fields is the encoded format.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Notes {
-    /// Where this node reaches other members now.
+    /// The addresses at which this node currently reaches other members. Two members that have both
+    /// moved can find each other through these.
     pub(crate) reached: Vec<Reached>,
-    /// Who has confirmed this node's move, until the cluster has stored its address.
+    /// The admin who has confirmed at this node that the cluster has moved to new addresses, for
+    /// the audit record. `None` once the membership has the node's new address.
     pub(crate) move_confirmed_by: Option<MoveAuthor>,
 }
 
-/// A member at an address that works. The order of fields is the format.
+/// A member, and a peer address at which it answers. The order of fields is the encoded format.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Reached {
     pub(crate) id: u64,
@@ -49,7 +54,8 @@ pub(crate) struct Reached {
     pub(crate) peer: String,
 }
 
-/// The admin who has confirmed a move. The order of fields is the format.
+/// The admin who has confirmed that a cluster has moved to new addresses. The order of fields is
+/// the encoded format.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct MoveAuthor {
     pub(crate) principal: String,
@@ -65,24 +71,28 @@ struct SentNotes {
     notes: Notes,
 }
 
-/// What decides whether a node can help to form a quorum. The order of fields is the format.
+/// The facts that decide whether a node can help to form a quorum. The order of fields is the
+/// encoded format.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Health {
-    /// It leads, or hears its leader.
+    /// Whether the node is the leader, or has recently had a message from its leader.
     pub(crate) led: bool,
-    /// It takes no entries for lack of space.
+    /// Whether the node refuses log entries because its disk is full.
     pub(crate) spent: bool,
-    /// A commit has been waiting for its disk for seconds.
+    /// Whether a write of the node's log has been waiting for the disk for several seconds.
     pub(crate) stalled: bool,
-    /// The last term that this process has led, or 0. It has all that was committed up to that
-    /// term.
+    /// The last term in which the node's running process was the leader, or 0. That process has
+    /// every entry that was committed up to that term.
     pub(crate) led_term: u64,
     #[serde(skip)]
     pub(crate) log: LogEnd,
 }
 
 impl Report {
-    /// Why the node could not help to form a quorum. `has_leader`: some member leads.
+    /// Why the node could not help to form a quorum, or `None` if it is healthy.
+    ///
+    /// `has_leader` says whether any member leads. Without a leader, it is no fault of the node
+    /// that it gets no heartbeats or has not caught up.
     pub(crate) fn unhealthy(&self, has_leader: bool) -> Option<&'static str> {
         let health = self.health;
         let reasons = [

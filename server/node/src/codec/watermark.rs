@@ -1,5 +1,8 @@
 //! The format of the watermark file: a version byte, a checksum, and then [`Marks`] padded with
 //! zeros.
+//!
+//! The watermark is a small file beside the Raft log that records how far the log has been
+//! acknowledged. Its content is called the *marks*.
 
 use super::raft::{StoredLogId, StoredVote, log_id_in, log_id_out, vote_in, vote_out};
 use super::{DecodeError, Format, Reader, write_bare};

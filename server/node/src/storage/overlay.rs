@@ -1,4 +1,7 @@
-//! A copy-on-write redb backend that never changes its file.
+//! A backend for the redb database that reads from a file, but keeps all writes in memory.
+//!
+//! It serves to inspect a database without changing its file, and to let redb go on working while
+//! the disk is full.
 
 use parking_lot::Mutex;
 use redb::{BackendError, StorageBackend};

@@ -38,9 +38,9 @@ impl RestoreMark {
         *self.last_token.lock() == Some(table.last_token().0)
     }
 
-    /// Updates the file after a token jump or a token floor in an unused directory. Both raise the
-    /// last token without a grant, so the directory must still count as unused. Blocks the calling
-    /// thread.
+    /// Stores a new `last_token`, after a token jump or a token floor has raised it in an unused
+    /// directory. Neither is a grant, but without this update the directory would count as used.
+    /// Blocks the calling thread.
     pub(crate) fn follow_jump(&self, last_token: u64) {
         *self.last_token.lock() = Some(last_token);
         if let Err(error) = write(&self.dir, last_token) {

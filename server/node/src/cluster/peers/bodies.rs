@@ -1,5 +1,10 @@
 //! Reassembles the bodies of forwarded requests and their answers, which arrive in parts, within a
 //! memory budget.
+//!
+//! A follower forwards its clients' requests to the leader over one connection, called a *session*.
+//! The parts of different bodies may interleave there, so each part carries the id of its request.
+//! The first part also has the message's *head*, such as the headers, and the size of the whole
+//! body.
 
 use super::session::{BODY_BYTES_MAX, FORWARDED_MAX};
 use crate::codec::SessionMessage;

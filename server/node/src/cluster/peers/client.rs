@@ -1,5 +1,11 @@
 //! The client that calls a peer. On first use, and again after a failure, it takes an idle
 //! connection from the pool or dials a new one.
+//!
+//! A new connection begins with a handshake: the caller sends a *greeting* that says who it is and
+//! which node it wants, and the peer answers with a *welcome* or a refusal. A *probe* is a greeting
+//! that only asks who answers at an address. A member is identified by its id and its
+//! *incarnation*, a random number that is new for each data directory. Two *processes* can still
+//! share both, if one runs on a copy of the other's directory.
 
 use super::connection::{Connection, PeerError};
 use super::pool::{Pool, Reach};
@@ -121,7 +127,7 @@ impl PeerClient {
             Some(Err(cause)) => return vec![Err(unreached(address, cause))],
             None => return vec![silent()],
         };
-        // Each IP address is asked in parallel with its own time-out, so that a silent one does not
+        // Each IP address is asked in parallel with its own timeout, so that a silent one does not
         // hide the answers of the others.
         let ask = |socket| runtime::timeout_at(until, client.occupant(address, socket)).boxed();
         let asked: Vec<_> = sockets.into_iter().map(ask).collect();
@@ -456,9 +462,13 @@ impl PeerClient {
         if self.incarnation.is_some_and(|meant| meant != info.incarnation) {
             return Err(Unwelcome::OtherIncarnation(self.peer));
         }
-        // With the vote of an old release, this node could lead, raise the command version, and so
-        // stop a running majority. The welcome names a version that `--command-version-max` may
-        // have capped. But a peer that has accepted the greeting also knows the version in it.
+        // Refuse a peer whose release lacks the command version that this node needs to serve. With
+        // that peer's vote, this node could become the leader and raise the version, which would
+        // stop all members on the old release, even if they are a working majority.
+        //
+        // The version in the peer's welcome may be lower than what the peer supports, because
+        // `--command-version-max` caps it. But a peer accepts a greeting only if it supports the
+        // version in that greeting, so we take the higher of the two.
         if info.commands.max(hello.command_version) < self.us.command_version_min() {
             return Err(Unwelcome::TooOld);
         }

@@ -1,4 +1,7 @@
-//! One connection to a peer, from the calling end.
+//! One connection to a peer, from the calling end, and the errors with which a call can fail.
+//!
+//! The connection sends encoded requests and reads the responses, which come in the same order. The
+//! *greeting* is the first message of a connection, with which the caller identifies itself.
 
 use super::Frames;
 use super::append_age::LeaderSide;

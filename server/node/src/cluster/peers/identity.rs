@@ -1,5 +1,11 @@
 //! This node's identity, and which callers it trusts.
 //!
+//! Every peer connection begins with a *greeting*, in which the caller names its cluster, its node
+//! id and its *incarnation*: a random number that is new for each data directory, and so reveals a
+//! member that has lost its data. This module builds this node's greeting and checks those of
+//! callers. It also compares the *command versions*, the formats of log entries that each side can
+//! apply.
+//!
 //! As in Raft, the members are those of the newest membership in the log, committed or not. So a
 //! starting node knows its members before it has applied any entry.
 
@@ -183,9 +189,11 @@ impl Identity {
         self.info.read().commands
     }
 
-    /// The lowest command version at which this node serves, and that its peers must know.
+    /// The lowest command version at which this node serves. It refuses peers that do not support
+    /// this version.
     pub(crate) fn command_version_min(&self) -> u16 {
-        // Only a test's stand-in for an old release knows less.
+        // The result is below `OLDEST_SERVED` only in tests, in which a node pretends to be an old
+        // release.
         self.knows().min(Command::OLDEST_SERVED)
     }
 
@@ -308,7 +316,7 @@ impl Identity {
         self.raft.get().is_some_and(votes)
     }
 
-    /// Whether Raft takes that node for the leader.
+    /// Whether this node's Raft currently regards the node `id` as the leader.
     pub(super) fn follows(&self, id: u64) -> bool {
         self.raft.get().is_some_and(|raft| raft.borrow_watched().current_leader == Some(id))
     }
@@ -409,8 +417,9 @@ impl Identity {
         }
     }
 
-    /// Checks that each side knows the commands that the other's log may hold, and that the caller
-    /// knows the version to which this node would raise the log as its leader.
+    /// Checks that the caller and this node can each apply the commands in the other's log. The
+    /// caller must also support the version to which this node would raise the cluster if it became
+    /// the leader.
     fn same_commands(&self, hello: &Hello) -> Result<(), Unwelcome> {
         let command_version = self.command_version();
         if hello.caller.commands < command_version {

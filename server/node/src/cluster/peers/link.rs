@@ -24,12 +24,17 @@ use tokio_rustls::TlsConnector;
 
 pub(crate) type Keys = Option<Arc<Reloaded<ClusterKeys>>>;
 
-/// The idle time before TCP keepalive probes, and the interval between them. They free the connection
-/// slot of a caller that has vanished without closing.
+/// The idle time before TCP sends keepalive probes, and the interval between them. The listener
+/// accepts only a limited number of connections. Without the probes, a caller that has vanished
+/// without closing its connection would occupy one of them for ever.
 const KEEPALIVE: Duration = Duration::from_secs(5);
-/// How long a probe or a reply may stay unacknowledged. The kernel sends no probes while it repeats a
-/// reply, which it would do for a quarter of an hour. Behind a firewall that often forgets connections,
-/// the slots would run out in that time, and the node would refuse its own members.
+/// How long sent data or a keepalive probe may stay unacknowledged before the kernel closes an
+/// accepted connection (`TCP_USER_TIMEOUT`).
+///
+/// The kernel sends no keepalive probes while it is retransmitting a response, and by default it
+/// retransmits for a quarter of an hour. Behind a firewall that often forgets connections, the dead
+/// connections would reach the listener's limit in that time, and the node would refuse its own
+/// members.
 const UNACKNOWLEDGED_MS_MAX: u32 = 20_000;
 
 const OTHER_KEY: &str =
@@ -85,7 +90,8 @@ impl Link {
         sockopt::set_socket_keepalive(&socket, true)?;
         sockopt::set_tcp_keepidle(&socket, KEEPALIVE)?;
         sockopt::set_tcp_keepintvl(&socket, KEEPALIVE)?;
-        // A sandbox that lacks the option must not cost the node all its peers.
+        // Ignore a failure. In a sandbox that does not support this socket option, the node would
+        // otherwise refuse every peer.
         _ = platform::set_user_timeout(&socket, UNACKNOWLEDGED_MS_MAX);
         let Some(current) = keys else { return Ok(socket.into()) };
         let (checked, now) = (Some(current.version()), current.get());

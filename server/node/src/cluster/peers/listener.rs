@@ -1,4 +1,10 @@
-//! Accepts peer connections and performs the handshake.
+//! Accepts connections on the peer port, performs the handshake, and passes each accepted
+//! connection to `serve`.
+//!
+//! The handshake first checks the cluster key, if this node has one. The caller then sends a
+//! greeting (`Hello`) that says who it is, and this node answers with a welcome or a refusal. A
+//! *probe* is a greeting that only asks who answers, and its connection is closed after the answer.
+//! A caller may also ask to join the cluster instead of greeting.
 
 use super::copies::find_twin;
 use super::identity::Caller;

@@ -61,9 +61,11 @@ use tokio_util::codec::{Framed, LengthDelimitedCodec};
 
 /// The oldest and newest protocol version of this binary.
 ///
-/// Every node that is admitted speaks version 2. Version 1 is offered because an old release checks
-/// the protocol before the cluster id. Without the offer, an old cluster that still runs after a
-/// restore would not answer as another cluster, and would go unnoticed.
+/// Every release that this node accepts as a peer speaks version 2. We offer version 1 all the
+/// same, because an old release checks the protocol version before the cluster id. Suppose that a
+/// cluster on such a release still runs after its backup was restored here. Without the offer, its
+/// nodes would answer with a protocol mismatch instead of "another cluster", and this node would
+/// not notice that two clusters grant the same locks.
 const PROTOCOLS: (u16, u16) = (1, 2);
 /// The largest frame: room for a log entry of 256 KiB plus overhead.
 const FRAME_BYTES_MAX: usize = 320 << 10;

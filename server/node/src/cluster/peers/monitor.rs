@@ -1,7 +1,8 @@
-//! Keeps the pool of each member filled, measures the round trip, and notices dead connections.
+//! Runs a task for each other member that measures the round trip to it, notices dead connections,
+//! and keeps the member's *pool* of idle connections filled.
 //!
 //! The monitor pings each member several times a second, and so notices that a leader is gone
-//! before Raft's time-outs do.
+//! before Raft's timeouts do.
 
 use super::client::PeerClient;
 use super::connection::{Connection, PeerError};
@@ -22,7 +23,9 @@ use std::time::Duration;
 /// The pause between two pings to a member. Together with [`OVERDUE`], it is short enough to find a
 /// connection that the network has silently dropped before an election begins.
 const PING_EVERY: Duration = Duration::from_millis(250);
-/// The same under a profile that fails over quickly. A leader's silence counts from the next ping.
+/// The pause between two pings under the Raft profile `lan`, which replaces a silent leader
+/// quickly. A leader counts as silent only once a ping is overdue, so this pause adds to the time
+/// of a failover.
 const PING_EVERY_IF_QUICK: Duration = Duration::from_millis(100);
 /// If a ping is unanswered for this long, the member counts as silent, and a new connection is
 /// dialled. The time allows for TCP to resend one lost packet.

@@ -1,4 +1,9 @@
-//! Implements openraft's network traits.
+//! Implements openraft's network traits, through which Raft sends entries, heartbeats, vote
+//! requests and snapshots to the other members.
+//!
+//! An *append* is a request with log entries, or without any as a heartbeat. Appends are pipelined:
+//! several can be in flight on one connection, and their responses come in the same order. An
+//! append that is too large for one frame of the peer protocol is split into several.
 
 use super::Identity;
 use super::client::PeerClient;
@@ -28,7 +33,7 @@ use std::time::{Duration, Instant};
 /// The most append frames that may be unanswered on one connection to a follower.
 const WINDOW: usize = 64;
 /// How long to wait for the response to entries or to a vote request. The peer responds only after
-/// it has synced its disk, which may be slow. With the shorter time-outs that openraft suggests,
+/// it has synced its disk, which may be slow. With the shorter timeouts that openraft suggests,
 /// every stall of a disk would look like a broken connection.
 const SYNCED_WITHIN: Duration = Duration::from_secs(10);
 /// How many more disk writes an election may need after this node has saved a vote.
@@ -148,7 +153,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         option: RPCOption,
     ) -> Result<VoteResponse, RpcError> {
         // Start no new election while the last one may still be saving its votes. On slow disks,
-        // Raft's time-outs would otherwise interrupt every election before it has a result, and no
+        // Raft's timeouts would otherwise interrupt every election before it has a result, and no
         // leader would ever be elected.
         if let Some(saved) = self.peers.us.log.vote_saved()
             && runtime::since(saved.at) < SAVES_LEFT * saved.usually_takes.min(SYNCED_WITHIN)
@@ -337,7 +342,7 @@ impl<S: Stream<Item = AppendRequest> + Unpin> Pipeline<S> {
     /// How long to wait for the next response before the connection counts as dead.
     ///
     /// Entries get a long time, because the follower must sync them. A heartbeat needs no disk, and
-    /// gets only the shortest election time-out. openraft sends no further heartbeat while one is
+    /// gets only the shortest election timeout. openraft sends no further heartbeat while one is
     /// outstanding, so a longer wait on a dead connection would make the follower start an
     /// election.
     fn timeout(&self) -> Duration {

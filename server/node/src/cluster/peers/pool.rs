@@ -65,10 +65,11 @@ impl Pools {
         self.of(id)?.state.lock().lost_at
     }
 
-    /// How long a new connection to a member may take, judged by its last answered pings.
+    /// How long opening a new connection to a member should take at most, estimated from the
+    /// shortest round trip of its recent pings.
     ///
-    /// TCP, TLS and the greeting need one round trip each. The rest is room for jitter, and for a
-    /// busy CPU at either end.
+    /// The TCP handshake, the TLS handshake and our own handshake need one round trip each. Two
+    /// more round trips and 100 ms allow for jitter, and for a busy CPU at either end.
     pub(crate) fn dial_within(&self, id: u64) -> Duration {
         let shortest = |pool: Arc<Pool>| pool.state.lock().round_trips.iter().copied().min();
         Duration::from_millis(100) + 5 * self.of(id).and_then(shortest).unwrap_or_default()

@@ -1,4 +1,9 @@
-//! Serves one peer connection, passing its requests to Raft in order.
+//! Serves one peer connection after its handshake: checks each request, and passes it to Raft or
+//! answers it here.
+//!
+//! *Appends*, the requests with log entries or heartbeats, are pipelined: the next one is read
+//! while Raft still works on earlier ones, and their responses go out in order. Any other request
+//! is answered before the next is read. A refusal (`Reply::Unable`) closes the connection.
 
 use super::append_age::FollowerSide;
 use super::identity::{Caller, Trust};
@@ -199,7 +204,7 @@ impl Serving {
     async fn answer(&mut self, ask: PeerRequest) -> Option<Reply> {
         // A starting node must ask the other voters for their terms before it follows or votes (V1
         // in `vote_guard`). The request waits for that instead of being refused, because a refusal
-        // would cost a candidate a whole election time-out.
+        // would cost a candidate a whole election timeout.
         if matches!(ask, PeerRequest::Append(..) | PeerRequest::Vote(_)) {
             self.host.guard.has_asked().await;
         }

@@ -2,8 +2,9 @@
 //!
 //! Each end sends a frame at least every [`HEARTBEAT`], and ends the session after [`IDLE_TIMEOUT`]
 //! of silence. The leader then cancels the requests, so their waiters count as disconnected. The
-//! follower reports their outcome as unknown. It gives up sooner on a silent leader that has been
-//! deposed, so that the requests can go on to the next one.
+//! follower reports their outcome as unknown. If the leader has missed two heartbeats and Raft no
+//! longer names it as the leader, the follower ends the session at once, so that its clients can
+//! retry at the new leader sooner.
 //!
 //! Both ends bound requests in number and in bytes (`bodies`). An excess request is refused as
 //! `overloaded`, and the session continues.
@@ -27,7 +28,8 @@ use tokio::sync::{mpsc, oneshot};
 
 const HEARTBEAT: Duration = Duration::from_millis(250);
 const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
-/// After two missed heartbeats, a follower checks this often whether the leader has been deposed.
+/// Once the leader has missed two heartbeats, a follower checks at this interval whether Raft still
+/// names that node as the leader.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
 const CONNECTED_WITHIN: Duration = Duration::from_secs(1);
 /// The most frames that may wait to be sent at one end of a session.
@@ -320,8 +322,10 @@ impl Handlers {
 }
 
 /// Runs one end of a session: sends `messages`, and passes each received frame to `take`. Returns
-/// after a disconnect, a time-out or an invalid frame, or when `take` returns false. `is_deposed`
-/// is about the other end.
+/// after a disconnect, a timeout or an invalid frame, or when `take` returns false.
+///
+/// `is_deposed` tells whether the node at the other end has stopped being the leader. If so, two
+/// missed heartbeats end the session, instead of the whole `IDLE_TIMEOUT`.
 async fn run(
     frames: Frames,
     messages: mpsc::Receiver<Message>,

@@ -1,5 +1,10 @@
 //! The rules V2 to V4 of the vote guard, as functions without I/O, so that tests can go through
 //! every case.
+//!
+//! The guard protects elections from a node that has lost the end of its log. The rules are stated
+//! in the parent module. A *possible loss* says that a node may have acknowledged entries that its
+//! log lacks, and its `upto` is the last such entry, if that is known. A *grant pause* stops new
+//! grants until any leases in lost entries have run out, and raises the tokens above theirs.
 
 use crate::log_end::{GrantPause, LogEnd, PossibleLoss};
 use crate::quorum::Quorum;

@@ -1,5 +1,10 @@
 //! The answers that a candidate has collected in its election, and the rules W2 to W4 as functions
 //! without I/O.
+//!
+//! The rules are stated in the parent module. A *witness* is a process that has had all committed
+//! entries, and has kept running since. It *vouches* for a candidate that it supports and whose log
+//! has all its entries. If the voters that do not vouch are a quorum, the election is a *cold
+//! start*: the nodes may be running on old copies of their data.
 
 use crate::quorum::Quorum;
 use crate::types::LogId;

@@ -1,4 +1,8 @@
-//! The framing of every peer message: version, checksum and kind.
+//! The envelope of every message between peers.
+//!
+//! A message consists of a version byte, the CRC-32 of all that follows (little endian), one byte
+//! for its kind, a *head* in postcard, and then raw bytes such as encoded log entries. The
+//! constants in this file are the kinds.
 
 use crate::codec::{DecodeError, Format, Reader, read_bare, write_bare};
 use serde::{Deserialize, Serialize};
@@ -14,7 +18,7 @@ pub(super) const CHUNK: u8 = 6;
 pub(super) const REPLY: u8 = 7;
 pub(super) const HELLO: u8 = 8;
 pub(super) const WELCOME: u8 = 9;
-// `session` uses 10 to 14.
+// The kinds 10 to 14 belong to forwarded requests, and are defined in `codec::session`.
 pub(super) const SESSION: u8 = 15;
 pub(super) const READ_INDEX: u8 = 16;
 pub(super) const PARCEL: u8 = 17;
@@ -22,6 +26,7 @@ pub(in crate::codec) const STATUS: u8 = 18;
 pub(super) const DIGESTS: u8 = 24;
 pub(super) const REPORT: u8 = 25;
 
+/// Builds a message of this `kind` from its `head` and the raw bytes `rest`.
 pub(in crate::codec) fn message<T: Serialize>(kind: u8, head: &T, rest: &[u8]) -> Vec<u8> {
     let mut out = vec![MESSAGE.version, 0, 0, 0, 0, kind];
     out.reserve(64 + rest.len());
@@ -52,7 +57,7 @@ pub(super) fn open_kind(wanted: u8, bytes: &[u8]) -> Result<&[u8], DecodeError> 
     }
 }
 
-/// Reads a message's head. The reader holds the bytes after it.
+/// Decodes a message's head, and returns it with a reader for the bytes that follow.
 pub(in crate::codec) fn read_head<'a, T: Deserialize<'a>>(
     bytes: &'a [u8],
 ) -> Result<(T, Reader<'a>), DecodeError> {

@@ -1,4 +1,8 @@
-//! The handshake of a peer connection.
+//! The messages of the handshake with which every peer connection begins.
+//!
+//! The caller sends a *greeting* ([`Hello`]) that says who it is and which node it wants. The other
+//! node answers with a [`Welcome`], which accepts or refuses the connection. The fields with
+//! `serde(skip)` were added in later releases, and are encoded in a *tail* after the other fields.
 
 use super::frame::{HELLO, WELCOME, message, open_kind, read_head};
 use crate::codec::{DecodeError, write_tail};
@@ -8,8 +12,9 @@ use serde::{Deserialize, Serialize};
 
 /// The first message of a connection.
 ///
-/// Every release must read it and its reply before a protocol is agreed. Both therefore keep their
-/// version, new fields go last, and readers ignore trailing bytes.
+/// The greeting and its answer are exchanged before a protocol version is agreed, so every release
+/// must be able to read them. Their format version therefore never changes, new fields go at the
+/// end, and readers ignore bytes that they do not know.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Hello {
     /// The oldest and newest protocol that the caller speaks.
@@ -18,18 +23,21 @@ pub(crate) struct Hello {
     pub(crate) cluster: Option<[u8; 16]>,
     /// The caller's id.
     pub(crate) from: u64,
-    /// The intended node. Any other node refuses the connection.
+    /// The id of the node that the caller wants to reach. Any other node refuses the connection.
     pub(crate) to: u64,
     pub(crate) caller: NodeInfo,
     /// A hash of the caller's configured initial members, while it has no cluster.
     pub(crate) initial_members: Option<u32>,
     /// The command version of the caller's log, as far as it knows.
     pub(crate) command_version: u16,
-    /// The caller only asks who answers at this address.
+    /// Whether the caller only asks who answers at this address. The connection is then closed
+    /// after the answer.
     #[serde(skip)]
     pub(crate) probe: bool,
-    /// If the caller was started as part of a move of its whole cluster: the membership that it had
-    /// committed, and a checksum of the addresses in it.
+    /// Set if the caller was started with new addresses for its whole cluster. It holds the log id
+    /// of the caller's last committed membership, and a checksum of the addresses in that
+    /// membership. By these the receiver recognises a data directory that comes from a separate
+    /// copy of the cluster.
     #[serde(skip)]
     pub(crate) moved_from: Option<(LogId, u32)>,
 }
@@ -37,21 +45,25 @@ pub(crate) struct Hello {
 /// A node's incarnation, version and addresses.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct NodeInfo {
-    /// Changes when the node loses its data.
+    /// A random number that is created with the node's data directory. If a member shows up with
+    /// another incarnation, it has lost its data, and with that its votes.
     pub(crate) incarnation: u128,
-    /// The highest version of commands that it can apply.
+    /// The highest command version that the node can apply. In a welcome, `--command-version-max`
+    /// may have lowered it.
     pub(crate) commands: u16,
-    /// Where clients reach it.
+    /// The address at which clients reach the node.
     pub(crate) http: String,
-    /// Where peers reach it.
+    /// The address at which peers reach the node.
     pub(crate) peer: String,
-    /// Random, and new at each start. It follows a greeting.
+    /// A random number that is new at each start of the process. It is sent only in the tail of a
+    /// greeting or a welcome.
     #[serde(skip)]
     pub(crate) run: u64,
 }
 
 impl NodeInfo {
-    /// Tells two processes apart that run on copies of one data directory.
+    /// An id of the node's process. It tells apart two processes that run on copies of one data
+    /// directory, and so have the same node id and incarnation.
     pub(crate) fn process(&self) -> u64 {
         self.run ^ u64::from(crc32fast::hash(self.peer.as_bytes()))
     }
@@ -60,29 +72,34 @@ impl NodeInfo {
 /// The replying node's view of its cluster and of the caller.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct MembershipView {
-    /// It has neither entries nor a cluster.
+    /// Whether the replying node's log has never had an entry.
     pub(crate) empty: bool,
     pub(crate) cluster: Option<[u8; 16]>,
-    /// Whether the caller is a member, by the newest committed change that it knows.
+    /// Whether the caller is in the newest membership that the replying node knows.
     pub(crate) member: bool,
 }
 
-/// What decides which of two clusters gives way. The order of fields is the format, and the rank.
+/// The facts that decide which of two clusters stops, if both could serve the same clients.
+///
+/// The derived ordering ranks the clusters by these fields, the first field first. The order of the
+/// fields is also the encoded format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Standing {
-    /// It is the only voter, or knows a leader.
+    /// Whether the node is the only voter of its cluster, or knows a leader.
     pub(crate) has_quorum: bool,
-    /// False for a node that is alone, and has granted nothing since it was made or restored.
+    /// Whether the cluster is in use. This is false only for a node that is the sole member, and
+    /// has granted nothing since it was bootstrapped or restored.
     pub(crate) is_used: bool,
+    /// Whether the node has a quorum and has finished its start.
     pub(crate) serves: bool,
-    /// It breaks a tie.
+    /// The cluster's id, which decides the rank if all other fields are equal.
     pub(crate) cluster: ClusterId,
 }
 
 /// The reply to a [`Hello`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Welcome {
-    /// The agreed protocol.
+    /// The peer accepts the connection, and names the protocol version that both will use.
     Protocol { version: u16, info: NodeInfo, membership_view: MembershipView },
     /// The peer refuses the connection.
     Refused(Unwelcome),
@@ -116,7 +133,8 @@ pub(crate) enum Unwelcome {
     /// The nodes belong to different clusters.
     #[error("the peer belongs to another cluster")]
     OtherCluster {
-        /// It follows the refusal, and is `None` from releases before 0.5.0.
+        /// The rank of the refusing node's cluster. It is sent in the tail, and releases before
+        /// 0.5.0 do not send it.
         #[serde(skip)]
         standing: Option<Standing>,
     },
@@ -132,13 +150,14 @@ pub(crate) enum Unwelcome {
     /// Another process answers under the caller's identity, at this address.
     #[error("duplicate node id: another process already runs as the connecting node, at {0}")]
     Twin(String),
-    /// The caller has committed addresses that this cluster never had.
+    /// The caller's log has a membership that this cluster never had, so its data directory comes
+    /// from a separate copy of the cluster.
     #[error(
         "the data directory of the connecting node comes from a copy of the cluster, not from the \
          cluster itself"
     )]
     Forked,
-    /// The caller speaks no TLS.
+    /// The peer requires the cluster key, but the caller has connected without TLS.
     #[error(
         "the other node accepts only peers with the cluster key: give this node its \
          --cluster-key-file"
@@ -146,8 +165,9 @@ pub(crate) enum Unwelcome {
     NoKey,
     /// The peer does not support the lowest command version at which this node serves.
     ///
-    /// It is sent as [`Unwelcome::Protocol`], which every release can read. An old release that got
-    /// [`Unwelcome::Commands`] would stop, so one upgraded node could stop a running majority.
+    /// This variant is never sent. The listener sends [`Unwelcome::Protocol`] in its place, which
+    /// every release can read. It must not send [`Unwelcome::Commands`], because an old release
+    /// stops when it gets that, so one upgraded node could stop a working majority.
     #[error(
         "a peer runs a release before 0.6.0, or has a --command-version-max below 7: remove that \
          setting, or stop all nodes and start them with the new release"
@@ -172,7 +192,8 @@ pub(crate) fn encode_welcome(welcome: &Welcome) -> Vec<u8> {
     message(WELCOME, welcome, &tail)
 }
 
-/// Old releases send no tail. Their greeting is still read, so that it gets a refusal.
+/// Decodes a greeting. A missing tail is no error: old releases send none, and they must get a
+/// refusal that they can read, instead of a closed connection.
 pub(crate) fn decode_hello(bytes: &[u8]) -> Result<Hello, DecodeError> {
     let (mut hello, mut tail): (Hello, _) = read_head(open_kind(HELLO, bytes)?)?;
     let moved_from: Option<(u64, u64, u32)>;

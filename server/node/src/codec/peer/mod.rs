@@ -1,8 +1,9 @@
-//! Messages between peers.
+//! Encodes the messages between peers, and decodes a peer's request by its kind.
 //!
-//! Layout: version byte, CRC-32 of all that follows (little endian), kind byte, postcard head.
-//! Entries, chunks and history rows follow the head in their stored form. Message versions change
-//! with the protocol that [`Hello`] negotiates.
+//! A message consists of a version byte, the CRC-32 of all that follows (little endian), one byte
+//! for its kind, and a *head* in postcard. Log entries, snapshot chunks and history rows follow the
+//! head, encoded as they are on disk. The format of a message may change only with the protocol
+//! version, which the peers agree on in their [`Hello`].
 //!
 //! | file | holds |
 //! | --- | --- |
@@ -42,7 +43,8 @@ use snapshot::{parcel_in, snapshot_in};
 pub(crate) enum PeerRequest {
     Append(AppendRequest, AppendTiming),
     Vote(VoteRequest),
-    /// Asks for a vote in spite of the lease of the previous term's leader.
+    /// Asks for a vote even though the voter has recently heard from the leader of the previous
+    /// term. That leader is handing over, or a quorum has found that it is gone.
     TransferVote(VoteRequest),
     PreVote(VoteRequest),
     Transfer(TransferRequest),
@@ -58,7 +60,8 @@ pub(crate) enum PeerRequest {
     Status(StatusRequest),
     /// Requests the state digests that the node remembers.
     Digests,
-    /// Requests a report, by topic and question. Sent only from command version 3 on.
+    /// Requests a report from a higher layer, such as the statistics. It holds the number of the
+    /// topic, and a question that only that layer can decode.
     Report(u8, Vec<u8>),
 }
 

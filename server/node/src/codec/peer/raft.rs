@@ -1,4 +1,8 @@
-//! Entries, votes and transfers of leadership.
+//! Encodes Raft's requests to a peer: appends, which carry log entries or serve as heartbeats, vote
+//! requests, and transfers of the leadership.
+//!
+//! The `Sent` structs are the encoded forms, so the order of their fields must not change. A
+//! function that ends in `_in` converts from that form to openraft's type.
 
 use super::frame::{APPEND, PRE_VOTE, TRANSFER, VOTE, message, read_head};
 use crate::codec::raft::{StoredLogId, StoredVote, log_id_in, log_id_out, vote_in, vote_out};
@@ -6,12 +10,15 @@ use crate::codec::{DecodeError, decode_known_entry, encode_entry};
 use crate::types::{AppendRequest, TransferRequest, VoteRequest};
 use serde::{Deserialize, Serialize};
 
-/// Timing data in an append, from which a follower bounds its staleness.
+/// The timing data in an append, from which a follower computes how far its state may be behind the
+/// cluster's. See `cluster::peers::append_age`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct AppendTiming {
-    /// Appends on this connection that had been answered when the previous one was sent.
+    /// How many responses to appends the leader had received on this connection when it sent the
+    /// previous append.
     pub(crate) answered: u64,
-    /// How long ago the leader sent the newest message that a quorum has answered, rounded up.
+    /// How many milliseconds ago, rounded up, the leader sent the newest message that a quorum has
+    /// answered. `None` if no quorum has answered yet.
     pub(crate) quorum_ms: Option<u64>,
 }
 
@@ -25,7 +32,7 @@ pub(super) struct SentAppend {
     commit: Option<StoredLogId>,
     answered: u64,
     quorum_ms: Option<u64>,
-    /// The length of each entry.
+    /// The length of each encoded entry, in bytes. The entries follow this struct in the message.
     entries: Vec<u32>,
 }
 
@@ -33,7 +40,9 @@ pub(super) struct SentAppend {
 pub(super) struct SentVote {
     vote: StoredVote,
     last: Option<StoredLogId>,
-    /// The leader of the term before has called this election, or a quorum has lost that leader.
+    /// Whether the voter should vote even though it has recently heard from the leader of the
+    /// previous term. It is set if that leader is handing over, or if a quorum has found that it is
+    /// gone.
     pub(super) transfer: bool,
 }
 
@@ -44,7 +53,8 @@ pub(super) struct SentTransfer {
     last: Option<StoredLogId>,
 }
 
-/// Returns the message and how many entries fit. The caller sends the rest later.
+/// Encodes an append with as many of its entries as fit into one message. Returns the message and
+/// the number of those entries, so that the caller can send the rest in further messages.
 pub(crate) fn encode_append(ask: &AppendRequest, timing: AppendTiming) -> (Vec<u8>, usize) {
     let mut entries = Vec::new();
     let mut lengths = Vec::new();

@@ -1,4 +1,7 @@
-//! Replies to peer requests.
+//! Encodes the replies to a peer's requests.
+//!
+//! The node works with `Reply`, which contains openraft's types. `SentReply` is the encoded form.
+//! Its variants are sent as their positions, so new ones must go at the end.
 
 use super::frame::{REPLY, message, open_kind, read_all};
 use crate::codec::raft::{StoredLogId, StoredVote, log_id_in, log_id_out, vote_in, vote_out};
@@ -7,37 +10,41 @@ use crate::codec::{DecodeError, KnownDigests, Reach};
 use crate::types::{LogId, TransferRefusal, TransferResponse, Vote, VoteResponse};
 use serde::{Deserialize, Serialize};
 
-/// The reply to an [`PeerRequest`](super::Ask).
+/// The reply to a `PeerRequest`.
 #[derive(Debug)]
 pub(crate) enum Reply {
     Append(AppendResponse),
     Vote(VoteResponse),
-    /// The vote of a [witness](crate::cluster::witness).
+    /// The answer to a vote request from a [witness](crate::cluster::witness): a process that has
+    /// had all committed entries, and has kept running since.
     WitnessVote(VoteResponse),
     Transfer(TransferResponse),
     /// The receiver's vote after it installed the snapshot.
     Snapshot(Vote),
     /// The extent of the receiver's history. The sender continues from there.
     Reach(Reach),
-    /// Send the next parcel or chunk.
+    /// The receiver has taken a part of a snapshot or of its history, and the sender may send the
+    /// next.
     GoOn,
     /// The log index that a reader must wait for.
     ReadIndex(u64),
     Status(Box<Report>),
     Digests(KnownDigests),
     Report(Option<Vec<u8>>),
-    /// The peer is stopping or has not started.
+    /// The peer refuses the request or could not handle it, for this reason. It then closes the
+    /// connection.
     Unable(String),
 }
 
 /// A follower's answer to an append.
 #[derive(Debug)]
 pub(crate) enum AppendResponse {
-    /// It has all entries of the append.
+    /// The follower has all entries of the append.
     Success,
-    /// It has the entries up to this one.
+    /// The follower has the leader's entries up to this log id.
     PartialSuccess(Option<LogId>),
-    /// It lacks the entry before the first.
+    /// The follower lacks the entry that precedes those of the append, so the leader must send
+    /// earlier ones.
     Conflict,
     HigherVote(Vote),
 }
@@ -63,7 +70,8 @@ enum SentReply {
     Unable(String),
     ReadIndex(u64),
     Reach(Reach),
-    /// Length-prefixed, so that later releases can extend it.
+    /// An encoded status report. It is nested as bytes, so that a later release can append fields
+    /// that earlier ones ignore.
     Status(Vec<u8>),
     Digests(KnownDigests),
     Report(Option<Vec<u8>>),

@@ -1,4 +1,7 @@
-//! Snapshot transfer: the head, history parcels and chunks.
+//! Encodes the messages that transfer a snapshot to a peer.
+//!
+//! A `SnapshotRequest` announces the snapshot. The lock history that the receiver lacks follows in
+//! *parcels*, and then the snapshot itself in *chunks*, one in each message.
 
 use super::frame::{CHUNK, MESSAGE, PARCEL, SNAPSHOT, message, read_all, read_head};
 use crate::codec::raft::{meta_in, meta_out, vote_in, vote_out};
@@ -14,7 +17,8 @@ pub(crate) struct SnapshotRequest {
     pub(crate) totals: Totals,
 }
 
-/// The length of each history row, with its revision if it has one. The rows follow.
+/// The head of a parcel's message. It has the fields of a `Parcel`, but with the length of each row
+/// in place of the row. The rows follow the head, in the order of these lists.
 #[derive(Serialize, Deserialize)]
 struct SentParcel {
     dropped_ms: u64,

@@ -1,4 +1,10 @@
-//! A redb backend that queues its operations while the disk is full.
+//! A file backend for the redb database that hides a full disk from it, because redb is unusable
+//! after an I/O error.
+//!
+//! From the first write that does not fit, all writes and syncs are queued in memory, and reads see
+//! the file as if they had been made. `catch_up` replays the queue in order when there is space. So
+//! the file on disk always looks as after a crash, from which redb can recover. The parent module
+//! states the invariants B1 to B3.
 
 use crate::storage::fatal::Fatal;
 use crate::storage::overlay::Overlay;

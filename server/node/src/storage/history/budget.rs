@@ -1,4 +1,11 @@
-//! Retention by size, so that the history does not fill its volume.
+//! Limits the size of the history file to a *budget* in bytes, so that the history does not fill
+//! its volume.
+//!
+//! The records of ended grants are stored in *partitions*, groups of tables that are filled one
+//! after the other. Only the newest is written to, and the others are *closed*. When the file
+//! exceeds its budget, the oldest partitions are deleted, and so are the oldest *changes*, the
+//! events that watchers read. Some records of a deleted partition move to the history's *reserve*,
+//! which keeps them for longer.
 //!
 //! The budget does not depend on the free space, so no records are deleted when another program
 //! fills the disk. It counts the pages of ended grants and changes. Audit records are neither
@@ -179,8 +186,8 @@ impl Budget {
         Ok(self.file_fits(extra) || self.used_bytes(txn, layout)? + extra <= self.max_bytes())
     }
 
-    /// Whether the whole file and `extra` more bytes are within the budget. That is the usual case,
-    /// and spares measuring the partitions.
+    /// Whether the file's length plus `extra` bytes is within the budget. That is the usual case,
+    /// and the caller then need not measure the partitions, which reads all their pages.
     fn file_fits(&self, extra: u64) -> bool {
         self.setup.dir.join(FILE).metadata().is_ok_and(|it| it.len() + extra <= self.max_bytes())
     }
@@ -282,7 +289,9 @@ fn fit_changes(txn: &WriteTransaction, max: u64) -> Result<u64, redb::Error> {
     Ok(bytes)
 }
 
-/// Counts the rows of the index by name too, because a partition grows when that index is built.
+/// The number of rows by which we notice that a partition's cached size is outdated. It includes
+/// the rows of the index by name, because a partition also grows when that index is built for it
+/// later.
 fn count_rows(partition: &PartitionMut<'_>) -> Result<u64, redb::Error> {
     Ok(partition.records.len()? + partition.by_name.len()?)
 }

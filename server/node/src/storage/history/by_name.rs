@@ -1,12 +1,15 @@
-//! The index by name, which finds the records of a scope, a prefix or an outcome without decoding
-//! any other record.
+//! The history's index by name. It finds the ended grants whose resources are in a scope or have a
+//! prefix, or that ended in a certain way such as by expiry, without decoding any other record.
+//! Each *partition*, which holds the records of one period, has its own index.
 //!
-//! One index sorted by name alone would make each batch rewrite pages all over the tree. So the
-//! rows are sorted by name only within a *run* of consecutive tokens. A batch then appends to the
-//! index, and a search makes one look-up in each run.
+//! The records are written in batches, and the database copies every page that a batch changes. In
+//! an index that was sorted by name alone, each batch would change pages all over the tree. So the
+//! rows are sorted by how the grant ended, then by *run*, which is a range of consecutive tokens,
+//! and only then by name. A batch has mostly new tokens, and so changes only the last runs. In
+//! return, a search must look up its names once in each run.
 //!
-//! Releases up to 0.7.0 do not know this index, so a partition may lack it. Readers then use the
-//! other indexes, until the writer has built it.
+//! Releases up to 0.7.0 do not write this index, so a partition may lack it. Readers then use the
+//! other indexes, until the history's writer thread has built it.
 
 use super::Narrow;
 use super::budget::{Budget, table_bytes};
@@ -18,14 +21,18 @@ use leasehold_core::{ClientId, ResourceName};
 use redb::{ReadableTable as _, ReadableTableMetadata as _, WriteTransaction};
 use std::ops::Range;
 
-/// The tokens in one run. The run's number is stored, so this must never change. A page of a busy
-/// prefix reads more rows if runs are longer, and one of a rare prefix makes more look-ups if they
-/// are shorter.
+/// How many consecutive tokens form one run. The numbers of the runs are stored, so this must never
+/// change.
+///
+/// With longer runs, a page for a common prefix would read more rows. With shorter runs, a page for
+/// a rare prefix would need more look-ups.
 const RUN_TOKENS: u64 = 8_192;
 
-/// How the grant ended, its run, the name of its resource, and its token.
+/// The key of a row: how the grant ended, the number of its token's run, the name of its resource,
+/// and its token.
 pub(super) type NameKey<'a> = (u8, u64, &'a [u8], u64);
-/// The grant's end time, and a short hash of its client.
+/// The value of a row: the grant's end time, and 16 bits of the hash of its client id. With these,
+/// a search can filter by time and client without reading the record.
 pub(super) type NameValue = (u64, u16);
 
 pub(super) fn row(record: &GrantRecord) -> (NameKey<'_>, NameValue) {
@@ -38,11 +45,13 @@ fn short_hash(client: &ClientId) -> u16 {
     client_key(client) as u16
 }
 
-/// Finds the end time and token of each record in the partition that may meet `narrow` and belong
-/// to `resource`, in no particular order.
+/// Finds the records of the partition that may meet the conditions in `narrow`, and that belong to
+/// `resource` if one is given. Returns the end time and the token of each, in no particular order.
+/// The caller must still check each record, because hashes of clients can collide.
 ///
-/// Returns `None` if the partition's index is incomplete, or as soon as `goes_on`, which is called
-/// for each run and each row, returns `false`.
+/// Returns `None` if the partition's index is incomplete. `goes_on` is called for each run and each
+/// row, and lets the caller give up a search that costs too much: if it returns `false`, the result
+/// is `None` too.
 pub(super) fn find(
     partition: &Partition,
     narrow: &Narrow,
@@ -83,9 +92,11 @@ pub(super) fn find(
     Ok(Some(found))
 }
 
-/// The ranges of the names that are in the scope, and that equal `resource` or have the prefix.
+/// The byte ranges of the names to look up: those in the scope of `narrow` that equal `resource`,
+/// or without a `resource`, those that have the prefix of `narrow`.
 fn name_ranges(narrow: &Narrow, resource: Option<&ResourceName>) -> Vec<Range<Vec<u8>>> {
-    // No name contains the byte 0 or 0xff.
+    // No name contains the byte 0 or 0xff. So a range up to the name plus 0 contains only that
+    // name, and a range up to a prefix plus 0xff contains all names with that prefix.
     let exactly = |name: &str| Vec::from(name)..[name.as_bytes(), &[0]].concat();
     let under = |prefix: &str| Vec::from(prefix)..[prefix.as_bytes(), &[0xff]].concat();
     let prefix = narrow.prefix.as_deref().unwrap_or_default();
@@ -99,8 +110,8 @@ fn name_ranges(narrow: &Narrow, resource: Option<&ResourceName>) -> Vec<Range<Ve
     shared.filter(|range| !range.is_empty()).collect()
 }
 
-/// The partitions that existed when the node started, and whose indexes have not been checked yet.
-/// The newest comes last.
+/// The partitions that may still lack their index by name: those that existed when the node
+/// started, and have not been checked since. The newest comes last.
 pub(super) struct Unchecked(Vec<(Shelf, u64)>);
 
 impl Unchecked {
@@ -109,10 +120,12 @@ impl Unchecked {
         Self([(Shelf::Reserve, 0)].into_iter().chain(kept).collect())
     }
 
-    /// Completes the index of the newest partition that lacks rows, and returns whether there was
-    /// such a partition. More than one at a time would hold up the new records for too long.
+    /// Builds the index of the newest partition whose index is incomplete, and returns whether it
+    /// has built one. It builds only one in each call, because new records cannot be written
+    /// meanwhile.
     ///
-    /// A partition is passed over if its index might exceed the budget, which would delete records.
+    /// A partition is skipped until the next start if its index might take the history over its
+    /// size `budget`, because the oldest records would then be deleted to make room.
     pub(super) fn index_next(
         &mut self,
         txn: &WriteTransaction,
@@ -125,14 +138,16 @@ impl Unchecked {
             if partition.by_name.len()? >= partition.records.len()? {
                 continue;
             }
-            // A row is smaller than its record, but the index's pages may be half empty.
+            // Estimate the index's size from above: a row of the index is smaller than its record,
+            // but the index's pages may be half empty.
             let most_bytes = 2 * table_bytes(&partition.records)?;
             drop(partition);
             if budget.map_or(Ok(true), |it| it.has_room(txn, layout, most_bytes))? {
                 let mut partition = PartitionMut::open(txn, shelf, number)?;
                 for stored in partition.records.iter()? {
-                    // A damaged record must not stop the node. The index stays incomplete, so a
-                    // page that reaches the record reports it.
+                    // Skip a damaged record, because an error here would stop the node. The index
+                    // then stays incomplete and is not used, so a read that reaches the record
+                    // still reports the damage.
                     let Ok(record) = codec::decode_record(stored?.1.value()) else { continue };
                     let (key, value) = row(&record);
                     partition.by_name.insert(key, value)?;

@@ -1,4 +1,7 @@
-//! Unwritten records, indexed in memory like those in the file.
+//! Holds the records of ended grants that are not yet in the history file, with indexes by token,
+//! resource and client, so that readers find them before they are written.
+//!
+//! A *generation* is the set of records that the writer thread will write in one batch.
 
 use super::tables::{client_key, resource_key};
 use foldhash::HashMap;

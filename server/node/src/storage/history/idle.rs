@@ -3,6 +3,9 @@
 //!
 //! An idle watcher learns up to which revision nothing matched its filter, and resumes there. It
 //! never reads the changes in between, so it sees no gap when they are trimmed.
+//!
+//! A *watcher* is a client's subscription to the changes of the lock table, and each change has a
+//! consecutive number, its *revision*.
 
 use crate::change::{Change, WatchFilter};
 use parking_lot::Mutex;

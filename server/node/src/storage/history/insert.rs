@@ -1,4 +1,5 @@
-//! Inserts a batch of records into a partition.
+//! Inserts a batch of records of ended grants into a *partition* of the history file, which is a
+//! table of records with its four indexes.
 //!
 //! redb copies every page that a transaction changes, so the cost of a batch depends on how many
 //! pages it touches. Each index is therefore filled in key order, so that neighbouring rows share

@@ -1,5 +1,11 @@
 //! Receives a peer's history ahead of its snapshot.
 //!
+//! A node that installs a snapshot never applies the log entries that the snapshot covers, so it
+//! must get their history from the peer. The history arrives in *parcels*: first the records of
+//! ended grants, then the audit records, then the changes that watchers read. The file stores ended
+//! grants in *partitions*, which are groups of tables, and the received ones are *staged* in
+//! partitions that readers do not see.
+//!
 //! Until the snapshot is installed, received rows must be durable but must not look complete:
 //!
 //! - Ended grants go into hidden partitions ([`super::tables::Staged`]). A broken transfer resumes

@@ -1,4 +1,7 @@
-//! Merges the rows of one index over all partitions.
+//! Reads one index of the history across all partitions, as a single sorted sequence.
+//!
+//! Each *partition* holds the records of one period, and has its own indexes. This is a k-way
+//! merge: it keeps the next row of each partition, and returns the lowest or the highest of these.
 
 use super::tables::{Key, Partition};
 use redb::{Range, StorageError, Value};
@@ -20,7 +23,8 @@ pub(super) struct Merged<'p, V: IndexValue> {
     pub(super) sources: Vec<Source<'p, V>>,
 }
 
-/// The rows of one partition that remain: first `head`, and then `rows`.
+/// The rows of one partition that the merge has yet to return. `head` is the next one, which has
+/// already been read, and `rows` yields those after it.
 pub(super) struct Source<'p, V: IndexValue> {
     pub(super) partition: &'p Partition,
     pub(super) rows: Range<'static, Key, V>,

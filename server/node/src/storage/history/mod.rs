@@ -1,4 +1,11 @@
-//! Ended grants, changes and audit records, written to their own file off the hot path.
+//! The history: the records of ended grants, the *changes* that watchers read, and the audit
+//! records. A thread of its own writes them to the file `history.redb`, so that applying a log
+//! entry does not wait for that disk write.
+//!
+//! The ended grants are stored in *partitions*, groups of tables that are filled one after the
+//! other, so that old records can be deleted a partition at a time. The *reserve* is an extra
+//! partition that keeps some records of quiet domains and locks beyond the limits on count and
+//! size.
 //!
 //! | file | holds |
 //! | --- | --- |
@@ -358,8 +365,8 @@ impl History {
         self.core.pending.set_put_off(put_off);
     }
 
-    /// Says whether the disk has space for the indexes that old partitions lack. None is built
-    /// before the first call.
+    /// Tells the writer whether the disk has enough space to build the index by name for partitions
+    /// that an older release has written. The writer builds no such index before the first call.
     pub(crate) fn allow_indexing(&self, has_space: bool) {
         self.core.pending.set_may_index(has_space);
     }

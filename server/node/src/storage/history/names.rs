@@ -4,8 +4,9 @@
 //! the rest. Its cost therefore grows with the number of names, not of grants. If two names in one
 //! partition have the same 64-bit hash, it sees only one of them.
 //!
-//! Where the caller's scope has few records, the search reads just those, so that a quiet team does
-//! not pay for the names of a busy one.
+//! The records are stored in *partitions*, each with its own indexes. If a partition has only a few
+//! records in the caller's scope, the search finds these through the index by name and reads
+//! nothing else. Otherwise a small team's search would spend its time on the names of a busy team.
 
 use super::merge::IndexValue;
 use super::read::{record_in, unreadable};
@@ -92,6 +93,8 @@ impl History {
 }
 
 impl Scan<'_> {
+    /// Searches one partition: through the records of the caller's scope if those are few, and
+    /// otherwise through all resource names and client ids.
     fn read(&mut self, partition: &Partition) -> Result<(), AnyError> {
         let narrow = Narrow { scope: self.search.scope.clone(), ..Narrow::default() };
         let mut rows = 0..if narrow.scope.is_whole() { 0 } else { FEW_RECORDS };
@@ -116,6 +119,8 @@ impl Scan<'_> {
         }
     }
 
+    /// Goes through an index by resource or by client from its highest key, and reads the records
+    /// of each name only until the rest of them can be skipped.
     fn walk<V: IndexValue>(
         &mut self,
         field: Field,

@@ -1,4 +1,13 @@
-//! Pages of the history, newest first, over memory and file together.
+//! Reads a page of ended grants, newest first, from the unwritten records in memory and from the
+//! file together.
+//!
+//! A `Filter` selects the index to scan, and with that the order of the page. The further
+//! conditions in a `Narrow` are checked on each record that the scan finds. The file consists of
+//! *partitions*, each with its own indexes, so the scan merges the rows of all of them.
+//!
+//! If few records meet the conditions, decoding each would be slow. So after a number of misses,
+//! the scan continues through a `Sieve`, which uses the index by name to skip records that cannot
+//! match.
 
 mod narrow;
 mod sieve;
@@ -19,9 +28,10 @@ use std::sync::Arc;
 /// The most non-matching records that are read from the file for one page. Beyond that, the page
 /// ends early with a cursor, so that one request does not occupy a thread for long.
 pub(super) const MISSES_MAX: usize = 10_000;
-/// The most partitions that the sieve opens for one page, for the same reason.
+/// The most partitions that the `Sieve` searches for one page. Beyond that, the page ends early
+/// with a cursor, so that one request does not occupy a thread for long.
 const SIFTED_MAX: usize = 64;
-/// After this many rows that do not match, a scan continues through the sieve.
+/// After this many records that do not match, a scan switches to the `Sieve`.
 pub(super) const MISSES_BEFORE_SIEVE: usize = 256;
 
 /// Selects the index and the order of a page.

@@ -1,4 +1,9 @@
-//! The queue between the state machine and the history writer.
+//! The queue between the state machine and the thread that writes the history file.
+//!
+//! Applying a log entry pushes its ended grants, changes and audit records here, where readers can
+//! already find them. The writer takes everything that is queued as one `Job`. It does so when a
+//! batch is full, when the oldest record has waited for the delay `settle`, or when somebody asks
+//! for a flush. If the writer falls too far behind, applying waits in `room`.
 
 use super::generation::Generation;
 use super::idle::IdleWatchers;
@@ -86,8 +91,9 @@ pub(super) struct Job {
     pub(super) retention: Retention,
     /// Whether the history is closing, so that the writer stops after this batch.
     pub(super) last: bool,
-    /// Whether the writer may also index an old partition. That must not fill a short disk or delay
-    /// a shutdown.
+    /// Whether the writer may also build the index by name for a partition that lacks it. This is
+    /// false while the disk is short of space, which the index would make worse, and during a
+    /// shutdown, which it would delay.
     pub(super) may_index: bool,
 }
 
@@ -232,7 +238,8 @@ impl Pending {
         self.state.lock().may_index = may_index;
     }
 
-    /// Makes the writer's next job due at once.
+    /// Makes the writer's next job due at once, even if nothing is queued. The writer uses this to
+    /// go on building the indexes of old partitions.
     pub(super) fn write_again(&self) {
         self.state.lock().flush = true;
     }

@@ -1,4 +1,8 @@
-//! Single look-ups, in memory first and then in the file.
+//! Looks up single records of ended grants, by token or by resource.
+//!
+//! Each look-up tries the unwritten records in memory before the file, so that it cannot miss a
+//! record that is written meanwhile. The file consists of *partitions*, each with the records of
+//! one period and its own indexes.
 
 use super::merge::{Merged, Order};
 use super::tables::{Partition, resource_key};

@@ -5,6 +5,10 @@
 //! The reserve's records are older than all others, and are read and sent to peers like them. Each
 //! trim chooses them anew, from the reserve and from the records that it deletes. A share keeps its
 //! newest records, so a lock never has an older record without all its later ones.
+//!
+//! The history stores its records in *partitions*, and a *trim* deletes the oldest ones. The
+//! reserve is divided into *shares*. Each domain with settings of its own has a share. So has each
+//! *reader*, which is a binding whose policy reads the previous grant of a lock.
 
 use super::insert::insert_records;
 use super::shares::{Candidate, Claims, Shares};
@@ -26,8 +30,9 @@ const PARTS: u64 = 4;
 /// reserve, so it must stay bounded. This cap applies at about the same record limit as the cap on
 /// a partition's size.
 const RECORDS_MAX: u64 = 250_000;
-/// What a record is charged beyond its own bytes, for its key and its rows in the indexes. This
-/// must never rise, or an upgrade would delete records from a full reserve.
+/// What a record is charged beyond its own bytes, for its key and its rows in the indexes. Do not
+/// raise this number: a reserve that an earlier release has filled would then exceed its limit, and
+/// lose records at the upgrade.
 const INDEX_BYTES: u64 = 64;
 /// The factor from a record's bytes to its estimated space in the file. Pages that are filled in
 /// random order may be half empty.

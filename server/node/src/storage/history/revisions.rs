@@ -1,4 +1,8 @@
-//! Reads changes and audit records by revision.
+//! Reads changes and audit records by their *revision*, the sequence number of a change to the lock
+//! table.
+//!
+//! A *watcher* is a client's subscription to the changes. The newest changes are kept in memory, in
+//! the `Tail`, and the file stores changes in blocks of consecutive revisions.
 //!
 //! An up-to-date watcher reads from memory, a lagging one from the file. A watcher behind the
 //! oldest retained change gets a gap.
@@ -17,9 +21,12 @@ use std::sync::Arc;
 
 /// The most changes in one block of the file. A reader always decodes a whole block.
 pub(super) const BLOCK: usize = 256;
-/// How many audit records are read at a time. Most periods have fewer.
+/// How many audit records are read from the file at a time. Most periods that a caller asks for
+/// have fewer, so one read is usually enough.
 const AUDIT_BATCH: usize = 64;
-/// A page of the audit ends at this size of its targets, each of which may hold 10 KiB of a rule.
+/// A page of the audit log ends once the `target` texts of its records add up to this many bytes.
+/// The target of a binding's record may contain a rule of 10 KiB, so a limit on the count alone
+/// would not bound the page's memory.
 const AUDIT_PAGE_BYTES: usize = 1 << 20;
 
 /// An audit record with its revision and time.
@@ -31,7 +38,8 @@ pub(crate) struct Audited {
 }
 
 impl Audited {
-    /// The record of a binding has the rule on the second line of its target.
+    /// Shortens the target of a catalog change to its first line. In the record of a binding, the
+    /// rest is the text of the binding's rule, which can be large.
     fn drop_rule(&mut self) {
         if let Action::ChangeCatalog { target, .. } =
             &mut Arc::make_mut(&mut self.record).order.action
@@ -204,7 +212,8 @@ impl History {
         Ok(found)
     }
 
-    /// As [`Self::audit`], but bounded in bytes too. It also returns whether more records follow.
+    /// Returns up to `limit` audit records below revision `before`, newest first, and whether more
+    /// follow. The page also ends at `AUDIT_PAGE_BYTES`. Blocks the calling thread.
     pub(crate) fn audit_page(
         &self,
         mut before: Option<u64>,
@@ -227,9 +236,11 @@ impl History {
         }
     }
 
-    /// Up to `limit` audit records whose dates lie in `dates_ms`, newest first. They lack the rules
-    /// of bindings, which could fill a node's memory. Later records are skipped by a binary search,
-    /// and not read one by one. Blocks the calling thread.
+    /// Returns up to `limit` audit records whose times on the wall clock lie in `dates_ms`, newest
+    /// first. Blocks the calling thread.
+    ///
+    /// The rules of bindings are removed from the records, because many of them could fill a node's
+    /// memory. The records after the period are skipped by a binary search.
     pub(crate) fn audit_of(
         &self,
         dates_ms: &Range<u64>,
@@ -247,8 +258,9 @@ impl History {
         }
     }
 
-    /// Finds by binary search the revision that separates the audit records by time: `is_late` holds
-    /// for the stamps of those from this revision on, and not for those below it.
+    /// Finds by binary search the revision that divides the audit records into early and late ones.
+    /// `is_late` is true for the timestamp of every record from this revision on, and false for
+    /// every record below it. The search works because timestamps never fall as revisions rise.
     pub(crate) fn audit_boundary(
         &self,
         is_late: impl Fn(u64) -> bool,

@@ -1,4 +1,6 @@
-//! Divides the history's reserve into shares, and chooses the records that each share keeps.
+//! Divides the history's reserve into shares, and chooses the records that each share keeps. The
+//! *reserve* keeps some records of ended grants that the history's limits on count and size would
+//! delete, so that a busy domain does not push out all records of a quiet one.
 //!
 //! Each domain with settings of its own has a share for its newest records. Each binding whose
 //! policy reads previous grants has a share for the newest record of each lock that it covers.

@@ -28,8 +28,9 @@ const DROPPED_MS: &str = "dropped_ms";
 /// value, an older release has trimmed the history since.
 const RESERVE_AS_OF_FIRST: &str = "reserve_as_of_first";
 const RESERVE_AS_OF_MS: &str = "reserve_as_of_ms";
-/// The key for the hash of the [`Layout`] at the last write by a release that maintains the index
-/// by name. If the current layout has another hash, an older release has written since.
+/// The key under which every write stores a hash of the [`Layout`]. Releases that do not maintain
+/// the index by name change the layout without updating this hash. So a mismatch shows that such a
+/// release has written to the file, and that the index is outdated.
 const NAMES_AS_OF: &str = "names_as_of";
 const STAGED: &str = "incoming";
 const STAGED_FROM_MS: &str = "incoming_from_ms";
@@ -63,6 +64,9 @@ pub(super) struct Layout {
 }
 
 impl Layout {
+    /// The hash that is stored under `NAMES_AS_OF`. It is computed from the `Debug` text, so
+    /// renaming or adding a field makes the first start after an upgrade delete and rebuild the
+    /// indexes by name.
     fn hash(&self) -> u64 {
         hash(&format!("{self:?}"))
     }
@@ -107,7 +111,9 @@ pub(super) struct PartitionMut<'t> {
     pub(super) by_client: Table<'t, Key, ()>,
     /// The index by time. Its key is the grant's end time and the token.
     pub(super) by_time: Table<'t, Key, ()>,
-    /// The index by name. It is complete only if it has a row for each record.
+    /// The index by how the grant ended and by the name of its resource; see `by_name`. A partition
+    /// from an older release may lack rows in it, so it counts as complete only if it has as many
+    /// rows as there are records.
     pub(super) by_name: Table<'t, NameKey<'static>, NameValue>,
 }
 
@@ -117,7 +123,8 @@ pub(super) struct Partition {
     pub(super) by_resource: ReadOnlyTable<Key, bool>,
     pub(super) by_client: ReadOnlyTable<Key, ()>,
     pub(super) by_time: ReadOnlyTable<Key, ()>,
-    /// `None` while the index is incomplete.
+    /// The index by name, or `None` while it is incomplete, so that no reader misses a record by
+    /// using it.
     pub(super) by_name: Option<ReadOnlyTable<NameKey<'static>, NameValue>>,
     /// The lowest and the highest token in the partition.
     pub(super) tokens: RangeInclusive<u64>,
@@ -232,9 +239,9 @@ pub(super) fn delete_outdated_reserve(db: &redb::Database) -> Result<(), redb::E
 /// Deletes the index by name of every partition, if an older release has written to the file since
 /// this release last did.
 ///
-/// That release has added and deleted records without their rows in this index, so the number of
-/// rows no longer shows whether it is complete. It has also left behind the indexes of the
-/// partitions that it has deleted.
+/// The older release has added and deleted records without updating this index. So an index could
+/// have the right number of rows and still be wrong. That release has also left behind the indexes
+/// of the partitions that it has deleted. The writer thread builds the indexes again later.
 pub(super) fn delete_outdated_names(db: &redb::Database) -> Result<(), redb::Error> {
     let read = db.begin_read()?;
     let as_of = read.open_table(META)?.get(NAMES_AS_OF)?.map(|it| it.value());
@@ -255,7 +262,8 @@ pub(super) fn publish(txn: &WriteTransaction, staged: u64, kept: u64) -> Result<
     txn.rename_table(table::<Key, bool>(&from.by_resource), table::<Key, bool>(&to.by_resource))?;
     txn.rename_table(table::<Key, ()>(&from.by_client), table::<Key, ()>(&to.by_client))?;
     txn.rename_table(table::<Key, ()>(&from.by_time), table::<Key, ()>(&to.by_time))?;
-    // Opening creates the index, which is missing if an older release has staged the partition.
+    // Open the index before renaming it, which creates it if it is missing. That is the case if an
+    // older release has staged the partition.
     txn.rename_table(txn.open_table(name_table(&from.by_name))?, name_table(&to.by_name))?;
     Ok(())
 }

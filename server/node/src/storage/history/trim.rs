@@ -1,4 +1,10 @@
-//! Retention: rolls partitions over and deletes the oldest rows.
+//! Enforces the history's limits on the number and the age of its records.
+//!
+//! The records of ended grants are stored in *partitions*, groups of tables of which only the
+//! newest is written to. When that one is full, it is *closed* and a new one begins. Old records
+//! are normally deleted a whole partition at a time, which is much cheaper than row by row. Before
+//! records are deleted for their number, a `Rescue` copies some of them to the history's reserve,
+//! which keeps them for longer.
 
 use super::pending::Retention;
 use super::reserve::Rescue;

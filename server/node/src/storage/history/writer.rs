@@ -1,4 +1,8 @@
-//! The thread that moves records into the file.
+//! The thread that writes the history file.
+//!
+//! It takes the queued records of ended grants, changes and audit records as one batch, inserts
+//! them, and deletes what exceeds the history's limits, all in one transaction. That transaction
+//! may also build the index by name for one partition that an older release has written.
 
 use super::by_name::Unchecked;
 use super::file::HistoryFile;
@@ -33,8 +37,9 @@ pub(super) fn run(pending: &Pending, file: &HistoryFile, fatal: Fatal) {
     }
 }
 
-/// Writes a batch. Returns whether it has also built the index of an old partition, so that more of
-/// those may remain.
+/// Writes one batch and enforces the limits. Returns whether it has also built the index by name
+/// for an old partition. In that case the caller runs it again at once, because more partitions may
+/// lack their index.
 fn write(file: &HistoryFile, job: &Job, unchecked: &mut Unchecked) -> Result<bool, StorageFault> {
     file.transact(|txn, books| {
         books.layout.applied = books.layout.applied.max(job.applied);

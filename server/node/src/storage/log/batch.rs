@@ -1,4 +1,5 @@
-//! The content of one commit, and the callbacks that wait for it.
+//! Tracks one *commit* of the Raft log, which is one write and sync of its file: which entries the
+//! commit contains, and which callers wait to be told that it is durable.
 
 use super::LogSync;
 use super::queue::Queued;
@@ -34,7 +35,8 @@ pub(super) struct WriteBatch {
     /// The id and the encoded size of each entry in the batch.
     pub(super) written: Vec<(LogId, usize)>,
     pub(super) purged: bool,
-    /// The newest `committed` in the batch.
+    /// The newest log id that Raft has reported as committed on a quorum, among the operations of
+    /// this batch.
     pub(super) committed: Option<LogId>,
     ops: usize,
     bytes: usize,

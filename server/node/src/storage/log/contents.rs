@@ -2,6 +2,11 @@
 //!
 //! The writer applies each frame here after its sync, and a restart applies the stored frames with
 //! the same code. So both arrive at the same state.
+//!
+//! The file is a sequence of *frames*, one for each write and sync, and a frame holds *records*
+//! such as an entry or a vote. A *position* is a byte count in that sequence. To *purge* is to drop
+//! the oldest entries, once a snapshot covers them. A *checkpoint* then frees their frames, and
+//! stores in a *note* what else those frames said.
 
 use super::record::Record;
 use crate::codec;

@@ -1,4 +1,7 @@
 //! Reads an existing log without changing it (`Found`), and builds a new log (`Image`).
+//!
+//! The log is the Raft log, which is stored in a write-ahead log (WAL) as a sequence of *frames*,
+//! each with a checksum. A frame holds *records*, such as an entry or a vote.
 
 use super::contents::Contents;
 use super::record::Record;

@@ -1,4 +1,7 @@
-//! Operations that wait for the log writer, in openraft's order.
+//! The queue of operations that wait for the thread that writes the Raft log.
+//!
+//! The writer takes them in the order in which openraft has asked for them, so that an append never
+//! overtakes a truncation or a vote. After a storage fault, the queue refuses every new operation.
 
 use crate::storage::fatal::StorageFault;
 use crate::types::{Entry, IoFlushed, LogId, Vote};
@@ -114,7 +117,8 @@ impl Queue {
         state.closed
     }
 
-    /// Whether [`Queue::take`] would wait.
+    /// Whether [`Queue::take`] would wait: no urgent operation is queued, and the queue is not
+    /// closed.
     pub(super) fn is_idle(&self) -> bool {
         self.state.lock().is_idle()
     }

@@ -1,4 +1,8 @@
-//! Reads the log from memory, or else from the file on a blocking thread.
+//! Reads entries of the Raft log for openraft. The newest entries come from memory, and older ones
+//! from the file, on a blocking thread.
+//!
+//! The writer thread may truncate or purge the log during a read from the file. So the result is
+//! checked for gaps, and the read is retried if it has any.
 
 use super::contents::PIECE_COUNT;
 use super::file::read_piece;

@@ -1,4 +1,7 @@
-//! The records in a frame of the log: a kind (u8), a length (u32, little-endian) and a value.
+//! The records in which the Raft log is stored. Each write of the log's file is one *frame*, which
+//! holds a sequence of records, and a restart replays them in order.
+//!
+//! A record consists of its kind (u8), the length of its value (u32, little-endian), and the value.
 
 use crate::codec;
 use crate::types::{Entry, LogId, Vote};

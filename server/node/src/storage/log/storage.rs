@@ -1,4 +1,9 @@
-//! Implements openraft's `RaftLogStorage` by queueing operations for the writer.
+//! Implements openraft's `RaftLogStorage`.
+//!
+//! A change to the entries takes effect at once in the *tail*, the part of the log that is kept in
+//! memory, and is queued for the thread that writes the file. A vote returns only when it is
+//! durable, and an append reports that through its callback. The labels such as L6 name the
+//! invariants in the parent module.
 
 use super::queue::Op;
 use super::{LogReader, LogStore, VoteSaved};

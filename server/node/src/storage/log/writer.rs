@@ -1,6 +1,10 @@
-//! The log writer thread. It groups queued operations into one frame and one sync.
+//! The thread that writes the Raft log. It groups the queued operations into one *commit*: one
+//! frame in the write-ahead log, and one sync. Only then does it acknowledge them.
 //!
 //! There is no batching timer: the next batch builds up during the current sync.
+//!
+//! After each sync, the thread also updates the *watermark*, a separate file that records how far
+//! the log has been acknowledged. The labels such as L1 name the invariants in the parent module.
 
 use super::batch::{Waiting, WriteBatch};
 use super::queue::{Op, Queue, Queued};
@@ -46,6 +50,8 @@ impl Writer {
             let last_sync = *self.view.last_sync.lock();
             let is_idle = || timeout.is_none() && self.queue.is_idle();
             let take = || self.queue.take(&mut self.backlog, timeout);
+            // On a fast disk, waking this thread takes about as long as a sync. So while commits
+            // follow each other closely, `waits` polls the queue for a moment before `take` sleeps.
             let is_closed = waits.wait(last_sync, is_idle, take);
             if is_closed && self.backlog.is_empty() && !self.wal.is_rewriting() {
                 break;

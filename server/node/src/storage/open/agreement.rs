@@ -4,6 +4,10 @@
 //! Each file has passed its own checks by now. A member whose log may have lost entries starts with
 //! a [`PossibleLoss`], which lasts until a leader has refilled the log. A sole voter has nobody to
 //! refill its log, so it refuses to start if another file proves that entries are lost.
+//!
+//! The *watermark* is a small file that records how far the log has been acknowledged, and its
+//! content is called the *marks*. An *incarnation* is a random number that is created with a node's
+//! log. The other files store it too, which shows whose files they are.
 
 use super::{OpenError, probe};
 use crate::codec::{Marks, SlotHead};

@@ -1,4 +1,8 @@
-//! The data directory's lock, format file and barrier, and the creation of its files.
+//! Creates the files of a new data directory, and manages three small files in it.
+//!
+//! `lock` keeps a second process out of the directory. `format` names the version of the
+//! directory's layout. `barred`, the *barrier*, exists only if no node may start on the directory,
+//! and says why.
 
 use super::{OpenError, io_error, probe};
 use crate::storage::log::{self, Image};

@@ -1,4 +1,4 @@
-//! Why a data directory is refused.
+//! The errors with which opening a data directory can fail.
 
 use crate::storage::fatal::StorageFault;
 use crate::types::Outdated;
@@ -57,7 +57,8 @@ pub enum OpenError {
         /// The needed and the known version.
         outdated: Outdated,
     },
-    /// The settings hold the data at a command version at which this release does not serve.
+    /// The data is still below the lowest command version at which this release serves, and
+    /// `--command-version-max` forbids raising it that far.
     #[error(
         "--command-version-max (LEASEHOLD_COMMAND_VERSION_MAX) is {max}, but this release needs \
          command version {} or higher. No data was changed. Remove that setting from every node, \

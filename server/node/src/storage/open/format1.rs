@@ -1,4 +1,6 @@
-//! Reads the log of data format 1, which is a redb file.
+//! Reads the Raft log of a data directory in format 1, so that it can be migrated. That format
+//! stores the log in a redb database, with one table for the entries and one for the vote and other
+//! single values.
 
 use super::{OpenError, probe};
 use crate::codec;

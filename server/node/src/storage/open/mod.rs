@@ -212,11 +212,16 @@ pub(crate) fn open(setup: Setup) -> Result<Opened, OpenError> {
     Ok(Opened { node, incarnation, log, watermark, machine, shared, history, backlog, _hold: hold })
 }
 
-/// Refuses to open data that the operator wants to keep below [`Command::OLDEST_SERVED`].
+/// Refuses to start if the data is below the command version [`Command::OLDEST_SERVED`], and
+/// `--command-version-max` says that it must stay there.
 ///
-/// As the leader, this node would raise the version all the same, and so close the way back that
-/// the operator meant to keep open. If the version has risen already, there is no such way. Nor
-/// is there for an empty node, which may be replacing a member under a setting that was forgotten.
+/// An operator sets that maximum to be able to go back to an older release. This node would raise
+/// the version all the same if it became the leader, and the older release could then not read the
+/// data.
+///
+/// The setting is no reason to refuse if the data has already reached that version, because there
+/// is no way back to protect. The same holds for an empty node, which may be replacing a member
+/// with a setting that somebody forgot to remove.
 fn check_command_version_max(
     setup: &Setup,
     log: &log::Found,

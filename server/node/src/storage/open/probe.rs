@@ -1,4 +1,8 @@
-//! Inspects a database file without changing it.
+//! Inspects a redb database file without changing it.
+//!
+//! redb writes to a file when it opens it, for example to repair it after a crash. But a node that
+//! refuses its data directory must leave the files as they are. So the file is opened through an
+//! `Overlay`, which keeps all writes in memory.
 
 use super::{OpenError, io_error};
 use crate::storage::fatal::AnyError;

@@ -1,4 +1,7 @@
-//! Builds a snapshot from a frozen table on a blocking thread, while applying continues.
+//! Builds a snapshot of the lock table and writes it to the snapshot file.
+//!
+//! It works on a *frozen* table, a copy-on-write copy that later entries do not change, and runs on
+//! a blocking thread. So the node goes on applying entries meanwhile.
 
 use super::chunk::Cutter;
 use super::data::Totals;

@@ -1,4 +1,8 @@
-//! The snapshot handle that openraft passes around. It is read chunk by chunk.
+//! The handle through which openraft passes a snapshot around.
+//!
+//! A snapshot can be large, so the handle does not hold it in memory, but reads it one *chunk* at a
+//! time. The chunks are either in a *slot*, one of the two tables of the snapshot file, or in a
+//! *spool*, the temporary file of a snapshot that a peer has sent.
 
 use super::chunk::{Joiner, import_rows};
 use super::incoming::Spool;

@@ -1,4 +1,8 @@
-//! Digests of the state at regular log indexes, for comparison between nodes.
+//! Computes a *digest*, a hash of the whole lock table, at regular log indexes, and keeps the
+//! newest ones.
+//!
+//! The same log must give the same state. So `cluster::digests` compares these digests with those
+//! of the other nodes, to find a node whose state has diverged.
 
 use crate::codec::KnownDigests;
 use crate::runtime;

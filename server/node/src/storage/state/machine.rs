@@ -1,4 +1,9 @@
-//! Implements openraft's `RaftStateMachine`.
+//! Implements openraft's `RaftStateMachine`: applies committed log entries to the lock table, and
+//! builds and installs snapshots.
+//!
+//! The events of each entry go to the history, and its outcomes go to the `Sink`, which wakes the
+//! waiting requests. To save a switch of threads, this code may run on the thread that writes the
+//! log. It calls `inline::leave` to move off that thread before anything slow.
 
 use super::data::{SnapshotData, Totals};
 use super::slots::SlotStore;

@@ -1,4 +1,9 @@
-//! `state.redb`: two slots for snapshots, and one row that says which of them is valid.
+//! The snapshot file `state.redb`. It has two tables for snapshots, called *slots*, and one row
+//! that says which of them is valid.
+//!
+//! A new snapshot is written to the other slot in many small transactions, and becomes valid when
+//! that row is changed. So a crash leaves either the old snapshot or the new one. The label S2
+//! names this invariant in the parent module.
 
 use super::FILE;
 use super::data::{SnapshotData, SnapshotError, Totals};

@@ -1,4 +1,9 @@
-//! The start of the file: two copies of a frame whose body is [`Header`] in postcard.
+//! The header at the start of the write-ahead log's file. It tells a restart where the log's
+//! *frames*, the checksummed units of each write, are in the file.
+//!
+//! The header is stored twice, so that a power cut during a rewrite leaves one copy intact. Each
+//! copy is itself a frame, whose body is [`Header`] in postcard. A *position* is a byte count in
+//! the stream of frames, and the `Ring` maps positions to offsets in the file.
 
 use super::frame::{self, Frame};
 use super::medium::Medium;

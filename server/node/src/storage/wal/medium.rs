@@ -1,4 +1,5 @@
-//! Where the bytes of a log are: in a file, in memory, or on a simulated disk.
+//! The storage under the write-ahead log. It is a file on a running node, memory while a new log is
+//! built, and a simulated disk in the tests of crashes.
 
 use crate::platform;
 use parking_lot::Mutex;

@@ -1,5 +1,9 @@
 //! Reads a log after a restart. It distinguishes a last frame that a power cut has torn, which is
 //! dropped, from damage to synced frames, which is refused.
+//!
+//! The log is a sequence of checksummed *frames*, one for each write and sync. A frame begins with
+//! a *tag* that is derived from its position in that sequence, and an *end mark* follows the last
+//! frame. The labels such as W1 name the invariants in the parent module.
 
 use super::Wal;
 use super::frame::{self, ALIGN, HEAD_BYTES};

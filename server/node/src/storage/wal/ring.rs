@@ -1,4 +1,8 @@
-//! Maps positions of the stream to offsets in the file.
+//! Maps the positions of the write-ahead log to offsets in its file.
+//!
+//! A *position* is a byte count in the endless stream of the log's frames. The file is reused as a
+//! *ring*: a list of *extents*, which are ranges of file offsets, in the order in which the stream
+//! fills them.
 //!
 //! Freed space and new space are both added at the end of the ring, so the offset of a position
 //! never changes.

@@ -6,6 +6,10 @@
 //! address that it has announced, the one in the membership, the one in the settings, and the one
 //! at which other members reach it. A wrong address does no harm, because the node there answers
 //! with its id, incarnation and cluster.
+//!
+//! A member's *incarnation* is a random number that is new for each data directory. A *move* is a
+//! restart of the whole cluster at new addresses. A *twin* is a second process that claims to be a
+//! running member, because it runs on a copy of that member's directory.
 
 use super::{Caller, Identity, Process, Trust, member_of};
 use crate::codec::{Hello, MoveAuthor, NodeInfo, Reached};

@@ -1,4 +1,5 @@
-//! Narrows a search to the tokens of a partition that can match.
+//! The conditions on a page of ended grants, and the range of tokens to which they narrow the
+//! search in each *partition*, the part of the history file that holds the records of one period.
 //!
 //! Tokens rise with the time at which a grant began, while partitions are filled in the order in
 //! which grants ended. So a search for the grants that were valid at some time can skip the

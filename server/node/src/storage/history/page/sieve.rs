@@ -1,8 +1,14 @@
-//! Continues the scan for a page with only those rows that the index by name lets through.
+//! Speeds up the scan for a page of ended grants when few records match its conditions.
 //!
-//! A scan in the order of the page is cheapest while most rows match. Once many have not, the sieve
-//! takes over. It has to read all of a partition's matches to put them in order, so it opens a
-//! partition only when the page reaches it.
+//! A page is normally filled by scanning an index in the page's order, and decoding every record to
+//! check it. That is cheapest while most records match. After many misses, the scan hands over to
+//! the *sieve*. The sieve yields the remaining keys of the scanned index in the same order, but
+//! leaves out those that the index by name rules out, so their records are never decoded.
+//!
+//! The history consists of *partitions*, each with its own indexes. The index by name has another
+//! order than the page, so the sieve must find and sort all candidates of a partition at once. This
+//! is called *opening* the partition, and is put off until the page reaches that partition's
+//! highest remaining key.
 
 use super::{Filter, Narrow};
 use crate::storage::fatal::AnyError;
@@ -16,10 +22,12 @@ const ROWS_PER_RECORD: usize = 8;
 pub(super) struct Sieve<'p, V: IndexValue> {
     filter: &'p Filter,
     narrow: &'p Narrow,
-    /// What the scan has left of each partition. The one with the highest key comes last.
+    /// The rows that the scan has not read yet, for each partition that is not opened. The
+    /// partition with the highest remaining key comes last.
     unopened: Vec<Source<'p, V>>,
     pub(super) opened: Vec<&'p Partition>,
-    /// The keys that remain, in ascending order, each with its partition's place in `opened`.
+    /// The candidates from the opened partitions that have not been returned yet, in ascending
+    /// order. Each has the position of its partition in `opened`.
     keys: Vec<(Key, usize)>,
 }
 
@@ -33,7 +41,8 @@ impl<'p, V: IndexValue> Sieve<'p, V> {
         Self { filter, narrow, unopened: rest, opened: Vec::new(), keys: Vec::new() }
     }
 
-    /// The next lower key of the scanned index whose record may match.
+    /// Returns the next lower key of the scanned index whose record may match, with its partition.
+    /// Returns `None` at the end of the index.
     pub(super) fn next(&mut self) -> Result<Option<(&'p Partition, Key)>, AnyError> {
         let highest = self.keys.last().map(|(key, _)| *key);
         let Some(source) = self.unopened.pop_if(|source| Some(source.head.0) > highest) else {
@@ -44,15 +53,19 @@ impl<'p, V: IndexValue> Sieve<'p, V> {
         self.opened.push(partition);
         self.keys.extend(keys.into_iter().map(|key| (key, at)));
         self.keys.sort_unstable();
-        // The parts of a scope may overlap.
+        // A key is found twice if two parts of the scope cover its name, such as `a/` and `a/b/`.
         self.keys.dedup();
         Ok(Some((partition, head)))
     }
 
-    /// The keys below the source's head whose records may match.
+    /// Opens a partition: returns the keys of the scanned index whose records may match, among
+    /// those below `source.head`, which is the partition's highest remaining row.
     ///
-    /// It reads the scanned index along with the index by name, and takes the one that is cheaper.
-    /// So a client with few grants does not pay for the many in a busy scope.
+    /// The index by name is not always the cheaper way. For a client with few grants in a busy
+    /// scope, it would read far more rows than the index by client has left. So for every
+    /// `ROWS_PER_RECORD` rows of the index by name, we also read one row of the scanned index. If
+    /// the scanned index ends first, or the partition has no index by name, we return all remaining
+    /// keys of the scanned index.
     fn below_head(&self, source: Source<'p, V>) -> Result<Vec<Key>, AnyError> {
         let Source { partition, rows, head: (head, _) } = source;
         let mut scan = rows.rev().map(|row| row.map(|(key, _)| key.value()));
@@ -72,6 +85,8 @@ impl<'p, V: IndexValue> Sieve<'p, V> {
         let Some(found) = by_name::find(partition, self.narrow, resource, is_cheaper)? else {
             return Ok(scanned.into_iter().map(Ok).chain(scan).collect::<Result<_, _>>()?);
         };
+        // Convert to keys of the scanned index. Those begin with the end time, or else with the
+        // hash of the resource or client, which is the same in all rows of the scan.
         let key = |(ms, token)| (if self.filter.by_time() { ms } else { head.0 }, token);
         Ok(found.into_iter().map(key).filter(|key| *key < head).collect())
     }
