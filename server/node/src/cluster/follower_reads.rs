@@ -47,7 +47,7 @@ impl FollowerReads {
     ///
     /// The read index is requested only once. If we asked again after each timeout, a node that
     /// lags behind under load would get a higher index each time, and might never reach it.
-    async fn catch_up_with_retries(&self, replica: &Replica) -> Result<(), Failure> {
+    async fn catch_up_without_timeout(&self, replica: &Replica) -> Result<(), Failure> {
         let vote = || replica.raft.server_metrics().borrow_watched().vote;
         let asked_under = vote();
         let index = self.read_index(replica).await?;
@@ -94,7 +94,7 @@ pub(crate) async fn stay_witness(replica: &Replica) {
         while !replica.witnesses.is_witness() {
             let reads = reads.get_or_insert_with(|| FollowerReads::start(replica.identity.clone()));
             let as_of = replica.witnesses.log_version();
-            match reads.catch_up_with_retries(replica).await {
+            match reads.catch_up_without_timeout(replica).await {
                 Ok(()) => replica.witnesses.become_witness(as_of),
                 Err(_) => runtime::sleep(ASK_AGAIN).await,
             }
