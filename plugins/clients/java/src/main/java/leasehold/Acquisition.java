@@ -58,7 +58,7 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
   boolean isWaiter;
 
   /** Set by the transport for an attempt that must leave out the wait. */
-  boolean owesWait;
+  boolean omitsWait;
 
   private String requestId = newRequestId();
   private Request.Wait part = Request.Wait.NONE;
@@ -95,7 +95,7 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
           new Request.Wait(Math.min(leftMs, PART_MAX_MS), !isLast, isLast && options.shedsEarly());
     }
     List<Grant> holding = stillHeld().limit(HOLDING_MAX).toList();
-    Request.Wait wait = owesWait ? Request.Wait.NONE : part;
+    Request.Wait wait = omitsWait ? Request.Wait.NONE : part;
     return new Request.Acquire(options.resource(), options.terms(), requestId, wait, holding);
   }
 
@@ -122,7 +122,7 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
   }
 
   @Override
-  public synchronized boolean mayShare() {
+  public synchronized boolean mayBeBatched() {
     return sends == 0 && options.terms().permits().isEmpty() && options.holding().isEmpty();
   }
 
@@ -167,7 +167,7 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
   }
 
   private void ask() {
-    owesWait = false;
+    omitsWait = false;
     var call = session.service.call(this, deadlineMs, Service.ATTEMPT_MAX_MS);
     cancelStep = () -> call.cancel(false);
     Futures.step(outcome, call, this::onGrant, this::onError);

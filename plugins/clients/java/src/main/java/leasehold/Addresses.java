@@ -31,7 +31,7 @@ final class Addresses {
   private List<InetAddress> known = List.of();
   private long foundAtMs = Moment.steadyMs() - FRESH_MS;
   private long failedAtMs;
-  private Workers.Errand<List<InetAddress>> errand;
+  private Workers.BlockingTask<List<InetAddress>> lookupTask;
   private CompletableFuture<Void> lookup = CompletableFuture.completedFuture(null);
   private CompletableFuture<Void> lookupOrLate = lookup;
 
@@ -44,9 +44,9 @@ final class Addresses {
     if (isFresh()) {
       return CompletableFuture.completedFuture(choose());
     }
-    if (errand == null || errand.isOver()) {
-      errand = network.workers().offload(this::lookUp);
-      lookup = errand.result().thenAccept(this::onFound);
+    if (lookupTask == null || lookupTask.isOver()) {
+      lookupTask = network.workers().offload(this::lookUp);
+      lookup = lookupTask.result().thenAccept(this::onFound);
       lookupOrLate = network.loop().doneOrLate(lookup, LOOKUP_WAIT_MS);
     }
     return (known.isEmpty() ? lookup : lookupOrLate).thenApply(done -> choose());

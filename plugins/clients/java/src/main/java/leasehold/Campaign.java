@@ -7,8 +7,8 @@ import java.util.concurrent.CompletableFuture;
 import java.util.stream.Stream;
 
 /**
- * One call of {@link Election#lead}. The instance waits for the lock ({@link #stand}), and runs the
- * task while it holds the lock ({@link #serve}). If it loses the lock, it waits for the lock again.
+ * One call of {@link Election#lead}. The instance waits for the lock ({@link #waitForLock}), and runs the
+ * task while it holds the lock ({@link #leadOnce}). If it loses the lock, it waits for the lock again.
  */
 final class Campaign<T, E extends Exception> {
   /** The backoff after the first failed acquire. It doubles with each further failure. */
@@ -38,10 +38,10 @@ final class Campaign<T, E extends Exception> {
   }
 
   Optional<T> run() throws E, InterruptedException {
-    for (Optional<Guard> won = stand(); won.isPresent(); won = stand()) {
+    for (Optional<Guard> won = waitForLock(); won.isPresent(); won = waitForLock()) {
       denialFailsUntilMs = Moment.steadyMs();
       CompletableFuture<T> outcome = new CompletableFuture<>();
-      boolean ledToTheEnd = serve(won.get(), outcome);
+      boolean ledToTheEnd = leadOnce(won.get(), outcome);
       Throwable error = outcome.handle((value, thrown) -> thrown).join();
       if (error instanceof Error fatal) {
         throw fatal;
@@ -56,7 +56,7 @@ final class Campaign<T, E extends Exception> {
   }
 
   /** Waits for the lock. Empty once the client is closed. */
-  private Optional<Guard> stand() throws InterruptedException {
+  private Optional<Guard> waitForLock() throws InterruptedException {
     long backoffMs = FIRST_BACKOFF_MS;
     long pauseMs = 0;
     while (!session.awaitShutdown(pauseMs)) {
@@ -94,8 +94,8 @@ final class Campaign<T, E extends Exception> {
   }
 
   /** Runs the task to its end, frees the lock, and returns whether it was held until then. */
-  private boolean serve(Guard guard, CompletableFuture<T> outcome) throws InterruptedException {
-    Blocks.Ending term = () -> guard.close(options.caller());
+  private boolean leadOnce(Guard guard, CompletableFuture<T> outcome) throws InterruptedException {
+    TaskLocks.Ending term = () -> guard.close(options.caller());
     try (term) {
       // The task gets its own thread. On the caller's thread, we could not tell the interrupt that
       // reports a loss from an interrupt that cancels the call.
@@ -118,7 +118,7 @@ final class Campaign<T, E extends Exception> {
     guard.check();
     // The caller waits for the task, so the task would deadlock on the caller's locks too.
     List<Guard> held = Stream.concat(Stream.of(guard), options.holding().stream()).toList();
-    Blocks.Ending block = session.blocks.enter(held);
+    TaskLocks.Ending block = session.taskLocks.enter(held);
     try (block) {
       return task.run(guard);
     }

@@ -174,7 +174,7 @@ final class Combiner {
   private boolean mayJoinBatch(Seat<?> seat) {
     return busy.size() >= limits.companyMin()
         && !isPaused()
-        && seat.source.mayShare()
+        && seat.source.mayBeBatched()
         && seat.source.caller().headers().isEmpty()
         // A batch would send a waiter back, and the release of a wanted lock is a hand-over.
         && !transport.wasFoundHeld(seat.lock())

@@ -21,7 +21,7 @@ final class Credential {
   private final Path file;
   private String text;
   private long readAtMs = Moment.steadyMs();
-  private Workers.Errand<String> errand;
+  private Workers.BlockingTask<String> readTask;
   private CompletableFuture<Void> readOrLate = CompletableFuture.completedFuture(null);
 
   /** Either may be null. The text takes precedence. */
@@ -43,9 +43,9 @@ final class Credential {
   /** A file that cannot be read now leaves the last text in use. */
   CompletableFuture<String> reload() {
     readAtMs = Moment.steadyMs();
-    if (file != null && (errand == null || errand.isOver())) {
-      errand = workers.offload(this::readFile);
-      var read = errand.result().thenAccept(latest -> text = latest);
+    if (file != null && (readTask == null || readTask.isOver())) {
+      readTask = workers.offload(this::readFile);
+      var read = readTask.result().thenAccept(latest -> text = latest);
       readOrLate = loop.doneOrLate(read, READ_WAIT_MS);
     }
     return readOrLate.thenApply(done -> text);

@@ -23,7 +23,7 @@ final class Leftovers {
   private static final long PAUSE_MS = 500;
 
   /** Longer than any attempt with all its steps. Then a full heap has swallowed the outcome. */
-  private static final long SWALLOWED_MS = 4 * TIMEOUT_MS;
+  private static final long NO_OUTCOME_MS = 4 * TIMEOUT_MS;
 
   private record Entry(
       String resource, Supplier<CompletableFuture<?>> attempt, CompletableFuture<Boolean> freed) {}
@@ -88,7 +88,7 @@ final class Leftovers {
     Entry entry = entries.peekFirst();
     if (entry != null) {
       CompletableFuture<?> attempt = entry.attempt().get();
-      nextTurn.set(SWALLOWED_MS, this::tryFirst);
+      nextTurn.set(NO_OUTCOME_MS, this::tryFirst);
       attempt.whenComplete((answer, error) -> onEnded(entry, Futures.unwrap(error)));
     }
   }

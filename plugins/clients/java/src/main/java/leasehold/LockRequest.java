@@ -140,7 +140,7 @@ public final class LockRequest {
    */
   public <E extends Exception> void run(Task<E> task) throws E, InterruptedException {
     Objects.requireNonNull(task, "task");
-    session.blocks.run(acquire(), task);
+    session.taskLocks.run(acquire(), task);
   }
 
   /**
@@ -172,7 +172,7 @@ public final class LockRequest {
       return false;
     }
     guard.get().keepAtLeast(atLeastMs);
-    session.blocks.run(guard.get(), task);
+    session.taskLocks.run(guard.get(), task);
     return true;
   }
 
@@ -237,7 +237,7 @@ public final class LockRequest {
   }
 
   private List<Guard> holdingOnThisThread() {
-    return Stream.concat(holding.stream(), session.blocks.enclosing().stream())
+    return Stream.concat(holding.stream(), session.taskLocks.enclosing().stream())
         .distinct()
         .toList();
   }

@@ -124,7 +124,7 @@ public final class MultiLockRequest {
   public <E extends Exception> void run(Task<E> task) throws E, InterruptedException {
     Objects.requireNonNull(task, "task");
     try (MultiGuard held = acquire()) {
-      Blocks.Ending block = session.blocks.enter(held.guards());
+      TaskLocks.Ending block = session.taskLocks.enter(held.guards());
       try (block) {
         task.run(held);
       }

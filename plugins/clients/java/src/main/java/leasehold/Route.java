@@ -16,14 +16,14 @@ final class Route {
   private static final int POOLS_MAX = 4;
 
   /** The pools of one use, and the workers that they share. At most one is not retired. */
-  private record Lane(List<HttpPool> pools, Semaphore senders) {}
+  private record PoolGroup(List<HttpPool> pools, Semaphore senders) {}
 
   final Endpoint server;
   final Addresses addresses;
 
   private final Network network;
-  private final boolean suitsPlatform;
-  private final Map<HttpPool.Use, Lane> lanes = new EnumMap<>(HttpPool.Use.class);
+  private final boolean canUseHttpClient;
+  private final Map<HttpPool.Use, PoolGroup> groups = new EnumMap<>(HttpPool.Use.class);
   private boolean isClosed;
 
   Route(Network network, Endpoint server) {
@@ -32,26 +32,28 @@ final class Route {
     HttpProxy proxy = network.proxy();
     addresses = new Addresses(network, proxy == null ? server : proxy.endpoint());
     boolean needsTunnelLogin = server.isTls() && proxy != null && !proxy.headers().isEmpty();
-    suitsPlatform = server.hasRegularName() && !needsTunnelLogin;
+    canUseHttpClient = server.hasRegularName() && !needsTunnelLogin;
   }
 
   /** It is empty if the request needs a {@link SocketTransfer}. */
   Optional<HttpPool> pool(HttpPool.Use use) {
-    Lane lane =
-        lanes.computeIfAbsent(
-            use, absent -> new Lane(new ArrayList<>(), new Semaphore(use.sendersMax)));
-    List<HttpPool> pools = lane.pools();
+    PoolGroup group =
+        groups.computeIfAbsent(
+            use, absent -> new PoolGroup(new ArrayList<>(), new Semaphore(use.sendersMax)));
+    List<HttpPool> pools = group.pools();
     pools.stream().filter(HttpPool::isDead).forEach(HttpPool::retire);
     pools.removeIf(pool -> pool.isStopped() || pool.isDead());
-    if (suitsPlatform && pools.size() < POOLS_MAX && pools.stream().allMatch(HttpPool::isRetired)) {
-      pools.add(new HttpPool(network, server, use, lane.senders()));
+    if (canUseHttpClient
+        && pools.size() < POOLS_MAX
+        && pools.stream().allMatch(HttpPool::isRetired)) {
+      pools.add(new HttpPool(network, server, use, group.senders()));
     }
     return pools.stream().filter(pool -> !pool.isRetired()).findAny();
   }
 
   void dropIdleConnections() {
-    lanes.values().stream()
-        .flatMap(lane -> lane.pools().stream())
+    groups.values().stream()
+        .flatMap(group -> group.pools().stream())
         .filter(pool -> isClosed || pool.mayHaveIdleConnections() || pool.mayBeDead())
         .forEach(HttpPool::retire);
   }

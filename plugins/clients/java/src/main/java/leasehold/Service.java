@@ -44,7 +44,7 @@ interface Service {
     default void onNotForwarded() {}
 
     /** Whether the first attempt may be part of a batch. */
-    default boolean mayShare() {
+    default boolean mayBeBatched() {
       return false;
     }
 
@@ -53,7 +53,7 @@ interface Service {
   }
 
   /** The same request for each attempt. */
-  record Fixed<T>(Request<T> next, Caller caller, boolean mayShare) implements Source<T> {
+  record Fixed<T>(Request<T> next, Caller caller, boolean mayBeBatched) implements Source<T> {
     Fixed(Request<T> next, Caller caller) {
       this(next, caller, false);
     }

@@ -22,7 +22,7 @@ final class Session {
   final Workers workers;
   final Service service;
   final Keeper keeper;
-  final Blocks blocks = new Blocks();
+  final TaskLocks taskLocks = new TaskLocks();
   final String clientId;
   final long timeoutMs;
 

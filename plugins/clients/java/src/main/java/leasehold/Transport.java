@@ -44,7 +44,7 @@ final class Transport implements Service {
    * counts as failed if no outcome has come this long after the end of its wait. A normal attempt
    * needs two time-outs at most, because it is sent again if its pooled connection was closed.
    */
-  private static final long SWALLOWED_MS = 3 * ATTEMPT_MAX_MS;
+  private static final long NO_OUTCOME_MS = 3 * ATTEMPT_MAX_MS;
 
   static final int TURNS_MAX = 64;
   static final int WAITING_TURNS_MAX = 32;
@@ -199,7 +199,7 @@ final class Transport implements Service {
     private final Alarm nextStep = new Alarm(loop);
 
     /** The turns that the call has asked for last. */
-    private Turns line = otherDials;
+    private Turns lastTurns = otherDials;
 
     private Runnable cancelAttempt = () -> {};
     private AttemptFailure lastFailure;
@@ -229,18 +229,18 @@ final class Transport implements Service {
       Servers.Server server = servers.current();
       CompletableFuture<Void> resumed = new CompletableFuture<>();
       // An OutOfMemoryError could swallow the end of the batch.
-      nextStep.set(SWALLOWED_MS, () -> resumed.complete(null));
+      nextStep.set(NO_OUTCOME_MS, () -> resumed.complete(null));
       Futures.step(result, resumed, alone -> goAlone(), error -> onFailure(server, error));
       combiner.enter(source, first, timeoutMs(), result, resumed);
     }
 
     private void goAlone() {
       if (source instanceof Acquisition acquire) {
-        line = isWaiter(acquire) ? waiterDials : turns;
+        lastTurns = isWaiter(acquire) ? waiterDials : turns;
       } else {
-        line = first instanceof Request.Release ? releaseDials : otherDials;
+        lastTurns = first instanceof Request.Release ? releaseDials : otherDials;
       }
-      line.take(this);
+      lastTurns.take(this);
     }
 
     private boolean isWaiter(Acquisition acquire) {
@@ -250,15 +250,15 @@ final class Transport implements Service {
     /** Runs when the call has got its turn. */
     private void attempt() {
       if (first.waitMs() > 0 && source instanceof Acquisition acquire) {
-        if (line == turns && isWaiter(acquire)) {
+        if (lastTurns == turns && isWaiter(acquire)) {
           // The lock was found held meanwhile, so an attempt without the wait would be refused.
           turns.giveBack(this);
           goAlone();
           return;
         }
-        acquire.owesWait = line == turns && turns.countTaken() > WAITING_TURNS_MAX;
+        acquire.omitsWait = lastTurns == turns && turns.countTaken() > WAITING_TURNS_MAX;
         // A request with a wait may get a place in the queue, which no retry must give up.
-        acquire.isWaiter = !acquire.owesWait;
+        acquire.isWaiter = !acquire.omitsWait;
       }
       send();
     }
@@ -266,18 +266,18 @@ final class Transport implements Service {
     private void send() {
       Servers.Server server = servers.current();
       Attempt<T> attempt = new Attempt<>(network, server, source, timeoutMs());
-      if (line != turns) {
-        attempt.sending().thenRun(() -> line.giveBack(this));
+      if (lastTurns != turns) {
+        attempt.sending().thenRun(() -> lastTurns.giveBack(this));
       }
       CompletableFuture<Answer<T>> answer = attempt.start();
       cancelAttempt = () -> answer.cancel(false);
-      nextStep.set(first.waitMs() + SWALLOWED_MS, () -> onSwallowed(server, answer));
+      nextStep.set(first.waitMs() + NO_OUTCOME_MS, () -> onNoOutcome(server, answer));
       Futures.always(answer, () -> isCold = false);
       Futures.step(result, answer, result::complete, error -> onFailure(server, error));
     }
 
     /** Without this, an OutOfMemoryError could leave a waiter idle for the rest of its wait. */
-    private void onSwallowed(Servers.Server server, CompletableFuture<?> answer) {
+    private void onNoOutcome(Servers.Server server, CompletableFuture<?> answer) {
       var failure =
           new AttemptFailure(
               AttemptFailure.Kind.TRANSIENT, "an attempt had no outcome", Problem.NONE, null);
@@ -293,7 +293,7 @@ final class Transport implements Service {
       // A cancelled attempt was never counted as sent, and an earlier one may have been granted.
       boolean isAnswer =
           error instanceof RuntimeException && !(error instanceof CancellationException);
-      if (isAnswer && source instanceof Acquisition acquire && acquire.owesWait) {
+      if (isAnswer && source instanceof Acquisition acquire && acquire.omitsWait) {
         // The caller gets the answer to its own request, which has the wait.
         acquire.isWaiter = true;
         if (!(error instanceof UnavailableException)) {
@@ -307,7 +307,7 @@ final class Transport implements Service {
     }
 
     private void onFailure(Servers.Server server, Throwable error) {
-      line.leave(this);
+      lastTurns.leave(this);
       if (!(error instanceof AttemptFailure failure)) {
         onRefusal(error);
         return;
@@ -345,7 +345,7 @@ final class Transport implements Service {
     private void end() {
       nextStep.clear();
       cancelAttempt.run();
-      line.leave(this);
+      lastTurns.leave(this);
     }
 
     private long timeoutMs() {

@@ -21,13 +21,13 @@ final class Workers {
   private static final long STALL_MS = 250;
 
   /** A look at the queue that is this late was swallowed by a full heap. */
-  private static final long SWALLOWED_MS = 4 * STALL_MS;
+  private static final long CHECK_MISSED_MS = 4 * STALL_MS;
 
   /** The bound of a pool in which every task blocks. */
   private static final int THREADS_MAX = 256;
 
   /** A blocking call on a worker. Its result completes on the event loop. */
-  record Errand<T>(CompletableFuture<T> result, Future<?> work) {
+  record BlockingTask<T>(CompletableFuture<T> result, Future<?> work) {
     /** The result alone would not tell, because a full heap can swallow it. */
     boolean isOver() {
       return result.isDone() || work.isDone();
@@ -74,7 +74,7 @@ final class Workers {
     return immediate;
   }
 
-  <T> Errand<T> offload(Callable<T> call) {
+  <T> BlockingTask<T> offload(Callable<T> call) {
     CompletableFuture<T> result = new CompletableFuture<>();
     Runnable reporting =
         () -> {
@@ -85,7 +85,7 @@ final class Workers {
             loop.execute(() -> result.completeExceptionally(error));
           }
         };
-    return new Errand<>(result, immediate.submit(reporting));
+    return new BlockingTask<>(result, immediate.submit(reporting));
   }
 
   /** Ends idle threads from now on. The pools stay usable for a guard that is closed late. */
@@ -123,7 +123,7 @@ final class Workers {
       long nowMs = Moment.steadyMs();
       long untilMs = watchedUntilMs.get();
       boolean needsWatch = first != null && untilMs < nowMs;
-      if (needsWatch && watchedUntilMs.compareAndSet(untilMs, nowMs + SWALLOWED_MS)) {
+      if (needsWatch && watchedUntilMs.compareAndSet(untilMs, nowMs + CHECK_MISSED_MS)) {
         loop.execute(() -> loop.schedule(STALL_MS, () -> growIfStillFirst(first)));
       }
     }

@@ -32,11 +32,11 @@ final class Run {
   private final long startNanos = System.nanoTime();
 
   /** A monitor would pin the carrier of a virtual thread for as long as an outage lasts. */
-  private final Lock covering = new ReentrantLock();
+  private final Lock markerMutex = new ReentrantLock();
 
   private volatile Duration atLeast;
   private volatile boolean hasEnded;
-  private volatile boolean isCovered;
+  private volatile boolean isMarkerSet;
 
   private Run(Jobs jobs, Markers markers, Guard guard, LockConfiguration configuration) {
     this.jobs = jobs;
@@ -81,7 +81,7 @@ final class Run {
       return false;
     }
     atLeast = next.getLockAtLeastFor();
-    isCovered = false;
+    isMarkerSet = false;
     return true;
   }
 
@@ -135,23 +135,23 @@ final class Run {
 
   /** Sets the marker, and releases the lock if the job has ended. It may be called again. */
   private void settle() throws InterruptedException {
-    cover();
+    setMarkerOnce();
     if (hasEnded) {
       release(guard);
       jobs.remove(this);
     }
   }
 
-  private void cover() throws InterruptedException {
-    covering.lock();
+  private void setMarkerOnce() throws InterruptedException {
+    markerMutex.lock();
     try {
       Duration rest = rest();
-      if (!isCovered && rest.toMillis() > 0) {
+      if (!isMarkerSet && rest.toMillis() > 0) {
         markers.set(resource() + Markers.AT_LEAST, rest);
-        isCovered = true;
+        isMarkerSet = true;
       }
     } finally {
-      covering.unlock();
+      markerMutex.unlock();
     }
   }
 

@@ -8,7 +8,7 @@ import java.util.stream.Stream;
  * The locks whose tasks are on the stack of the current thread. A guard from {@code acquire} is not
  * among them, because it may have been handed to another thread.
  */
-final class Blocks {
+final class TaskLocks {
   interface Ending extends AutoCloseable {
     @Override
     void close();
