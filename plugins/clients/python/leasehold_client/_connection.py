@@ -23,7 +23,7 @@ READ_SIZE = 64 << 10
 # A send that took longer has waited for the GIL, so its answer may be there without a poll.
 SLOW_SEND = 0.004
 # An overdue connection is closed this soon after its answer has stopped being of use.
-OVERDUE_TURN = 0.5
+OVERDUE_CHECK_EVERY = 0.5
 STATUS_LINE = re.compile(r"HTTP/1\.([01]) ([0-9]{3})(?: |$)")
 REFUSING_ALERT = re.compile(r"ALERT_\w*(CERTIFICATE|UNKNOWN_CA)")
 # How the versions of OpenSSL word an answer to their greeting that is not TLS.
@@ -346,5 +346,5 @@ class Connection:
     def _extend_deadline(self) -> bool:
         if self.keeps_waiting is None or not self.keeps_waiting(self, TimedOut()):
             return False
-        self._deadline = boot() + OVERDUE_TURN
+        self._deadline = boot() + OVERDUE_CHECK_EVERY
         return True

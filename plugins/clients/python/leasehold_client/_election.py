@@ -44,7 +44,7 @@ class Candidate:
     def lead(self, task: Callable[[Guard], T]) -> T | None:
         if not callable(task) or inspect.iscoroutinefunction(task):
             raise TypeError(f"lead needs a function, not {task!r}; lead_async takes an `async def`")
-        while guard := self._stand():
+        while guard := self._wait_for_lock():
             term: Term[T] = self._begin_term(guard)
             with contextlib.suppress(LockLost), guard, term.running():
                 term.result = task(guard)
@@ -59,7 +59,7 @@ class Candidate:
         if not callable(task):
             raise TypeError(f"lead_async needs a function, not {task!r}")
         earlier_cancellations = cancellations()
-        while guard := await self._stand_async():
+        while guard := await self._wait_for_lock_async():
             term: Term[T] = self._begin_term(guard)
             with contextlib.suppress(LockLost):
                 async with guard:
@@ -72,7 +72,7 @@ class Candidate:
                 raise asyncio.CancelledError
         return None
 
-    def _stand(self) -> Guard | None:
+    def _wait_for_lock(self) -> Guard | None:
         """Returns None once the client is shut down."""
         while not self._runtime.stopped.is_set:
             try:
@@ -83,7 +83,7 @@ class Candidate:
                 run_blocking(self._pause_after(error))
         return None
 
-    async def _stand_async(self) -> Guard | None:
+    async def _wait_for_lock_async(self) -> Guard | None:
         while not self._runtime.stopped.is_set:
             try:
                 return await self._lock.acquire_async()

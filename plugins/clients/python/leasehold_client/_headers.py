@@ -66,7 +66,7 @@ class ExtraHeaders:
             self._note_failure(f"has raised {type(error).__name__}")
             return {}
 
-    def for_nobody(self, process: Process, deadline: float) -> Steps[Headers]:
+    def for_background(self, process: Process, deadline: float) -> Steps[Headers]:
         """For the client's own requests, which a gateway may want a key for too.
 
         The function runs on the thread of the calls, which has no caller's context. If it blocks

@@ -197,7 +197,7 @@ class Keeper:
                     hold.renewal.end()
                 self._report([hold])
         if not self._holds and self.process.is_uwsgi_master:
-            yield from self._park()
+            yield from self._wait_for_idle_thread()
 
     def release_all(self, holds: Sequence[Hold], headers: Headers) -> Steps[None]:
         """The first goes last, so that its next holder finds the others free.
@@ -212,7 +212,7 @@ class Keeper:
         if holds:
             yield from self.release(holds[0], headers)
 
-    def _park(self) -> Steps[None]:
+    def _wait_for_idle_thread(self) -> Steps[None]:
         """uWSGI forks without Python's hooks, and a worker hangs if a thread wanted the GIL then.
 
         It polls, because a thread that signals still needs the GIL afterwards.
@@ -414,7 +414,7 @@ class Keeper:
     def _send(self, operations: Operations, call: Call, among: set[Call]) -> Steps[None]:
         holds = list(operations)
         timeout = min(ATTEMPT_MAX, *(TIMEOUT_SHARE * hold.grant.ttl for hold in holds))
-        call.headers = yield from self.headers.for_nobody(self.process, boot() + timeout)
+        call.headers = yield from self.headers.for_background(self.process, boot() + timeout)
         began = self._service.now()
         call.deadline = began.boot + max(timeout, self._helpful_for(holds, began))
         request = _request(operations)

@@ -88,7 +88,7 @@ class Leftovers:
 
     def _settle(self, leftover: Leftover) -> Steps[bool]:
         """Returns whether Leasehold has given a definite answer."""
-        headers = yield from self._headers.for_nobody(self._process, boot() + ATTEMPT_MAX)
+        headers = yield from self._headers.for_background(self._process, boot() + ATTEMPT_MAX)
         call = Call(boot() + ATTEMPT_MAX, headers)
         self._stopped.listen(call.abort)
         try:

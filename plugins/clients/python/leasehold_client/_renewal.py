@@ -17,7 +17,7 @@ from ._errors import ENDED, Json, LeaseholdError, LockLost
 from ._requests import Grant, Operation, Outcome, Validity
 
 # The validity ends this much early, so that a timer that is a little late still reports in time.
-LEAD = 0.05
+TIMER_MARGIN = 0.05
 # After `max_hold`, the work has this long to stop before others get the lock.
 GRACE = 1.0
 # A renewal is due when this share of the TTL is left, which has room for three attempts.
@@ -267,7 +267,7 @@ class Renewal:
         sent = self._validity.sent
         jump = (at.wall - sent.wall) - (at.boot - sent.boot)
         # The two clocks are not read at the same moment, so a tiny difference is no jump.
-        if self._validity_left(at) > 0 or self._validity_left(at) + jump < LEAD:
+        if self._validity_left(at) > 0 or self._validity_left(at) + jump < TIMER_MARGIN:
             return None
         return (
             f"the wall clock has jumped ahead by {jump:.1f} s, beyond the lock's validity; "
@@ -282,7 +282,7 @@ class Renewal:
 
 
 def time_left(validity: Validity, at: Instant) -> float:
-    return validity.duration - LEAD - at.since(validity.sent)
+    return validity.duration - TIMER_MARGIN - at.since(validity.sent)
 
 
 def is_short_after_wait(grant: Grant, at: Instant) -> bool:

@@ -18,7 +18,7 @@ from ._errors import Unavailable
 SLEEP_MAX = 3600.0
 # Windows has no `poll`, and its `select` takes 512 sockets. More of them have to take turns.
 SELECT_SOCKETS_MAX = 512
-SELECT_TURN = 0.01
+SELECT_GROUP_TIMEOUT = 0.01
 
 
 class Flag:
@@ -43,25 +43,25 @@ class Flag:
         self._listeners.remove(listener)
 
 
-class Bell:
+class Waker:
     """Wakes one sleeper. Ringing it does not give up the GIL, as writing to a pipe would."""
 
     def __init__(self) -> None:
-        self._silence = threading.Lock()
-        self._silence.acquire()
+        self._lock = threading.Lock()
+        self._lock.acquire()
 
-    def ring(self) -> None:
+    def wake(self) -> None:
         # Each combined call rings here, and `contextlib.suppress` would cost three more calls.
         try:
-            self._silence.release()
+            self._lock.release()
         except RuntimeError:
             return
 
-    def has_rung(self) -> bool:
-        return not self._silence.locked()
+    def is_woken(self) -> bool:
+        return not self._lock.locked()
 
     def wait(self, deadline: float) -> None:
-        self._silence.acquire(timeout=_time_until(deadline))
+        self._lock.acquire(timeout=_time_until(deadline))
 
 
 class Wait(NamedTuple):
@@ -108,18 +108,18 @@ def block(wait: Wait) -> None:
     if wait.sock is not None:
         poll([wait], wait.deadline)
         return
-    bell = Bell()
+    waker = Waker()
     # Each combined call of a thread waits here, and an ExitStack would slow it down measurably.
-    heard = []
+    listened_to = []
     try:
         for flag in wait.flags:
-            flag.listen(bell.ring)
-            heard.append(flag)
+            flag.listen(waker.wake)
+            listened_to.append(flag)
         while not wait.is_over(boot()):
-            bell.wait(wait.deadline)
+            waker.wait(wait.deadline)
     finally:
-        for flag in heard:
-            flag.forget(bell.ring)
+        for flag in listened_to:
+            flag.forget(waker.wake)
 
 
 def poll(waits: Sequence[Wait], deadline: float) -> set[int]:
@@ -135,12 +135,12 @@ def poll(waits: Sequence[Wait], deadline: float) -> set[int]:
 
 def _select(waits: Sequence[Wait], timeout: float) -> set[int]:
     if len(waits) > SELECT_SOCKETS_MAX:
-        timeout = min(timeout, SELECT_TURN)
+        timeout = min(timeout, SELECT_GROUP_TIMEOUT)
     ready: set[int] = set()
     for start in range(0, len(waits), SELECT_SOCKETS_MAX):
-        turn = waits[start : start + SELECT_SOCKETS_MAX]
-        readers = [wait.sock.fileno() for wait in turn if wait.sock and not wait.for_writing]
-        writers = [wait.sock.fileno() for wait in turn if wait.sock and wait.for_writing]
+        group = waits[start : start + SELECT_SOCKETS_MAX]
+        readers = [wait.sock.fileno() for wait in group if wait.sock and not wait.for_writing]
+        writers = [wait.sock.fileno() for wait in group if wait.sock and wait.for_writing]
         # Windows reports a failed connect in the third list.
         ready.update(*select.select(readers, writers, writers, timeout))
     return ready

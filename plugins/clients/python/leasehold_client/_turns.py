@@ -20,7 +20,7 @@ WAITING_TURNS_MAX = 32
 
 class Turns:
     def __init__(self) -> None:
-        self._line: list[Flag] = []
+        self._queue: list[Flag] = []
 
     def take(self, turn: Flag, call: Call) -> Steps[bool]:
         """Waits for the turn, and returns whether the acquire may be sent with its wait.
@@ -29,18 +29,18 @@ class Turns:
         """
         # A signal can interrupt the caller's `give_back`, but the call is then aborted.
         call.aborted.listen(partial(self.give_back, turn))
-        self._line.append(turn)
-        if turn not in self._line[:TURNS_MAX]:
+        self._queue.append(turn)
+        if turn not in self._queue[:TURNS_MAX]:
             yield from call.sleep_until(call.deadline, turn)
             if not turn.is_set:
                 raise Unavailable("the request timed out behind other acquires of this client")
-        return len(self._line) <= WAITING_TURNS_MAX
+        return len(self._queue) <= WAITING_TURNS_MAX
 
     def give_back(self, turn: Flag) -> None:
         """It may be repeated."""
         with contextlib.suppress(ValueError):
-            self._line.remove(turn)
+            self._queue.remove(turn)
         # Waking only the last of these would miss a turn when two threads give theirs back at once.
-        for other in self._line[:TURNS_MAX]:
+        for other in self._queue[:TURNS_MAX]:
             if not other.is_set:
                 other.set()

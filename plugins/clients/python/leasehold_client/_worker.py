@@ -18,7 +18,7 @@ from typing import TypeVar
 
 from ._clock import boot
 from ._log import log
-from ._steps import Bell, Steps, Wait, poll
+from ._steps import Steps, Wait, Waker, poll
 
 T = TypeVar("T")
 
@@ -39,8 +39,8 @@ class Worker:
         self._new: deque[Steps[None]] = deque()
         self._urgent: deque[Steps[None]] = deque()
         self._waiting: dict[Steps[None], Wait] = {}
-        self._bell = Bell()
-        # The bell cannot end a poll. A byte through this pair of sockets can.
+        self._waker = Waker()
+        # The waker cannot end a poll. A byte through this pair of sockets can.
         self._pair: tuple[socket.socket, socket.socket] | None = None
         self._is_polling = False
         self._is_parked = False
@@ -48,7 +48,7 @@ class Worker:
     @property
     def is_idle(self) -> bool:
         """Its thread will not wake until it gets new steps."""
-        return self._is_parked and not self._bell.has_rung()
+        return self._is_parked and not self._waker.is_woken()
 
     def start(self) -> None:
         with self._mutex:
@@ -75,7 +75,7 @@ class Worker:
         self._wake()
 
     def _wake(self) -> None:
-        self._bell.ring()
+        self._waker.wake()
         if self._is_polling and self._pair and os.getpid() == self._pid:
             # A full buffer wakes the worker as well.
             with contextlib.suppress(BlockingIOError):
@@ -105,7 +105,7 @@ class Worker:
         for _ in range(len(self._urgent)):
             self._advance(self._urgent.popleft())
         if self._new:
-            self._bell.ring()
+            self._waker.wake()
 
     def _advance(self, steps: Steps[None]) -> None:
         try:
@@ -124,19 +124,19 @@ class Worker:
         deadline = min((wait.deadline for wait in self._waiting.values()), default=math.inf)
         on_sockets = [wait for wait in self._waiting.values() if wait.sock]
         if not on_sockets:
-            self._is_parked = not self._waiting and not self._bell.has_rung()
-            self._bell.wait(deadline)
+            self._is_parked = not self._waiting and not self._waker.is_woken()
+            self._waker.wait(deadline)
             self._is_parked = False
             return set()
         assert self._pair is not None
         reader = self._pair[0]
         self._is_polling = True
-        if self._bell.has_rung():
+        if self._waker.is_woken():
             deadline = 0
         ready = poll([*on_sockets, Wait(deadline, sock=reader)], deadline)
         self._is_polling = False
-        if self._bell.has_rung():
-            self._bell.wait(0)
+        if self._waker.is_woken():
+            self._waker.wait(0)
         if reader.fileno() in ready and os.getpid() == self._pid:
             with contextlib.suppress(BlockingIOError):
                 reader.recv(4096)

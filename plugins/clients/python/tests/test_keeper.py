@@ -10,7 +10,7 @@ from leasehold_client import NotAcquired, Unavailable, _keeper
 from leasehold_client._call import Call
 from leasehold_client._clock import Instant
 from leasehold_client._keeper import Hold, Keeper
-from leasehold_client._renewal import LEAD, Renewal, State
+from leasehold_client._renewal import TIMER_MARGIN, Renewal, State
 from leasehold_client._requests import Batch, Grant, GrantId, Request, Validity, make_problem
 from leasehold_client._steps import Flag, Steps, Wait
 from leasehold_client._transport import NoSuchRoute
@@ -36,7 +36,7 @@ class Rig:
     def now(self) -> Instant:
         return Instant(self.time, self.time)
 
-    def for_nobody(self, *_: object) -> Steps[dict[str, str]]:
+    def for_background(self, *_: object) -> Steps[dict[str, str]]:
         yield from ()
         return {}
 
@@ -47,14 +47,14 @@ class Rig:
             yield Wait(math.inf, (Flag(),))
         if error := self.gateway(count):
             raise error
-        renewed = {"valid_for_ms": round((TTL + LEAD) * 1000)}
+        renewed = {"valid_for_ms": round((TTL + TIMER_MARGIN) * 1000)}
         result = {"status": 200, "renewed": renewed, "released": {"released": True}}
         return request.read({"results": [result] * count, "released": True, **renewed}, self.now())
 
     def take(
         self, count: int, ttl: float = TTL, max_hold: float = math.inf, at_least: float = 0
     ) -> list[Hold]:
-        grant = Grant(GrantId("a", 1), True, ttl, Validity(self.now(), ttl + LEAD))
+        grant = Grant(GrantId("a", 1), True, ttl, Validity(self.now(), ttl + TIMER_MARGIN))
         holds = [Hold(grant, Renewal(grant, self.now(), max_hold, at_least)) for _ in range(count)]
         for hold in holds:
             self.keeper.keep(hold)

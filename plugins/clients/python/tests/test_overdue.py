@@ -18,7 +18,7 @@ def hasty(server: Scripted, client: Client, monkeypatch: pytest.MonkeyPatch) -> 
     monkeypatch.setattr("leasehold_client._keeper.TIMEOUT_SHARE", SHORT_TIMEOUT / HOUR)
     monkeypatch.setattr("leasehold_client._keeper.SILENCE_MAX", HOUR)
     monkeypatch.setattr("leasehold_client._renewal.BACKOFF_MAX", 0)
-    monkeypatch.setattr("leasehold_client._connection.OVERDUE_TURN", SHORT_TIMEOUT)
+    monkeypatch.setattr("leasehold_client._connection.OVERDUE_CHECK_EVERY", SHORT_TIMEOUT)
     server.script("acquire", due_soon)
     yield client
     # Attempts that are still under way would write to the log of a later test.

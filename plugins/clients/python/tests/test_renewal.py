@@ -5,7 +5,7 @@ import math
 import pytest
 from leasehold_client import LeaseholdError, Unavailable
 from leasehold_client._clock import Instant
-from leasehold_client._renewal import LEAD, Renewal, State, is_short_after_wait, time_left
+from leasehold_client._renewal import TIMER_MARGIN, Renewal, State, is_short_after_wait, time_left
 from leasehold_client._requests import Grant, GrantId, Outcome, Validity
 
 EXPIRED = LeaseholdError("expired", {"code": "grant_ended", "how": "expired"})
@@ -17,7 +17,7 @@ def at(seconds: float) -> Instant:
 
 
 def sent_at(seconds: float) -> Validity:
-    return Validity(at(seconds), 9 + LEAD)
+    return Validity(at(seconds), 9 + TIMER_MARGIN)
 
 
 def granted(max_hold: float = math.inf, at_least: float = 0) -> Renewal:

@@ -30,7 +30,7 @@ async def until(is_so: Callable[[], bool]) -> None:
 
 def in_line(client: Client) -> int:
     transport: Any = client._runtime()._service
-    return len(transport._turns._line)
+    return len(transport._turns._queue)
 
 
 def acquires(server: Scripted) -> list[tuple[str, bool]]:

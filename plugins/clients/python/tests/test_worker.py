@@ -17,8 +17,8 @@ def test_a_burst_starts_in_parts(monkeypatch: pytest.MonkeyPatch) -> None:
     for name in "abcde":
         worker.spawn(steps(name))
     worker.spawn_urgent(steps("u"))
-    worker._bell.wait(0)
+    worker._waker.wait(0)
     worker._advance_all(set())
-    assert worker._bell.has_rung()
+    assert worker._waker.is_woken()
     worker._advance_all(set())
     assert "".join(events) == "abuABUcd"
