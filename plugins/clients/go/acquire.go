@@ -57,14 +57,14 @@ func (c *Client) acquire(
 		options: options,
 		atLeast: atLeast,
 		request: api.Acquire{
-			Resource:  resource,
-			ClientID:  c.id,
-			RequestID: api.NewID(),
-			Mode:      options.mode(),
-			Permits:   options.permits(),
-			TTL:       api.ToMillis(options.ttl(atLeast)),
-			Holding:   holding,
-			IsPlain:   len(holding) == 0 && options.Permits == nil,
+			Resource:     resource,
+			ClientID:     c.id,
+			RequestID:    api.NewID(),
+			Mode:         options.mode(),
+			Permits:      options.permits(),
+			TTL:          api.ToMillis(options.ttl(atLeast)),
+			Holding:      holding,
+			MayBeBatched: len(holding) == 0 && options.Permits == nil,
 			// A clean-up reads it after the call has returned.
 			Metadata: maps.Clone(options.Metadata),
 		},
@@ -148,7 +148,7 @@ func (a *acquisition) obtain(ctx context.Context) (*Guard, error) {
 	for time.Now().Before(a.deadline) {
 		grant, delivery, err := a.client.service.Acquire(ctx, a.nextPart, a.deadline)
 		a.needsCleanUp = a.needsCleanUp || delivery.InDoubt
-		a.request.IsPlain, a.request.IsWaiter = false, delivery.IsWaiter
+		a.request.MayBeBatched, a.request.IsWaiter = false, delivery.IsWaiter
 		a.batchEnded = delivery.BatchEnded
 		if err != nil {
 			if !a.prepareRetry(ctx, err) {

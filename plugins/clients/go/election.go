@@ -88,14 +88,14 @@ func (c *Client) campaign(
 ) (*Guard, error) {
 	for backoff := firstElectionBackoff; ; backoff = min(2*backoff, maxElectionBackoff) {
 		guard, err := c.Acquire(ctx, resource, options)
-		isFrozen := codeOf(err) == api.CodePolicyDenied && !time.Now().Before(startEnds)
-		if !isFrozen && !c.isTemporary(err) {
+		isDeniedForNow := codeOf(err) == api.CodePolicyDenied && !time.Now().Before(startEnds)
+		if !isDeniedForNow && !c.isTemporary(err) {
 			return guard, err
 		}
 		pause := backoff/2 + rand.N(backoff/2)
 		level := slog.LevelDebug
 		// The warning about the server names only the first failure of an outage.
-		if errors.Is(err, ErrUnavailable) || isFrozen {
+		if errors.Is(err, ErrUnavailable) || isDeniedForNow {
 			level = slog.LevelWarn
 		}
 		c.log().Log(ctx, level, "leasehold: standing for election again",

@@ -64,12 +64,12 @@ func (l *leftovers) enqueue(entry leftover) bool {
 	}
 	l.queue = append(l.queue, entry)
 	if len(l.queue) == 1 {
-		l.activity.goTracked(func() { l.workOff(entry) })
+		l.activity.goTracked(func() { l.retryAll(entry) })
 	}
 	return true
 }
 
-func (l *leftovers) workOff(entry leftover) {
+func (l *leftovers) retryAll(entry leftover) {
 	for hasMore := true; hasMore; {
 		err := entry.free(l.ctx, transport.AttemptMax)
 		l.log().Debug("leasehold: repeated a release", "resource", entry.resource, "error", err)

@@ -27,7 +27,7 @@ export class Hold {
   readonly #onLoss: (loss: LockLost) => void;
   readonly #abort = new AbortController();
   #isWorking = true;
-  #overdueSince: Instant | undefined;
+  #maxHoldNoticedAt: Instant | undefined;
   #loss: LockLost | undefined;
 
   constructor(grant: Grant, maxHoldMs: number, at: Instant, onLoss: (loss: LockLost) => void) {
@@ -59,8 +59,8 @@ export class Hold {
   /** The time until `advance` has something to do. */
   changesInMs(at: Instant): number {
     // The maximum hold time counts until the work has been told of it, also once it has passed.
-    const isUntold = this.#isWorking && !this.#overdueSince;
-    const maxHoldLeftMs = isUntold ? this.#maxHoldLeftMs(at) : Infinity;
+    const isWatchingMaxHold = this.#isWorking && !this.#maxHoldNoticedAt;
+    const maxHoldLeftMs = isWatchingMaxHold ? this.#maxHoldLeftMs(at) : Infinity;
     return Math.min(this.renewal.remainingMs(at), maxHoldLeftMs);
   }
 
@@ -89,7 +89,7 @@ export class Hold {
     this.renewal.advance(at);
     const { state, failure } = this.renewal;
     if (this.#maxHoldLeftMs(at) <= 0) {
-      this.#overdueSince ??= at;
+      this.#maxHoldNoticedAt ??= at;
       this.lose("the lock reached its maximum hold time (maxHoldMs)");
     } else if (state === "ended" && failure) {
       this.lose(detailOf(failure.problem), failure);
@@ -115,7 +115,7 @@ export class Hold {
 
   /** The work can stop only once it is told, and a step of the wall clock gives it no time. */
   #graceLeftMs(at: Instant): number {
-    return (this.#overdueSince ?? at).steady + MAX_HOLD_GRACE_MS - at.steady;
+    return (this.#maxHoldNoticedAt ?? at).steady + MAX_HOLD_GRACE_MS - at.steady;
   }
 
   #maxHoldLeftMs(at: Instant): number {

@@ -45,7 +45,7 @@ const TIMEOUT_SHARE = 1 / 5;
 const OVERDUE_MAX = 12;
 
 /** Renewals that go alone as a last resort have their own bound, so stuck batches stop none. */
-type Lane = "usual" | "lastResort";
+type Lane = "usual" | "fallback";
 
 /** A request that has had its time-out, and whose answer still counts. */
 interface OverdueRequest {
@@ -71,7 +71,7 @@ export class Keeper {
   #alarm: { at: number; isBackground: boolean; stop(): void } | undefined;
   #batchSize = BATCH_MAX;
   #refusedAt = 0;
-  readonly #openRequests: Record<Lane, number> = { usual: 0, lastResort: 0 };
+  readonly #openRequests: Record<Lane, number> = { usual: 0, fallback: 0 };
   /** The oldest comes first. They do not count as open. */
   readonly #overdue = new Set<OverdueRequest>();
   #releasesUnderWay = 0;
@@ -254,13 +254,13 @@ export class Keeper {
   #freeLane(at: Instant): Lane | undefined {
     const hold = this.#due.first?.item;
     if (!hold) return undefined;
-    if (this.#takesLastResort(hold, at)) return "lastResort";
+    if (this.#goesAsFallback(hold, at)) return "fallback";
     const openMax = Math.min(RENEWALS_OPEN_MAX / this.#batchSize, CONNECTIONS_MAX);
     return this.#openRequests.usual < openMax ? "usual" : undefined;
   }
 
-  #takesLastResort({ renewal }: Hold, at: Instant): boolean {
-    return this.#openRequests.lastResort < CONNECTIONS_MAX && renewal.shouldGoAlone(at);
+  #goesAsFallback({ renewal }: Hold, at: Instant): boolean {
+    return this.#openRequests.fallback < CONNECTIONS_MAX && renewal.shouldGoAlone(at);
   }
 
   /** Takes the due locks, and after them the locks that will soon be due. */
@@ -268,7 +268,7 @@ export class Keeper {
     const holds: Hold[] = [];
     while (holds.length < size) {
       const hold = (this.#due.first ?? this.#timers.first)!.item;
-      if (holds.length > 0 && this.#takesLastResort(hold, at)) break;
+      if (holds.length > 0 && this.#goesAsFallback(hold, at)) break;
       // A due lock is checked again, because its maximum hold time may have ended meanwhile. Its
       // release must then wait until the work has had time to stop.
       const mayJoin = mayJoinRequest(hold, at);

@@ -68,11 +68,11 @@ func IsDefinite(err error) bool {
 	if !ok {
 		return err == nil
 	}
-	return !IsPassingStatus(problem.Status) || problem.IsPolicyFailure()
+	return !IsTransientStatus(problem.Status) || problem.IsPolicyFailure()
 }
 
-// IsPassingStatus reports whether an HTTP status stands for a failure that may pass.
-func IsPassingStatus(status int) bool {
+// IsTransientStatus reports whether an HTTP status stands for a failure that may pass.
+func IsTransientStatus(status int) bool {
 	return status >= http.StatusInternalServerError ||
 		status == http.StatusRequestTimeout ||
 		status == http.StatusTooManyRequests

@@ -39,9 +39,9 @@ type Acquire struct {
 	ShedEarly bool              `json:"shed_early,omitempty"`
 	Holding   []GrantID         `json:"holding,omitempty"`
 	Metadata  map[string]string `json:"metadata,omitempty"`
-	// IsPlain is set for the first use of a request id, without permits or holding. Only such a
+	// MayBeBatched is set for the first use of a request id, without permits or holding. Only such a
 	// request may join a batch.
-	IsPlain bool `json:"-"`
+	MayBeBatched bool `json:"-"`
 	// IsWaiter is set if the request is sent without a turn.
 	IsWaiter bool `json:"-"`
 }

@@ -130,8 +130,8 @@ func readReleased(answer *lockAnswer) (bool, error) {
 	return *answer.Released, nil
 }
 
-// readKept reads the answer to a renewal or a release of the keeper.
-func readKept(answer *lockAnswer, operation api.Operation, result *api.Result) error {
+// readKeeperAnswer reads the answer to a renewal or a release of the keeper.
+func readKeeperAnswer(answer *lockAnswer, operation api.Operation, result *api.Result) error {
 	if operation.Verb == api.Release {
 		_, err := readReleased(answer)
 		return err
@@ -151,7 +151,9 @@ func readKept(answer *lockAnswer, operation api.Operation, result *api.Result) e
 func decodeResults(data []byte, operations []api.Operation, results []api.Result) error {
 	answers, err := decodeBatch(data, len(operations))
 	for i, answer := range answers {
-		check := func(body *lockAnswer) error { return readKept(body, operations[i], &results[i]) }
+		check := func(body *lockAnswer) error {
+			return readKeeperAnswer(body, operations[i], &results[i])
+		}
 		failure := answer.read(check)
 		if results[i].Problem, _ = api.AsProblem(failure); failure != nil && results[i].Problem == nil {
 			return errForeignOK

@@ -51,7 +51,7 @@ type combiner struct {
 
 	mu sync.Mutex
 	// queue has the releases first, because others may be waiting for their locks.
-	queue []*seat
+	queue []*queuedCall
 	young []*youngRequest
 	// timer flushes the queue when the oldest young request stops being young.
 	timer       *time.Timer
@@ -67,7 +67,7 @@ type combiner struct {
 // busyLock counts the calls under way for one lock. Only the first of them can have had a seat.
 type busyLock struct {
 	calls int
-	seat  *seat
+	first *queuedCall
 }
 
 // youngRequest is a request from the queue.
@@ -79,8 +79,8 @@ type youngRequest struct {
 	unanswered int
 }
 
-// seat is the place of a call's first attempt: in the queue, and then in a batch or alone.
-type seat struct {
+// queuedCall is the place of a call's first attempt: in the queue, and then in a batch or alone.
+type queuedCall struct {
 	call *call
 	// callerErr returns an error once the caller has given up.
 	callerErr func() error
@@ -108,57 +108,57 @@ func newCombiner(t *Transport) *combiner {
 	return m
 }
 
-// newSeat returns nil if the call itself or its lock rules a batch out.
-func (m *combiner) newSeat(ctx context.Context, c *call) *seat {
+// newQueuedCall returns nil if the call itself or its lock rules a batch out.
+func (m *combiner) newQueuedCall(ctx context.Context, c *call) *queuedCall {
 	// A caller's trace hooks would not see a batch.
 	if c.verb == "" || httptrace.ContextClientTrace(ctx) != nil || m.wasFoundHeld(c.lock) {
 		return nil
 	}
-	s := &seat{call: c, callerErr: ctx.Err, timeout: m.attemptTimeout(0, c.deadline)}
-	s.ready, s.ended = make(chan struct{}), make(chan struct{})
+	q := &queuedCall{call: c, callerErr: ctx.Err, timeout: m.attemptTimeout(0, c.deadline)}
+	q.ready, q.ended = make(chan struct{}), make(chan struct{})
 	body, wait := c.body(false)
 	const format = `{"op":"%s","timeout_ms":%d,%s`
-	s.operation = fmt.Appendf(nil, format, c.verb, announced(ctx, wait, s.timeout), body[1:])
-	if len(s.operation) > operationBytesMax {
+	q.operation = fmt.Appendf(nil, format, c.verb, announced(ctx, wait, q.timeout), body[1:])
+	if len(q.operation) > operationBytesMax {
 		return nil
 	}
-	return s
+	return q
 }
 
 // enter counts a call as under way until leave. It returns nil if the call must go alone.
-func (m *combiner) enter(ctx context.Context, c *call) *seat {
-	s := m.newSeat(ctx, c)
+func (m *combiner) enter(ctx context.Context, c *call) *queuedCall {
+	q := m.newQueuedCall(ctx, c)
 	m.mu.Lock()
 	lock, isBusy := m.busy[c.lock]
-	if s == nil || isBusy || len(m.busy)+1 < companyMin || time.Now().Before(m.pausedUntil) {
-		m.busy[c.lock] = busyLock{calls: lock.calls + 1, seat: lock.seat}
+	if q == nil || isBusy || len(m.busy)+1 < companyMin || time.Now().Before(m.pausedUntil) {
+		m.busy[c.lock] = busyLock{calls: lock.calls + 1, first: lock.first}
 		m.mu.Unlock()
-		m.follow(ctx, c, lock.seat)
+		m.follow(ctx, c, lock.first)
 		return nil
 	}
 	defer m.mu.Unlock()
-	m.busy[c.lock] = busyLock{calls: 1, seat: s}
+	m.busy[c.lock] = busyLock{calls: 1, first: q}
 	place := len(m.queue)
 	if c.verb == api.Release {
 		place = m.queuedReleases()
 	}
-	m.queue = slices.Insert(m.queue, place, s)
+	m.queue = slices.Insert(m.queue, place, q)
 	m.flush()
-	return s
+	return q
 }
 
 func (m *combiner) leave(c *call) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if lock := m.busy[c.lock]; lock.calls > 1 {
-		m.busy[c.lock] = busyLock{calls: lock.calls - 1, seat: lock.seat}
+		m.busy[c.lock] = busyLock{calls: lock.calls - 1, first: lock.first}
 	} else {
 		delete(m.busy, c.lock)
 	}
 }
 
 // follow keeps a call from overtaking the first call for its lock, if that has had a seat.
-func (m *combiner) follow(ctx context.Context, c *call, first *seat) {
+func (m *combiner) follow(ctx context.Context, c *call, first *queuedCall) {
 	if first == nil {
 		return
 	}
@@ -173,50 +173,50 @@ func (m *combiner) follow(ctx context.Context, c *call, first *seat) {
 	}
 }
 
-// attemptSeated makes the first attempt of a call that has a seat.
-func (m *combiner) attemptSeated(ctx context.Context, s *seat) error {
-	defer close(s.ended)
+// attemptQueued makes the first attempt of a call that has a seat.
+func (m *combiner) attemptQueued(ctx context.Context, q *queuedCall) error {
+	defer close(q.ended)
 	// Only the call's deadline may end this wait early, so that no retry overtakes an open batch.
-	limit := max(time.Until(s.call.deadline), minAttempt) + readGrace
-	if !clock.Await(ctx, s.ready, limit) || ctx.Err() != nil {
-		m.vacate(s)
-		if s.batch != nil {
-			s.call.delivery = api.Delivery{InDoubt: true, BatchEnded: s.ready}
+	limit := max(time.Until(q.call.deadline), minAttempt) + readGrace
+	if !clock.Await(ctx, q.ready, limit) || ctx.Err() != nil {
+		m.finish(q)
+		if q.batch != nil {
+			q.call.delivery = api.Delivery{InDoubt: true, BatchEnded: q.ready}
 		}
 		return &api.NoAnswerError{Server: m.preferred().url, Cause: cmp.Or(ctx.Err(), errTimeout)}
 	}
-	if s.batch == nil {
-		defer m.vacate(s)
-		return m.attemptAlone(ctx, s.call, 0)
+	if q.batch == nil {
+		defer m.finish(q)
+		return m.attemptAlone(ctx, q.call, 0)
 	}
-	isFinal, err := s.readResult()
-	if s.result.Held || saysHeld(err) {
-		m.markHeld(s.call.lock)
+	isFinal, err := q.readResult()
+	if q.result.Held || saysHeld(err) {
+		m.markHeld(q.call.lock)
 	}
-	m.vacate(s)
+	m.finish(q)
 	if isFinal {
 		return err
 	}
-	return m.attemptAlone(ctx, s.call, 0)
+	return m.attemptAlone(ctx, q.call, 0)
 }
 
-// vacate gives a seat up, because its caller has its answer or no longer waits for one.
-func (m *combiner) vacate(s *seat) {
+// finish gives a seat up, because its caller has its answer or no longer waits for one.
+func (m *combiner) finish(q *queuedCall) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if s.request == nil {
-		m.dequeue(s)
+	if q.request == nil {
+		m.dequeue(q)
 		return
 	}
-	if s.request.unanswered--; s.request.unanswered == 0 {
+	if q.request.unanswered--; q.request.unanswered == 0 {
 		m.flush()
 	}
 }
 
 // dequeue reports whether the seat was in the queue. The caller has the mutex.
-func (m *combiner) dequeue(s *seat) bool {
+func (m *combiner) dequeue(q *queuedCall) bool {
 	before := len(m.queue)
-	m.queue = slices.DeleteFunc(m.queue, func(other *seat) bool { return other == s })
+	m.queue = slices.DeleteFunc(m.queue, func(other *queuedCall) bool { return other == q })
 	return len(m.queue) < before
 }
 
@@ -250,48 +250,48 @@ func (m *combiner) flush() {
 }
 
 // start makes one request of these seats. The caller has the mutex.
-func (m *combiner) start(seats []*seat, now time.Time) {
-	request := &youngRequest{until: now.Add(m.linger), unanswered: len(seats)}
+func (m *combiner) start(calls []*queuedCall, now time.Time) {
+	request := &youngRequest{until: now.Add(m.linger), unanswered: len(calls)}
 	m.young = append(m.young, request)
-	if len(seats) == 1 {
-		seats[0].request = request
-		seats[0].goAlone()
+	if len(calls) == 1 {
+		calls[0].request = request
+		calls[0].goAlone()
 		return
 	}
 	batch := &call{path: "/v1/batch", isBatch: true}
-	for _, s := range seats {
-		s.request, s.batch = request, batch
+	for _, q := range calls {
+		q.request, q.batch = request, batch
 	}
 	m.openBatches++
-	m.callsInBatches += len(seats)
-	go m.sendBatch(batch, seats)
+	m.callsInBatches += len(calls)
+	go m.sendBatch(batch, calls)
 }
 
 // goAlone wakes the caller of a seat that has left the queue without a batch.
-func (s *seat) goAlone() { close(s.ready) }
+func (q *queuedCall) goAlone() { close(q.ready) }
 
 // sendBatch makes the one attempt of a batch, with the longest time-out of its seats. The batch has
 // no caller's context, so one caller's cancellation cannot end it for the others.
-func (m *combiner) sendBatch(batch *call, seats []*seat) {
+func (m *combiner) sendBatch(batch *call, calls []*queuedCall) {
 	var timeout time.Duration
-	operations := make([][]byte, len(seats))
-	for i, s := range seats {
-		operations[i] = s.operation
-		timeout = max(timeout, s.timeout)
+	operations := make([][]byte, len(calls))
+	for i, q := range calls {
+		operations[i] = q.operation
+		timeout = max(timeout, q.timeout)
 	}
 	const format = `{"independent":true,"operations":[%s]}`
 	batch.body = fixedBody(fmt.Appendf(nil, format, bytes.Join(operations, []byte(","))))
-	batch.decode = func(data []byte) error { return shareResults(data, seats) }
-	m.deliver(seats, m.attempt(context.Background(), batch, timeout))
+	batch.decode = func(data []byte) error { return shareResults(data, calls) }
+	m.deliver(calls, m.attempt(context.Background(), batch, timeout))
 }
 
 // deliver learns from the outcome of a batch, and wakes its callers.
-func (m *combiner) deliver(seats []*seat, failure error) {
+func (m *combiner) deliver(calls []*queuedCall, failure error) {
 	m.mu.Lock()
 	m.openBatches--
-	m.callsInBatches -= len(seats)
+	m.callsInBatches -= len(calls)
 	switch {
-	case seats[0].result.Status != 0:
+	case calls[0].result.Status != 0:
 		m.hasBatchSucceeded = true
 	case errors.Is(failure, api.ErrRouteRefused):
 		m.pause(PauseMax)
@@ -301,32 +301,32 @@ func (m *combiner) deliver(seats []*seat, failure error) {
 	}
 	m.flush()
 	m.mu.Unlock()
-	for _, s := range seats {
-		s.failure = failure
-		close(s.ready)
+	for _, q := range calls {
+		q.failure = failure
+		close(q.ready)
 	}
 }
 
 // pause lets the queued calls and all later ones go alone. The caller has the mutex.
 func (m *combiner) pause(span time.Duration) {
 	m.pausedUntil, m.lastPause = time.Now().Add(span), span
-	for _, s := range m.queue {
-		s.goAlone()
+	for _, q := range m.queue {
+		q.goAlone()
 	}
 	m.queue = nil
 }
 
 // shareResults gives each seat its result. If a result shows that the server is failing, it returns
 // that failure, so that the transport judges the server once for the whole batch.
-func shareResults(data []byte, seats []*seat) (serverFailure error) {
-	results, err := decodeBatch(data, len(seats))
+func shareResults(data []byte, calls []*queuedCall) (serverFailure error) {
+	results, err := decodeBatch(data, len(calls))
 	if err != nil || results[0].Status == 0 {
 		return api.ErrRouteRefused
 	}
 	for i, result := range results {
-		seats[i].result = result
+		calls[i].result = result
 		// A caller's short deadline can cause outcome_unknown, which says nothing about the server.
-		if result.Problem == nil || seats[i].callerErr() != nil {
+		if result.Problem == nil || calls[i].callerErr() != nil {
 			continue
 		}
 		if failure := decodeFailure(result.Problem, result.Status); isServerFailure(failure) {
@@ -337,24 +337,24 @@ func shareResults(data []byte, seats []*seat) (serverFailure error) {
 }
 
 // readResult returns the outcome of the call's first attempt, unless the call must go alone.
-func (s *seat) readResult() (isFinal bool, err error) {
-	c := s.call
-	c.server, c.credential, c.delivery = s.batch.server, s.batch.credential, s.batch.delivery
-	switch s.result.Status {
+func (q *queuedCall) readResult() (isFinal bool, err error) {
+	c := q.call
+	c.server, c.credential, c.delivery = q.batch.server, q.batch.credential, q.batch.delivery
+	switch q.result.Status {
 	case 0:
 		// A node that is full or stopping refuses batches, and still serves single releases.
-		mayPassAlone := !c.isAcquire || errors.Is(s.failure, api.ErrRouteRefused)
-		return s.failure != nil && !mayPassAlone && !errors.Is(s.failure, errStale), s.failure
+		mayPassAlone := !c.isAcquire || errors.Is(q.failure, api.ErrRouteRefused)
+		return q.failure != nil && !mayPassAlone && !errors.Is(q.failure, errStale), q.failure
 	case http.StatusTemporaryRedirect:
 		c.delivery.InDoubt = false
 		return false, nil
 	}
-	err = s.result.read(c.check)
+	err = q.result.read(c.check)
 	_, isProblem := api.AsProblem(err)
 	if err != nil && !isProblem {
 		c.delivery.InDoubt = true
 		return true, &api.NoAnswerError{Server: c.server.url, Cause: err}
 	}
-	c.delivery.InDoubt = s.result.Status >= http.StatusInternalServerError
+	c.delivery.InDoubt = q.result.Status >= http.StatusInternalServerError
 	return true, err
 }

@@ -138,7 +138,7 @@ func TestRetriesAndLaterRequestsOfACallGoAlone(t *testing.T) {
 func TestAValidityCountsFromWhenTheBatchWasSent(t *testing.T) {
 	r := start(t)
 	unblock := r.block()
-	request := api.Acquire{Resource: "a", ClientID: "me", Mode: api.Exclusive, IsPlain: true}
+	request := api.Acquire{Resource: "a", ClientID: "me", Mode: api.Exclusive, MayBeBatched: true}
 	var delivery api.Delivery
 	acquire := r.queued(1, inBackground(func() (err error) {
 		part := func() api.Acquire { return request }
@@ -480,7 +480,7 @@ func TestACallKeepsItsOwnDeadline(t *testing.T) {
 	r.queued(1, r.release("b"))
 	var delivery api.Delivery
 	acquire := r.queued(2, inBackground(func() (err error) {
-		part := func() api.Acquire { return api.Acquire{Resource: "a", IsPlain: true} }
+		part := func() api.Acquire { return api.Acquire{Resource: "a", MayBeBatched: true} }
 		_, delivery, err = r.transport.Acquire(ctx, part, time.Now().Add(time.Second))
 		return err
 	}))

@@ -30,8 +30,8 @@ const (
 	maxAnnounced = 24 * time.Hour
 )
 
-// trip is what an exchange shows about the way to the service.
-type trip struct {
+// exchangeInfo is what an exchange shows about the way to the service.
+type exchangeInfo struct {
 	// peer is nil if no connection was made.
 	peer net.Addr
 	// wasConnecting is set if the exchange has ended before it had a connection.
@@ -47,7 +47,9 @@ type trip struct {
 }
 
 // exchange sends the call once. It accepts only Leasehold's answer to this very request.
-func (s *server) exchange(ctx context.Context, c *call, timeout time.Duration) (trip, error) {
+func (s *server) exchange(
+	ctx context.Context, c *call, timeout time.Duration,
+) (exchangeInfo, error) {
 	body, wait := c.body(c.omitsWait())
 	ctx, hangUp := context.WithCancelCause(ctx)
 	defer hangUp(nil)
@@ -66,13 +68,13 @@ func (s *server) exchange(ctx context.Context, c *call, timeout time.Duration) (
 	}
 	request, err := s.newRequest(connection.attach(ctx), c, body)
 	if err != nil {
-		return trip{}, &api.NoAnswerError{Server: s.url, Cause: err}
+		return exchangeInfo{}, &api.NoAnswerError{Server: s.url, Cause: err}
 	}
 	request.Header.Set("Leasehold-Timeout-Ms", strconv.FormatInt(announced(ctx, wait, timeout), 10))
 	// An earlier start of the validity is safe, and a later one is not.
 	c.delivery.SentAt = clock.Now()
 	header, err := s.roundTrip(request, c)
-	result := connection.trip()
+	result := connection.info()
 	result.wasForwarded = header.Get("Leasehold-Leader") != ""
 	result.leaderAge = header.Get("Leasehold-Leader-Age-Ms")
 	if s.prober != nil && header != nil {
@@ -180,10 +182,10 @@ func (t *connectionTrace) attach(ctx context.Context) context.Context {
 	})
 }
 
-// trip assumes of an application's RoundTripper that reports nothing that it had a connection.
-func (t *connectionTrace) trip() trip {
+// info assumes of an application's RoundTripper that reports nothing that it had a connection.
+func (t *connectionTrace) info() exchangeInfo {
 	if info := t.got.Load(); info != nil {
-		return trip{peer: info.Conn.RemoteAddr(), wasReused: info.Reused}
+		return exchangeInfo{peer: info.Conn.RemoteAddr(), wasReused: info.Reused}
 	}
-	return trip{wasConnecting: t.wasAsked.Load()}
+	return exchangeInfo{wasConnecting: t.wasAsked.Load()}
 }

@@ -51,7 +51,7 @@ func (t *Transport) TakeTurns(count int) {
 
 func (t *Transport) FreeTurns() int { return len(t.turns) }
 
-// AssumeCompany stands in for a call under way, so that the next call gets a seat.
+// AssumeCompany stands in for a call under way, so that the next call is queued.
 func (t *Transport) AssumeCompany() {
 	t.inspect(func(m *combiner) { m.busy["company"] = busyLock{calls: 1} })
 }

@@ -50,7 +50,7 @@ func isLasting(err error) bool {
 	}
 	var foreign *foreignError
 	if errors.As(err, &foreign) {
-		return !api.IsPassingStatus(foreign.status)
+		return !api.IsTransientStatus(foreign.status)
 	}
 	var unverified *tls.CertificateVerificationError
 	return errors.As(err, &unverified) || isCertificateRefused(err)
@@ -72,7 +72,7 @@ func saysRouteIsUnknown(failure error, status int) bool {
 func isRefused(failure error, status int) bool {
 	_, isOwn := api.AsProblem(failure)
 	isBadCredential := isOwn && status == http.StatusUnauthorized
-	return status == http.StatusNotImplemented || (!api.IsPassingStatus(status) && !isBadCredential)
+	return status == http.StatusNotImplemented || (!api.IsTransientStatus(status) && !isBadCredential)
 }
 
 // explain adds the remedy to a failure whose cause would not show it.

@@ -11,7 +11,7 @@ import (
 // overdueWatch reports that an exchange is late, and lets it run on.
 type overdueWatch struct {
 	timeout time.Duration
-	report  func(soFar trip)
+	report  func(soFar exchangeInfo)
 	// hasReported may be read once the watch is stopped.
 	hasReported bool
 }
@@ -24,7 +24,7 @@ func (w *overdueWatch) start(
 	expire := func() {
 		once.Do(func() {
 			w.hasReported = true
-			w.report(connection.trip())
+			w.report(connection.info())
 		})
 	}
 	timer := afterTimeout(w.timeout, expire)

@@ -145,7 +145,7 @@ func (p *prober) ask(other *server) {
 	}
 }
 
-func (s *server) askLivez() (trip, error) {
+func (s *server) askLivez() (exchangeInfo, error) {
 	probe := &call{path: "/livez", body: fixedBody(nil), isProbe: true}
 	probe.decode = func([]byte) error { return nil }
 	return s.exchange(context.Background(), probe, probeTimeout)

@@ -95,7 +95,7 @@ func (t *Transport) Acquire(
 		}
 		return encode(&sent), sent.Wait.Duration()
 	}
-	if sent.IsPlain {
+	if sent.MayBeBatched {
 		c.verb = api.Take
 	}
 	read := func(answer *lockAnswer) (api.Grant, error) { return readGrant(answer, &sent) }
@@ -172,9 +172,9 @@ func (t *Transport) Keep(
 		only := operations[0]
 		c.path, c.body = "/v1/"+string(only.Verb)+"-lock", fixedBody(encode(only.GrantID))
 		c.decode = c.decodeLockAnswer
-		c.check = func(answer *lockAnswer) error { return readKept(answer, only, &results[0]) }
+		c.check = func(answer *lockAnswer) error { return readKeeperAnswer(answer, only, &results[0]) }
 	}
-	c.overdue = &overdueWatch{timeout: limits.Timeout, report: func(soFar trip) {
+	c.overdue = &overdueWatch{timeout: limits.Timeout, report: func(soFar exchangeInfo) {
 		failure := &api.NoAnswerError{Server: c.server.url, Cause: errTimeout}
 		t.avoid(c.server, soFar, failure)
 		limits.OnOverdue(failure)

@@ -36,7 +36,7 @@ func newServer(base *url.URL, config Config) *server {
 
 // noteFailure makes the next attempt dial, because the idle connections may all lead to the same
 // dead machine.
-func (s *server) noteFailure(failed trip, err error) {
+func (s *server) noteFailure(failed exchangeInfo, err error) {
 	s.connections.dialer.Avoid(failed.peer)
 	// Closing would also end the handshake that is under way. It is left to the next attempt,
 	// because attempts that are shorter than a handshake would otherwise never get a connection.

@@ -109,9 +109,9 @@ func (t *Transport) IsAddressPlausible() bool { return t.isAddressPlausible.Load
 
 // retry repeats a call until it is answered, cannot succeed, or has reached its deadline.
 func (t *Transport) retry(ctx context.Context, c *call) error {
-	var seat *seat
+	var queued *queuedCall
 	if c.lock != "" && t.combiner != nil {
-		seat = t.combiner.enter(ctx, c)
+		queued = t.combiner.enter(ctx, c)
 		defer t.combiner.leave(c)
 	}
 	// hopeless has the servers whose last answer points to a wrong setting.
@@ -119,8 +119,8 @@ func (t *Transport) retry(ctx context.Context, c *call) error {
 	for attempts := 1; ; attempts++ {
 		round := min((attempts-1)/len(t.servers), maxDoublings)
 		var err error
-		if attempts == 1 && seat != nil {
-			err = t.combiner.attemptSeated(ctx, seat)
+		if attempts == 1 && queued != nil {
+			err = t.combiner.attemptQueued(ctx, queued)
 		} else {
 			err = t.attemptAlone(ctx, c, round)
 		}
@@ -173,15 +173,15 @@ func (t *Transport) isWorthRetrying(problem *api.Problem, c *call) bool {
 func (t *Transport) attempt(ctx context.Context, c *call, timeout time.Duration) error {
 	s := t.preferred()
 	c.server, c.credential = s, t.credential.current()
-	trip, err := s.exchange(ctx, c, timeout)
-	if trip.wasStale && !c.wasOverdue() {
+	info, err := s.exchange(ctx, c, timeout)
+	if info.wasStale && !c.wasOverdue() {
 		t.log().DebugContext(ctx, "leasehold: retrying on a new connection", "error", err)
 		s.closeIdleConnections()
 		if c.isBatch && c.overdue == nil {
 			// Some callers in the combiner's batch may have withdrawn by now, so each decides for itself.
 			return errStale
 		}
-		trip, err = s.exchange(ctx, c, timeout)
+		info, err = s.exchange(ctx, c, timeout)
 	}
 	if err != nil && ctx.Err() != nil {
 		// The caller has given up, which says nothing about the server.
@@ -201,17 +201,17 @@ func (t *Transport) attempt(ctx context.Context, c *call, timeout time.Duration)
 		t.isAddressPlausible.Store(true)
 	}
 	if isServerFailure(err) {
-		t.avoid(s, trip, err)
+		t.avoid(s, info, err)
 		return err
 	}
 	s.noteSuccess()
-	if trip.wasForwarded {
+	if info.wasForwarded {
 		t.moveOn(s, false)
 	}
 	return err
 }
 
-func (t *Transport) avoid(s *server, failed trip, err error) {
+func (t *Transport) avoid(s *server, failed exchangeInfo, err error) {
 	t.moveOn(s, true)
 	s.noteFailure(failed, err)
 }

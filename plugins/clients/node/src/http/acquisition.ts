@@ -66,19 +66,19 @@ export class Acquisition {
   async run(combiner: Combiner, timeoutMs: number, signal: AbortSignal): Promise<Grant> {
     const deadline = this.#waitEnds + timeoutMs;
     const { resource, permits, holding } = this.#request;
-    let mayShare = permits === undefined && holding.length === 0;
+    let mayBeBatched = permits === undefined && holding.length === 0;
     do {
       try {
         const grant = await combiner.call<Grant>({
           op: "acquire",
           resource,
-          mayShare,
+          mayBeBatched,
           deadline,
           signal,
           request: () => acquireRequest(this.#nextPart()),
           inTurn: (attempt) => this.#inTurn(attempt, combiner, deadline, signal),
           onSend: () => this.#countSends(1),
-          onNotForwarded: () => this.#countSends(-1),
+          onNoEffect: () => this.#countSends(-1),
           onAbandoned: (batchEnded) => (this.#batchEnded = batchEnded),
         });
         // If the wait or the network has used up the validity, a repeat renews the grant.
@@ -92,7 +92,7 @@ export class Acquisition {
         await this.#prepareRepeat(error, signal);
       }
       // A repeat must find its place or its grant again, which it cannot in a batch.
-      mayShare = false;
+      mayBeBatched = false;
     } while (steadyNow() < deadline);
     throw new Unavailable(
       "the lock was granted, but the response arrived after the grant's validity had run out",

@@ -20,7 +20,7 @@ import type { Logger } from "../log.js";
 import { CONNECTIONS_MAX, PAUSE_MAX_MS, saysNotFree } from "../service.js";
 import { afterIo, startIoTimeout, startTimer } from "../timers.js";
 import { AttemptFailure, RouteRefused } from "./failure.js";
-import { independentRequest, type Result, type SharedCall } from "./protocol.js";
+import { type BatchedCall, independentRequest, type Result } from "./protocol.js";
 import { mayBeTraced } from "./tracing.js";
 import { AFTER_WAIT_MS, type Call, type Transport, type Tried } from "./transport.js";
 
@@ -44,13 +44,13 @@ export interface LockCall<T> extends Call<T> {
   readonly op: "acquire" | "release";
   readonly resource: string;
   /** Whether its first attempt may be part of a batch. */
-  readonly mayShare: boolean;
+  readonly mayBeBatched: boolean;
   /** The signal has aborted while the call is in a batch, which may still take effect. */
   readonly onAbandoned?: (batchEnded: Promise<void>) => void;
 }
 
 /** A call that is queued, or in a batch. */
-interface Seat extends SharedCall {
+interface QueuedCall extends BatchedCall {
   readonly call: LockCall<unknown>;
   /** Lets the call go on. Without the outcome of a first attempt, it makes that attempt alone. */
   resume(tried?: Tried<unknown>): void;
@@ -60,13 +60,13 @@ interface Seat extends SharedCall {
 }
 
 /** The calls under way for one lock. Only the first can have a seat, which stays until it ends. */
-type BusyLock = { calls: number; seat?: Seat };
+type BusyLock = { calls: number; first?: QueuedCall };
 
 export class Combiner {
-  readonly #queue = { release: new Set<Seat>(), acquire: new Set<Seat>() };
+  readonly #queue = { release: new Set<QueuedCall>(), acquire: new Set<QueuedCall>() };
   /** When each young request was sent, the oldest first. The key is its seat or its seats. */
-  readonly #young = new Map<Seat | Seat[], number>();
-  readonly #openBatches = new Set<Seat[]>();
+  readonly #young = new Map<QueuedCall | QueuedCall[], number>();
+  readonly #openBatches = new Set<QueuedCall[]>();
   readonly #busy = new Map<string, BusyLock>();
   readonly #heldUntil = new Map<string, number>();
   #hasBatchSucceeded = false;
@@ -86,12 +86,12 @@ export class Combiner {
   async call<T>(call: LockCall<T>): Promise<T> {
     const lock = this.#busy.get(call.resource) ?? { calls: 0 };
     this.#busy.set(call.resource, lock);
-    const seat = lock.calls === 0 ? this.#seatFor(call) : undefined;
+    const queued = lock.calls === 0 ? this.#newQueuedCall(call) : undefined;
     lock.calls += 1;
-    lock.seat ??= seat;
+    lock.first ??= queued;
     try {
-      if (!seat && lock.seat) await this.#follow(call, lock.seat);
-      const tried = seat && (await this.#enter(seat));
+      if (!queued && lock.first) await this.#follow(call, lock.first);
+      const tried = queued && (await this.#enter(queued));
       return await this.transport.call(call, tried as Tried<T> | undefined);
     } catch (error) {
       if (error instanceof NotAcquired && saysNotFree(error.problem)) this.markHeld(call.resource);
@@ -99,10 +99,10 @@ export class Combiner {
     } finally {
       lock.calls -= 1;
       if (lock.calls === 0) this.#busy.delete(call.resource);
-      if (seat) {
-        lock.seat = undefined;
-        for (const wake of seat.followers) wake();
-        if (this.#young.delete(seat)) this.#planFlush();
+      if (queued) {
+        lock.first = undefined;
+        for (const wake of queued.followers) wake();
+        if (this.#young.delete(queued)) this.#planFlush();
       }
     }
   }
@@ -118,12 +118,12 @@ export class Combiner {
   }
 
   /** Returns undefined if the call must go alone. */
-  #seatFor(call: LockCall<unknown>): Seat | undefined {
+  #newQueuedCall(call: LockCall<unknown>): QueuedCall | undefined {
     if (this.#busy.size < COMPANY_MIN || steadyNow() < this.#pausedUntil) return undefined;
     // A tracer may start after the client, so each call looks for a tracer.
     const isWanted = this.combine ?? !mayBeTraced();
     // A batch would send a waiter back, and would delay a release that others wait for.
-    if (!isWanted || !call.mayShare || this.wasFoundHeld(call.resource)) return undefined;
+    if (!isWanted || !call.mayBeBatched || this.wasFoundHeld(call.resource)) return undefined;
     const request = call.request();
     const timeout_ms = request.waitMs ? request.waitMs + AFTER_WAIT_MS : call.attemptMaxMs;
     const text = JSON.stringify(Object.assign({ op: call.op, timeout_ms }, request.body));
@@ -132,7 +132,7 @@ export class Combiner {
   }
 
   /** Keeps a call from overtaking the first call for its lock. */
-  async #follow(call: LockCall<unknown>, first: Seat): Promise<void> {
+  async #follow(call: LockCall<unknown>, first: QueuedCall): Promise<void> {
     if (this.#queue[first.call.op].has(first)) this.#goAlone(first);
     if (call.op === "release" || first.call.op === "acquire") return;
     // The queue has cost the release its head start, so the acquire could find the lock still held.
@@ -143,31 +143,31 @@ export class Combiner {
   }
 
   /** Resolves with the outcome of the call's first attempt, or with nothing if it must go alone. */
-  #enter(seat: Seat): Promise<Tried<unknown> | undefined> {
-    const { op, signal, deadline, attemptMaxMs, onAbandoned } = seat.call;
+  #enter(queued: QueuedCall): Promise<Tried<unknown> | undefined> {
+    const { op, signal, deadline, attemptMaxMs, onAbandoned } = queued.call;
     return new Promise((resolve) => {
       signal?.throwIfAborted();
       // The transport sends nothing for an aborted call, and repeating a release does no harm.
       const leave = () => {
-        this.#queue[op].delete(seat);
-        if (seat.batchEnded) onAbandoned?.(seat.batchEnded);
-        seat.resume();
+        this.#queue[op].delete(queued);
+        if (queued.batchEnded) onAbandoned?.(queued.batchEnded);
+        queued.resume();
       };
       // A release can have less time than its batch. So can an acquire that waits for a free batch.
       const limitMs = attemptMaxMs ?? (this.#areAllBatchesOpen ? deadline - steadyNow() : 0);
       const stopTimeout = limitMs ? startIoTimeout(0, limitMs, leave) : undefined;
       signal?.addEventListener("abort", leave);
-      seat.resume = (tried) => {
+      queued.resume = (tried) => {
         stopTimeout?.();
         signal?.removeEventListener("abort", leave);
         resolve(tried);
       };
-      this.#queue[op].add(seat);
+      this.#queue[op].add(queued);
       this.#planFlush();
     });
   }
 
-  get #queued(): number {
+  get #queueLength(): number {
     return this.#queue.release.size + this.#queue.acquire.size;
   }
 
@@ -177,7 +177,7 @@ export class Combiner {
 
   /** The callers that one answer wakes all make their next calls before the flush. */
   #planFlush(): void {
-    if (this.#isFlushPlanned || this.#queued === 0) return;
+    if (this.#isFlushPlanned || this.#queueLength === 0) return;
     this.#isFlushPlanned = true;
     afterIo(() => this.#flush());
   }
@@ -185,19 +185,19 @@ export class Combiner {
   #flush(): void {
     this.#isFlushPlanned = false;
     this.#stopLinger?.();
-    while (this.#queued > 0) {
-      const roomInMs = this.#queued < OPERATIONS_MAX ? this.#roomInMs() : 0;
+    while (this.#queueLength > 0) {
+      const roomInMs = this.#queueLength < OPERATIONS_MAX ? this.#roomInMs() : 0;
       if (roomInMs > 0) {
         this.#stopLinger = startTimer(roomInMs, () => this.#planFlush());
         return;
       }
-      const seats = this.#nextSeats();
-      if (seats.length === 0) return;
-      if (seats.length === 1) {
-        this.#goAlone(seats[0]!);
+      const calls = this.#takeFromQueue();
+      if (calls.length === 0) return;
+      if (calls.length === 1) {
+        this.#goAlone(calls[0]!);
       } else {
-        const ended = withoutCaller(() => this.#sendBatch(seats));
-        for (const seat of seats) seat.batchEnded = ended;
+        const ended = withoutCaller(() => this.#sendBatch(calls));
+        for (const queued of calls) queued.batchEnded = ended;
       }
     }
   }
@@ -214,52 +214,53 @@ export class Combiner {
   }
 
   /** Takes the seats of the next request out of the queue. */
-  #nextSeats(): Seat[] {
-    const calls = [...this.#openBatches].reduce((sum, { length }) => sum + length, this.#queued);
-    const size = Math.min(Math.max(Math.ceil(calls / 2), OPERATIONS_MIN), OPERATIONS_MAX);
+  #takeFromQueue(): QueuedCall[] {
+    const batches = [...this.#openBatches];
+    const total = batches.reduce((sum, { length }) => sum + length, this.#queueLength);
+    const size = Math.min(Math.max(Math.ceil(total / 2), OPERATIONS_MIN), OPERATIONS_MAX);
     const { release, acquire } = this.#queue;
-    const seats: Seat[] = [];
+    const calls: QueuedCall[] = [];
     // Releases come first, and wait for no free batch, because others may wait for their locks.
     for (const queue of this.#areAllBatchesOpen ? [release] : [release, acquire]) {
-      for (const seat of queue) {
-        if (seats.length === size) return seats;
-        queue.delete(seat);
-        seats.push(seat);
+      for (const queued of queue) {
+        if (calls.length === size) return calls;
+        queue.delete(queued);
+        calls.push(queued);
       }
     }
-    return seats;
+    return calls;
   }
 
-  #goAlone(seat: Seat): void {
-    this.#queue[seat.call.op].delete(seat);
-    this.#young.set(seat, steadyNow());
-    seat.resume();
+  #goAlone(queued: QueuedCall): void {
+    this.#queue[queued.call.op].delete(queued);
+    this.#young.set(queued, steadyNow());
+    queued.resume();
   }
 
   /** Never rejects. A batch has no caller's signal, so no caller can end it for the others. */
-  async #sendBatch(seats: Seat[]): Promise<void> {
-    const onSend = () => seats.forEach(({ call }) => call.onSend?.());
-    const onNotForwarded = () => seats.forEach(({ call }) => call.onNotForwarded?.());
+  async #sendBatch(calls: QueuedCall[]): Promise<void> {
+    const onSend = () => calls.forEach(({ call }) => call.onSend?.());
+    const onNoEffect = () => calls.forEach(({ call }) => call.onNoEffect?.());
     const deadline = steadyNow() + this.timeoutMs;
-    const batch = { request: () => independentRequest(seats), deadline, onSend, onNotForwarded };
-    this.#young.set(seats, steadyNow());
-    this.#openBatches.add(seats);
+    const batch = { request: () => independentRequest(calls), deadline, onSend, onNoEffect };
+    this.#young.set(calls, steadyNow());
+    this.#openBatches.add(calls);
     try {
-      this.#deliver(seats, await this.transport.tryShared(batch));
+      this.#deliver(calls, await this.transport.attemptBatch(batch));
     } catch (error) {
       // A refused batch has had no effect, so its acquires need no clean-up. Only a gateway's 200
       // may have replaced the node's answer.
-      if (error instanceof RouteRefused && error.status !== 200) onNotForwarded();
+      if (error instanceof RouteRefused && error.status !== 200) onNoEffect();
       this.#pause(PAUSE_MAX_MS);
     }
     // A call that has got no outcome goes alone.
-    for (const seat of seats) seat.resume();
-    this.#young.delete(seats);
-    this.#openBatches.delete(seats);
+    for (const queued of calls) queued.resume();
+    this.#young.delete(calls);
+    this.#openBatches.delete(calls);
     this.#planFlush();
   }
 
-  #deliver(seats: Seat[], tried: Tried<Result[]>): void {
+  #deliver(calls: QueuedCall[], tried: Tried<Result[]>): void {
     const { server, credential, answer } = tried;
     if (answer instanceof AttemptFailure || !answer.isOk) {
       // A gateway may fail every batch in a way that looks like an outage.
@@ -270,15 +271,15 @@ export class Combiner {
       // A stale connection says nothing about the server, so all calls go alone at once.
       if (answer instanceof AttemptFailure && answer.kind === "stale") return;
       // A node that is full or stopping refuses batches, and still serves releases.
-      for (const seat of seats) if (seat.call.op === "acquire") seat.resume(tried);
+      for (const queued of calls) if (queued.call.op === "acquire") queued.resume(tried);
       return;
     }
     if (answer.value.includes("unreadable")) this.#pause(PAUSE_MAX_MS);
     else this.#hasBatchSucceeded = true;
-    for (const [index, { call, resume }] of seats.entries()) {
+    for (const [index, { call, resume }] of calls.entries()) {
       const result = answer.value[index]!;
       if (result === "held") this.markHeld(call.resource);
-      if (result === "held" || result === "alone") call.onNotForwarded?.();
+      if (result === "held" || result === "alone") call.onNoEffect?.();
       else if (result !== "unreadable") resume({ server, credential, answer: result });
     }
   }
@@ -286,6 +287,6 @@ export class Combiner {
   #pause(ms: number): void {
     this.log.debug(`calls go alone for ${ms} ms, because a batch was refused or has failed`);
     this.#pausedUntil = steadyNow() + ms;
-    for (const seat of [...this.#queue.release, ...this.#queue.acquire]) this.#goAlone(seat);
+    for (const queued of [...this.#queue.release, ...this.#queue.acquire]) this.#goAlone(queued);
   }
 }

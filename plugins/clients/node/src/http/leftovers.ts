@@ -43,7 +43,7 @@ export class Leftovers {
   add(leftover: Leftover): boolean {
     if (this.#stop.signal.aborted || this.#queue.length >= LEFTOVERS_MAX) return false;
     this.#queue.push(leftover);
-    this.#loop ??= withoutCaller(() => this.#workOff());
+    this.#loop ??= withoutCaller(() => this.#retryAll());
     return true;
   }
 
@@ -61,7 +61,7 @@ export class Leftovers {
     this.#stop.abort();
   }
 
-  async #workOff(): Promise<void> {
+  async #retryAll(): Promise<void> {
     // The first entry has just failed, and a process that is about to end should dial no more.
     let failures = 1;
     while (this.#queue.length > 0 && !this.#stop.signal.aborted) {

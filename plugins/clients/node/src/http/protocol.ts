@@ -61,7 +61,7 @@ export type Answer<T> =
   | { readonly isOk: false; readonly status: number; readonly problem: Problem };
 
 /** An operation as JSON, and the request that it would be alone. */
-export type SharedCall = { readonly text: string; readonly request: ApiRequest<unknown> };
+export type BatchedCall = { readonly text: string; readonly request: ApiRequest<unknown> };
 
 /** With "alone", or "held" if that is the cause, the node has done nothing for the operation. */
 export type Result = Answer<unknown> | "alone" | "held" | "unreadable";
@@ -151,7 +151,7 @@ export function batchRequest(operations: readonly Operation[]): ApiRequest<Outco
   };
 }
 
-export function independentRequest(operations: readonly SharedCall[]): ApiRequest<Result[]> {
+export function independentRequest(operations: readonly BatchedCall[]): ApiRequest<Result[]> {
   return {
     path: "/v1/batch",
     text: `{"independent":true,"operations":[${operations.map(({ text }) => text).join(",")}]}`,

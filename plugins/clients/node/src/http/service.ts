@@ -80,7 +80,7 @@ export class HttpService implements Service {
     const { deadline, attemptMaxMs } = withRoomForRetry(Math.min(ttlMs, ATTEMPT_MAX_MS));
     const request = () => releaseRequest(grant);
     await this.#combiner
-      .call({ op: "release", resource, mayShare: true, request, deadline, attemptMaxMs })
+      .call({ op: "release", resource, mayBeBatched: true, request, deadline, attemptMaxMs })
       .catch(throwReleaseFailure);
   }
 

@@ -63,13 +63,13 @@ export interface Call<T> extends CallLimits, Partial<Pick<HttpRequest, "onSend" 
   /** Each attempt makes its own, because a wait gets shorter. It must be safe to repeat. */
   readonly request: () => ApiRequest<T>;
   /** Takes back the last `onSend`: that request has not got past the proxy, or had no effect. */
-  readonly onNotForwarded?: () => void;
+  readonly onNoEffect?: () => void;
   /** Runs each attempt that goes alone. An acquire takes its turn here. */
   inTurn?(attempt: () => Promise<T>): Promise<T>;
   /** With these, the attempt runs on after its time-out. */
   readonly limits?: AttemptLimits<Error>;
   /** It is a batch. After a stale connection each of its calls is repeated alone instead. */
-  readonly isShared?: boolean;
+  readonly isBatch?: boolean;
 }
 
 /** The limits of a short call, in which a dead idle connection must not use up all the time. */
@@ -150,9 +150,9 @@ export class Transport {
   }
 
   /** Makes the first attempt of several calls. It never retries, because each call does so. */
-  tryShared<T>(call: Call<T>): Promise<Tried<T>> {
+  attemptBatch<T>(call: Call<T>): Promise<Tried<T>> {
     const timeoutMs = this.#failover.servers.length === 1 ? ATTEMPT_MAX_MS : ATTEMPT_FIRST_MS;
-    return this.#ask(this.#failover.current, { ...call, isShared: true }, timeoutMs);
+    return this.#ask(this.#failover.current, { ...call, isBatch: true }, timeoutMs);
   }
 
   closeIdleConnections(): void {
@@ -186,7 +186,7 @@ export class Transport {
     if (call.limits) this.#outlastTimeout(server, exchange, call.limits);
     try {
       const response = await exchange.response;
-      if (response.status === 407) call.onNotForwarded?.();
+      if (response.status === 407) call.onNoEffect?.();
       const answer = readAnswer(request, response, correlationId, sent);
       this.#isAddressPlausible = true;
       const nodeFailure = nodeFailureIn(request, answer);
@@ -200,7 +200,7 @@ export class Transport {
       if (failure.kind === "stale" && mayRedial && !exchange.isOverdue) {
         this.#log.debug(`retry on a new connection: ${server.url}: ${failure.message}`);
         server.closeIdleConnections();
-        if (!call.isShared) return await this.#ask(server, call, ms, false);
+        if (!call.isBatch) return await this.#ask(server, call, ms, false);
       } else {
         this.#avoid(server, exchange, failure.message);
       }
