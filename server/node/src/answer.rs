@@ -1,4 +1,16 @@
-//! The results and failures that the node returns to the HTTP layer.
+//! The results and failures that a node's operations return to the HTTP layer, which turns them
+//! into JSON.
+//!
+//! Some terms recur here:
+//! - A *repeat* is a retry of a request with the same request id. It has no second effect.
+//! - A *ticket* is a waiter's place in a lock's queue.
+//! - A grant *passes on* if it has not reached its client: the leader ends it, and the next waiter
+//!   gets the lock.
+//! - An operator *drains* a grant by forbidding its renewal, so that it ends at its deadline.
+//! - A *team* is all callers whose credentials have the same scope. Each team has a quota of every
+//!   *bound*, which is a limit such as the number of grants.
+//! - The *catalog* is the replicated map that stores policies, bindings and credentials.
+//! - The *revision* is the sequence number of a change to the cluster's state.
 
 use crate::runtime;
 use crate::team::Team;
@@ -11,23 +23,30 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// After this long, a request fails with an unknown outcome.
+/// How long a request without a deadline of its own waits for the log. It then fails, with an
+/// unknown outcome if its command may still be committed.
 pub(crate) const ANSWER_WITHIN: Duration = Duration::from_secs(30);
 
-/// Changes of policies and credentials that wait for the one in progress. Each takes a few commits.
+/// The most changes of policies and credentials that may wait for the change in progress. Each
+/// change takes a few commits, and they run one at a time.
 pub const CATALOG_WAITERS_MAX: usize = 32;
 
 /// The receipt time and the deadline of a request.
 #[derive(Debug, Clone, Copy)]
 pub struct Call {
-    /// Read from the monotonic clock after the first byte of the request was there.
+    /// When the request was received, by the monotonic clock. This must not be earlier than the
+    /// arrival of its first byte, because the client counts its validity from when it sent the
+    /// request.
     pub received: Instant,
-    /// No work starts after this.
+    /// When the client stops waiting, if it has said so. No work starts after this time.
     pub deadline: Option<Instant>,
     /// The team whose quota a new grant or lease counts against.
     pub team: Option<Team>,
-    /// It is an operation of an independent batch, whose one answer it must not hold up. So it fails with
-    /// [`Failure::ContinueAlone`] where it would wait, and its grant needs [`Granted::hand_out`].
+    /// Whether the call is one operation of an independent batch, whose operations share one HTTP
+    /// response.
+    ///
+    /// Such a call must not delay that response, so it fails with [`Failure::ContinueAlone`] where
+    /// it would have to wait. If it gets a grant, the caller must call [`Granted::hand_out`].
     pub shares_answer: bool,
 }
 
@@ -38,7 +57,7 @@ impl Call {
         Self::new(runtime::now(), None)
     }
 
-    /// A call that has a request of its own, and no team.
+    /// A call that is not part of an independent batch, and counts against no team's quota.
     #[must_use]
     pub fn new(received: Instant, deadline: Option<Instant>) -> Self {
         Self { received, deadline, team: None, shares_answer: false }
@@ -51,12 +70,12 @@ impl Call {
     }
 }
 
-/// A request for which its team has no room.
+/// Describes a request that was refused because its team has used up its quota of a bound.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OverQuota {
-    /// Who asked.
+    /// The principal that sent the request.
     pub principal: Principal,
-    /// The setting of the bound, or what it counts.
+    /// The name of the bound: its setting, or else a few words on what it counts.
     pub bound: &'static str,
     /// The part of the bound that is reserved for the team.
     pub reserve: u64,
@@ -65,22 +84,23 @@ pub struct OverQuota {
 /// How an acquire waits for its lock.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Wait {
-    /// For how long; 0 tries once.
+    /// The longest wait, in milliseconds. With 0, the acquire tries once and does not queue.
     pub ms: u64,
-    /// It is refused at once if the lock will not be its own by then.
+    /// Whether to refuse the acquire at once if the predicted wait is longer than `ms`.
     pub shed_early: bool,
 }
 
-/// A waiter that was not queued, and when it would fit.
+/// Describes an acquire that was not queued, because the queue is full or the predicted wait is too
+/// long.
 #[derive(Debug, Clone)]
 pub struct WaitRefused {
-    /// The bound of the queue if that is full; otherwise the wait would be too long.
+    /// The queue's limit, if the queue is full. `None` if the predicted wait is too long.
     pub queue_max: Option<u64>,
-    /// The waiters, with those that are not applied yet.
+    /// The number of waiters, including requests that are on their way through the log.
     pub queue_length: usize,
-    /// How long it would wait.
+    /// The predicted wait, in milliseconds.
     pub predicted_ms: u64,
-    /// When the wait would fit into its time.
+    /// The delay after which a retry should get the lock within its wait, in milliseconds.
     pub retry_after_ms: u64,
 }
 
@@ -97,10 +117,16 @@ pub struct Validity {
 }
 
 impl Validity {
-    /// The client counts from sending, which was before the receipt. The margin covers clock drift.
+    /// Computes the validity for the response to `call`. The client may rely on the lease until
+    /// `promised`, and the service may end it at `deadline`.
     ///
-    /// It is a tenth because chrony, as Debian ships it, changes a clock's rate by up to a twelfth while
-    /// it corrects that clock. It includes the wait, since the client's clock has measured that too.
+    /// The time is measured from the receipt of the request. The client counts from sending, which
+    /// was earlier, so its count ends first. A margin is subtracted in case the client's clock runs
+    /// slower than the leader's.
+    ///
+    /// The margin is 20 ms plus a tenth, because chrony, as Debian ships it, changes a clock's rate
+    /// by up to a twelfth while it corrects that clock. The tenth includes the wait in the queue,
+    /// since the client's clock has measured that time too.
     pub(crate) fn new(call: Call, promised: Instant, deadline: Instant) -> Self {
         let valid = runtime::ms(promised.saturating_duration_since(call.received));
         let margin = 20 + valid.div_ceil(10);
@@ -113,7 +139,8 @@ impl Validity {
         }
     }
 
-    /// Takes off the time for which the answer has waited.
+    /// Reduces `remaining_ms` and `expires_in_ms` by the time since they were computed. The result
+    /// of an operation in a batch needs this, because it waits for the other operations.
     pub(crate) fn bring_up_to_date(&mut self, call: Call) {
         let left = self.valid_for_ms.saturating_sub(runtime::ms(runtime::since(call.received)));
         let waited = self.remaining_ms.saturating_sub(left);
@@ -131,18 +158,21 @@ pub struct Granted {
     pub ttl_ms: u64,
     /// How long it is valid.
     pub validity: Validity,
-    /// From the receipt of this request to the hand-over of the granting entry.
+    /// The time from the receipt of this request until the log entry that granted the lock was
+    /// handed to Raft, in whole milliseconds.
     pub waited_ms: u64,
-    /// The same, not rounded.
+    /// The time of `waited_ms`, not rounded.
     pub waited: Duration,
     /// The state's revision at the grant or later.
     pub revision: u64,
-    /// While this is set, dropping the grant counts as a hang-up.
+    /// Set while the grant waits for the response of its independent batch. Dropping the grant then
+    /// counts as a hang-up of its client, and the lock passes on.
     pub(crate) unanswered: Option<Unanswered>,
 }
 
 impl Granted {
-    /// Call it when the answer that the grant shares is ready. Until then the grant can pass on.
+    /// Marks the grant as delivered. Call this when the response of its independent batch is ready.
+    /// If the grant is dropped before that, the lock passes on to the next waiter.
     pub fn hand_out(&mut self) {
         if let Some(unanswered) = self.unanswered.take() {
             unanswered.mark_answered();
@@ -153,9 +183,10 @@ impl Granted {
 /// An acquire whose wait timed out.
 #[derive(Debug, Clone)]
 pub struct WaitTimeout {
-    /// From the receipt of this request.
+    /// How long the client has waited, in milliseconds. This includes earlier attempts that waited
+    /// on the same ticket.
     pub waited_ms: u64,
-    /// Its position in the queue at the time-out, from 1.
+    /// Its position in the queue at the timeout, from 1.
     pub position: usize,
     /// At most eight of the holders.
     pub holders: Vec<Holder>,
@@ -163,18 +194,21 @@ pub struct WaitTimeout {
     pub holders_total: usize,
     /// The number of waiters.
     pub queue_length: usize,
-    /// When the same wait would fit, if that can be predicted.
+    /// The delay after which a retry with the same wait should get the lock, if that can be
+    /// predicted.
     pub retry_after_ms: Option<u64>,
 }
 
-/// An acquire that the limit on its domain's holders has refused.
+/// Describes an acquire that was refused because the holders in its domain take longer than the
+/// domain's hold target, and their number has reached the resulting limit.
 #[derive(Debug, Clone)]
 pub struct HoldersSlow {
     /// The name of the domain.
     pub domain: String,
-    /// Its holders and their limit.
+    /// The number of the domain's holders, and the limit on it.
     pub status: leasehold_gate::HolderStatus,
-    /// Absent if the client library would otherwise keep its caller waiting.
+    /// The delay before a retry. It is `None` for a caller with a short wait, whose client library
+    /// would otherwise retry until that wait ends, instead of reporting the refusal at once.
     pub retry_after_ms: Option<u64>,
 }
 
@@ -210,7 +244,7 @@ pub struct Renewed {
     pub revision: u64,
 }
 
-/// A grant that is not renewed any more while its lease is.
+/// A grant that an operator drains: renewals of its lease no longer extend it.
 #[derive(Debug, Clone)]
 pub struct DrainingGrant {
     /// The resource.
@@ -242,9 +276,9 @@ pub enum Released {
 /// Why a grant is not live.
 #[derive(Debug, Clone)]
 pub enum Gone {
-    /// It is in the history.
+    /// The grant has ended, and this is its record in the history.
     Known(Arc<GrantRecord>),
-    /// It was issued, and its record was trimmed.
+    /// The token was issued, but the history no longer has a record of its grant.
     Forgotten,
     /// This token was never a grant of this resource, or not of this client.
     Never {
@@ -269,9 +303,11 @@ pub enum Failure {
         /// The number of waiters.
         queue_length: usize,
     },
-    /// The call shares its answer, and would have to wait. Nothing was done.
+    /// An operation of an independent batch would have to wait. Nothing was done, and the client
+    /// must send the operation as a request of its own.
     ContinueAlone {
-        /// It would wait for its lock, and not for the node.
+        /// Whether the operation would wait for its lock. If false, it would wait for admission
+        /// control or for another request in flight.
         is_held: bool,
     },
     /// The wait is over without a grant.
@@ -280,13 +316,14 @@ pub enum Failure {
     Denied,
     /// The policies of a waiter gave no verdict. A repeat may be allowed.
     NotEvaluated,
-    /// The wait was not begun.
+    /// The acquire was not queued, because the queue is full or the predicted wait is too long.
     WaitRefused(Box<WaitRefused>),
     /// The domain's holders are slow, and it has no room for another.
     HoldersSlow(Box<HoldersSlow>),
     /// The grant asked about is not live.
     Gone(Gone),
-    /// `holding` names a grant that is not the caller's.
+    /// The acquire's list `holding`, in which the client declares its locks for deadlock detection,
+    /// names a grant that is not the caller's.
     NotHolding {
         /// The entry of `holding`.
         named: Holding,
@@ -295,14 +332,14 @@ pub enum Failure {
     },
     /// No leader is known.
     NoLeader,
-    /// Not every member of the cluster is new enough for it.
+    /// The request needs a newer format of log entries (command version) than the cluster uses.
     CommandVersionTooLow {
         /// The command version that the request needs.
         needs: u16,
         /// The version that is in force.
         command_version: u16,
     },
-    /// The gate did not take the command.
+    /// Admission control has refused the command.
     Gate(Box<leasehold_gate::Refusal>),
     /// Another bound of the node is reached.
     Overloaded,
@@ -317,16 +354,16 @@ pub enum Failure {
     CatalogBusy,
     /// The catalog has changed since the change was decided.
     CatalogChanged,
-    /// The entry may or may not take effect.
+    /// The command may or may not take effect.
     OutcomeUnknown {
         /// A retry with this id reveals the outcome.
         request_id: Option<RequestId>,
     },
-    /// The disk has only its reserve left.
+    /// The disk has only the space left that is reserved for releases and expiries.
     StorageFull,
     /// The node is near its memory limit.
     MemoryShort {
-        /// The bytes that it may fill.
+        /// The most memory that the node may use, in bytes.
         max: u64,
     },
     /// The node is stopping.
@@ -356,14 +393,14 @@ pub struct LockStatus {
     pub queue_length: usize,
     /// The newest token of this resource that is still known.
     pub last_token: Option<Token>,
-    /// The wait of a new exclusive request.
+    /// The predicted wait of a new exclusive request.
     pub prediction: Option<leasehold_gate::Prediction>,
 }
 
 /// A ticket as a reader sees it.
 #[derive(Debug, Clone)]
 pub struct WaiterStatus {
-    /// From 1.
+    /// The position in the queue, from 1.
     pub position: usize,
     /// The client.
     pub client_id: String,
@@ -373,13 +410,14 @@ pub struct WaiterStatus {
     pub mode: Mode,
     /// The limit that its request names, if it waits for a semaphore.
     pub permits: Option<u16>,
-    /// Higher goes first.
+    /// The priority in the queue. A higher one is served first.
     pub priority: u8,
-    /// For how long, by the service's wall clocks.
+    /// How long the client has waited, in milliseconds by the service's wall clocks.
     pub waiting_ms: u64,
-    /// Whether a live request waits for it.
+    /// Whether a connected request waits on the ticket. If not, the ticket gets no grant.
     pub attached: bool,
-    /// The lock is reserved for it while its policies evaluate it.
+    /// Whether the ticket's turn has come, and the lock is reserved while the policies evaluate the
+    /// request again.
     pub called: bool,
     /// The address that the request came from.
     pub address: Option<IpAddr>,
@@ -420,7 +458,7 @@ pub struct LeaseStatus {
     pub ttl_ms: u64,
     /// When it was opened, by the proposer's wall clock.
     pub opened_at_ms: u64,
-    /// Opened for one grant, and ends with it.
+    /// Whether the lease was opened for one grant, and ends with it.
     pub single: bool,
     /// Milliseconds until the earliest possible end, from now, with no further renewal. Zero
     /// where that is not known.
@@ -447,7 +485,7 @@ pub struct LeaseStatus {
 /// The result of a fence check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FenceStatus {
-    /// It is the token of a live exclusive grant.
+    /// Whether the checked token is that of the resource's live exclusive grant.
     pub current: bool,
     /// The highest exclusive token of the resource; `None` if it is unknown or a restore may have
     /// lost a higher one.

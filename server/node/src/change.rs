@@ -1,7 +1,11 @@
-//! State changes as watchers see them, without secrets.
+//! The changes of the state as `GET /v1/watch` reports them, and the filters that select them.
 //!
-//! A change is smaller than the core's event, because a node keeps hundreds of thousands. It is
-//! also stored, so it repeats even the variants that are the same: the core may reorder its own.
+//! Each event of the lock table becomes one [`Change`]. A change leaves out secrets such as lease
+//! ids, and is smaller than the event, because a node keeps hundreds of thousands of them.
+//!
+//! Changes are stored in postcard, which writes no names, so the order of fields and variants is
+//! the stored format. That is why [`ChangeKind`] repeats even the variants that equal the core's:
+//! the core is then free to reorder its own.
 
 use leasehold_core::command::{
     Action, ClusterChange, EndedHow, ForceWhen, LeftHow, Mode, PolicyVerdict,
@@ -15,7 +19,7 @@ use std::sync::Arc;
 /// The order of fields is the encoded format.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Change {
-    /// Its revision.
+    /// The sequence number of the change.
     #[serde(skip)]
     pub revision: u64,
     /// When it happened, by the proposer's wall clock.
@@ -40,7 +44,7 @@ pub enum ChangeKind {
         /// The new TTL, in milliseconds.
         ttl_ms: u64,
     },
-    /// A lease ends in several steps, and this was one.
+    /// A lease has too many grants and waiters to end at once, and one step of its end is done.
     LeaseEnding,
     /// A lease for many grants ended.
     LeaseEnded {
@@ -60,7 +64,7 @@ pub enum ChangeKind {
         /// Its priority.
         priority: u8,
     },
-    /// A ticket left its queue without a grant.
+    /// A waiter left its queue without a grant.
     Left {
         /// The resource.
         resource: ResourceName,
@@ -88,7 +92,7 @@ pub enum ChangeKind {
         /// How it ended.
         how: EndedHow,
     },
-    /// An operator began to drain a grant.
+    /// An operator began to drain a grant, which can no longer be renewed and ends at its deadline.
     Draining {
         /// The grant.
         grant: Named,
@@ -97,13 +101,13 @@ pub enum ChangeKind {
     Audited {
         /// Who made the request.
         by: Principal,
-        /// What: see [`action_name`].
+        /// The name of the action, as [`action_name`] gives it.
         action: Arc<str>,
-        /// To which resource.
+        /// The resource that the action was about, if any.
         resource: Option<ResourceName>,
-        /// To which domain.
+        /// The domain that the action was about, if any.
         domain: Option<Arc<str>>,
-        /// To which grant.
+        /// The token of the grant that the action was about, if any.
         token: Option<Token>,
         /// The reason.
         reason: Arc<str>,
@@ -122,7 +126,7 @@ pub enum ChangeKind {
         /// The cut-off, by the proposer's wall clock.
         before_ms: u64,
     },
-    /// An audited write changed the catalog.
+    /// An audited write changed the catalog, which stores policies, bindings and credentials.
     CatalogChanged {
         /// The name of the action in the API.
         action: Arc<str>,
@@ -176,8 +180,11 @@ impl Change {
         }
     }
 
-    /// Whether a reader with this scope may see it. A change of access shows only as
-    /// its audit record.
+    /// Whether a reader whose credential has this scope may see the change.
+    ///
+    /// A change that names neither a resource nor a domain is only for readers without a limit on
+    /// their scope. A `CatalogChanged` for credentials or for the cluster's authentication is
+    /// hidden from everybody, and shows only as its `Audited` change.
     #[must_use]
     pub fn is_within(&self, scope: &leasehold_core::Scope) -> bool {
         match (&self.kind, self.resource(), self.domain()) {
@@ -291,7 +298,7 @@ pub fn action_name(action: &Action) -> &str {
     }
 }
 
-/// Which changes are followed.
+/// Selects the changes that a watcher gets.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum WatchFilter {
     /// All of them.

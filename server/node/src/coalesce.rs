@@ -1,5 +1,8 @@
-//! Coalesces requests into rounds. A round serves only the requests that arrived before it began,
-//! so no request waits for more than two rounds.
+//! Lets concurrent requests share one piece of work, such as a round of heartbeats to a quorum.
+//!
+//! One task runs the work in *rounds*, one after the other. A round serves only the requests that
+//! arrived before it began, because the result of an earlier round could be outdated for a later
+//! request. So a request waits for at most two rounds: the one in progress, and its own.
 
 use crate::answer::Failure;
 use crate::runtime;
@@ -8,7 +11,7 @@ use std::future::Future;
 use std::panic::AssertUnwindSafe;
 use tokio::sync::{mpsc, oneshot};
 
-/// Requests that may wait for a round.
+/// The most requests that may wait for a round. Further requests fail as overloaded.
 const WAITING_MAX: usize = 65_536;
 
 /// Work whose result serves every request that arrived before it began.
@@ -53,7 +56,8 @@ async fn run<Q, A: Clone>(
             newest = question;
             served.push(next);
         }
-        // After a panic these requests fail, and the next round runs: expiries depend on it.
+        // If a round panics, its requests fail but the task goes on. The leader expires leases only
+        // after such a round, so without the task no lease would ever end.
         let Ok(answer) = AssertUnwindSafe(round.run(newest)).catch_unwind().await else { continue };
         for ask in served {
             let _ = ask.send(answer.clone());

@@ -15,13 +15,15 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// So many entries stay in the log although a snapshot covers them, for members that lag a little.
+/// How many entries stay in the log although a snapshot covers them. A member that lags a little
+/// can then catch up from the log, and needs no snapshot.
 pub(crate) const ENTRIES_KEPT: u64 = 1_000;
 
 /// Settings of one node.
 #[derive(Debug, Clone)]
 pub struct NodeConfig {
-    /// Without them, peers speak plain TCP.
+    /// The keys with which the nodes authenticate each other over TLS. With `None`, they use plain
+    /// TCP.
     pub keys: Option<Arc<Reloaded<ClusterKeys>>>,
     /// The node's id, or [`NodeConfig::AUTO_ID`].
     pub id: u64,
@@ -33,19 +35,19 @@ pub struct NodeConfig {
     pub http: String,
     /// The advertised version of the binary.
     pub version: String,
-    /// The commit that it is built from; empty if that is not known.
+    /// The Git commit that the binary is built from; empty if that is not known.
     pub commit: String,
-    /// `None` for a single node.
+    /// How this node and its peers reach each other; `None` for a node that runs alone.
     pub peers: Option<PeerConfig>,
     /// Where an empty node asks to be added: peer addresses or base URLs.
     pub join: Vec<String>,
-    /// How to ask the node at such a URL for its cluster.
+    /// The function that asks the node at a URL in `join` which cluster it belongs to.
     pub ask_url: AskUrl,
     /// The memory for the caches of storage, in bytes.
     pub cache_bytes: usize,
-    /// Without it, nothing is refused for lack of memory.
+    /// Measures the memory in use. With `None`, no request is refused for lack of memory.
     pub memory: Option<Arc<dyn MemoryMeter>>,
-    /// How much is queued and batched.
+    /// The settings of admission control: how many commands may queue, and how large a batch is.
     pub queue: QueueSettings,
     /// Raft's timing.
     pub timing: Timing,
@@ -54,28 +56,32 @@ pub struct NodeConfig {
     /// A snapshot is written when the log since the last one is at least this long, in bytes, and
     /// at least a quarter as long as that snapshot.
     pub snapshot_log_bytes: u64,
-    /// Changes that are kept for watchers.
+    /// How many changes are kept for watchers.
     pub events_max: u64,
-    /// Audit records that are kept.
+    /// How many audit records are kept.
     pub audit_max: u64,
     /// Bytes of ended grants and changes that are kept. `None` follows the size of the volume.
     pub history_max_bytes: Option<u64>,
-    /// How to tell which bindings need the history to keep the previous grants of their locks.
+    /// Finds the policy bindings that read a lock's previous grant, so that the history keeps that
+    /// record.
     pub find_readers: FindReaders,
-    /// The longest that the journal's file may be.
+    /// The size limit of the journal's file, which has the statistics of the last week.
     pub journal_max_bytes: u64,
     /// The highest command version that the node advertises. Only upgrade tests change it.
     #[doc(hidden)]
     pub commands: u16,
     /// While this node is a member, the cluster's command version does not rise above this.
     pub command_version_max: Option<u16>,
-    /// Log entries from one digest of the state to the next, at which nodes compare; 0 for none.
+    /// The nodes compare a hash of their states once in this many log entries, to notice if one has
+    /// diverged. With 0, they never do.
     pub digest_every: u64,
-    /// Above which token this node grants when it leads.
+    /// The number that all tokens must exceed when this node leads.
     pub token_floor: TokenFloor,
-    /// Why that floor may be too low for a new cluster.
+    /// The reason why `token_floor` may be too low, if there is one. The node then refuses the
+    /// command to bootstrap a cluster.
     pub floor_unknown: Option<String>,
-    /// The setting of a new cluster. An existing cluster keeps its own.
+    /// Whether tokens jump after a cold start in a new cluster. An existing cluster keeps its own
+    /// setting.
     pub token_jump: TokenJump,
     /// Grants and waiting requests that one client may have while this node leads, and as many
     /// leases. `None` is half of what the service may have, and at least 100.
@@ -98,11 +104,12 @@ pub struct PeerConfig {
 /// The order of fields is the encoded format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Timing {
-    /// Between two heartbeats of the leader.
+    /// The interval between the leader's heartbeats.
     pub heartbeat_ms: u64,
     /// A follower waits at least this long before it stands for election.
     pub election_min_ms: u64,
-    /// And at most this long.
+    /// The upper end of the range from which a follower draws its election timeout. It is also the
+    /// length of the leader lease, during which a follower normally votes for nobody else.
     pub election_max_ms: u64,
 }
 
@@ -113,13 +120,14 @@ impl Default for Timing {
 }
 
 impl Timing {
-    /// Nodes in one building.
+    /// The profile for nodes in one building.
     pub const LAN: Self = Self { heartbeat_ms: 150, election_min_ms: 500, election_max_ms: 800 };
-    /// Nodes in several towns: a round trip may take a tenth of a second.
+    /// The profile for nodes in several towns, where a round trip may take a tenth of a second.
     pub const WAN: Self =
         Self { heartbeat_ms: 500, election_min_ms: 2_000, election_max_ms: 3_000 };
 
-    /// The shortest TTL in a cluster, in ms: a change of leader would end a shorter one.
+    /// The shortest TTL that a cluster allows, in milliseconds. A client cannot renew during a
+    /// change of leader, so it would lose a shorter lease.
     #[must_use]
     pub const fn ttl_min_ms(&self) -> u64 {
         2 * self.election_max_ms
@@ -137,7 +145,7 @@ impl Timing {
         (limits.ttl_min_ms < least).then(raise)
     }
 
-    /// The earliest start of an election after a heartbeat: leader lease plus election time-out.
+    /// The earliest start of an election after a heartbeat: leader lease plus election timeout.
     pub(crate) fn election_begins(&self) -> Duration {
         Duration::from_millis(self.election_max_ms + self.election_min_ms)
     }
@@ -147,13 +155,16 @@ impl Timing {
         Duration::from_millis(2 * self.election_max_ms)
     }
 
+    /// The longest round trip that suits this timing.
+    ///
     /// A heartbeat that is not answered before the next one is due counts as lost. A third of that
-    /// time leaves room for jitter.
+    /// interval leaves room for jitter.
     pub(crate) fn round_trip_max(&self) -> Duration {
         Duration::from_millis(self.heartbeat_ms / 3)
     }
 
-    /// The time that a thawed process needs to receive pending messages.
+    /// The time that a process needs after a freeze to receive the messages that wait in its
+    /// sockets.
     pub(crate) fn awake(&self) -> Duration {
         Duration::from_millis(2 * self.heartbeat_ms)
     }
@@ -175,7 +186,8 @@ impl Timing {
     }
 }
 
-/// Finds a node at a URL of `--join` that is not of the given cluster. This crate speaks no HTTP.
+/// Asks a URL of `--join` whether a node of another cluster than the given one answers there. A
+/// higher layer supplies the function, because this crate has no HTTP client.
 pub type AskUrl = fn(String, ClusterId) -> BoxFuture<'static, Option<NodeAtUrl>>;
 
 /// What a node says of itself through its API.
@@ -194,12 +206,15 @@ pub struct NodeAtUrl {
 }
 
 impl NodeConfig {
-    /// Stands for the id in the data directory, which a new directory draws at random.
+    /// The `id` of a node with `--node-id auto`. Such a node uses the id in its data directory, and
+    /// draws one at random if the directory is new.
     pub const AUTO_ID: u64 = 0;
-    /// Four times as much makes a node with 100,000 names hardly faster.
+    /// The default of `cache_bytes`. Four times as much makes a node with 100,000 lock names hardly
+    /// faster.
     pub const CACHE_BYTES: usize = 44 << 20;
 
-    /// Such a node bootstraps a cluster only on command, and is ready only while it has a vote.
+    /// Whether the node has `--node-id auto`. Such a node bootstraps a cluster only on an
+    /// operator's command, and is ready only while it is a voter.
     #[must_use]
     pub fn has_auto_id(&self) -> bool {
         self.id == Self::AUTO_ID
@@ -246,15 +261,19 @@ impl NodeConfig {
             heartbeat_interval: self.timing.heartbeat_ms,
             election_timeout_min: self.timing.election_min_ms,
             election_timeout_max: self.timing.election_max_ms,
-            // A former leader would stand at its start, whatever the vote guard says.
+            // Otherwise a former leader would stand for election at its start. Only the vote guard
+            // (`cluster::vote_guard`) may allow that, because the node may have lost a part of its
+            // log.
             enable_leader_restore: Some(false),
             enable_pre_vote: Some(true),
-            // Until the vote guard allows it.
+            // Elections stay off until the vote guard turns them on.
             enable_elect: false,
-            // A follower that has lost the end of its log is refilled. Its vote guard keeps it from
-            // electing a leader without that end meanwhile.
+            // Let the leader send entries again to a follower that has lost the end of its log.
+            // Meanwhile the follower's vote guard keeps it from electing a leader that lacks those
+            // entries.
             allow_log_reversion: Some(true),
-            // `leader::succession` hands over sooner, and chooses better.
+            // This is only a fallback. `leader::succession` makes a removed leader hand over
+            // sooner, and chooses a better successor.
             removed_leader_step_down: openraft::StepDownPolicy::After(
                 4 * self.timing.election_max_ms,
             ),

@@ -23,22 +23,25 @@ pub struct Forwarded {
     pub body: Bytes,
     /// The principal, as the first node identified it.
     pub principal: String,
-    /// The principal's role, or the credential that has it.
+    /// The caller's role, or the id of its credential. With an id, the leader looks the credential
+    /// up itself, and so notices a revocation that the first node has not applied yet.
     pub role: String,
     /// The client's address.
     pub source: Option<SocketAddr>,
-    /// The time since the first node received it. Validity counts from that receipt.
+    /// The time since the first node received the request. The validity of a grant counts from that
+    /// receipt.
     pub elapsed: Duration,
     /// The time until the client's deadline.
     pub remaining: Option<Duration>,
 }
 
-/// How a request travels to the leader.
+/// Selects the connection over which a request is forwarded, so that renewals and releases do not
+/// queue behind a flood of acquires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Priority {
-    /// It keeps or ends something.
+    /// The request keeps or ends something, as a renewal or a release does.
     First,
-    /// It asks for something new, or reads.
+    /// Any other request, such as an acquire or a read.
     Ordinary,
 }
 
@@ -53,7 +56,7 @@ pub struct ForwardedAnswer {
     pub body: Bytes,
 }
 
-/// Set once the node serves clients.
+/// The handler of forwarded requests. The HTTP layer sets it once the node serves clients.
 pub(crate) type Answers = Arc<OnceLock<Arc<dyn AnswerForwarded>>>;
 
 /// Handles forwarded requests. Dropping the future means that the client is gone.
@@ -61,7 +64,8 @@ pub trait AnswerForwarded: Send + Sync {
     /// Handles one request.
     fn answer(&self, request: Forwarded) -> BoxFuture<'static, ForwardedAnswer>;
 
-    /// Has the leader add a node that showed the cluster key. Takes and returns the bodies of the API.
+    /// Asks the leader to add a node that has proved that it has the cluster key. `body` and the
+    /// result are the JSON bodies of the HTTP API.
     fn join(&self, from: SocketAddr, body: Bytes) -> BoxFuture<'static, Bytes>;
 
     /// Builds the response for a failure.

@@ -1,7 +1,11 @@
-//! The cluster keys, and the TLS that is derived from them.
+//! The cluster keys, and the TLS between nodes that is derived from them.
 //!
-//! HKDF turns a key into an Ed25519 key. Both ends of a connection show that as a raw public key
-//! (RFC 7250), so no name, date or clock takes part. A node shows its first key and accepts all.
+//! A *cluster key* is a secret that all nodes share. HKDF turns it into an Ed25519 key pair. Both
+//! ends of a connection present that as a raw public key (RFC 7250) instead of a certificate. So a
+//! connection cannot fail because of a host name, an expiry date or a wrong clock.
+//!
+//! The key file may have several lines. A node presents the key of the first line, and accepts
+//! those of all lines. That lets an operator change the key one node at a time.
 
 use leasehold_util::reload::Reloaded;
 use leasehold_util::{file, secret, tls};
@@ -21,18 +25,19 @@ use std::path::Path;
 use std::sync::Arc;
 
 const PREFIX: &str = "lhk_";
-/// The line that stands for peers without a key.
+/// The line of the key file that admits peers without a key, over plain TCP.
 const NONE: &str = "none";
 const KEYS_MAX: usize = 8;
-/// What RFC 8410 puts before the seed of an Ed25519 key.
+/// The bytes that precede the seed of an Ed25519 key in the PKCS #8 encoding (RFC 8410).
 const PKCS8_HEAD: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
-/// The protocol of a node that asks to be added.
+/// The ALPN protocol name with which a node connects when it asks to be added to the cluster.
 pub(crate) const JOIN: &[u8] = b"leasehold-join";
 
 /// The content of `--cluster-key-file`.
 #[derive(Debug)]
 pub struct ClusterKeys {
-    /// `None` if the first line is `none`.
+    /// The TLS settings for calls to peers. `None` if the first line of the file is `none`, so that
+    /// this node calls without TLS.
     pub(crate) client: Option<Arc<ClientConfig>>,
     pub(crate) server: Arc<ServerConfig>,
     accepted: Arc<Accepted>,
@@ -42,14 +47,16 @@ pub struct ClusterKeys {
 }
 
 impl ClusterKeys {
-    /// A new key, as a line of the file. It ends with a checksum, so that no password passes for one.
+    /// Generates a key, as a line for the key file. The line ends with a checksum, so that a
+    /// password is never accepted as a key.
     #[must_use]
     pub fn generate() -> String {
         let key = secret::random::<32>();
         format!("{PREFIX}{}{}", secret::to_hex(&key), fingerprint(&key))
     }
 
-    /// Reads the file, and follows its changes. Unless `may_be_plain`, it must not have `none`.
+    /// Reads the key file, and reloads it whenever it changes. Unless `may_be_plain` is set, a file
+    /// with the line `none` is refused.
     pub fn follow(path: &Path, may_be_plain: bool) -> Result<Arc<Reloaded<Self>>, String> {
         let path = path.to_owned();
         Reloaded::start(vec![path.clone()], move || {
@@ -110,13 +117,13 @@ impl ClusterKeys {
         self.accepts_plain
     }
 
-    /// One for each line of the file, in its order.
+    /// The checksum of each key, or `none`, in the order of the file. These are safe to show.
     #[must_use]
     pub fn fingerprints(&self) -> &[String] {
         &self.fingerprints
     }
 
-    /// The keys for the dashboard's cookies. The first signs.
+    /// The keys for the dashboard's cookies. The first key signs new cookies, and all keys verify.
     #[must_use]
     pub fn cookie_keys(&self) -> &[hmac::Key] {
         &self.cookies
@@ -131,7 +138,7 @@ impl ClusterKeys {
     }
 }
 
-/// The error never quotes the line, which may be a secret.
+/// Parses a line of the key file. The error never quotes the line, which may be a secret.
 fn read_key(line: &str) -> Result<[u8; 32], &'static str> {
     let digits = line.strip_prefix(PREFIX).ok_or(
         "is not a cluster key (a password cannot be used as a key): create a key with `leasehold \
@@ -150,6 +157,7 @@ fn fingerprint(key: &[u8; 32]) -> String {
     secret::to_hex(&secret::sha256(key)[..4])
 }
 
+/// Derives a separate secret for each `purpose` from a cluster key.
 fn derive(key: &[u8; 32], purpose: &str) -> [u8; 32] {
     let (mut derived, info) = ([0; 32], [purpose.as_bytes()]);
     let key = hkdf::Salt::new(hkdf::HKDF_SHA256, b"leasehold cluster key 1").extract(key);
@@ -164,7 +172,7 @@ fn key_pair(key: &[u8; 32]) -> CertifiedKey {
     CertifiedKey::new(vec![public.into()], signer)
 }
 
-/// The public keys of peers.
+/// The public keys that a peer may present. This is the TLS verifier for both ends of a connection.
 #[derive(Debug)]
 struct Accepted(Vec<CertificateDer<'static>>);
 
@@ -175,7 +183,7 @@ impl Accepted {
     }
 }
 
-/// What the verifiers of both ends have in common.
+/// The methods that rustls's traits for client and server verifiers have in common.
 macro_rules! signatures {
     () => {
         fn verify_tls12_signature(

@@ -1,7 +1,11 @@
 //! One node of Leasehold: the replicated log, its storage, and the leader's clock.
 //!
-//! Only this crate uses openraft, and neither openraft nor redb appears in its public API. Each
-//! layer imports only those below it, and no modules form a circle.
+//! Only this crate uses openraft (Raft) and redb (an embedded database), and neither appears in its
+//! public API. Each layer in the table imports only those below it. The exception is [`Granted`],
+//! which holds a guard from `verbs`.
+//!
+//! A *verb* is an operation such as acquire, renew or release. The *command version* is the format
+//! of log entries that all members of a cluster understand.
 //!
 //! | layer | holds |
 //! | --- | --- |

@@ -1,11 +1,19 @@
-//! Tells when a node must take on no more, because the kernel would soon kill it.
+//! Tells when a node must refuse new locks and leases, because the kernel would soon kill it for
+//! using too much memory.
 //!
-//! Two figures tell how much memory the node needs, and each alone can be too high. The measured use
-//! includes freed memory that the allocator keeps, so a node would refuse for ever after a flood. The
-//! estimate, which is the formula of `docs/operating.md`, is too high for locks with short names.
-//! So [`Verdict::of`] takes the lower figure, and a load that the formula allows is served. Only when
-//! the measured use comes very near the limit does it decide alone. If it is far above the estimate,
-//! it must also leave room for a snapshot.
+//! Two figures tell how much memory the node needs, and each alone can be too high:
+//! - The *measured* use includes freed memory that the allocator keeps. By that figure alone, a
+//!   node would refuse for ever after a flood.
+//! - The *estimate* is computed from the numbers of locks, leases and connections, by the formula
+//!   in `docs/operating.md`. It is too high for locks with short names.
+//!
+//! So [`Verdict::of`] takes the lower figure, and memory is short when that reaches the limit less
+//! a *margin*. The measured use decides alone in two cases, in which the estimate has evidently
+//! missed something. Either the use has taken up half of the margin, or it is far above the
+//! estimate and a snapshot would take it that high.
+//!
+//! Measuring is slow, so [`MemoryWatch`] caches each verdict for a short time. The constants that
+//! end in `_PARTS` are divisors: 16 means a sixteenth.
 
 use crate::runtime;
 use leasehold_core::view::Counts;
@@ -14,49 +22,62 @@ use prometheus::IntGauge;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-/// A busy node without locks and caches. `tests/suites/memory` checks these sizes.
+/// The memory of a busy node without locks and caches. `tests/suites/memory` checks this size and
+/// the following ones.
 const BASE_BYTES: u64 = 32 << 20;
-/// A grant or a ticket, with its request id and its part of a snapshot.
+/// The memory of a grant or a ticket (a place in a queue), with its request id and its part of a
+/// snapshot.
 const GRANT_BYTES: u64 = 1_280;
-/// So much of that is for its resource name and its request id.
+/// The part of `GRANT_BYTES` that is for the resource name and the request id. Longer names are
+/// counted in addition.
 const NAME_BYTES: u64 = 80;
-/// A lease, a client or a remembered request.
+/// The memory of a lease, a client, or a finished request whose id is remembered.
 const ROW_BYTES: u64 = 512;
-/// An entry of metadata, without its text. Its key and its value are an allocation each.
+/// The memory of an entry of metadata, without its text. Its key and its value are an allocation
+/// each.
 const ENTRY_BYTES: u64 = 96;
-/// A connection with TLS, and its socket.
+/// The memory of a connection with TLS, including its socket.
 const CONNECTION_BYTES: u64 = 32 << 10;
-/// A request that waits.
+/// The memory of an open request that waits for a lock.
 const WAIT_BYTES: u64 = 16 << 10;
 
-/// A healthy node uses up to so much more than the estimate, mostly for memory that its last snapshot
-/// has freed. The first line of the manual's formula includes it, or 12 MiB of it for a small node.
+/// How far the measured use of a healthy node can exceed the estimate, mostly by memory that its
+/// last snapshot has freed. The constant in the manual's formula includes this amount, or 12 MiB of
+/// it for a small node.
 const SLACK_BYTES: u64 = 44 << 20;
 
-/// This part of the limit stays free, for what cannot be refused.
+/// The margin is this part of the limit, plus `CODE_BYTES`. It stays free for work that cannot be
+/// refused, such as renewals and releases.
 const MARGIN_PARTS: u64 = 16;
-/// So does this, for the program's code in the page cache.
+/// The part of the margin that is for the program's code in the page cache.
 const CODE_BYTES: u64 = 8 << 20;
-/// While a snapshot is written, changes copy up to this part of the table.
+/// The lock table is copied on write. While a snapshot is written, changes copy up to this part of
+/// it.
 const SNAPSHOT_PARTS: u64 = 4;
-/// A load below this part of the limit is not the cause of a shortage, and fits into the margin.
+/// If the clients' load is below this part of the limit, nothing is refused. So small a load is not
+/// the cause of a shortage, and it fits into the margin.
 const HARMLESS_PARTS: u64 = 2 * MARGIN_PARTS;
-/// At most this part of the limit is given out between two samples, however fast a flood is.
+/// A cached verdict admits only as many requests as could fill this part of the limit. Then a new
+/// sample is taken, so that even a fast flood cannot overrun the margin between two samples.
 const UNSAMPLED_PARTS: u64 = 4 * MARGIN_PARTS;
-/// Below the shortest delay that a refusal asks for, so that a retry meets a new sample.
+/// How long a verdict is cached. This is less than the shortest delay that a refusal asks for, so
+/// that a retry meets a new sample.
 const SAMPLE_AGE_MAX: Duration = Duration::from_millis(250);
-/// A sample reads the kernel's files, which takes many times as long as a refusal. So a task takes the
-/// next sample in time, for as long after a request as `IN_USE_FOR`.
+/// How often a background task takes a new sample. That reads the kernel's files, which takes many
+/// times as long as a refusal, so a request should find the sample ready.
 pub(crate) const REFRESH_EVERY: Duration = Duration::from_millis(200);
+/// The background task stops sampling when no verdict has been asked for during this time.
 const IN_USE_FOR: Duration = Duration::from_secs(5);
-/// The level wavers during a flood, so the log tells of its end only after this long.
+/// The end of a shortage is logged only after memory has been ample for this long. The level
+/// changes back and forth during a flood, which would otherwise fill the log.
 const OVER_AFTER: Duration = Duration::from_secs(30);
 
 /// Measures the memory of the process, or of its control group.
 pub trait MemoryMeter: std::fmt::Debug + Send + Sync {
     /// The limit in bytes, which may change while the node runs.
     fn limit(&self) -> Option<u64>;
-    /// The bytes that the kernel cannot reclaim, while so many `sockets` are open.
+    /// The bytes in use that the kernel cannot reclaim. `sockets` is the number of open
+    /// connections.
     fn used(&self, sockets: u64) -> Option<u64>;
 }
 
@@ -67,11 +88,12 @@ pub enum MemoryLevel {
     Ample,
     /// New acquires and leases are refused.
     Short,
-    /// Half of the margin is in use too, so connections are closed after their answer.
+    /// Half of the safety margin below the limit is in use too, so connections are also closed
+    /// after their response.
     Exhausted,
 }
 
-/// What clients have put on a node.
+/// The numbers of things that clients have put on a node, from which its memory is estimated.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Load {
     pub(crate) counts: Counts,
@@ -96,6 +118,7 @@ impl Load {
     }
 }
 
+/// Whether memory is short, and the figures behind that decision.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Verdict {
     pub(crate) level: MemoryLevel,
@@ -109,11 +132,13 @@ impl Verdict {
     fn of(limit: u64, used: u64, cache_bytes: u64, load: &Load) -> Self {
         let margin = limit / MARGIN_PARTS + CODE_BYTES;
         let max = limit.saturating_sub(margin).max(1);
+        // Queued commands will soon become grants, so both figures count them already.
         let promised = load.queued * GRANT_BYTES;
         let load_bytes = load.bytes() + promised;
         let used = used + promised;
 
         let is_harmless = load_bytes < limit / HARMLESS_PARTS;
+        // Halfway through the margin, the measured use decides whatever the estimate says.
         let last_stop = max + margin / 2;
         if used >= last_stop && !is_harmless {
             return Self { level: MemoryLevel::Exhausted, needed: used, max };
@@ -131,27 +156,32 @@ impl Verdict {
         };
         let is_short = needed >= max && !is_harmless;
         let level = if is_short { MemoryLevel::Short } else { MemoryLevel::Ample };
-        // A use that has reached the margin gets the warning, whatever has caused it.
+        // If the measured use has reached the margin, report a usage of nearly 100 % even if the
+        // estimate is lower, so that operators get a warning.
         let needed = if used >= max { needed.max(max - 1) } else { needed };
         Self { level, needed, max }
     }
 }
 
-/// Keeps the last verdict. Those who ask take a sample if the last is outdated, because a flood could
-/// starve the task that refreshes it.
+/// Caches the latest verdict.
+///
+/// A background task normally refreshes it. A request that finds it outdated takes a sample itself,
+/// because a flood could starve that task.
 pub(crate) struct MemoryWatch {
     meter: Option<Arc<dyn MemoryMeter>>,
     cache_bytes: u64,
     pub(crate) connections: OnceLock<IntGauge>,
     last: Mutex<Option<Sample>>,
-    /// When memory was last short, until the log has told of the end.
+    /// When memory was last seen to be short; `None` once the end of the shortage is logged.
     short_at: Mutex<Option<Instant>>,
 }
 
 struct Sample {
     at: Instant,
+    /// When a caller last asked for the verdict.
     asked_at: Instant,
     verdict: Option<Verdict>,
+    /// How many more callers may get this verdict before a new sample is needed.
     uses_left: u64,
 }
 
@@ -167,7 +197,10 @@ impl MemoryWatch {
         }
     }
 
-    /// `None` without a limit. The caller may go on to take as much memory as a connection does.
+    /// The current verdict; `None` if the memory limit or the use is unknown. `load` is called only
+    /// if a new sample is needed.
+    ///
+    /// Each call is assumed to add up to `CONNECTION_BYTES` to the memory in use.
     pub(crate) fn verdict(&self, load: impl FnOnce() -> Load) -> Option<Verdict> {
         let meter = self.meter.as_deref()?;
         let mut last = self.last.lock();

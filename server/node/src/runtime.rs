@@ -1,6 +1,10 @@
-//! The one seam to clock, timers, tasks and randomness.
+//! This crate's only access to clocks, timers, tasks and randomness.
 //!
-//! Everything in this crate goes through here, so that a reader can see which clock each rule uses.
+//! Clippy forbids the direct calls everywhere else (`.clippy.toml`), so that a reader can see which
+//! clock each rule uses:
+//! - [`now`] is the monotonic clock, on which every deadline is measured.
+//! - [`wall_clock_ms`] dates records, and ignores short-lived jumps of the machine's clock.
+//! - [`system_clock_ms`] is the machine's clock as it is.
 
 #![allow(clippy::disallowed_methods, reason = "this is the seam")]
 
@@ -21,8 +25,8 @@ use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use tokio::sync::Notify;
 
-/// The monotonic clock. Never stepped; stands still while the machine is suspended, which only
-/// makes leases longer.
+/// The monotonic clock. It never jumps. It stands still while the machine is suspended, which can
+/// only make leases longer.
 pub(crate) fn now() -> Instant {
     tokio::time::Instant::now().into_std()
 }
@@ -88,7 +92,8 @@ impl Spawner {
     }
 }
 
-/// Runs work on a blocking thread.
+/// Runs work on a blocking thread. Returns `None` if the work panicked, or was cancelled by a
+/// shutdown.
 pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Option<T> {
@@ -101,15 +106,17 @@ pub(crate) fn lost() -> std::io::Error {
     std::io::Error::other("internal error in a storage operation")
 }
 
-/// The time for stamps and display: the wall clock without its short-lived jumps. It may step.
+/// The time for records and display: the wall clock without its short-lived jumps. It does follow a
+/// jump that lasts, so it is not monotonic.
 pub(crate) fn wall_clock_ms() -> u64 {
     record_clock().now()
 }
 
-/// The record clock, up to date. A process has one, as it has one wall clock. Take no other lock
-/// while holding it.
+/// Locks the [`RecordClock`], which filters the wall clock's jumps, and gives it a new reading. A
+/// process has only one. Take no other lock while holding it.
 pub(crate) fn record_clock() -> MutexGuard<'static, RecordClock> {
-    // Not tokio's instant: the wall clock does not pause with it.
+    // Use the standard library's `Instant`. Tests can pause tokio's clock, and the wall clock would
+    // then seem to jump ahead.
     static CLOCK: LazyLock<(Instant, Mutex<RecordClock>)> =
         LazyLock::new(|| (Instant::now(), Mutex::new(RecordClock::new(system_clock_ms()))));
     let mut clock = CLOCK.1.lock();
@@ -126,7 +133,9 @@ pub(crate) fn system_clock_ms() -> u64 {
 /// 128 bits from the operating system.
 ///
 /// # Panics
-/// If the operating system has no randomness to give: nothing unguessable could be given out.
+///
+/// If the operating system gives no randomness. Lease ids must be unguessable, so the node cannot
+/// work without it.
 pub(crate) fn random() -> u128 {
     thread_local! {
         /// Every acquire needs an id, so one system call fetches many.
@@ -162,13 +171,14 @@ impl Latch {
         self.0.1.notify_waiters();
     }
 
-    /// Every request asks, so this takes no lock.
+    /// Whether the flag is set. Every request checks a latch, so this takes no lock.
     pub(crate) fn is_set(&self) -> bool {
         self.0.0.load(Ordering::SeqCst)
     }
 
     pub(crate) async fn wait(&self) {
-        // Before the check, so that no wake-up is lost.
+        // Register for the notification before checking the flag, so that a `set` in between is not
+        // missed.
         let set = self.0.1.notified();
         if !self.is_set() {
             set.await;

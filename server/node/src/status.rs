@@ -1,4 +1,8 @@
-//! What a node reports about itself to the other members.
+//! What a node reports about itself to the other members, which poll each other for it. The reports
+//! serve `GET /v1/cluster`, the choice of a new leader, and the checks before a change of members.
+//!
+//! The types are sent in postcard, which writes no names, so their fields and variants must keep
+//! their order. The module `codec` writes the fields with `serde(skip)` separately.
 
 use crate::config::Timing;
 use crate::types::{LogId, StoredMembership};
@@ -14,7 +18,7 @@ pub struct NodeStatus {
     pub version: String,
     /// The commit that it is built from; empty if that is not known.
     pub commit: String,
-    /// The highest version of commands that it applies.
+    /// The highest command version (format of log entries) that the node supports.
     pub commands: u16,
     /// For how long it has been running, in milliseconds.
     pub uptime_ms: u64,
@@ -26,11 +30,11 @@ pub struct NodeStatus {
     pub leader: Option<u64>,
     /// Its newest log entry.
     pub log_index: Option<u64>,
-    /// The newest one that it knows to be committed.
+    /// The newest log entry that the node knows to be committed.
     pub committed_index: Option<u64>,
-    /// The newest one that it has applied.
+    /// The newest log entry that the node has applied.
     pub applied_index: Option<u64>,
-    /// The newest one that its snapshot covers.
+    /// The newest log entry that the node's snapshot covers.
     pub snapshot_index: Option<u64>,
     /// The newest revision.
     pub revision: u64,
@@ -38,7 +42,7 @@ pub struct NodeStatus {
     pub disk_free_bytes: u64,
     /// Disk space that it keeps for releases and expiries.
     pub reserve_bytes: u64,
-    /// Only that reserve is left.
+    /// Whether the disk has only `reserve_bytes` left.
     pub storage_full: bool,
     /// Its wall clock.
     pub wall_clock_ms: u64,
@@ -64,19 +68,22 @@ pub struct NetworkStatus {
     pub round_trip_us: Option<u64>,
     /// The longest round trip that suits its timing.
     pub round_trip_max_us: u64,
-    /// What is wrong with the name of another member.
+    /// Describes a fault in resolving another member's host name, if there is one.
     pub dns_fault: Option<String>,
-    /// For how long it has led with entries to commit, and has committed none.
+    /// For how long the node, as the leader, has had entries to commit and has committed none.
     pub stalled_ms: u64,
-    /// Its disk is busy, so the network need not be the reason why its log stands still.
+    /// Whether the node's disk is busy. If so, a log that does not advance is no proof of a network
+    /// fault.
     pub is_syncing: bool,
-    /// Its leader, if the heartbeats of that one arrive but no connection to it can be opened.
+    /// The id of the node's leader, if the leader's heartbeats arrive but the node cannot connect
+    /// to it.
     #[serde(skip)]
     pub uncallable_leader: Option<u64>,
 }
 
 impl NetworkStatus {
-    /// Longer than the worst sync of a healthy disk, and than three retransmissions of TCP.
+    /// From this `stalled_ms` on, a leader counts as stalled. It is longer than the worst sync of a
+    /// healthy disk, and than three retransmissions of TCP.
     pub const STALLED_MS: u64 = 2_000;
 }
 
@@ -108,10 +115,11 @@ impl From<ServerState> for RaftState {
     }
 }
 
-/// The members' incarnations as of one log entry.
+/// The members of a cluster as of one log entry, each with its *incarnation*, the random id of its
+/// data directory.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Members {
-    /// The entry.
+    /// The log entry that set this membership.
     pub(crate) at: Option<LogId>,
     /// Incarnations by id.
     pub(crate) incarnations: BTreeMap<u64, u128>,

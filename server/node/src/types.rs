@@ -1,4 +1,5 @@
-//! The log's types, bound to openraft's generics.
+//! The types with which this crate instantiates openraft, the Raft library, and short aliases for
+//! openraft's generic types. The content of a log entry is a [`Batch`] of commands.
 
 use leasehold_core::Command;
 use serde::{Deserialize, Serialize};
@@ -9,7 +10,7 @@ use std::sync::Arc;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct TypeConfig;
 
-// Written out, because openraft's macro takes no responder of our own.
+// This is written by hand, because openraft's macro for it does not accept a custom `Responder`.
 impl openraft::RaftTypeConfig for TypeConfig {
     type D = Arc<Batch>;
     type R = Reply;
@@ -36,7 +37,8 @@ impl openraft::RaftTypeConfig for TypeConfig {
     type ErrorSource = openraft::impls::BoxedErrorSource;
 }
 
-/// Raft delivers a result by calling this. A channel would cost a task and a wake-up per batch.
+/// The callback through which Raft delivers the result of a write. With a channel instead, each
+/// batch would cost a task and a wake-up.
 pub(crate) struct CallBack<T>(Box<dyn FnOnce(T) + Send>);
 
 impl<T> CallBack<T> {
@@ -77,7 +79,8 @@ pub(crate) type LogState = openraft::LogState<TypeConfig>;
 
 /// One log entry: commands that were proposed together.
 ///
-/// Behind an `Arc`, because openraft copies every entry for each follower and for applying.
+/// Raft gets it in an `Arc`, because openraft clones every entry for each follower and for
+/// applying.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Batch {
     /// A random id of the proposing process, new at every start.
@@ -122,8 +125,8 @@ pub(crate) struct Member {
      unchanged"
 )]
 pub struct Outdated {
-    /// The version that the cluster may use.
+    /// The command version (format of log entries) that the cluster may use.
     pub needs: u16,
-    /// The highest one that this binary knows.
+    /// The highest command version that this binary supports.
     pub knows: u16,
 }

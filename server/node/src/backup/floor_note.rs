@@ -1,4 +1,12 @@
-//! A file with the highest token floor that was used, so that the next one is higher by any clock.
+//! The *floor note*: a small file with the highest token floor that a restore or recovery has used.
+//!
+//! A token floor is a number that all tokens of the new cluster exceed. The automatic floor is
+//! computed from the wall clock. If the same data were restored twice, the second time on a clock
+//! that is behind, the second cluster could issue the tokens of the first again. So each restore or
+//! recovery records its floor here, and the next one chooses a higher floor whatever its clock
+//! says.
+//!
+//! The file has two lines: `token_floor N` and `at_ms N`.
 
 use super::new_directory::RestoreFailed;
 use crate::runtime;
@@ -8,18 +16,23 @@ use std::fs::{self, File};
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
-/// One note serves all backups of a directory: they may come from one service or its successors.
-/// It is hidden from scripts that pick the newest file.
+/// The path of the note for a restore, in the directory of the backup.
+///
+/// All backups in a directory share one note, because they may come from one cluster or from its
+/// successors. The file is hidden, so that a script which picks the newest file does not take it
+/// for a backup.
 pub(super) fn beside(backup: &Path) -> PathBuf {
     let backup = fs::canonicalize(backup).unwrap_or_else(|_| backup.to_owned());
     backup.with_file_name(".leasehold-token-floor")
 }
 
-/// Not hidden, so that `rm DIR/*` still empties a data directory.
+/// The path of the note for a recovery, in the data directory. This file is not hidden, so that
+/// `rm DIR/*` still empties the directory.
 pub(super) fn inside(dir: &Path) -> PathBuf {
     dir.join("token-floor")
 }
 
+/// Returns `None` if there is no note, and fails if it is unreadable or damaged.
 pub(super) fn read(path: &Path) -> Result<Option<UsedFloor>, RestoreFailed> {
     let failed = |cause| RestoreFailed::FloorNote { path: path.to_owned(), cause };
     match File::open(path).and_then(|file| io::read_to_string(file.take(256))) {
@@ -31,7 +44,8 @@ pub(super) fn read(path: &Path) -> Result<Option<UsedFloor>, RestoreFailed> {
     }
 }
 
-/// Whether [`read`] failed for lack of rights. Such a note may be intact.
+/// Whether [`read`] failed because this user may not read the note. Such a note may be intact, so
+/// it must not be overwritten.
 pub(super) fn is_private(failure: &RestoreFailed) -> bool {
     let RestoreFailed::FloorNote { cause, .. } = failure else { return false };
     cause.kind() == io::ErrorKind::PermissionDenied

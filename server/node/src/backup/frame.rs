@@ -1,4 +1,9 @@
-//! The checksummed frames of a backup. The parent module describes the format.
+//! Writes and reads the frames of which a backup consists.
+//!
+//! A backup begins with [`MAGIC`] and a format version. Each *frame* after that has a length, a
+//! CRC-32, one byte for its kind, and its content. Writer and reader also keep a running CRC-32 of
+//! all bytes. The last frame stores that sum, which reveals a frame that is missing or out of
+//! place. The parent module describes the contents.
 
 use super::read::BackupError;
 use std::io::{self, ErrorKind, Read};
@@ -7,9 +12,11 @@ const MAGIC: &[u8; 16] = b"leasehold backup";
 const GZIP_MAGIC: &[u8] = b"\x1f\x8b";
 /// Raised when an older binary could not read what a newer one writes.
 const VERSION: u32 = 1;
-/// The limit for kind plus content.
+/// The most bytes in a frame's kind and content. A reader refuses a greater length, so that a
+/// damaged length field cannot make it allocate gigabytes.
 const FRAME_BYTES_MAX: usize = 1 << 20;
 
+// The kinds of frames, in the order in which a backup has them.
 pub(super) const HEAD: u8 = 1;
 pub(super) const STATE: u8 = 2;
 pub(super) const HISTORY: u8 = 3;
@@ -21,7 +28,7 @@ pub(crate) struct Framer {
 }
 
 impl Framer {
-    /// Also returns the file header.
+    /// Begins a backup. Also returns the bytes that must come before the first frame.
     pub(crate) fn begin() -> (Self, Vec<u8>) {
         let mut start = MAGIC.to_vec();
         start.extend_from_slice(&VERSION.to_le_bytes());
@@ -61,6 +68,7 @@ pub(super) struct Frames<R> {
 }
 
 impl<R: Read> Frames<R> {
+    /// Reads and checks the bytes before the first frame.
     pub(super) fn begin(from: R) -> Result<Self, BackupError> {
         let mut frames = Self { from, sum: crc32fast::Hasher::new(), at: 0 };
         let magic = frames.take::<16>().map_err(|error| match error {

@@ -1,4 +1,9 @@
-//! Backups of a live cluster, and new clusters from them.
+//! Backups of a live cluster, and new clusters that are made from saved data.
+//!
+//! A *backup* is one file with the replicated state (locks, leases, policies and settings) and the
+//! history (ended grants, audit records and changes). A *restore* makes a data directory from a
+//! backup. A *recovery* makes one from the files of a surviving or damaged node. Both yield a new
+//! cluster of one node, in which all earlier grants have ended.
 //!
 //! # The file
 //!
@@ -18,15 +23,16 @@
 //! | 3 | a piece of the history: ended grants, audit records, changes | 1 or more |
 //! | 4 | end: counts, the digest of the state, CRC-32 of all bytes before this frame | 1 |
 //!
-//! Each content is a version byte and postcard; `server/node/golden/backup.hex` pins the bytes. A
-//! frame is at most 1 MiB, which bounds the memory needed beside the state itself.
+//! Each content is a version byte followed by postcard. The tests compare the encoding with
+//! `server/node/golden/backup.hex`. A frame is at most 1 MiB, which bounds the memory needed beside
+//! the state itself.
 //!
 //! Invariants:
 //!
-//! - **B1** A backup holds every write that was acknowledged before it was requested, with every field
-//!   that the node has stored.
-//! - **B2** A truncated, damaged or too new file is refused before anything is written. A pipe
-//!   can be read only once, so what was written of it is removed again.
+//! - **B1** A backup holds every write that was acknowledged before it was requested, with every
+//!   field that the node has stored.
+//! - **B2** A truncated, damaged or too new file is refused before anything is written. A pipe can
+//!   be read only once, so what was written of it is removed again.
 //! - **B3** A restored or recovered node never reissues a token (`leasehold_core::restore`). It
 //!   reports its history as incomplete for the time before its first start.
 //! - **B4** Existing data is never changed: a restore needs an empty directory, and a recovery

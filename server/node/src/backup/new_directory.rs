@@ -1,7 +1,13 @@
-//! Builds a data directory that starts from an existing state.
+//! The steps that a restore and a recovery share: choosing the token floor, and writing the files
+//! of a new cluster that starts from an existing lock table.
 //!
-//! Its log is empty and marked as purged up to that state. The node is its only member and has a
-//! new incarnation, so it leads as soon as it starts.
+//! The old cluster may have granted locks after its data was saved. So the new cluster issues only
+//! tokens above a *token floor*, and pauses grants for a while. The floor is recorded in a small
+//! file, the *note*, so that a later restore can choose a higher one.
+//!
+//! The new Raft log is empty, and the table is stored as a snapshot. The node is the only member,
+//! so it leads as soon as it starts. It gets a new *incarnation*, the random id of a data
+//! directory, so that nobody mistakes it for a member of the old cluster.
 
 use super::floor_note;
 use super::read::BackupError;
@@ -28,7 +34,8 @@ const NO_NOTE: &str = "a restore from a pipe neither reads nor writes the file t
     --fence-url URL, or --token-floor N above every token issued before or since this restore; \
     otherwise tokens may be issued twice";
 
-/// redb's default is a gigabyte, and a restore must fit the memory limit of the smallest node.
+/// The size of each database's cache. redb's default is a gigabyte, but a restore must fit into the
+/// memory limit of the smallest node.
 const CACHE_BYTES: usize = 8 << 20;
 
 /// How a restore chooses the token floor. New tokens are above the floor.
@@ -59,7 +66,7 @@ pub struct Restored {
     /// The revision before the restore.
     #[serde(serialize_with = "as_text")]
     pub revision_before: u64,
-    /// The revision after it.
+    /// The revision after the restore.
     #[serde(serialize_with = "as_text")]
     pub revision: u64,
     /// How long the node grants nothing after its start, in milliseconds.
@@ -69,7 +76,7 @@ pub struct Restored {
     pub grants_ended: usize,
     /// Leases that were open and have ended.
     pub leases_ended: usize,
-    /// Tickets that were dropped.
+    /// Waiters that were removed from their queues.
     pub waiters_dropped: usize,
     /// Where a recovery moved the old files.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -161,8 +168,11 @@ pub enum RestoreFailed {
 }
 
 impl FloorChoice {
-    /// Chooses the floor, checks it, and writes it to `note` before any service can start on it.
-    /// Also returns warnings for the operator. A pipe has no place for a note.
+    /// Chooses the token floor and the new cluster's id, and checks that the table can be restored
+    /// with them. Also returns warnings for the operator.
+    ///
+    /// The floor is written to the file `note` here, before any node can start with it. `note` is
+    /// `None` for a backup that comes from a pipe, which has no directory for that file.
     pub(super) fn plan(
         self,
         table: &LockTable,
@@ -173,7 +183,8 @@ impl FloorChoice {
         let noted = note.map_or(Ok(None), floor_note::read);
         let is_private = noted.as_ref().is_err_and(floor_note::is_private);
         let (token_floor, used) = match self {
-            // A typed floor is the way past a damaged note.
+            // An explicit floor works even if the note is unreadable. Otherwise a damaged note
+            // would block every restore.
             Self::At(floor) => (floor, noted.unwrap_or(None)),
             Self::Auto { seen } => {
                 let used = noted?;
@@ -187,25 +198,31 @@ impl FloorChoice {
                     );
                     return Err(RestoreFailed::FloorNote { path: note.to_owned(), cause });
                 }
-                // Tokens above `seen` may have been issued and not written yet.
+                // The old cluster may have issued tokens above `seen` that no storage has seen yet.
+                // So if `seen` is above the table's last token, count the automatic margin from
+                // `seen`.
                 let unrecorded = seen.saturating_sub(table.last_token().0);
                 let above_data = table.auto_token_floor(now_ms)?.saturating_add(unrecorded);
-                // A cold start after the data was saved has raised the tokens to the clock's floor.
-                // The margin covers a clock that was ahead then.
+                // If the old cluster had a cold start after the data was saved, its tokens jumped
+                // to the floor that follows the wall clock. Stay above that floor, with a margin in
+                // case the old cluster's clock was ahead.
                 let above_clock = clock_floor(now_ms) + JUMP;
                 (above_data.max(above_clock).max(above_used), used)
             }
         };
-        // Data that has lost its id has lost that setting too, and gets the default.
+        // The initial setting of the token jump is encoded in the cluster id. Data that has lost
+        // the id gets the default.
         let token_jump =
             if table.cluster().is_some() { TokenJump::of(table) } else { TokenJump::On };
         let cluster = token_jump.new_cluster_id(Lineage::child_of(table.cluster()));
         let restore = Restore { cluster, token_floor, now_ms, pause_ms };
+        // Try the restore on a copy, so that a floor which is out of range is never noted.
         table.clone().restore(&restore)?;
 
         let Some(note) = note else { return Ok((restore, vec![NO_NOTE.to_owned()])) };
         let (mut warnings, path) = (Vec::new(), note.display());
-        // A new note could lower the floor of the next restore.
+        // Do not replace a note that this user cannot read. It may record a higher floor, which the
+        // next restore would then miss.
         if is_private {
             warnings.push(format!(
                 "this user may not read {path}, which records the last token floor, so the new \
@@ -255,7 +272,8 @@ pub(super) fn open_history(path: &Path) -> Result<History, RestoreFailed> {
     let open = || -> Result<Database, redb::Error> {
         let db = Database::builder().set_cache_size(CACHE_BYTES).create(path)?;
         history::tables::create(&db)?;
-        // A copy names the old incarnation.
+        // A recovery starts from a copy of the old history, which names the old incarnation as its
+        // owner. The node would refuse that file as another node's.
         let txn = db.begin_write()?;
         txn.delete_table(agreement::OWNER)?;
         txn.commit()?;
@@ -269,14 +287,15 @@ fn database(path: &Path, cause: redb::Error) -> RestoreFailed {
     RestoreFailed::Database { path: path.to_owned(), cause: Box::new(cause) }
 }
 
+/// The data directory that a restore or recovery is building.
 pub(super) struct NewDirectory<'a> {
     /// The files are written here, under temporary names.
     pub(super) dir: &'a Path,
     pub(super) node: u64,
-    /// The newest log entry that is in the state.
+    /// The term and, in `index`, the index of the last log entry that the table reflects.
     pub(super) term: u64,
     pub(super) index: u64,
-    /// Complete up to that entry.
+    /// The new directory's history, which is already written up to `index`.
     pub(super) history: History,
 }
 
@@ -295,11 +314,13 @@ impl NewDirectory<'_> {
             self.history.push(Effects::of(&events), index);
             self.history.flush(index)?;
         }
-        // One more index for the new membership, so the last log id is new even without events.
+        // The new membership takes one more log index. So the last log id is a new one even if the
+        // restore has caused no events.
         index += 1;
         self.history.push(Effects::default(), index);
         self.history.flush(index)?;
-        // Later history is lost, and the old cluster may keep running until this node starts.
+        // The old cluster's history after the saved state is lost, and that cluster may keep
+        // granting until this node starts. So mark the history as incomplete until then.
         self.history.mark_lost_until(history::UNTIL_FIRST_LEADER)?;
         self.history.close()?;
         let last = LogId::new(CommittedLeader::new(self.term + 1), index);
@@ -321,6 +342,8 @@ impl NewDirectory<'_> {
         })
     }
 
+    /// Writes an empty Raft log that continues after `last`, and a snapshot of `table` with this
+    /// node as the only member.
     fn make_state(&self, table: &LockTable, last: LogId) -> Result<(), RestoreFailed> {
         let incarnation = runtime::random();
         let path = unfinished(self.dir, log::FILE);

@@ -1,4 +1,10 @@
-//! Reads and verifies a backup as a stream.
+//! Reads and verifies a backup as a stream, so that a pipe works as well as a file.
+//!
+//! A backup is a sequence of checksummed *frames*, in this order: a header, the *chunks* that hold
+//! the rows of the lock state, the *parcels* that hold the history, and an end frame with totals.
+//! [`Reader`] checks that order and compares the totals with what it has read. Only the state's
+//! *digest*, a hash of the whole lock table, is left to the caller, because checking it needs the
+//! table.
 
 use super::frame::{END, Frames, HEAD, HISTORY, STATE};
 use super::{BackupEnd, BackupHead};
@@ -30,7 +36,7 @@ pub enum BackupError {
         /// The format that this binary reads.
         reads: u32,
     },
-    /// The backup needs a newer command version.
+    /// The backup is from a cluster with a newer format of log entries than this binary supports.
     #[error(transparent)]
     Outdated(#[from] Outdated),
     /// The file is truncated.
@@ -105,6 +111,7 @@ pub fn cluster_of(from: impl Read) -> Result<Option<String>, BackupError> {
     Ok(Reader::begin(from)?.head.cluster.map(|cluster| cluster.to_string()))
 }
 
+/// One item of a backup: a row of the lock state, or a parcel of the history.
 pub(super) enum Piece {
     Row(Row),
     History(Parcel),
@@ -114,9 +121,13 @@ pub(super) enum Piece {
 pub(super) struct Reader<R> {
     pub(super) head: BackupHead,
     frames: Frames<R>,
+    /// Joins the chunks of the state, because a row may span two of them.
     joiner: Joiner,
+    /// The totals of the frames so far, to compare with those in the end frame.
     counted: BackupEnd,
+    /// The end frame, once it has been read.
     end: Option<BackupEnd>,
+    /// Whether the history's final parcel has been read, so that only the end frame may follow.
     last: bool,
 }
 
@@ -213,6 +224,7 @@ impl<R: Read> Reader<R> {
     }
 }
 
+/// Turns a decoder's error into a [`BackupError`] at byte offset `at`.
 fn part(at: u64) -> impl Fn(DecodeError) -> BackupError + Copy {
     move |cause| BackupError::Part { at, cause: Box::new(cause) }
 }

@@ -2,6 +2,14 @@
 //!
 //! The whole log is applied, committed or not: this node may not have learned of the latest
 //! commits. Entries that only the lost nodes had are lost, and so are those after damage.
+//!
+//! The new files are built in a subdirectory, from whatever is usable of the old ones (`salvage`).
+//! Then the old files move to another subdirectory, and the new ones take their place. During that
+//! swap, the file `barred` keeps any node from starting on a mixture of both.
+//!
+//! The *watermark* is a small file beside the Raft log. It records how far the log went, and the
+//! highest token and longest TTL in it. If the end of the log is lost, those bounds still tell how
+//! high the new tokens must be, and how long grants must pause.
 
 use super::floor_note;
 use super::new_directory::{
@@ -28,7 +36,7 @@ const JUMP_UNKNOWN: &str = "the data does not say whether the token jump was on,
 pub struct RecoverSettings {
     /// The data directory of the surviving node, which must be stopped.
     pub dir: PathBuf,
-    /// The token floor.
+    /// How to choose the token floor, which all new tokens exceed.
     pub floor: FloorChoice,
     /// How long to grant nothing, in milliseconds.
     pub pause_ms: u64,
@@ -48,7 +56,8 @@ pub fn recover(settings: &RecoverSettings) -> Result<Restored, RestoreFailed> {
     }
     let dir_lock = directory::take(dir)?;
     let salvage = Salvage::read(dir)?;
-    // Without log and watermark, a snapshot does not tell which of its members this node is.
+    // Only the log and the watermark record this node's id. If both are lost, the recovered node
+    // gets the id 1.
     let node = salvage.node.or((!salvage.losses.is_empty()).then_some(1)).ok_or_else(nothing)?;
 
     let making = create_stamped_dir(dir, "recovering")?;
@@ -63,6 +72,8 @@ fn data_files() -> [&'static str; 5] {
     [Format::First.log_file(), log::FILE, watermark::FILE, state::FILE, history::FILE]
 }
 
+/// Builds the files of the new cluster in the directory `making`: replays the log on top of the
+/// snapshot, chooses the token floor, and collects warnings about what was lost.
 fn make(
     settings: &RecoverSettings,
     making: &Path,
@@ -101,6 +112,8 @@ fn make(
     let marks = marks.unwrap_or_default();
     let marked =
         marks.end.last.max(marks.end.possible_loss.and_then(|possible_loss| possible_loss.upto));
+    // `upto` is the last entry that was replayed. If the history or the watermark knows of a later
+    // entry, the end of the log is lost.
     let index = recorded.map_or(0, |it| it.upto).max(marked.map_or(0, |id| id.index)).max(upto);
     if index == 0 && last.is_none() && losses.is_empty() {
         return Err(RestoreFailed::Nothing { path: dir.clone() });
@@ -120,6 +133,8 @@ fn make(
         table.apply(Header { term, at_ms: 0 }, &[Command::RaiseTokenFloor { floor: marks.token }]);
         needed_ms = needed_ms.max(marks.recent_ttl_ms());
     }
+    // If the table has lost the cluster id, take it from the watermark. The id tells the new
+    // cluster's ancestry, and the initial setting of the token jump.
     match (table.cluster(), marks.cluster) {
         (Some(_), _) => {}
         (None, Some(cluster)) => {
@@ -158,7 +173,7 @@ fn swap(dir: &Path, making: &Path, token_floor: u64) -> Result<PathBuf, RestoreF
     }
     directory::complete(dir, &[history::FILE, state::FILE, log::FILE])?;
     restored::write(dir, token_floor)?;
-    // It is empty, and harmless if it stays.
+    // The directory is empty by now, so a failure to remove it does no harm.
     let _ = fs::remove_dir(making);
     barrier.lift()?;
     Ok(kept)
@@ -171,7 +186,8 @@ fn create_stamped_dir(dir: &Path, what: &str) -> Result<PathBuf, RestoreFailed> 
     Ok(path)
 }
 
-/// `fs::copy` would also copy a mode that lets everybody read.
+/// Copies a file without its permissions. `fs::copy` would keep a mode that lets everybody read the
+/// file.
 fn copy_content(from: &Path, to: &Path) -> io::Result<u64> {
     io::copy(&mut File::open(from)?, &mut File::create_new(to)?)
 }

@@ -1,4 +1,12 @@
-//! Creates a data directory from a backup.
+//! Creates the data directory of a new one-node cluster from a backup.
+//!
+//! [`PlannedRestore::read`] loads the lock state and chooses the *token floor*, which all new
+//! tokens exceed. [`PlannedRestore::write`] then copies the history and writes the files. A backup
+//! in a file is verified completely before anything is written. A pipe can be read only once, so
+//! damage may show late, and the new files are then removed again.
+//!
+//! While the files are incomplete, the directory is *barred*: it has a file `barred`, which keeps
+//! any node from starting on it.
 
 use super::floor_note;
 use super::new_directory::{
@@ -25,7 +33,7 @@ pub struct RestoreSettings {
     pub dir: PathBuf,
     /// The new node's id.
     pub node: u64,
-    /// The token floor.
+    /// How to choose the token floor.
     pub floor: FloorChoice,
     /// How long to grant nothing, in milliseconds.
     pub pause_ms: u64,
@@ -41,12 +49,13 @@ pub fn restore(settings: &RestoreSettings) -> Result<Restored, RestoreFailed> {
     PlannedRestore::read(settings, backup)?.write()
 }
 
-/// A [`restore`] between its two steps, which may run as different users.
+/// A [`restore`] that has read the lock state, and has not written the data directory yet. The two
+/// steps are separate so that they can run as different users.
 pub struct PlannedRestore<'a> {
     settings: &'a RestoreSettings,
     reader: Reader<BufReader<File>>,
     table: LockTable,
-    /// The first piece after the state.
+    /// The first parcel of the history, which was read to find the end of the state.
     next: Option<Piece>,
     restore: Restore,
     warnings: Vec<String>,
@@ -67,7 +76,8 @@ impl<'a> PlannedRestore<'a> {
         let mut backup = BufReader::with_capacity(1 << 20, backup);
         let mut digest = None;
         if is_file {
-            // Verify the whole file before writing anything (B2).
+            // Verify the whole file first, so that a damaged backup is refused before anything is
+            // written.
             digest = Some(read::check(&mut backup).map_err(unusable)?.digest);
             backup.rewind().map_err(BackupError::Read).map_err(unusable)?;
         }
@@ -110,10 +120,12 @@ impl<'a> PlannedRestore<'a> {
             intake.add(parcel).map_err(|cause| RestoreFailed::History(Box::new(cause)))?;
             next = reader.next().map_err(unusable)?;
         }
-        // Only now is a pipe known to be whole.
+        // A backup from a pipe could not be verified in advance, so check its totals and its digest
+        // now.
         let digest = reader.verify_totals().map_err(unusable)?;
         check_digest(&table, digest).map_err(unusable)?;
-        // The node will trim it. Only the node knows which records belong in the history's reserve.
+        // Keep the whole history, and leave trimming to the node. Only the node knows which old
+        // records it must keep beyond the limit, such as those of quiet domains.
         history.keep_at_most(u64::MAX, u64::MAX);
         history.adopt(index, &table)?;
         let new_directory = NewDirectory { dir, node: *node, term, index, history };
@@ -129,13 +141,16 @@ fn refused(settings: &RestoreSettings, cause: BackupError) -> RestoreFailed {
     RestoreFailed::Backup { path: settings.file.clone(), cause }
 }
 
-/// How long a holder that the table knows of may keep its lock. An unfinished pause stands for the
-/// holders that an earlier restore has forgotten.
+/// How long grants must pause so that every holder in `table` has lost its lock.
+///
+/// If the table is itself in a grant pause, that pause counts too. It covers the holders that an
+/// earlier restore has forgotten.
 pub(super) fn needed_pause_ms(table: &LockTable) -> u64 {
     table.longest_ttl_ms().max(table.pause_ms())
 }
 
-/// A pause of zero is not warned of: it says that every holder has stopped.
+/// Warns if the operator's pause is shorter than `needed_ms`. A pause of zero gets no warning,
+/// because with it the operator says that every holder has stopped.
 pub(super) fn short_pause_warning(pause_ms: u64, needed_ms: u64) -> Option<String> {
     (1..needed_ms).contains(&pause_ms).then(|| {
         format!(
@@ -189,7 +204,8 @@ fn check_digest(table: &LockTable, digest: u128) -> Result<(), BackupError> {
     Ok(())
 }
 
-/// A freshly made file system contains this entry.
+/// A freshly made file system contains this entry, so a directory with nothing else counts as
+/// empty.
 const NO_CONTENT: &str = "lost+found";
 
 /// Fails unless the directory is empty or absent.
@@ -208,7 +224,8 @@ pub fn refuse_content(dir: &Path) -> Result<(), RestoreFailed> {
     Ok(())
 }
 
-/// Undoes a failed restore. `made`: the restore created the directory.
+/// Removes the files of a failed restore. `made` says that the restore has created the directory,
+/// which is then removed too.
 fn clear(dir: &Path, made: bool) {
     if directory::clear(dir, &[log::FILE, state::FILE, history::FILE, restored::FILE]) && made {
         // Fails if another process has added a file.

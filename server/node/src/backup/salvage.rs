@@ -1,4 +1,10 @@
-//! Reads what is usable in a data directory that may be damaged. Changes nothing.
+//! Reads what is still usable in a data directory that may be damaged, for `leasehold recover`. It
+//! changes no file.
+//!
+//! A node that starts refuses a directory with any damage. Here each of the four files is read by
+//! itself instead: the Raft log, the watermark, the snapshot and the history. A damaged log is used
+//! up to the damage. Any other file is left out if it is missing or damaged, and so is a file that
+//! belongs to another node.
 
 use crate::codec::{Marks, SlotHead};
 use crate::storage::log::{self, Found};
@@ -11,13 +17,16 @@ use std::fs::File;
 use std::path::Path;
 use std::sync::Arc;
 
-/// The parts of one node's data.
+/// The usable parts of one node's data. A part that is not usable is `None`.
 pub(super) struct Salvage {
+    /// The node's id, from the log or else from the watermark.
     pub(super) node: Option<u64>,
-    /// It continues the snapshot.
+    /// The Raft log. It is left out if there is a gap between the snapshot and its first entry,
+    /// because it could not be replayed.
     pub(super) log: Option<Found>,
-    /// The log is damaged or left out.
+    /// Whether the log is damaged or left out, so that entries may be lost.
     pub(super) is_cut: bool,
+    /// The content of the watermark file: how far the log went, and bounds on what it has granted.
     pub(super) marks: Option<Marks>,
     pub(super) snapshot: Option<(SlotHead, LockTable)>,
     pub(super) history: Option<HistoryFile>,
@@ -26,7 +35,8 @@ pub(super) struct Salvage {
 }
 
 impl Salvage {
-    /// Fails on what is no damage, such as a lack of rights or a newer release's data.
+    /// Reads the files in `dir`. Fails on problems other than damage, such as missing permissions
+    /// or the data of a newer release. Skipping such a file would discard intact data.
     pub(super) fn read(dir: &Path) -> Result<Self, OpenError> {
         Barrier::check(dir)?;
         let mut losses = Vec::new();
@@ -43,6 +53,8 @@ impl Salvage {
         let state = usable(StateFile::read(dir, node, Command::NEWEST), &mut losses)?;
         let history = usable(HistoryFile::read(dir), &mut losses)?;
 
+        // Each file names the data directory that it was made for. A file that disagrees with most
+        // of the others belongs to another node. `own` is in the order of the arguments.
         let files = strangers(log.as_ref(), marks.as_ref(), state.as_ref(), history);
         let own = files.map(|(_, is_strange)| !is_strange);
         let strange = files.into_iter().filter(|(_, is_strange)| *is_strange);
@@ -63,6 +75,8 @@ impl Salvage {
     }
 }
 
+/// Turns the error for a damaged or missing file into `None`, and adds its description to `losses`.
+/// Other errors are passed on.
 fn usable<T>(read: Result<T, OpenError>, losses: &mut Vec<String>) -> Result<Option<T>, OpenError> {
     match read {
         Ok(read) => return Ok(Some(read)),

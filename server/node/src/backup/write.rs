@@ -1,8 +1,11 @@
 //! Streams a backup from a running node.
 //!
-//! The state is frozen at one entry without blocking writers. The history up to that entry comes
-//! from its file. A blocking thread builds the frames at the consumer's pace. Only one backup runs
-//! at a time, because each keeps alive the old copy of every row that changes meanwhile.
+//! The backup takes a copy-on-write view of the lock table at one log entry, so it does not block
+//! writers. The history up to that entry comes from the history's file. A blocking thread encodes
+//! both as *frames*, the checksummed units of a backup, only as fast as the consumer reads them.
+//!
+//! Only one backup runs at a time, because each keeps alive the old copy of every row that changes
+//! meanwhile.
 
 use super::frame::{END, Framer, HEAD, HISTORY, STATE};
 use super::{BackupEnd, BackupHead};
@@ -16,7 +19,7 @@ use crate::storage::state::Cutter;
 use leasehold_core::Frozen;
 use tokio::sync::mpsc;
 
-/// Frames buffered for the consumer: about a megabyte.
+/// The most frames that wait for the consumer. They take about a megabyte.
 const WAITING: usize = 4;
 
 /// A running backup. Dropping it cancels it.
@@ -71,7 +74,8 @@ impl Node {
             if let Err(Stopped::Failed(cause)) = write(&head, &frozen, &history, &mut send) {
                 let _ = sender.blocking_send(Err(Failure::Internal(cause)));
             }
-            // Before the stream ends, so that the next backup can start at once.
+            // Release the permit before `sender` is dropped. A client that sees the end of this
+            // backup can then start the next one at once.
             drop(permit);
         };
         runtime::spawn(async move {
@@ -117,7 +121,8 @@ fn write(
     end.state.bytes = cutter.bytes;
     end.state.digest = frozen.digest();
     end.state.command_version = head.command_version;
-    // Parcels are read from the file only.
+    // `everything` reads only the history's file, so first write the records that are still in
+    // memory.
     history.flush(head.index)?;
     let mut outgoing = history.everything(frozen.head());
     while !outgoing.is_done() {
@@ -130,6 +135,7 @@ fn write(
     send(whole(framer.frame(END, |out| codec::encode_backup_end(&end, out)))?)
 }
 
+/// Turns the `None` of an oversized frame into an error.
 fn whole(frame: Option<Vec<u8>>) -> Result<Vec<u8>, Stopped> {
     frame.ok_or_else(|| {
         Stopped::Failed(

@@ -5,10 +5,10 @@
 //! version in one round. An unreachable member blocks this, since it may return with its old
 //! release. A member with `--command-version-max` reports no more than that.
 //!
-//! That round is only for versions above `Command::OLDEST_SERVED`. A new leader commits that version
-//! among its [prerequisites](super::prerequisites) without asking anybody, so it never has to
-//! propose commands in an older form. A node calls no peer that lacks the version or is held below
-//! it, so the quorum that has elected the leader knows it.
+//! That round is only for versions above `Command::OLDEST_SERVED`. A new leader commits that
+//! version among its [prerequisites](super::prerequisites) without asking anybody, so it never has
+//! to propose commands in an older form. A node calls no peer that lacks the version or is held
+//! below it, so the quorum that has elected the leader knows it.
 //!
 //! The command version never falls. A node whose release does not support it stops without changing
 //! its data. The node checks this when it opens its files, in the peer handshake, and when it
@@ -33,7 +33,7 @@ use tokio::sync::oneshot;
 /// How often the leader asks the members for their versions, while it supports a higher command
 /// version than the cluster uses.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
-/// The time-out for a peer's reply.
+/// The timeout for a peer's reply.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
 /// The leader's task that raises the command version once all members support a higher one.

@@ -1,4 +1,9 @@
-//! Proposes the commands that the hub has scheduled, such as the end of a claim window.
+//! Proposes the commands whose timers have fired in the hub, which is the leader's memory.
+//!
+//! These timers clean up after clients that have disconnected, and end drained grants and grant
+//! pauses. [`Due`] describes each kind. To *pass on* a grant is to end it because its client never
+//! received or confirmed it, so that the next waiter gets the lock. A command that fails is
+//! proposed again for as long as this node leads the same term.
 
 use crate::answer::Failure;
 use crate::leader::batcher::Batcher;

@@ -1,4 +1,5 @@
-//! Copies the sizes of the state, the log and the queues into their gauges.
+//! Copies the sizes of the state, the log and the queues into their Prometheus gauges. Every node
+//! does this once a second, and only the leader exports the ages of waiters and the lag of members.
 
 use crate::cluster::replica::Replica;
 use crate::leader::batcher::Batcher;

@@ -1,5 +1,6 @@
-//! Counts grants and tickets by groups that a caller defines, such as the principals within a
-//! pattern.
+//! Counts grants and tickets (places in queues) by groups that a caller defines. A policy uses this
+//! for a quota, such as one on the locks of each principal within a pattern of names. A *grouping*
+//! is the rule that assigns a grant or ticket to a group, which is identified by a number.
 //!
 //! The first query for a grouping scans the whole lock table. From then on, the events of applied
 //! entries keep its counts up to date.

@@ -1,4 +1,9 @@
-//! What only the leader does: proposals, lease deadlines, waiting requests.
+//! What only the leader does: it proposes commands to Raft, keeps the deadlines of leases, and
+//! answers the requests that wait for a lock.
+//!
+//! Start with `batcher`, which groups commands into log entries, and `hub`, the leader's memory of
+//! deadlines and waiting requests. `leadership` starts and stops this work as the node's role
+//! changes, and `lease_timer` drives all that is periodic.
 
 pub(crate) mod batcher;
 pub(crate) mod chores;

@@ -8,6 +8,10 @@
 //! If a request would exceed a client's or team's bound only because of others in flight, it waits
 //! for their outcomes instead of being refused. They may be refused themselves, or it may be a
 //! repeat of one of them.
+//!
+//! A *ticket* is a waiter's place in a queue. A *repeat* is a retry with the same request id. A
+//! *team* is all callers whose credentials have the same scope. A *group* is a set of grants and
+//! tickets that a policy counts, such as those of one principal.
 
 use super::groups::Groups;
 use super::hub::holders::Admitted;
@@ -90,7 +94,7 @@ pub(crate) struct Counted {
     /// How many other requests for the same resource were in flight when this one was counted.
     pub(crate) ahead: usize,
     _booking: Option<Booking>,
-    /// Its place among the holders of its domain.
+    /// Counts the request against the limit on its domain's holders, if the domain has one.
     pub(crate) admitted: Option<Admitted>,
     in_flight: Counts,
 }

@@ -65,7 +65,7 @@ impl Takeover {
         if self.replica.raft.voter_ids().count() > 1 {
             let _turn = self.replica.limits_turn.lock().await;
             // With several voters, the minimum TTL must be long enough for an election. The
-            // election time-outs may have been raised since that minimum was set.
+            // election timeouts may have been raised since that minimum was set.
             self.offer_while(|table| {
                 Some(Command::SetLimits(Box::new(self.replica.timing.raised(table.limits())?)))
             })

@@ -8,7 +8,7 @@ use leasehold_core::command::{Action, ClusterChange, Stage};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The time-out of the handshake with the new node.
+/// The timeout of the handshake with the new node.
 const GREETED_WITHIN: Duration = Duration::from_secs(3);
 
 /// How many audit records are read at a time in the search for a node's removal.

@@ -29,7 +29,7 @@ use std::time::Duration;
 const ASK_AGAIN: Duration = Duration::from_millis(300);
 /// The polling interval for the entry that bootstraps the cluster.
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
-/// The time-out of a handshake with an initial member.
+/// The timeout of a handshake with an initial member.
 const GREETED_WITHIN: Duration = Duration::from_secs(3);
 /// How long an empty node listens for calls from an existing cluster before it bootstraps alone.
 /// This is longer than any pause between a member's attempts to reach a missing peer.
@@ -324,7 +324,7 @@ impl Bootstrapper<'_> {
             self.replica.guard.until_it_lets_stand().await;
         }
         if is_alone() && !raft.is_leader() {
-            // The only voter need not wait for an election time-out.
+            // The only voter need not wait for an election timeout.
             raft.trigger().elect(false).await.map_err(raft_failed)?;
         }
         let relocation = Relocation { replica: self.replica, config };

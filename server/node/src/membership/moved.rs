@@ -1,4 +1,6 @@
-//! Decides which members' new addresses the leader stores in the membership.
+//! Decides which members' new addresses the leader stores in the membership. A member that restarts
+//! at another address advertises it to its peers, and the leader commits it so that every node can
+//! reach the member.
 
 use crate::types::Member;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,4 +1,5 @@
-//! Promotes a learner to a voter.
+//! Promotes a learner, which only receives the log, to a voter. The learner must have caught up,
+//! and a quorum of the new voters must be reachable, or the change could stall all commits.
 
 use super::{MembershipError, Reconfigurer};
 use crate::leader::propose::Class;
@@ -10,7 +11,7 @@ use std::sync::Arc;
 /// The most log entries that a learner may be behind and still be promoted.
 ///
 /// The limit is not zero, because under load some entries are always in flight. This many arrive
-/// within one election time-out.
+/// within one election timeout.
 const BEHIND_MAX: u64 = 500;
 
 impl Reconfigurer {

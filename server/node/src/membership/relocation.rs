@@ -34,7 +34,7 @@ use std::time::Duration;
 /// the admin's command waits for its response.
 const PROBED_WITHIN: Duration = Duration::from_millis(4_500);
 /// How often a moved node checks whether another moved member has called it. This is about one
-/// election time-out, so that the members know each other's addresses when one stands for election.
+/// election timeout, so that the members know each other's addresses when one stands for election.
 const FOLLOW_EVERY: Duration = Duration::from_millis(500);
 
 /// The advice that a node with a new address appends to its explanation of why it is not ready.

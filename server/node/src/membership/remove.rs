@@ -1,4 +1,5 @@
-//! Removes a member.
+//! Removes a member from the cluster. A voter is removed only if a quorum of the remaining voters
+//! is reachable and healthy, because the cluster could otherwise commit nothing more.
 
 use super::{MembershipError, Reconfigurer};
 use std::sync::Arc;

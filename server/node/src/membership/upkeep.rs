@@ -200,7 +200,7 @@ impl Upkeep {
     }
 
     /// Warns once if member `id` has other Raft timing than this node. Elections fail if one node's
-    /// time-out is shorter than another's heartbeat interval.
+    /// timeout is shorter than another's heartbeat interval.
     fn compare_timing(&mut self, id: u64, report: &Report) {
         let own = self.replica.timing;
         let theirs = report.status.timing;

@@ -1,4 +1,8 @@
-//! The gauges that only a leader exports. On a follower, zero would be a false answer.
+//! The Prometheus gauges that only a leader exports: the ages of the oldest waiter and grant, the
+//! lag of each member, and the state of admission control (the *gate*).
+//!
+//! A follower does not know these values, and a zero would be a false answer. So it exports no
+//! series for them.
 
 use leasehold_gate::{State, Status};
 use leasehold_util::declare_metrics;
@@ -8,7 +12,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 declare_metrics! {
-    /// The ages are vectors without labels, because a plain gauge cannot be absent.
+    /// Even the gauges without labels are vectors, because a plain gauge cannot be absent.
     #[derive(Debug, Clone)]
     pub(crate) struct LeaderGauges {
         oldest_waiter: GaugeVec = gauges("leasehold_oldest_waiter_age_seconds",
@@ -45,7 +49,8 @@ impl LeaderGauges {
             }
         };
         set_lags();
-        // Reset only after a member has left: a scrape in between would see a gap.
+        // Remove the series of members that have left. Do not reset on every update, because a
+        // scrape between the reset and the new values would see a gap.
         if self.lag.collect().iter().any(|family| family.get_metric().len() > lags.len()) {
             self.lag.reset();
             set_lags();
@@ -68,6 +73,7 @@ impl LeaderGauges {
         }
     }
 
+    /// Removes all series, when this node does not lead.
     pub(crate) fn clear(&self) {
         let Self { oldest_waiter, oldest_grant, limit, in_flight, gradient, floods, cost, .. } =
             self;

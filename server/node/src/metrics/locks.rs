@@ -1,4 +1,9 @@
-//! The metrics of grants and waits, which the leader counts when it applies an entry.
+//! The metrics of grants and waits, which the leader counts when it applies a log entry.
+//!
+//! The leader also passes the end of each wait and grant to an observer, from which the statistics
+//! crate builds the dashboard's figures. Leader elections among clients are treated apart: the
+//! winner holds its lock indefinitely and the *standbys* wait as long, which would distort those
+//! figures.
 
 use leasehold_core::command::{EndedHow, LeftHow};
 use leasehold_core::{ClientId, Owner, ResourceName, Token};
@@ -7,30 +12,35 @@ use prometheus::{Histogram, IntCounter};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-/// What the leader sees end, also if no request reports it.
+/// The end of a wait or a grant, as the leader sees it in the log. This includes ends that no
+/// response reports, such as an expiry.
 #[derive(Debug, Clone, Copy)]
 pub enum Ending<'a> {
-    /// A ticket left its queue, with a grant or without. A standby's wait is not reported.
+    /// A waiter left its queue, with or without a grant. The wait of a standby in a leader election
+    /// is not reported.
     Wait(EndedWait<'a>),
     /// The grant with this token expired after this time.
     Expiry(Token, Duration),
-    /// A holder released its grant, or ended its lease, after this time. An election has no hold time.
+    /// A holder released its grant, or ended its lease, after this time. The time is `None` for the
+    /// winner of an election, and if it is unknown.
     Release(Option<Duration>),
 }
 
 /// A wait that is over.
 #[derive(Debug, Clone, Copy)]
 pub struct EndedWait<'a> {
-    /// Its whole length.
+    /// The time in the queue, over all attempts of the request.
     pub waited: Duration,
-    /// The token that it got, or why it got none.
+    /// The token that the waiter got, or why it got none.
     pub outcome: Result<Token, LeftHow>,
-    /// The client that held the lock longest during it, if that is known and the wait is notable.
+    /// The client that held the lock longest during the wait. `None` if that is unknown, or the
+    /// waiter got the lock sooner than [`EndedWait::NOTABLE`].
     pub behind: Option<&'a ClientId>,
 }
 
 impl EndedWait<'_> {
-    /// A shorter wait that ends with a grant is ordinary contention.
+    /// A wait that ends with a grant in less than this time is ordinary contention, and nobody is
+    /// named as its cause.
     pub const NOTABLE: Duration = Duration::from_secs(1);
 }
 
@@ -59,6 +69,7 @@ impl std::fmt::Debug for Endings {
     }
 }
 
+// The upper bounds of the histograms' buckets, in seconds.
 const WAITS: &[f64] =
     &[0.001, 0.005, 0.025, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0, 300.0, 900.0, 3_600.0];
 const HOLDS: &[f64] =
@@ -115,7 +126,8 @@ impl LockEvents {
         })
     }
 
-    /// A deposed leader may still apply its own entries, but knows no durations.
+    /// Counts the end of a grant. `held` is `None` on a deposed leader, which may still apply its
+    /// own entries but has forgotten when the grants began.
     pub(crate) fn end_grant(&self, how: EndedHow, held: Option<Duration>) {
         let [released, expired, forced, revoked, passed_on] = &self.grants_ended;
         match how {
@@ -124,7 +136,8 @@ impl LockEvents {
             EndedHow::Forced => forced.inc(),
             EndedHow::Revoked => revoked.inc(),
             EndedHow::PassedOn => passed_on.inc(),
-            // A restore runs without a leader, and only requests are cancelled.
+            // Neither case occurs here: a restore runs without a leader, and `Cancelled` is only
+            // the end of a request that had no grant.
             EndedHow::Restored | EndedHow::Cancelled => {}
         }
         if let Some(held) = held {
@@ -132,7 +145,8 @@ impl LockEvents {
         }
     }
 
-    /// Without `left`, the ticket became a grant.
+    /// Counts the end of a wait. `left` is why the waiter left its queue, or `None` if it got the
+    /// lock.
     pub(crate) fn end_wait(&self, left: Option<LeftHow>, waited: Option<Duration>) {
         let [granted, timed_out, disconnected, cancelled, lease_ended, deadlock, denied] =
             &self.waits_ended;

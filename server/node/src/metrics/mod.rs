@@ -1,4 +1,8 @@
-//! The node's metrics, with their names and help texts.
+//! The node's Prometheus metrics, with their names and help texts. The macro `declare_metrics!`
+//! makes a field and its registration from each row.
+//!
+//! The durations of a command's stages in the Raft log also go to an observer ([`Stages`]), from
+//! which the statistics crate computes the dashboard's percentiles.
 
 mod leader;
 mod locks;
@@ -19,16 +23,16 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-/// A part of a command's way through the log.
+/// A stage on a command's way through the Raft log, whose duration is measured.
 #[derive(Debug, Clone, Copy)]
 pub enum LogStage {
-    /// One command, from the queue of proposals into a batch.
+    /// The wait of one command in the leader's queue, until it joins a batch (one log entry).
     Propose,
     /// One sync of this node's log.
     Fsync,
-    /// One batch of this node, from its hand-over to Raft to the start of its apply step.
+    /// The time from handing one of this node's batches to Raft until the node begins to apply it.
     Quorum,
-    /// That apply step, until its requests are woken.
+    /// The time to apply one of this node's batches, until its requests are woken.
     Apply,
 }
 
@@ -151,7 +155,7 @@ declare_metrics! {
     }
 }
 
-/// 50 µs to 13 s: from a fast disk to a failing one.
+/// The buckets for durations: 50 µs to 13 s, which covers both a fast disk and a failing one.
 fn seconds() -> prometheus::Result<Vec<f64>> {
     exponential_buckets(0.000_05, 2.0, 19)
 }
@@ -191,7 +195,7 @@ pub(crate) const BOUNDS: [&str; 17] = [
 ];
 
 impl Metrics {
-    /// Makes and registers them.
+    /// Creates the metrics, and registers them in `registry`.
     pub fn new(registry: &Registry) -> Result<Self, prometheus::Error> {
         let metrics = Self::register(Maker(registry))?;
         for (_, role) in ROLES {

@@ -1,4 +1,9 @@
-//! What a verb checks before it proposes or reads: leadership, disk space, quota.
+//! The checks that a node's operations share before they propose a command or read the state:
+//! leadership, disk space and quotas.
+//!
+//! A read is *linearizable* if it sees every write that was acknowledged before it began. A leader
+//! may have been deposed without knowing it, so it first has a quorum confirm that it still leads.
+//! A follower first applies the log as far as the leader has committed it.
 
 use super::Node;
 use crate::answer::{Call, Failure};
@@ -25,6 +30,8 @@ impl Node {
         }
     }
 
+    /// Fails if this node, or so many voters that the rest are no quorum, has only the disk space
+    /// left that is reserved for releases and expiries.
     pub(crate) fn check_storage(&self) -> Result<(), Failure> {
         if self.inner.leader.reserve.refuses() {
             self.inner.metrics.count_refusal("storage");
@@ -33,7 +40,11 @@ impl Node {
         Ok(())
     }
 
-    /// Repeats a quota `check` until it counts or refuses the request.
+    /// Repeats a quota `check` until it either counts the request as in flight or refuses it.
+    ///
+    /// The check cannot decide while its result depends on other requests that are still on their
+    /// way through the log. This then waits for the outcome of one of them. An operation of an
+    /// independent batch must not wait, and is told to come again as a request of its own.
     pub(crate) async fn count_in(
         &self,
         call: Call,
@@ -53,6 +64,7 @@ impl Node {
                 }
                 QuotaCheck::Wait(settled) => settled,
             };
+            // The awaited request may still be in the queue, so make sure that it goes to Raft.
             self.batcher().gather();
             if runtime::timeout_at(call.give_up_at(), settled.changed()).await.is_none() {
                 return Err(Failure::DeadlinePassed);

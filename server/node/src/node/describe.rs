@@ -1,5 +1,8 @@
-//! Adds to a response what the leader's clock and the history know. No caller may hold the table
-//! lock.
+//! Completes responses with what the replicated lock table does not know.
+//!
+//! The deadlines of leases and the times of renewals are only in the leader's memory, the *hub*.
+//! Ended grants are only in the history. Callers must not hold the table's lock, because several of
+//! these functions take it themselves.
 
 use super::Node;
 use crate::answer::{AtRevision, Failure, Gone, Holder, LeaseStatus};
@@ -41,7 +44,8 @@ impl Node {
         }
     }
 
-    /// The failure for an outcome other than the one that `what` expects.
+    /// The failure for a command whose outcome was not the expected one. `what` names the command
+    /// in the message of an internal error.
     pub(crate) fn explain_outcome(&self, what: &str, outcome: Outcome) -> Failure {
         match outcome {
             Outcome::Refused(refusal) => self.explain(refusal),
@@ -60,10 +64,14 @@ impl Node {
         }
     }
 
-    /// Explains why a grant is not live. The caller has seen a state newer than the request.
+    /// Explains why a grant is not live: it has ended, its record was trimmed, or it never was this
+    /// caller's.
+    ///
+    /// The caller must know that the table is at least as new as the request, from a commit or a
+    /// quorum round. Otherwise a grant that is not applied yet would be reported as gone.
     pub(crate) async fn explain_gone(&self, request: &GrantRef) -> Result<Failure, Failure> {
-        // The live state first: a grant moves from there to the history, so the other order can
-        // miss it in both.
+        // Read the table before the history. A grant that ends moves from the table to the history,
+        // so the other order could miss it in both.
         let ended = {
             let table = self.table();
             request.token <= table.last_token() && table.grant(request.token).is_none()
@@ -93,7 +101,7 @@ impl Node {
     }
 
     pub(crate) fn lease_status(&self, view: LeaseView) -> LeaseStatus {
-        // No deadline: the lease has just ended, or this node does not lead.
+        // There is no deadline if the lease has just ended, or this node does not lead.
         let ends = self.hub().deadline(view.id);
         let left = ends.map_or(0, |at| runtime::ms(at.saturating_duration_since(runtime::now())));
         LeaseStatus {
@@ -107,7 +115,8 @@ impl Node {
             renewed_at_ms: self.hub().renewed_at_ms(view.id),
             metadata: view.metadata,
             earliest_end_in_ms: left,
-            // A new leader would restart it after an election, with the longest TTL ever promised.
+            // If the leader fails now, its successor restarts the lease after an election, with the
+            // longest TTL that the lease has ever had.
             latest_end_in_ms: left.max(view.longest_ttl_ms)
                 + runtime::ms(self.inner.replica.timing.election()),
             grants: view.grants,
@@ -133,6 +142,7 @@ impl Node {
     }
 }
 
+/// The value of the label `bound` in the metric of refusals.
 fn bound_name(bound: Bound) -> &'static str {
     match bound {
         Bound::Queue => "queue",

@@ -1,4 +1,9 @@
-//! Tells the requests of stale holders from other refused ones, and passes them to the observer.
+//! Recognises the requests of stale holders, and reports them to the observer that keeps statistics
+//! on them.
+//!
+//! A *stale holder* is a client that uses a grant or lease after it has ended, for example after a
+//! long pause. Its renewal, release or fence check has failed already. These functions only decide
+//! whether that failure shows a stale holder.
 
 use super::Node;
 use crate::answer::{Failure, Gone};
@@ -9,7 +14,10 @@ use leasehold_core::outcome::Refusal;
 use leasehold_core::{LeaseId, ResourceName, Token};
 
 impl Node {
-    /// A holder that released its grant is not stale: a retry or a renewal may cross the release.
+    /// Reports a renewal or release that failed because its grant had ended.
+    ///
+    /// A grant that its holder has released does not count. A retry of the release, or a renewal
+    /// that was already on its way, can arrive after it without any fault of the client.
     pub(crate) fn note_lost_grant(&self, kind: StaleUse, failure: &Failure) {
         if let Failure::Gone(Gone::Known(record)) = failure
             && record.how != EndedHow::Released
@@ -19,6 +27,8 @@ impl Node {
         }
     }
 
+    /// Reports a request that failed because its lease had ended, unless the owner had ended the
+    /// lease itself.
     pub(crate) fn note_lost_lease(
         &self,
         kind: StaleUse,
@@ -36,7 +46,10 @@ impl Node {
         }
     }
 
-    /// A write after a release is stale too. An unreadable history does not fail the check.
+    /// Reports a fence check with the token of an ended grant. Here a released grant counts too,
+    /// because a holder must not write after its release.
+    ///
+    /// If the history cannot be read, nothing is reported, and the fence check is still answered.
     pub(crate) async fn note_failed_check(&self, resource: &ResourceName, token: Token) {
         let Some(observer) = self.inner.stale_observer.get() else { return };
         if let Ok(Some(record)) = self.record(token).await
@@ -46,7 +59,8 @@ impl Node {
         }
     }
 
-    /// For display only: an earlier leader's wall clock may have dated the end.
+    /// The time since the end of a grant or lease. It is for display only, because the end may have
+    /// been dated by the wall clock of an earlier leader.
     fn ms_since(&self, ended_at_ms: u64) -> u64 {
         self.wall_clock_ms().saturating_sub(date_of(ended_at_ms))
     }

@@ -1,4 +1,8 @@
-//! Refuses new work while the node is short of memory. No caller may hold the table's lock.
+//! Refuses new locks and leases while the node is short of memory.
+//!
+//! The decision, called the *verdict*, is made and cached in `crate::memory`. This file gives it
+//! the node's current load. Callers must not hold the lock of the lock table, because reading that
+//! load takes it.
 
 use super::{Inner, Node};
 use crate::answer::Failure;
@@ -9,7 +13,8 @@ use prometheus::IntGauge;
 use std::sync::Weak;
 
 impl Node {
-    /// Names the gauge of the clients' connections, which take memory too.
+    /// Sets the gauge from which the node reads the number of client connections, which take memory
+    /// too. Only the first call has an effect.
     pub fn count_connections_with(&self, gauge: IntGauge) {
         self.inner.memory.connections.get_or_init(|| gauge);
     }
@@ -31,7 +36,8 @@ impl Node {
         }
     }
 
-    /// A repeat adds nothing to the table.
+    /// Refuses an acquire while memory is short, unless its request id is known. Such a retry adds
+    /// nothing to the lock table, and its client may need it to learn of its grant.
     pub(crate) fn check_memory_for(&self, request: &Acquire) -> Result<(), Failure> {
         if self.memory_level() == MemoryLevel::Ample || self.remembers(request) {
             return Ok(());

@@ -1,7 +1,13 @@
-//! The handle that the rest of the service talks to.
+//! [`Node`], the handle through which the rest of the service uses one node. This file has its
+//! parts, its readiness and its shutdown. Its operations are in the folder `verbs`.
 //!
-//! An `async fn` is compiled in every crate that awaits it. Cold entry points that reach openraft's
-//! generics therefore return a boxed future and are never inlined: this crate compiles them once.
+//! Two parts are used everywhere. The *table* is the replicated state of all locks and leases. The
+//! *hub* is what only the leader knows: the deadlines of leases, and the requests that wait for an
+//! outcome. Code that locks both must lock the table first, or it could deadlock.
+//!
+//! An `async fn` is compiled in every crate that awaits it, which is slow if it reaches openraft's
+//! generics. So such methods, if they are rarely called, return a boxed future and are never
+//! inlined. Then only this crate compiles them.
 
 mod checks;
 mod describe;
@@ -47,8 +53,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tokio::sync::{Semaphore, watch};
 
-/// A node that has been ready stays so for this long without a leader: an election must not
-/// empty a load balancer.
+/// A node that has been ready stays ready for this long without a leader. Otherwise every election
+/// would make a load balancer drop all nodes at once.
 const READY_WITHOUT_LEADER: Duration = Duration::from_secs(30);
 
 /// One node. Cheap to clone; all clones are the same node.
@@ -58,15 +64,17 @@ pub struct Node {
 }
 
 pub(crate) struct Inner {
+    /// The lock table, and the rest of what Raft has applied.
     pub(crate) shared: Arc<Shared>,
     pub(crate) history: History,
     pub(crate) metrics: Metrics,
+    /// This node's Raft instance, and what the node knows of its cluster.
     pub(crate) replica: Arc<Replica>,
     pub(crate) leader: LeaderParts,
     pub(crate) cluster: ClusterParts,
-    /// One permit: a node streams one backup at a time.
+    /// Has one permit, because a node streams one backup at a time.
     pub(crate) backups: Arc<Semaphore>,
-    /// The searches of the history that may run at once.
+    /// Limits how many searches of the history run at once.
     pub(crate) searches: Arc<Semaphore>,
     pub(crate) stale_observer: OnceLock<Arc<dyn StaleObserver>>,
     /// See [`Node::last_led_stamp_ms`].
@@ -76,39 +84,50 @@ pub(crate) struct Inner {
     opened: parking_lot::Mutex<Option<Opened>>,
 }
 
-/// What bounds, proposes and times requests while this node leads.
+/// The parts that admit requests, propose commands and keep deadlines while this node leads.
 pub(crate) struct LeaderParts {
     pub(crate) hub: Arc<Hub>,
     pub(crate) batcher: Arc<Batcher>,
+    /// Has a quorum confirm that this node still leads.
     pub(crate) confirmer: Confirmer,
     pub(crate) quota: Quota,
     /// The last refusal at a team's quota.
     pub(crate) over_quota: parking_lot::Mutex<Option<(OverQuota, Instant)>>,
     pub(crate) audit_max: u64,
+    /// Limits how many refused changes get an audit record.
     pub(crate) refusals: parking_lot::Mutex<Refusals>,
-    /// The token up to which the grants of a large lease were found within a scope.
+    /// For a large lease and a credential's scope, the token up to which the lease's grants are
+    /// known to lie within that scope. It saves a scan of those grants at each renewal.
     pub(crate) checked_leases: parking_lot::Mutex<HashMap<(LeaseId, Scope), Token>>,
+    /// Lets only one change of policies or credentials run at a time.
     pub(crate) catalog_lock: Arc<tokio::sync::Mutex<()>>,
     pub(crate) catalog_waiters: tokio::sync::Semaphore,
+    /// The disk space that is kept for releases and expiries.
     pub(crate) reserve: Reserve,
     pub(crate) token_floor: FloorWatch,
 }
 
-/// What talks to the other members.
+/// The parts that talk to the other members.
 pub(crate) struct ClusterParts {
+    /// The handler of requests that other nodes forward to this one.
     pub(crate) answers: Answers,
     pub(crate) forwarder: Forwarder,
-    /// Sessions of their own, so that nothing queues behind an upload, and a renewal neither
-    /// queues behind acquires nor lacks room for them.
+    /// Forwards large bodies over a connection of their own, so that no other request queues behind
+    /// an upload.
     pub(crate) upload_forwarder: Forwarder,
+    /// Forwards renewals and releases over a connection of their own, so that a flood of acquires
+    /// neither delays them nor crowds them out.
     pub(crate) first_forwarder: Forwarder,
     pub(crate) reports: Collector,
     pub(crate) reporter: Reporter,
+    /// Asks the other members for their status.
     pub(crate) survey: Arc<Survey>,
     pub(crate) reconfigurer: Arc<Reconfigurer>,
     pub(crate) succession: Arc<Succession>,
+    /// What this node has found at the addresses of `--peers` and `--join`, such as a node of
+    /// another cluster.
     pub(crate) surroundings: parking_lot::Mutex<Surroundings>,
-    /// The id of the cluster, from when this node serves.
+    /// The id of the cluster, which is set when this node begins to serve.
     pub(crate) served_id: OnceLock<ClusterId>,
     follower_reads: FollowerReads,
     stop_peers: watch::Sender<bool>,
@@ -165,7 +184,8 @@ impl Node {
         })
     }
 
-    /// The ids of all learners, if this node is one that is not ready without a vote.
+    /// The ids of all learners, if this node is a learner that will not be ready until it is
+    /// promoted to a voter.
     #[must_use]
     pub fn waiting_learners(&self) -> Option<Vec<u64>> {
         self.missing_vote()?;
@@ -175,7 +195,11 @@ impl Node {
         learners.contains(&self.id()).then_some(learners)
     }
 
-    /// A ready learner would let an orchestrator stop a voter that the quorum needs.
+    /// If this node has an automatic id and is not a voter, the text that says so for the readiness
+    /// check.
+    ///
+    /// Such a node must not report that it is ready. An orchestrator would count it as available,
+    /// and could then stop a voter that the quorum needs.
     fn missing_vote(&self) -> Option<String> {
         let id = self.id();
         let votes = self.inner.shared.membership().voter_ids().any(|voter| voter == id);
@@ -205,7 +229,7 @@ impl Node {
         self.table().revision()
     }
 
-    /// For display only.
+    /// The wall clock in milliseconds, without its short-lived jumps. No deadline may depend on it.
     #[must_use]
     pub fn wall_clock_ms(&self) -> u64 {
         runtime::wall_clock_ms()

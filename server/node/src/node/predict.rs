@@ -1,4 +1,11 @@
-//! Predicts waits from the leader's memory, and refuses those that would be in vain.
+//! Predicts how long a request would wait for a lock, and refuses waits that would time out anyway.
+//!
+//! The leader remembers how long each contended lock is typically held. A prediction combines that
+//! with the number of *holds* ahead of the request, that is, of holders or groups of shared holders
+//! that must finish first. A refusal tells the client after what delay a retry should succeed.
+//!
+//! *Unapplied* requests are those for the same lock that are still on their way through the Raft
+//! log. The lock table does not show them yet, so the caller passes their number.
 
 use super::Node;
 use crate::answer::{Call, Failure, Wait, WaitRefused};
@@ -10,12 +17,14 @@ use leasehold_core::{LockTable, ResourceName};
 use leasehold_gate::Prediction;
 use std::time::Duration;
 
-/// A full queue has room again after one hold, but a herd must not come back that often.
+/// The shortest retry delay for a full queue. The queue has room again after one hold, which may be
+/// very short, but a crowd of refused clients must not come back that often.
 const RETRY_FULL_MIN: Duration = Duration::from_millis(250);
 const RETRY_MAX: Duration = Duration::from_secs(3_600);
 
 impl Node {
-    /// The wait at a place in the queue. `None` if there is none, or nothing is known.
+    /// The predicted wait at a place in the queue. `None` if there is no wait, or no hold times of
+    /// this lock are known.
     pub(crate) fn predict(
         &self,
         table: &LockTable,
@@ -37,7 +46,7 @@ impl Node {
         self.hub().memory().ages.predict(table, resource, ahead)
     }
 
-    /// The wait of a new request behind the queue and `unapplied` contenders.
+    /// The predicted wait of a new request, behind the queue and the `unapplied` requests.
     fn predict_new(
         &self,
         table: &LockTable,
@@ -45,14 +54,15 @@ impl Node {
         unapplied: usize,
     ) -> Option<Prediction> {
         let mut ahead = table.ahead(&request.resource, Place::of_request(request));
-        // Otherwise those may share the lock with it, or have a lower priority.
+        // The unapplied requests surely go first only if this one is exclusive and has the lowest
+        // priority. Otherwise they may share the lock with it, or be overtaken by it.
         if request.mode == Mode::Exclusive && request.priority == 0 {
             ahead.holds += unapplied;
         }
         self.predict_behind(table, &request.resource, ahead)
     }
 
-    /// Refuses a new request that the lock will not reach in time.
+    /// Refuses a new request if its wait, or its deadline, may well end before its turn comes.
     pub(crate) fn shed_early(
         &self,
         table: &LockTable,
@@ -73,7 +83,8 @@ impl Node {
         })))
     }
 
-    /// Adds to the refusal of a full queue when the wait would fit.
+    /// If `failure` is the refusal of a full queue, adds the predicted wait and a delay for the
+    /// retry. Any other failure is returned unchanged.
     pub(crate) fn add_retry(&self, failure: Failure, request: &Acquire, wait: Wait) -> Failure {
         let Failure::Refused(Refusal::Full { bound: Bound::Queue, max: max @ 1.., queue_length }) =
             failure
@@ -93,7 +104,8 @@ impl Node {
     }
 }
 
-/// When a wait of this length would reach the lock, if nobody else came.
+/// The delay after which a request that waits for `wait` would get the lock in time, if nobody else
+/// joined the queue. It is at least one typical hold.
 pub(crate) fn fits_after(prediction: Prediction, wait: Duration) -> Duration {
     let least = prediction.hold.max(Duration::from_millis(1));
     prediction.at_most.saturating_sub(wait).max(least).min(RETRY_MAX)

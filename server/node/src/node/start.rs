@@ -1,4 +1,12 @@
-//! Opens a node's files, connects its parts and starts its tasks.
+//! Starts a node, in two steps.
+//!
+//! [`Node::open`] opens the data directory, starts Raft, connects the node's parts and spawns its
+//! background tasks. The node then answers its peers, but no clients. [`Node::take_part`] waits
+//! until the node belongs to a cluster and has applied the committed log. It also checks for
+//! *rivals*, nodes of another cluster at the configured addresses, because two clusters would grant
+//! the same locks.
+//!
+//! The leader's tasks run on every node, and act as the leader only while the node leads.
 
 use super::{ClusterParts, Inner, LeaderParts, Node};
 use crate::answer::CATALOG_WAITERS_MAX;
@@ -56,11 +64,13 @@ use std::sync::Arc;
 use tokio::sync::Semaphore;
 use tokio::sync::watch;
 
-/// Each search can keep a core of the leader busy. With two, a slow one holds up no other.
+/// The most searches of the history that run at once. Each can keep a core of the leader busy. With
+/// two, one slow search does not hold up all others.
 const SEARCHES_MAX: usize = 2;
 
 impl Node {
-    /// [`Node::open`] and [`Node::take_part`] in one.
+    /// Calls [`Node::open`] and then [`Node::take_part`]. If the second step fails, the node is
+    /// shut down again.
     pub async fn start(config: NodeConfig, metrics: Metrics) -> Result<Self, StartError> {
         let node = Self::open(&config, metrics).await?;
         match node.take_part(&config).await {
@@ -88,8 +98,9 @@ impl Node {
             node: config.id,
             commands: config.commands,
             command_version_max: config.command_version_max,
-            // The same on every node and in every version: the initial member's own limits follow as
-            // the first log entry.
+            // The empty table must be the same on every node and in every release, or their states
+            // would differ. The configured limits come later, in the command that bootstraps the
+            // cluster.
             seed: Limits::default(),
             sink: hub.clone(),
             observer: Arc::new(metrics.clone()),
@@ -122,7 +133,8 @@ impl Node {
         let listener = listen(config).await?;
         let (leading, led) = watch::channel(None);
         let replica = start_raft(config, &opened, &fatal, led).await?;
-        // The leader's tasks have not started, so this process has proposed no command.
+        // Read the table's time stamp before the leader's tasks start, so that it comes from a
+        // command of an earlier process. A restore also sets the stamp, although nobody led then.
         let stamp_ms = opened.shared.table.read().at_ms();
         let last_led_stamp_ms = (!replica.is_unused_restore()).then_some(stamp_ms);
         let leader = LeaderParts::new(config, &replica, hub, reserve, &metrics);
@@ -171,7 +183,8 @@ impl Node {
         })
     }
 
-    /// Returns when this node has given way to another cluster. The process must exit.
+    /// Keeps looking for a second cluster at the configured addresses. Returns if this node has
+    /// stopped serving in favour of that cluster. The process must then exit.
     #[inline(never)]
     pub fn gives_way<'a>(&'a self, config: &'a NodeConfig) -> BoxFuture<'a, StartError> {
         Box::pin(async move { self.rivals(config).watch().await })
@@ -193,6 +206,7 @@ impl Node {
         Bootstrapper { replica, survey: &cluster.survey }
     }
 
+    /// Logs the size of the state, and warns of settings that the cluster's own state contradicts.
     fn log_state(&self, config: &NodeConfig) {
         let table = self.table();
         let counts = table.counts();
@@ -231,7 +245,7 @@ impl Node {
             );
         }
         let in_force = Limits::clone(table.limits());
-        // The cluster raises it by itself when it grows.
+        // Ignore the minimum TTL, which the cluster raises by itself when it gets a second voter.
         let ttl_min_ms = in_force.ttl_min_ms;
         if in_force != (Limits { ttl_min_ms, ..config.limits.clone() }) {
             tracing::warn!(
@@ -284,7 +298,8 @@ impl Node {
         let hub = leader.hub.clone();
         let confirmer = leader.confirmer.clone();
         self.spawn_vital("upkeep", async move {
-            // They keep the files open, so a shutdown does not wait for their rounds to end.
+            // These loops keep the data files open. So a shutdown cancels them, instead of waiting
+            // until each notices it.
             tokio::select! {
                 () = upkeep.run() => {}
                 () = stay_witness(&replica) => {}
@@ -385,7 +400,9 @@ impl Node {
         }
     }
 
-    /// Spawns a task whose early end stops the node: without it, expiries or responses would cease.
+    /// Spawns a task that the node cannot do without. If it ends or panics before the shutdown, the
+    /// node stops with a fatal error. It would otherwise look healthy, while leases no longer
+    /// expire or requests get no response.
     fn spawn_vital(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
         let (stopped, fatal) = (self.inner.replica.stopped.clone(), self.inner.fatal.clone());
         runtime::spawn(async move {
@@ -448,6 +465,8 @@ async fn start_raft(
     // Wait until Raft has published the membership, which decides what peers may ask.
     raft.with_raft_state(|_| ()).await.map_err(|cause| StartError::Raft(cause.to_string()))?;
     identity.follow(raft.server_metrics());
+    // A sole voter that listens for peers waits for one election before it elects itself. Its
+    // directory may be an old copy from a larger cluster, whose leader needs time to call.
     let alone_for = config.peers.as_ref().map(|_| config.timing.election()).unwrap_or_default();
     let guard = VoteGuard::new(raft.clone(), opened, fatal.clone(), runtime::now() + alone_for);
     Ok(Arc::new(Replica {

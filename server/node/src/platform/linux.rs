@@ -1,4 +1,5 @@
-//! The calls of Linux.
+//! The Linux versions of the system calls that differ between systems. `portable.rs` has the same
+//! functions for other systems.
 
 use rustix::fs::{
     AtFlags, CWD, FallocateFlags, IFlags, SeekFrom, StatxFlags, fallocate, fstatfs, ioctl_getflags,
@@ -15,14 +16,16 @@ use std::path::Path;
 /// The kernel's `BTRFS_SUPER_MAGIC`.
 const BTRFS: u32 = 0x9123_683e;
 
+/// An id that changes whenever the machine boots. If it is unchanged after a crash, even unsynced
+/// writes have survived in the page cache.
 pub(crate) fn boot_id() -> Option<Vec<u8>> {
     std::fs::read("/proc/sys/kernel/random/boot_id").ok()
 }
 
 /// The device and the inode of a file.
 ///
-/// Asks for no time stamp: the kernel would then store a fresh one with the next commit, which
-/// makes its sync take half as long again.
+/// This asks for no time stamps. Once a file's time stamp has been read, the kernel stores a fresh
+/// one with the next write, which makes that write's sync take half as long again.
 pub(crate) fn inode(path: &Path) -> io::Result<(u64, u64)> {
     match statx(CWD, path, AtFlags::empty(), StatxFlags::INO) {
         Ok(file) => Ok((makedev(file.stx_dev_major, file.stx_dev_minor), file.stx_ino)),
@@ -31,13 +34,15 @@ pub(crate) fn inode(path: &Path) -> io::Result<(u64, u64)> {
     }
 }
 
-/// Backs `part` with blocks without writing it. Fails with `OPNOTSUPP` if the file system cannot.
+/// Allocates disk blocks for the byte range `part`, without writing to it. Fails with `OPNOTSUPP`
+/// if the file system cannot do that.
 pub(crate) fn preallocate(file: &File, part: &Range<u64>) -> Result<(), Errno> {
     let len = part.end - part.start;
     retry_on_intr(|| fallocate(file, FallocateFlags::empty(), part.start, len))
 }
 
-/// The first part at or after `from` that is not a hole.
+/// The first byte range at or after `from` that is not a hole of a sparse file; `None` if there is
+/// no more data.
 pub(crate) fn next_data(file: &File, from: u64) -> io::Result<Option<Range<u64>>> {
     let start = match seek(file, SeekFrom::Data(from)) {
         Err(Errno::NXIO) => return Ok(None),
@@ -47,7 +52,8 @@ pub(crate) fn next_data(file: &File, from: u64) -> io::Result<Option<Range<u64>>
     Ok(Some(start..end))
 }
 
-/// Whether `dir` is on Btrfs, and `file` is missing or still copied on write.
+/// Whether copy-on-write can and should still be turned off: `dir` is on Btrfs, and `file` is
+/// missing or lacks the flag `NOCOW`.
 pub(crate) fn can_stop_copy_on_write(dir: &Path, file: Option<&File>) -> bool {
     let flags = file.and_then(|file| ioctl_getflags(file).ok());
     let is_stopped = flags.is_some_and(|flags| flags.contains(IFlags::NOCOW));
@@ -55,6 +61,7 @@ pub(crate) fn can_stop_copy_on_write(dir: &Path, file: Option<&File>) -> bool {
     kind == Some(BTRFS) && !is_stopped
 }
 
+/// Makes Btrfs overwrite this file in place. The flag takes effect only on an empty file.
 pub(crate) fn stop_copy_on_write(empty: &File) -> io::Result<()> {
     Ok(ioctl_setflags(empty, IFlags::NOCOW)?)
 }

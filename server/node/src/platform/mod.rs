@@ -1,4 +1,8 @@
-//! What differs between systems: calls to the file system, an option of TCP, and the id of a boot.
+//! The calls that differ between operating systems: some of the file system, an option of TCP, and
+//! the id of the machine's current boot.
+//!
+//! `linux` and `portable` have the same functions. `--cfg leasehold_portable` selects the portable
+//! ones on Linux too, so that they can be tested there.
 //!
 //! Syncs are not here. On macOS, `fsync` leaves the data in the drive's cache, but `sync_data` and
 //! `sync_all` of [`std::fs::File`] use `F_FULLFSYNC`. So every sync must be one of those two.

@@ -1,4 +1,5 @@
-//! What every Unix offers.
+//! Versions of the functions in `linux.rs` for other Unix systems, such as macOS. They use only
+//! what every Unix offers, and are slower or more cautious where Linux has a special call.
 
 use rustix::io::Errno;
 use std::fs::File;
@@ -8,7 +9,8 @@ use std::os::fd::AsFd;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
-/// Without an id, a start after a crash is as cautious as one after a power cut.
+/// There is no portable id of the machine's current boot. So a node cannot tell a crash of its
+/// process from a power cut, and assumes that unsynced writes are lost.
 pub(crate) fn boot_id() -> Option<Vec<u8>> {
     None
 }
@@ -18,19 +20,20 @@ pub(crate) fn inode(path: &Path) -> io::Result<(u64, u64)> {
     path.metadata().map(|file| (file.dev(), file.ino()))
 }
 
-/// Leaves it to the caller to write zeros. On macOS, rustix's `fallocate` would cut off whatever
-/// follows the part.
+/// Always fails, so that the caller allocates the range by writing zeros. On macOS, rustix's
+/// `fallocate` would cut off whatever follows the range.
 pub(crate) fn preallocate(_file: &File, _part: &Range<u64>) -> Result<(), Errno> {
     Err(Errno::OPNOTSUPP)
 }
 
-/// All the rest of the file, because not every file system can tell where its holes are.
+/// Reports everything from `from` on as data, because not every file system can tell where the
+/// holes of a sparse file are.
 pub(crate) fn next_data(file: &File, from: u64) -> io::Result<Option<Range<u64>>> {
     let end = file.metadata()?.len();
     Ok((from < end).then_some(from..end))
 }
 
-/// APFS has no such switch.
+/// Always false. Copy-on-write is turned off only on Linux's Btrfs, and APFS has no such switch.
 pub(crate) fn can_stop_copy_on_write(_dir: &Path, _file: Option<&File>) -> bool {
     false
 }
@@ -39,7 +42,8 @@ pub(crate) fn stop_copy_on_write(_empty: &File) -> io::Result<()> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
-/// Only Linux has this option. Elsewhere the kernel's own limit on retransmissions applies.
+/// Does nothing, because only Linux has `TCP_USER_TIMEOUT`. Elsewhere a dead connection is closed
+/// only at the kernel's own limit on retransmissions.
 pub(crate) fn set_user_timeout(_socket: impl AsFd, _timeout_ms: u32) -> io::Result<()> {
     Ok(())
 }

@@ -1,7 +1,11 @@
-//! Turns the stamps of records into dates and ages, by the [`Calendar`] of the applied state.
+//! Converts between the stamps of records and dates on the wall clock.
 //!
-//! A stamp only orders records. Whatever is shown, or is compared with the wall clock, goes through here.
-//! A process has one calendar, as it has one wall clock, so that a reader needs no lock of the table.
+//! A *stamp* is a timestamp that never falls, and so keeps the records in order. It equals the
+//! record's *date* unless a leader's clock was set back. The lock table's [`Calendar`] remembers
+//! those set-backs. Every stamp that is shown, or compared with the wall clock, must be converted
+//! here.
+//!
+//! The process keeps a copy of the calendar in a static, so that a reader need not lock the table.
 
 use super::wall_clock_ms;
 use leasehold_core::{Calendar, LockTable};
@@ -10,7 +14,7 @@ use parking_lot::RwLock;
 /// The calendar and the newest stamp; `None` while stamps and dates are the same.
 static APPLIED: RwLock<Option<(Calendar, u64)>> = RwLock::new(None);
 
-/// Takes the calendar of a state that has just changed.
+/// Updates the copy of the calendar. Call this whenever the table has changed.
 pub(crate) fn publish(table: &LockTable) {
     let applied = (!table.calendar().is_plain()).then(|| (table.calendar(), table.at_ms()));
     if *APPLIED.read() != applied {
@@ -18,8 +22,10 @@ pub(crate) fn publish(table: &LockTable) {
     }
 }
 
-/// The calendar that the next entry will leave. A renewal writes none, and must not find every grant as
-/// old as the leap of a corrected clock.
+/// The calendar as it would be if a log entry were applied now.
+///
+/// The table learns of a corrected clock only from its next entry, and a renewal writes none. With
+/// the table's own calendar, the correction would meanwhile count as a part of every grant's age.
 fn calendar() -> Calendar {
     let Some((calendar, newest_ms)) = *APPLIED.read() else { return Calendar::default() };
     calendar.at(newest_ms, wall_clock_ms())

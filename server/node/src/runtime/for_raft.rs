@@ -1,4 +1,6 @@
-//! The runtime that openraft sees: tokio, with [`inline`] tasks.
+//! The async runtime that openraft is given. Everything is passed on to tokio, except `spawn`:
+//! Raft's tasks become [`inline`] tasks, which can run on the thread that wakes them. That saves
+//! two wake-ups of threads in each commit.
 
 use super::inline;
 use openraft::AsyncRuntime;

@@ -1,4 +1,8 @@
-//! Counts the locks of table and hub that a thread holds, in debug builds.
+//! Lock guards that count themselves for each thread, so that debug builds can detect a deadlock.
+//!
+//! The lock table and the hub (the leader's memory) are locked through these guards. A thread that
+//! hands commands to Raft may go on to apply log entries, which takes both locks. So it must hold
+//! neither, and asserts that with [`is_none`].
 
 use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::cell::Cell;
@@ -65,6 +69,8 @@ impl<T> Lock<T> {
         Guard::new(self.0.write())
     }
 
+    /// Whether a writer gets the lock within `time`. This blocks for up to that time, and releases
+    /// the lock again at once.
     pub(crate) fn is_free_within(&self, time: Duration) -> bool {
         self.0.try_write_for(time).is_some()
     }

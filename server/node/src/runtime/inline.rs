@@ -1,16 +1,21 @@
-//! Tasks that run on the thread that wakes them.
+//! An executor for Raft's tasks, which runs a task on the thread that wakes it.
 //!
 //! A commit passes through four of Raft's tasks. Each needs a few microseconds, and waking another
 //! thread for it takes longer than that. So inside [`scope`], a woken inline task is polled when
 //! the scope ends, by the same thread. Anywhere else it is an ordinary task of its runtime.
 //!
-//! An inline task calls [`leave`] before long work. It does not use tokio's `yield_now` for that,
-//! which relies on the runtime of the polling thread.
+//! Every inline task has an *owner*, an ordinary tokio task that polls it whenever it is woken
+//! outside a scope. Whoever polls the task takes its future out of [`State`] for that time, so two
+//! threads never poll it at once. A wake-up during a poll is noted, and handled after the poll.
 //!
-//! So the HTTP thread appends an entry. After the sync, the log's thread commits it, applies it and
-//! proposes the next batch, and a commit wakes two threads instead of four. No task is bound to a
-//! thread: while the log's thread waits for the disk, heartbeats, reads and a backlog of entries run on
-//! the node's runtime.
+//! An inline task may be running on a thread that has other urgent work, so it calls [`leave`]
+//! before it does anything long. Tokio's `yield_now` would not do, because it relies on the runtime
+//! of the polling thread.
+//!
+//! As a result, the HTTP thread of a request appends its log entry. After the sync, the thread that
+//! writes the log commits the entry, applies it and proposes the next batch. So a commit wakes two
+//! threads instead of four. No task is bound to a thread: while the log's thread waits for the
+//! disk, heartbeats, reads and a backlog of entries run on the node's runtime.
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
@@ -27,13 +32,15 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::task::coop::has_budget_remaining;
 
-/// Polls at the end of one scope. A commit needs about seven; further tasks go to their runtime.
+/// The most polls at the end of one scope, so that busy tasks cannot keep the thread for ever. A
+/// commit needs about seven. Tasks that are still woken after that go to their runtime.
 const POLLS_MAX: usize = 32;
 
 thread_local! {
     /// The tasks that this thread has woken, while it is in a scope.
     static WOKEN: RefCell<Option<VecDeque<Arc<Task>>>> = const { RefCell::new(None) };
-    /// The task that this thread polls, until it leaves. It is only compared.
+    /// The task that this thread is polling, until it calls [`leave`]. It tells whether a task
+    /// wakes itself. The pointer is only compared, and never dereferenced.
     static POLLED: Cell<*const Task> = const { Cell::new(ptr::null()) };
 }
 
@@ -44,19 +51,23 @@ struct Task {
 
 #[derive(Default)]
 struct State {
-    /// Absent during a poll, and after the end.
+    /// The task's future. It is `None` during a poll, and after the task has ended.
     future: Option<BoxFuture<'static, ()>>,
-    /// Where it goes on, if it was woken during a poll.
+    /// Where the task must be polled again, if it was woken during a poll.
     again: Option<Again>,
-    /// Wakes the runtime's task that owns this one. Absent once that has ended.
+    /// The waker of the owner. It is `None` before the owner's first poll, and once the owner is
+    /// dropped.
     owner: Option<Waker>,
 }
 
-/// Of two wake-ups, the greater decides.
+/// Where a task continues after a wake-up that came during its poll. If both kinds came, the later
+/// variant wins.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Again {
-    /// It has woken itself, as the stages of openraft's state machine worker do with each entry.
+    /// The task has woken itself, as the stages of openraft's state machine worker do with each
+    /// entry. It continues on this thread.
     InScope,
+    /// Another thread has woken the task, or it has called [`leave`]. Its owner polls it next.
     OnRuntime,
 }
 
@@ -65,7 +76,8 @@ pub(crate) fn spawn<T: Send + 'static>(
     work: impl Future<Output = T> + Send + 'static,
 ) -> JoinHandle<T> {
     let (end, mut ended) = oneshot::channel();
-    // A panic belongs to the task, not to the thread that happened to poll it.
+    // Catch a panic, and raise it again in the owner. It must not unwind the thread that happened
+    // to poll the task.
     let future = AssertUnwindSafe(work).catch_unwind().map(|result| drop(end.send(result)));
     let state = Mutex::new(State { future: Some(future.boxed()), ..State::default() });
     let owner = Owner(Arc::new(Task { runtime: Handle::current(), state }));
@@ -77,9 +89,11 @@ pub(crate) fn spawn<T: Send + 'static>(
     }))
 }
 
-/// Runs `work`, and then the inline tasks that it woke. The caller must hold no lock that they take.
+/// Runs `work`, and then polls the inline tasks that it has woken. The caller must hold no lock
+/// that those tasks take, or it would deadlock.
 pub(crate) fn scope<T>(work: impl FnOnce() -> T) -> T {
-    // During a panic, the guards of a task would take that panic for their own.
+    // In a nested scope, the outer one polls the tasks. And poll nothing while this thread unwinds,
+    // because the drop guards in a task would mistake that panic for the task's own.
     if WOKEN.with_borrow(Option::is_some) || std::thread::panicking() {
         return work();
     }
@@ -91,7 +105,8 @@ pub(crate) fn scope<T>(work: impl FnOnce() -> T) -> T {
     result
 }
 
-/// Continues on the task's own runtime, as a task does that another thread wakes during its poll.
+/// Moves the calling task off the thread that polls it inline. The task continues on its own
+/// runtime.
 pub(crate) async fn leave() {
     let mut left = false;
     poll_fn(|cx| {
@@ -105,7 +120,8 @@ pub(crate) async fn leave() {
     .await;
 }
 
-/// Ends a scope, also in a panic.
+/// Ends a scope when it is dropped, also in a panic. Tasks that are still woken go to their
+/// runtime.
 struct ToRuntime;
 
 impl Drop for ToRuntime {
@@ -114,7 +130,10 @@ impl Drop for ToRuntime {
     }
 }
 
-/// Drops the future with the runtime's task. Its wakers would keep it alive in a circle.
+/// The owner's reference to its inline task. Dropping it drops the future.
+///
+/// The task's wakers refer to the task, and the future may hold some of them. Without this drop,
+/// that cycle would keep the future alive for ever.
 struct Owner(Arc<Task>);
 
 impl Owner {
@@ -127,7 +146,8 @@ impl Owner {
 impl Drop for Owner {
     fn drop(&mut self) {
         let state = std::mem::take(&mut *self.0.state.lock());
-        // Outside the lock: the future may wake this task as it is dropped.
+        // Drop the future only after the lock is released. It may wake this task as it is dropped,
+        // which takes the same lock.
         drop(state);
     }
 }
@@ -140,7 +160,8 @@ impl Task {
             return;
         };
         drop(state);
-        // Its timers, sockets and new tasks belong to its own runtime.
+        // Enter the task's own runtime, so that its timers, sockets and new tasks are registered
+        // there.
         let _entered = self.runtime.enter();
         let waker = Waker::from(Arc::clone(self));
         POLLED.set(Arc::as_ptr(self));
@@ -152,7 +173,9 @@ impl Task {
         }
         state.future = Some(future);
         let again = state.again.take();
-        // Without budget, tokio defers the wake-up to this thread's runtime. That may be stopping.
+        // If this thread has used up tokio's cooperative budget, tokio defers the task's wake-up to
+        // this thread's runtime. That runtime may be stopping and lose the wake-up, so wake the
+        // owner here.
         if again == Some(Again::OnRuntime) || !has_budget_remaining() {
             wake_owner(state);
         } else if again == Some(Again::InScope) {
@@ -176,7 +199,8 @@ impl Wake for Task {
                 woken.push_back(Arc::clone(&self));
             }
         };
-        // The destructor of another thread-local may wake a task.
+        // Use `try_with`, because the destructor of another thread-local may wake a task after
+        // `WOKEN` is gone.
         let queued = WOKEN.try_with(|woken| woken.borrow_mut().as_mut().map(queue));
         if queued != Ok(Some(())) {
             wake_owner(state);
@@ -186,7 +210,8 @@ impl Wake for Task {
 
 fn wake_owner(state: MutexGuard<'_, State>) {
     let owner = state.owner.clone();
-    // A runtime that has stopped may drop the owner at once, which takes the lock.
+    // Release the lock before waking. A runtime that has stopped may drop the owner at once, which
+    // takes the lock.
     drop(state);
     owner.into_iter().for_each(Waker::wake);
 }

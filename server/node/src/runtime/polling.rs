@@ -1,19 +1,22 @@
-//! Keeps two threads awake between commits that follow each other closely.
+//! Lets two threads busy-wait (*poll*) for a moment between commits that follow each other closely,
+//! instead of going to sleep.
 //!
-//! On a fast disk, waking a thread takes about as long as a sync, and each commit wakes the log's
-//! thread once and an HTTP worker twice. So while the log is *lively*, its thread polls for a moment
-//! before it sleeps, and so does one HTTP worker.
+//! On a fast disk, waking a thread takes about as long as a sync. Each commit wakes the thread that
+//! writes the Raft log once, and an HTTP worker twice. The log is called *lively* while its thread
+//! keeps getting new work within a few hundred microseconds. That thread then polls before it
+//! sleeps, and so does one HTTP worker.
 //!
 //! Polling must cost nothing where it gains nothing:
 //!
 //! - The log is lively only after several short waits in a row, with fast syncs. So a node that is
 //!   idle, has pauses between its requests or has a slow disk does not poll.
-//! - A poll yields to other threads. If one of those then keeps the core, the poller has lost a whole
-//!   time slice, which a sleeper would not have lost. So polling pauses, and for longer each time.
-//! - Under a CPU limit a yield returns at once, and polling would use up the quota. So nothing polls
-//!   unless the process has called [`allow_polling`].
+//! - A polling thread keeps yielding to other threads. If one of those then keeps the core, the
+//!   polling thread loses a whole time slice, whereas a sleeping thread would have been woken at
+//!   once. So after a slow yield all polling pauses, and for longer each time.
+//! - Under a CPU limit a yield returns at once, and polling would use up the quota. So nothing
+//!   polls unless the process has called [`allow_polling`].
 //!
-//! The state is global, because the cores are.
+//! The state is in statics, because all nodes of a process share the same cores.
 
 use super::{now, since, spawn, yield_now};
 use parking_lot::Mutex;
@@ -22,15 +25,19 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
-/// The longest poll. A wait that ends within this time is short.
+/// The longest time for which a thread polls. A wait that ends within this time counts as short.
 const POLL_FOR: Duration = Duration::from_micros(400);
-/// The release that follows an acquire ends a short wait too, even on a node that is nearly idle.
+/// How many short waits in a row make the log lively. One would not do: even on a node that is
+/// nearly idle, a release may follow its acquire at once.
 const SHORT_WAITS_MIN: u32 = 3;
+/// A wait counts as short only if the last sync took less than this.
 const FAST_SYNC: Duration = Duration::from_micros(500);
-/// A yield that takes longer has met a busy thread.
+/// If a yield takes longer than this, another thread needs the core, and polling pauses. This is
+/// also the length of the first pause.
 const YIELD_MAX: Duration = Duration::from_millis(1);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
-/// A pause grows if the next busy thread is met this soon after its end.
+/// If another slow yield comes this soon after the end of a pause, the next pause is four times as
+/// long.
 const AGAIN_WITHIN: Duration = Duration::from_millis(10);
 
 static IS_ALLOWED: AtomicBool = AtomicBool::new(false);
@@ -39,10 +46,12 @@ static IS_WORKER_POLLING: AtomicBool = AtomicBool::new(false);
 static PAUSE: Mutex<Option<Pause>> = Mutex::new(None);
 
 thread_local! {
+    /// Until when this thread polls, if it is the HTTP worker that does.
     static POLL_UNTIL: Cell<Option<Instant>> = const { Cell::new(None) };
 }
 
-/// Lets the nodes of this process poll. Call it only if the process has several cores and no CPU limit.
+/// Lets the nodes of this process poll. Call it only if the process has several cores and no CPU
+/// limit.
 pub fn allow_polling() {
     IS_ALLOWED.store(true, Relaxed);
 }
@@ -54,7 +63,9 @@ pub(crate) struct Waits {
 }
 
 impl Waits {
-    /// Polls while `is_idle`, if the log is lively, and then calls `sleep`.
+    /// Waits for the next work of the log's thread. If the log is lively, this first polls for as
+    /// long as `is_idle` holds, up to `POLL_FOR`. Then it calls `sleep`, which blocks until there
+    /// is work, and returns that work.
     pub(crate) fn wait<T>(
         &mut self,
         last_sync: Duration,
@@ -66,7 +77,8 @@ impl Waits {
             std::hint::spin_loop();
         }
         if is_idle() {
-            // The sleep may be long, and a worker that serves only renewals must not poll meanwhile.
+            // This thread is about to sleep, perhaps for long. Renewals write no log entry, so a
+            // worker that serves only renewals would otherwise go on polling after each of them.
             IS_LIVELY.store(false, Relaxed);
         }
         let work = sleep();
@@ -82,8 +94,8 @@ impl Waits {
     }
 }
 
-/// Keeps the event loop of this HTTP worker awake for the answer to a commit and for the next request,
-/// if the log is lively and no other worker polls.
+/// Keeps the event loop of this HTTP worker awake for the answer to a commit and for the next
+/// request, if the log is lively and no other worker polls.
 pub(crate) fn stay_awake() {
     // Only the HTTP workers have runtimes of one thread.
     let is_worker = |runtime: Handle| runtime.runtime_flavor() == RuntimeFlavor::CurrentThread;
@@ -123,8 +135,10 @@ struct Pause {
 }
 
 impl Pause {
-    /// The pause after a yield that lasted from `began` until `now`. A fixed length would either lose
-    /// half of the gain on a quiet machine, or be too short on a busy one.
+    /// The pause after a slow yield that lasted from `began` until `now`.
+    ///
+    /// The pause grows while slow yields repeat. A fixed length would either lose half of polling's
+    /// gain on a quiet machine, or be too short on a busy one.
     fn after(last: Option<Self>, began: Instant, now: Instant) -> Self {
         let repeated = last.filter(|last| began < last.end + AGAIN_WITHIN);
         let length = repeated.map_or(YIELD_MAX, |last| PAUSE_MAX.min(4 * last.length));

@@ -1,13 +1,22 @@
-//! The time for stamps and retention: the wall clock without its short-lived jumps.
+//! The time with which records are stamped and by which old ones are deleted: the wall clock
+//! without its short-lived jumps.
 //!
-//! A jump ahead makes every grant and record look old, and what is ended or deleted for that cannot be
-//! brought back. After a jump this clock therefore runs on the monotonic clock until the new time has
-//! lasted. It reads no clock itself. All numbers are milliseconds.
+//! A jump ahead makes every grant and record look old, and what is ended or deleted for that reason
+//! cannot be brought back. There are three defences:
+//! - After a jump, this clock keeps advancing with the monotonic clock. It follows the wall clock
+//!   only once the jump has lasted for a while.
+//! - If the median of the members' wall clocks disagrees with this node's, the median counts.
+//! - For a while after the start, and after following a jump, ages are *uncertain*. No record is
+//!   deleted for its age then.
+//!
+//! The caller passes in all readings, so that tests can simulate any clock. *Uptime* is the reading
+//! of the monotonic clock. All numbers are milliseconds.
 
 const HOUR: u64 = 3_600_000;
-/// Clocks that differ by no more than this agree.
+/// A difference up to this size is no jump, and is followed at once.
 const TOLERANCE: u64 = 5_000;
-/// The longest wait after a step back, which is usually a correction, and ends nothing if it is not.
+/// The longest wait before a step back is followed. It is short because such a step is usually a
+/// correction. Even a wrong one makes records look younger, and so ends or deletes nothing.
 const BACK_WAIT_MAX: u64 = 30_000;
 
 /// A jump of the wall clock within the last hour.
@@ -36,11 +45,13 @@ pub(crate) struct RecordClock {
     uptime: u64,
     /// The last reading of the wall clock.
     wall: u64,
+    /// The time that this clock shows.
     now: u64,
+    /// The time stamp of the newest applied log entry.
     newest_stamp: u64,
     /// The median clock of the cluster, and the uptime at which it was read.
     median: Option<(u64, u64)>,
-    /// A jump that has not lasted long enough, and the uptime at which it came.
+    /// The size of a jump that is not followed yet, and the uptime at which it came.
     pending: Option<(i64, u64)>,
     /// The last jump, and the uptime at which it was last seen.
     jump: Option<(ClockJump, u64)>,
@@ -49,7 +60,8 @@ pub(crate) struct RecordClock {
 }
 
 impl RecordClock {
-    /// A clock that is ahead at a start looks like downtime, so ages begin uncertain.
+    /// Starts at the wall clock's time. Ages are uncertain for the first hour, because a clock that
+    /// is ahead at the start cannot be told from a long downtime.
     pub(crate) fn new(wall: u64) -> Self {
         Self { wall, now: wall, uncertain: 0..HOUR, ..Self::default() }
     }
@@ -66,7 +78,8 @@ impl RecordClock {
         }
     }
 
-    /// The wall clock, unless the cluster outvotes it.
+    /// The time that this clock should show: the wall clock, unless the cluster's median from the
+    /// last hour disagrees with it.
     fn reference(&self) -> u64 {
         self.median
             .filter(|(_, at)| self.uptime - at < HOUR)
@@ -75,17 +88,20 @@ impl RecordClock {
             .unwrap_or(self.wall)
     }
 
+    /// Sets this clock to `target`, unless that would be a jump which has not lasted long enough.
     fn approach(&mut self, target: u64) {
         let by = difference(target, self.now);
         let size = by.unsigned_abs();
         let same = self.pending.take().filter(|(before, _)| before.abs_diff(by) <= TOLERANCE);
         if size > TOLERANCE {
             let since = same.map_or(self.uptime, |(_, since)| since);
-            // Follow at once a step back that stays after the newest stamp, and a step out of a
-            // time long before that stamp.
+            // Two jumps are followed at once, provided that `target` is not before the newest
+            // stamp. One is a step back. The other starts from a time more than an hour before that
+            // stamp, which suggests that the clock was wrong until now.
             let corrects =
                 target >= self.newest_stamp && (by < 0 || self.lead_of(self.newest_stamp) > HOUR);
-            // The larger the jump, the more harm it does if it is wrong.
+            // Otherwise wait one second for each minute of the jump, up to a limit. The larger a
+            // jump is, the more harm it does if it is wrong.
             let wait = (size / 60).min(if by < 0 { BACK_WAIT_MAX } else { HOUR });
             if !corrects && self.uptime - since < wait {
                 self.pending = Some((by, since));
@@ -101,7 +117,8 @@ impl RecordClock {
         self.jump = Some((ClockJump { by_ms, effect }, self.uptime));
     }
 
-    /// Takes the wall clocks of the other members. It takes two of them to outvote this one.
+    /// Takes the wall clocks of the other members, and remembers the median of all. A single other
+    /// clock is ignored, because there is no telling which of two clocks is wrong.
     pub(crate) fn compare(&mut self, mut clocks: Vec<u64>) {
         if clocks.len() < 2 {
             return;
@@ -109,7 +126,8 @@ impl RecordClock {
         clocks.push(self.wall);
         clocks.sort_unstable();
         let median = clocks[(clocks.len() - 1) / 2];
-        // Until the first comparison nothing has confirmed the time of the start.
+        // At the first comparison, adopt the result without waiting. The time so far comes only
+        // from the wall clock at the start, which nothing has confirmed.
         if self.median.replace((median, self.uptime)).is_none() && self.pending.is_none() {
             self.now = self.reference();
         }
@@ -123,14 +141,17 @@ impl RecordClock {
         self.now
     }
 
-    /// How far a time lies in the future; 0 if it does not.
+    /// How far `time` lies in the future; 0 if that is no more than `TOLERANCE`.
     pub(crate) fn lead_of(&self, time: u64) -> u64 {
         let ahead = time.saturating_sub(self.now);
         if ahead > TOLERANCE { ahead } else { 0 }
     }
 
-    /// What was stamped before this is older than `age`; 0 while that is uncertain. Once `age` has
-    /// passed on the monotonic clock, everything from before the uncertainty is old by any clock.
+    /// The time before which a record is older than `age`. While ages are uncertain this is 0, so
+    /// that nothing is deleted.
+    ///
+    /// The uncertainty ends early once it has lasted for `age` on the monotonic clock. Every record
+    /// from before it is then old enough, whichever wall clock was right.
     pub(crate) fn cutoff(&self, age: u64) -> u64 {
         if self.uptime < self.uncertain.end.min(self.uncertain.start.saturating_add(age)) {
             return 0;

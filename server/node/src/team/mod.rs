@@ -1,8 +1,11 @@
-//! The rule by which teams share a bound.
+//! The rule by which teams share a bound, so that one team cannot take all of it.
+//!
+//! A *team* is all callers whose credentials have the same scope. A *bound* is a limit of the
+//! service, such as the number of grants or connections.
 //!
 //! A part of the bound is common, and goes to whoever comes first. The rest is reserved in equal
-//! parts: one for each team, and one for the callers without a scope. Once the common part is used, a
-//! team gets more only within its reserve. So all reserves still fit.
+//! parts: one for each team, and one for the callers without a scope. Once the common part is used,
+//! a team gets more only within its reserve. So all reserves still fit.
 
 mod quota;
 
@@ -26,7 +29,9 @@ impl Team {
         (self.all_reserves(max) / (u64::from(self.teams) + 1)).max(1)
     }
 
-    /// Whether the team may have `own` of the bound `max`, if `all` are then in use.
+    /// Whether a request of this team fits into the bound `max`. `own` computes the team's usage
+    /// and `all` is the usage of everybody, both including the request. `own` is called only if the
+    /// common part is used up.
     pub fn may_have(self, own: impl FnOnce() -> u64, all: u64, max: u64) -> bool {
         all <= max.saturating_sub(self.all_reserves(max)) || own() <= self.reserve(max)
     }

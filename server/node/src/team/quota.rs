@@ -1,14 +1,20 @@
-//! What each team has of one bound of this node.
+//! Counts how much each team uses of one bound of this node, such as its connections.
+//!
+//! A *team* is all callers whose credentials have the same scope. A request takes a [`Portion`] for
+//! as long as it uses the resource. [`Team::may_have`] decides whether it fits: a part of the bound
+//! is open to all teams, and each has a reserve beyond that.
 
 use super::Team;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// It stands in front of the bound itself, and counts only the callers of teams.
+/// The teams' usage of one bound. It counts only callers that belong to a team, so the caller must
+/// still enforce the bound itself afterwards.
 #[derive(Debug)]
 pub struct TeamQuota {
-    /// The setting of the bound, or what it counts.
+    /// The name of the bound for error messages: its setting, or else a few words on what it
+    /// counts.
     pub bound: &'static str,
     /// The bound for all callers together.
     pub max: u64,
@@ -21,7 +27,7 @@ struct Usage {
     by_team: BTreeMap<u64, u64>,
 }
 
-/// Counts for a team until it is dropped.
+/// An amount that counts against a team's quota until this value is dropped.
 #[derive(Debug)]
 pub struct Portion {
     usage: Arc<Mutex<Usage>>,
@@ -30,12 +36,15 @@ pub struct Portion {
 }
 
 impl TeamQuota {
-    /// Nobody has any of it yet.
+    /// A quota for a bound of size `max`, with nothing in use.
     pub fn new(bound: &'static str, max: usize) -> Self {
         Self { bound, max: max as u64, usage: Arc::default() }
     }
 
-    /// A team's first portion always fits, or a large answer could never be read.
+    /// Counts `amount` for `team`, or returns `None` if that would exceed its quota.
+    ///
+    /// A team that uses nothing always gets its portion. Otherwise a response that is larger than
+    /// the team's reserve could never be read.
     pub fn try_take(&self, team: Team, amount: u64) -> Option<Portion> {
         let mut usage = self.usage.lock();
         let own = usage.by_team.get(&team.id).copied().unwrap_or(0);

@@ -1,25 +1,40 @@
-//! Acquires a lock: tries once, or waits in the queue. `admit` has what comes before the log.
+//! Acquires a lock: tries once, or waits in the lock's queue. The checks before the log are in
+//! `admit`.
+//!
+//! # Terms
+//!
+//! - A *ticket* is a waiter's place in the queue. It is *attached* while a connected request waits
+//!   on it. A *detached* ticket keeps its place, but gets no grant.
+//! - A ticket is *called* when its turn has come, but the policies must evaluate the request again
+//!   first. To *answer the call* is to do that. A *review* is such an evaluation during the wait.
+//! - A *repeat* is a retry with the same request id, and each try is an *attempt*. After a hang-up,
+//!   a repeat can take over the ticket or grant for a short time, the *claim window*.
+//! - A grant *passes on* if it has not reached its client: the leader ends it, and the next waiter
+//!   gets the lock.
+//! - The *hub* is the leader's memory. It sends each request its *resolution*, the final outcome
+//!   from the log.
 //!
 //! # How a wait ends
 //!
-//! A grant, a time-out, a denial and the client's hang-up can all come at once. The grant comes from
-//! somebody else's log entry, such as a release, and the request cannot stop that entry. So a request
-//! that has a ticket does not just leave: it proposes a command, and the order of the log decides.
+//! A grant, a timeout, a denial and the client's hang-up can all come at once. The grant comes from
+//! somebody else's log entry, such as a release, and the request cannot stop that entry. So a
+//! request that has a ticket does not just leave: it proposes a command, and the order of the log
+//! decides.
 //!
 //! A denial comes from a [`WaitReviewer`], when a binding has changed or the ticket is called.
 //!
 //! 1. The acquire is applied and gets a ticket. The request sleeps in [`Node::sleep_in_queue`].
 //! 2. When it wakes, it first answers a call or runs a review, then looks for a resolution from the
-//!    log, and then at the clock. If the request takes a resolution here, the wait is over. That is a
-//!    grant, or a refusal because the ticket has left or the leader's term is over.
+//!    log, and then at the clock. If the request takes a resolution here, the wait is over. That is
+//!    a grant, or a refusal because the ticket has left or the leader's term is over.
 //! 3. Otherwise the request has a [`WaitEnd`]. If the acquire itself is not applied yet,
 //!    [`find_ticket`] waits for that, or withdraws an acquire that has not been proposed. A call
-//!    still beats a time-out. Then the request proposes `Leave`, or `Detach` if it keeps its place.
+//!    still beats a timeout. Then the request proposes `Leave`, or `Detach` if it keeps its place.
 //! 4. If that command is applied **before** a grant, the ticket has left or is detached, and gets
-//!    no grant. Only now does the client hear of the time-out (409) or the denial (403).
+//!    no grant. Only now does the client hear of the timeout (409) or the denial (403).
 //! 5. If the command is applied **after** a grant or another end of the ticket, it is refused with
-//!    `NotWaiting`, and the client is told of what came first. The log makes a grant only on a verdict
-//!    that holds, so it also beats a denial.
+//!    `NotWaiting`, and the client is told of what came first. The log makes a grant only on a
+//!    verdict that holds, so it also beats a denial.
 //! 6. If the command cannot be committed, nobody knows which came first. The client gets a 503, and
 //!    the request ends like one whose client has hung up.
 //!
@@ -34,13 +49,14 @@
 //!
 //! A repeat may attach to the ticket while the first attempt is still ending. Each attachment has a
 //! number, which `Leave`, `Detach` and `PassOn` carry. So a late command of an earlier attempt is
-//! void. That attempt is told of its time-out, and ends nothing that the newer one has. Only a denial
-//! ends both. If the ticket has been granted in the meantime, step 5 holds for both attempts. If the
-//! newer attempt ends first, the earlier one gets a 503, so that its client repeats it.
+//! void. That attempt is told of its timeout, and ends nothing that the newer one has. Only a
+//! denial ends both. If the ticket has been granted in the meantime, step 5 holds for both
+//! attempts. If the newer attempt ends first, the earlier one gets a 503, so that its client
+//! repeats it.
 //!
-//! Three rules protect a client that may have the grant after all. A grant that has reached a request
-//! with `claim_ms` does not pass on before that time is over, and a repeat can take it until then.
-//! A repeat that hangs up ends no grant that an earlier attempt may have handed out.
+//! Three rules protect a client that may have the grant after all. A grant that has reached a
+//! request with `claim_ms` does not pass on before that time is over, and a repeat can take it
+//! until then. A repeat that hangs up ends no grant that an earlier attempt may have handed out.
 //! And a grant for a ticket with several waiting attempts counts as handed out at once, because
 //! none of them knows what the others have answered.
 
@@ -66,7 +82,7 @@ use std::time::{Duration, Instant};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum TicketFate {
     Leaves(LeftHow),
-    /// It is detached, and a repeat can attach to it during the claim window.
+    /// The ticket is detached, and a repeat can attach to it during the claim window.
     KeepsPlace,
 }
 
@@ -84,7 +100,7 @@ impl WaitEnd {
     }
 }
 
-/// The terms of one wait.
+/// When a wait ends, and whether its ticket then keeps its place for a repeat.
 #[derive(Debug, Clone, Copy)]
 struct WaitTerms {
     call: Call,
@@ -109,8 +125,12 @@ impl Node {
         self.acquire_reviewed(call, Box::new(request), wait, (), &mut ()).await
     }
 
-    /// As [`Node::acquire`], for a request that policies have allowed. It drops `until_counted` as
-    /// soon as [`Node::client_load`] counts the request.
+    /// As [`Node::acquire`], for a request that the policies have allowed. `reviewer` evaluates
+    /// them again during the wait.
+    ///
+    /// `until_counted` is a guard of the caller, which is dropped as soon as [`Node::client_load`]
+    /// counts this request. With it, a policy that limits a client's locks cannot miss a concurrent
+    /// request.
     pub async fn acquire_reviewed(
         &self,
         call: Call,
@@ -121,7 +141,8 @@ impl Node {
     ) -> Result<Granted, Failure> {
         self.inner.replica.check_open()?;
         self.check_storage_for(&request)?;
-        // This path and the wait are boxed: their size would be copied with every request.
+        // This check and the wait are boxed. Otherwise they would enlarge the future that is copied
+        // with every request.
         if !request.holding.is_empty() {
             Box::pin(self.check_holding(&request)).await?;
         }
@@ -151,7 +172,8 @@ impl Node {
         })
     }
 
-    /// If the log grants after the time-out, the grant finds no client and passes on.
+    /// Waits for the outcome of an acquire that does not queue. If the log grants the lock only
+    /// after this has timed out, the grant finds no client and passes on.
     async fn try_once(
         &self,
         call: Call,
@@ -167,7 +189,8 @@ impl Node {
         granted
     }
 
-    /// Each `?` drops `pending` without an answer, which counts as a hang-up.
+    /// Waits for the outcome of an acquire that may queue. Each `?` drops `pending` without an
+    /// answer, which counts as a hang-up.
     async fn wait_in_queue(
         &self,
         mut pending: PendingAcquire<'_>,
@@ -190,7 +213,8 @@ impl Node {
         self.finish_acquire(terms.call, resolution)
     }
 
-    /// Steps 1 and 2.
+    /// Sleeps until the log resolves the request or its wait must end, and meanwhile answers calls
+    /// and runs reviews. These are steps 1 and 2 at the top of this file.
     async fn sleep_in_queue(
         &self,
         pending: &mut PendingAcquire<'_>,
@@ -227,7 +251,8 @@ impl Node {
         Ok(Woken::Ended(end))
     }
 
-    /// Steps 3 to 6. Returns the failure that tells of `end`, or what the log has decided before it.
+    /// Ends a wait for the reason `end`, by steps 3 to 6 at the top of this file. Returns the
+    /// failure that reports `end`, or else the grant or refusal that came first in the log.
     async fn end_wait(
         &self,
         pending: &mut PendingAcquire<'_>,
@@ -251,7 +276,8 @@ impl Node {
             WaitEnd::ShuttingDown => Failure::ShuttingDown,
             WaitEnd::Denied => Failure::Denied,
             WaitEnd::NotEvaluated => Failure::NotEvaluated,
-            // It names the ticket's position, which is gone once that has left.
+            // Describe the timeout now, because it names the ticket's position, which is gone once
+            // the ticket has left.
             WaitEnd::TimedOut | WaitEnd::PartOver => {
                 Failure::WaitTimeout(Box::new(self.describe_timeout(terms, ticket, fate)))
             }
@@ -261,18 +287,21 @@ impl Node {
             Outcome::Refused(Refusal::NotWaiting) => pending.resolved().await,
             // The ticket may yet be granted, so the denial is not final.
             Outcome::Refused(_) if end == WaitEnd::Denied => Err(Failure::UNKNOWN),
-            // It is done, or void because a newer attempt has the ticket.
+            // The command has taken effect, or it was void because a newer attempt has the ticket.
             _ => Ok(Resolution::Failed(answer)),
         }
     }
 
-    /// Removes a waiter whose repeat a policy has denied. Returns false if something else came first.
+    /// Removes a waiter from its queue because a policy has denied its repeat. Returns false if the
+    /// ticket was granted, removed or taken over first.
     pub async fn dismiss(&self, ticket: &Ticket) -> Result<bool, Failure> {
         let fate = TicketFate::Leaves(LeftHow::Denied);
         let outcome = self.end_attachment(ticket.id, ticket.attachment, fate).await?;
         Ok(matches!(outcome, Outcome::Done { .. }))
     }
 
+    /// Commits the command that removes or detaches a ticket. A detached ticket also gets a timer,
+    /// which removes it at the end of the claim window.
     async fn end_attachment(
         &self,
         ticket: TicketId,
@@ -307,7 +336,8 @@ impl Node {
 
         let received = terms.call.received;
         let retry_after = match fate {
-            // It must be repeated at once, or it loses that place.
+            // Suggest no delay, because the client must repeat the request at once to keep its
+            // place.
             TicketFate::KeepsPlace => None,
             TicketFate::Leaves(_) => prediction.map(|it| fits_after(it, terms.until - received)),
         };
@@ -332,7 +362,8 @@ impl Node {
                 validity: Validity::new(call, at.promised, at.deadline),
                 grant: at.grant,
                 ttl_ms: at.ttl_ms,
-                // Rounded down: the client may count only time that surely lay before the anchor.
+                // Round down. The lease counts from `handed`, so a client that adds this wait to
+                // its sending time must not arrive at a later moment than that.
                 waited_ms: runtime::ms(at.handed.saturating_duration_since(call.received)),
                 waited: at.handed.saturating_duration_since(call.received),
                 revision: at.revision,
@@ -344,7 +375,8 @@ impl Node {
     }
 }
 
-/// A short wait can end before its own acquire is applied.
+/// Waits until the acquire is applied, and so has a ticket or a resolution. This is needed because
+/// a short wait can end before that.
 async fn find_ticket(
     pending: &mut PendingAcquire<'_>,
     terms: WaitTerms,
@@ -353,7 +385,8 @@ async fn find_ticket(
     if let Some(applied) = pending.applied_by(call.give_up_at()).await? {
         return Ok(applied);
     }
-    // It has not been proposed, so the client can be told that nothing was done.
+    // If the acquire is still in the leader's queue, withdraw it. The client can then be told that
+    // nothing was done.
     if pending.admission.withdraw() {
         return Err(Failure::DeadlinePassed);
     }

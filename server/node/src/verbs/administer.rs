@@ -1,8 +1,12 @@
-//! Operator actions and their audit records.
+//! The actions of operators, such as a forced release or a change of a domain's settings, and the
+//! audit log that records them.
 //!
-//! An operator's command is recorded whether it succeeds or not. A change of the members or the leader
-//! is recorded before it begins and after it ends. If the leader is gone by then, the next one writes
-//! the second record (`leader::takeover`).
+//! Applying an operator's command writes its audit record, whether the action succeeds or not. But
+//! each principal has only a daily *ration* of records for refused actions, so that a flood of them
+//! cannot push other records out of the audit log.
+//!
+//! A change of the members or the leader is recorded before it begins and after it ends. If the
+//! leader is gone by then, the next one writes the second record (`leader::takeover`).
 
 use crate::answer::{AtRevision, Call, Failure, Page};
 use crate::leader::hub::cell::Committed;
@@ -33,11 +37,11 @@ pub struct Operator {
 /// What a forced release did.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ForceReleased {
-    /// The grant has ended; if not, it ends at its deadline.
+    /// Whether the grant has ended. If not, it ends at its deadline.
     pub ended: bool,
     /// Milliseconds until the deadline; 0 if it has ended.
     pub expires_in_ms: u64,
-    /// The old holder's validity may overlap with the next grant.
+    /// Whether the old holder may still believe in its grant while the next one has the lock.
     pub overlap: bool,
 }
 
@@ -53,14 +57,14 @@ pub struct AuditEntry {
 }
 
 impl AuditEntry {
-    /// The binding that it has changed or deleted.
+    /// The name of the policy binding that this action has changed or deleted, if any.
     #[must_use]
     pub fn changed_binding(&self) -> Option<&str> {
         let Action::ChangeCatalog { action, target } = &self.record.order.action else {
             return None;
         };
         let has_changed = action.ends_with("_binding") && self.record.result == AuditResult::Done;
-        // The target begins with the name, and no name has a space.
+        // The target begins with the binding's name, which cannot contain a space.
         if has_changed { target.split(' ').next() } else { None }
     }
 }
@@ -98,7 +102,8 @@ impl Node {
         match entry.value {
             Outcome::Done { .. } => {}
             Outcome::Refused(Refusal::NotLive) => {
-                // An operator may see the grants of any principal.
+                // `explain_gone` shows an ended grant only to its owner. An operator may see any
+                // grant, so ask in the owner's name.
                 let record = self.record(token).await?;
                 let owner = record.map(|record| record.grant.owner.principal.clone());
                 let caller = Caller { principal: owner.unwrap_or(operator.by), client: None };
@@ -166,7 +171,8 @@ impl Node {
         Ok(matches!(entry.outcome, Outcome::Done { .. }))
     }
 
-    /// Audits a stage of a cluster change. A change whose start was not recorded must not be made.
+    /// Writes the audit record for the start or the end of a change of members or leader. If the
+    /// record of the start fails, the caller must not make the change.
     pub async fn note_cluster_change(
         &self,
         call: Call,
@@ -180,7 +186,9 @@ impl Node {
         self.expect_done("an operator", entry)
     }
 
-    /// The operator for the record of a refused change, or `None` if it gets no record.
+    /// Counts a refused change against the operator's ration. Returns `None` if it gets no audit
+    /// record. Otherwise returns the operator, whose reason now also tells how many refusals were
+    /// left out before.
     pub(super) fn ration_refusal(&self, mut operator: Operator) -> Option<Operator> {
         // Anonymous callers may change everything, so a ration would protect nothing from them.
         if operator.by.is_anonymous() {
@@ -198,8 +206,10 @@ impl Node {
         Some(operator)
     }
 
-    /// The core audits every action. So one that it would refuse is kept out of the log, once the
-    /// operator has used up the ration.
+    /// Commits an action, unless it would be refused and the operator has used up the ration.
+    ///
+    /// The lock table audits every action that it applies, so such an action must be kept out of
+    /// the log. `foresee` predicts the refusal from the current table.
     async fn administer_rationed(
         &self,
         call: Call,
@@ -212,7 +222,8 @@ impl Node {
             match self.ration_refusal(operator.clone()) {
                 Some(with_sum) => operator = with_sum,
                 None => {
-                    // A deposed leader does not know the newest grants and leases.
+                    // Confirm the leadership before refusing from memory. A deposed leader does not
+                    // know the newest grants and leases.
                     self.confirm_read(false).await?;
                     if let Some(refusal) = foreseen() {
                         let value = Outcome::Refused(refusal);
@@ -269,11 +280,12 @@ impl Node {
         Ok(AtRevision { value, revision: table.revision() })
     }
 
-    /// The most records of one [`Node::local_audit`]. Each open dashboard calls it every two seconds.
+    /// The most records that [`Node::local_audit`] returns. The limit keeps the call cheap, because
+    /// each open dashboard makes it every two seconds.
     pub const LOCAL_AUDIT_MAX: usize = 5_000;
 
-    /// The audit records of these dates in this node's copy, newest first, without the rules of
-    /// bindings. It needs no leader.
+    /// The audit records from this period, newest first, without the stored configurations of
+    /// bindings. It reads this node's own copy, and so needs no leader.
     pub async fn local_audit(&self, dates_ms: Range<u64>) -> Result<Vec<AuditEntry>, Failure> {
         let found =
             self.read_history(move |it| it.audit_of(&dates_ms, Self::LOCAL_AUDIT_MAX)).await?;

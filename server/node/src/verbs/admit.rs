@@ -1,11 +1,15 @@
-//! Admits an acquire to the log, or refuses it from the leader's memory.
+//! Admits an acquire to the Raft log, or refuses it from the leader's memory, without a write.
 //!
-//! Admission control is asked up to three times, so that a refused request costs little. The first
+//! The *gate* is admission control: the queue in front of the log, which *sheds* (refuses) requests
+//! in an overload. It is asked up to three times, so that a refused request costs little. The first
 //! two calls matter only while it sheds, and only the last counts the request as in flight.
 //!
 //! 1. [`Node::check_gate_early`] runs before the request is validated.
 //! 2. [`Node::check_gate`] runs before its policies are evaluated, if it may have any.
 //! 3. [`Node::queue_acquire`] makes the final decision.
+//!
+//! A *repeat* is a retry with a known request id. Most checks let it pass, because its first
+//! attempt may have a grant or a *ticket* (a place in the lock's queue) that its client would lose.
 
 use crate::answer::{Call, Failure, Wait};
 use crate::leader::hub::cell::{Acquirer, Cell, ReplyTo};
@@ -23,7 +27,8 @@ use tokio::sync::oneshot;
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Sent {
     Alone(Wait),
-    /// It does not wait, and earlier operations of its batch may free the lock.
+    /// The acquire is part of an ordered batch. It does not wait, and an earlier operation of the
+    /// batch may free its lock.
     InBatch,
 }
 
@@ -41,12 +46,13 @@ impl Sent {
 }
 
 impl Node {
-    /// While the gate sheds, refuses a request that cannot be a repeat, before any work is done for it.
+    /// Fails if the gate would shed a request in `domain` now, so that no work is done for it. Call
+    /// this only for a request without an id, which cannot be a repeat.
     pub fn check_gate_early(&self, call: Call, domain: &str) -> Result<(), Failure> {
         self.batcher().check_known(domain, call.deadline)
     }
 
-    /// While the gate sheds, refuses what it would refuse now, so that no policy is asked about it.
+    /// Fails if the gate would shed this request now, so that no policy is evaluated for it.
     pub fn check_gate(&self, call: Call, request: &Acquire) -> Result<(), Failure> {
         if !self.batcher().is_shedding() {
             return Ok(());
@@ -58,12 +64,16 @@ impl Node {
         self.batcher().check(&asked)
     }
 
-    /// Fails with [`Failure::ContinueAlone`] if the acquire would wait for its lock or in the gate. It
-    /// comes before the policies, so that they are not asked twice.
+    /// Checks an operation of an independent batch, which must not wait. Fails with
+    /// [`Failure::ContinueAlone`] if it would wait for its lock or in the gate.
+    ///
+    /// Call this before the policies. The client will send the acquire again by itself, so they
+    /// would otherwise evaluate it twice.
     pub fn check_no_wait(&self, call: Call, request: &Acquire) -> Result<(), Failure> {
         let table = self.table();
         let is_free = || table.admits(&request.resource, request.mode, request.permits);
-        // A repeat without its wait would not attach to its ticket.
+        // A repeat must come alone too. In a batch it would run without its wait, and so would not
+        // attach to the ticket of its first attempt.
         let would_queue = request.wait && (!is_free() || is_repeat(&table, request));
         drop(table);
         if would_queue {
@@ -76,8 +86,10 @@ impl Node {
         Ok(())
     }
 
-    /// Queues the command for `domain`, unless memory is short, or the table, the token floor, the
-    /// limit on holders, a quota or the gate refuses it.
+    /// Puts the acquire into the gate's queue for `domain`.
+    ///
+    /// Fails if memory is short, if the lock table would surely refuse it, or if the limit on the
+    /// domain's holders, a quota or the gate has no room.
     pub(crate) async fn queue_acquire(
         &self,
         call: Call,
@@ -111,7 +123,11 @@ impl Node {
         Ok(PendingAcquire { client, resolution, admission })
     }
 
-    /// A refusal promises nothing, so it needs no log entry, and contention costs the log nothing.
+    /// Runs the checks that need only the leader's memory. `is_known` says that the table remembers
+    /// the request's id.
+    ///
+    /// A refusal promises nothing, so it needs no log entry. Clients that keep trying for a held
+    /// lock therefore cost the log nothing.
     fn check_from_memory(
         &self,
         table: impl Deref<Target = LockTable>,
@@ -121,8 +137,9 @@ impl Node {
         is_known: bool,
     ) -> Result<QuotaCheck, Failure> {
         let leader = &self.inner.leader;
-        // An earlier operation of a batch may free the lock. A repeat may own it, or must learn that
-        // its grant ended.
+        // The current table does not decide two kinds of request. In a batch, an earlier operation
+        // may free the lock. And a repeat may own the lock already, or must learn that its grant
+        // has ended.
         let may_refuse_from_memory = !sent.is_in_batch() && !is_known;
         if may_refuse_from_memory && let Some(refusal) = table.sure_refusal(request) {
             drop(table);
@@ -144,7 +161,8 @@ impl Node {
         Ok(quota)
     }
 
-    /// A repeat of a live request needs no more disk space.
+    /// Refuses an acquire while the disk is full, unless it repeats a request that has a grant or a
+    /// ticket. Such a repeat needs no more disk space.
     pub(crate) fn check_storage_for(&self, request: &Acquire) -> Result<(), Failure> {
         let lives = |id| self.table().request(&request.owner, id).is_some();
         if !self.inner.leader.reserve.refuses() || request.request_id.as_ref().is_some_and(lives) {
@@ -154,12 +172,13 @@ impl Node {
     }
 }
 
-/// Whether the request has a ticket or a grant already. It would lose that if it were refused.
+/// Whether an earlier attempt of this request has a ticket or a grant. The client would lose that
+/// if the repeat were refused.
 fn is_repeat(table: &LockTable, request: &Acquire) -> bool {
     request.request_id.as_ref().is_some_and(|id| table.request(&request.owner, id).is_some())
 }
 
-/// A request of a domain, with the domain's settings.
+/// Describes a request to the gate, with its domain's weight and latency setting.
 pub(crate) fn gate_request<'a>(table: &LockTable, domain: &'a str, call: Call) -> Request<'a> {
     let share = table.domain(domain).map(|settings| settings.limits.share).unwrap_or_default();
     let strict = share.strict;

@@ -1,4 +1,16 @@
-//! Many operations in one request, each with its own outcome.
+//! Runs an ordered batch: many acquires, renewals and releases in one request, each with its own
+//! result.
+//!
+//! The results must be as if the operations had run one after the other, but waiting for a commit
+//! after each would be slow. So acquires and releases are queued without waiting, and share log
+//! entries. To *settle* them is to wait for their outcomes. That is done early only when a later
+//! operation depends on them.
+//!
+//! Two things could break the order. Admission control has a queue for each domain and lets
+//! releases go first, so all acquires of a batch, and the releases after them, use one domain's
+//! queue. And a renewal needs a round of heartbeats instead of a log entry, so the operations
+//! before it are settled first. Renewals that do not depend on their place are moved to the start
+//! or the end, where they share one round.
 
 use crate::answer::{ANSWER_WITHIN, AtRevision, Call, Failure, Granted, Released, Renewed};
 use crate::leader::batcher::await_commit;
@@ -40,7 +52,8 @@ pub enum Operated {
 }
 
 impl Operated {
-    /// A result waits for the slowest operation of its batch.
+    /// Reduces the remaining validity by the time for which this result has waited for the rest of
+    /// its batch.
     pub fn bring_up_to_date(&mut self, call: Call) {
         match self {
             Self::Granted(granted) => granted.validity.bring_up_to_date(call),
@@ -53,7 +66,7 @@ impl Operated {
     }
 }
 
-/// Grants and their new TTLs, by position in the batch.
+/// The grants to renew and their new TTLs, by their position in the batch.
 type Renewals = BTreeMap<usize, (GrantRef, Option<NewTtl>)>;
 
 /// An operation that is in the queue of proposals, or done.
@@ -65,11 +78,11 @@ enum Pending<'a> {
 }
 
 impl Node {
-    /// Runs operations in order, in as few log entries as possible. Each has its own result; the
-    /// outer error means that none was started. It drops `until_counted` as soon as [`Node::load`] counts
-    /// every acquire.
+    /// Runs operations in order, in as few log entries as possible. Each has its own result, and
+    /// the outer error means that none was started.
     ///
-    /// One queue keeps the order of the acquires: that of the domain which most of them are of.
+    /// `until_counted` is a guard of the caller, which is dropped as soon as [`Node::client_load`]
+    /// counts every acquire of the batch.
     pub async fn batch(
         &self,
         call: Call,
@@ -83,12 +96,14 @@ impl Node {
         });
         let highest_held = holding.map(|named| named.token).max();
         self.confirm_if_unknown(highest_held).await?;
-        // Renewals share their quorum rounds before or after the rest, unless their place matters.
+        // Run the renewals whose place does not matter together, before or after all other
+        // operations, so that they share their quorum rounds.
         let (early, late) = self.movable_renewals(&operations);
         let mut renewed = self.renew_together(call, early).await;
         let mut results = Vec::with_capacity(operations.len());
         let mut pending = Vec::new();
-        // There is one response: a client that leaves before it has received no grant.
+        // The acquires are marked as answered only at the end. There is one response, so a client
+        // that hangs up before it has received none of the grants.
         let mut undelivered = Vec::new();
         let domain = main_domain(&operations);
         let mut until_counted = Some(until_counted);
@@ -98,9 +113,10 @@ impl Node {
                 continue;
             }
             let settle_first = match &operation {
-                // A renewal takes no entry, so the log does not keep its order.
+                // A renewal normally needs no log entry, so it could overtake the queued
+                // operations.
                 Operation::Renew(..) => true,
-                // An earlier release may make room.
+                // If the client's quota is used up, an earlier release of this batch may make room.
                 Operation::Acquire(request) => self.inner.leader.quota.is_reached(
                     &self.table(),
                     Demand::Grant(request),
@@ -145,14 +161,16 @@ impl Node {
         Ok(AtRevision { value: results, revision })
     }
 
-    /// Lets the operations that this thread starts next share their log entry, which leaves when the
-    /// result is dropped. Drop it before the next `await`, or other requests would wait for it too.
+    /// Makes the operations that this thread starts next share a log entry, which goes to Raft when
+    /// the returned guard is dropped. Drop it before the next `await`, or other requests would wait
+    /// for it too.
     #[must_use]
     pub fn expect_batch(&self) -> impl Sized + use<> {
         self.batcher().expect_company()
     }
 
-    /// The renewals that can go first, and those of the others that can go last.
+    /// Returns the renewals that can run before all other operations, and those of the rest that
+    /// can run after them.
     fn movable_renewals(&self, operations: &[Operation]) -> (Renewals, Renewals) {
         if !operations.iter().any(|it| matches!(it, Operation::Renew(..))) {
             return Default::default();
@@ -163,7 +181,9 @@ impl Node {
         (early, late)
     }
 
-    /// The renewals that have nothing to do with any operation before them.
+    /// The renewals that depend on no operation which `operations` yields before them. A renewal
+    /// depends on an acquire of its lock, a release of its grant, and a renewal of its lease with
+    /// another TTL.
     fn independent_renewals<'a>(
         &self,
         operations: impl Iterator<Item = (usize, &'a Operation)>,
@@ -224,7 +244,8 @@ impl Node {
         ))
     }
 
-    /// A release goes first, unless it must stay `behind` the batch's acquires in that domain's queue.
+    /// Queues a release. It normally overtakes all queued acquires. With `behind`, it joins the
+    /// queue of that domain instead, and so stays behind the earlier acquires of its batch.
     fn begin_release(
         &self,
         call: Call,
@@ -244,6 +265,7 @@ impl Node {
         Ok(Pending::Release(grant.clone(), answer))
     }
 
+    /// Sends the queued operations to Raft, and appends their results to `results` in order.
     async fn settle_all<'a>(
         &'a self,
         call: Call,
@@ -280,7 +302,7 @@ impl Node {
     }
 }
 
-/// The domain of most acquires.
+/// The domain that most of the acquires belong to. The whole batch uses that domain's queue.
 fn main_domain(operations: &[Operation]) -> String {
     let mut counts = BTreeMap::new();
     for operation in operations {

@@ -1,4 +1,9 @@
-//! Reads the replicated catalog, and commits single writes to it. `change_catalog` orders them.
+//! Reads the catalog, and commits single writes to it.
+//!
+//! The *catalog* is a replicated map from keys to bytes, in which higher layers store policies,
+//! bindings and credentials. It has one version for all keys, and a write takes effect only if that
+//! version is still the expected one. `change_catalog` builds on this for changes that need several
+//! writes.
 
 use crate::answer::{AtRevision, Call, Failure};
 use crate::leader::propose::Class;
@@ -10,7 +15,7 @@ use leasehold_core::command::{self, WriteCatalog};
 use leasehold_core::{Catalog, Command};
 use std::sync::Arc;
 
-/// What the audit and the watchers learn of a write.
+/// Describes a write of the catalog for the audit log and for watchers.
 #[derive(Debug, Clone)]
 pub struct CatalogAudit {
     /// Who writes, and why.
@@ -21,7 +26,7 @@ pub struct CatalogAudit {
     pub target: Arc<str>,
 }
 
-/// The start of the catalog's keys for credentials.
+/// The prefix of the keys under which the catalog stores credentials.
 pub const CREDENTIAL_KEYS: &str = "credential/";
 /// While the catalog has this key, every member requires credentials.
 pub const AUTH_REQUIRED_KEY: &str = "access/closed";
@@ -67,15 +72,19 @@ impl Node {
         self.table().command_version()
     }
 
-    /// Audits a change that was refused.
+    /// Writes the audit record of a refused change, unless the operator has used up the daily limit
+    /// on such records.
     pub async fn note_refused_change(&self, audit: CatalogAudit) -> Result<(), Failure> {
         let action = command::Action::RefuseCatalog { action: audit.action, target: audit.target };
         let Some(operator) = self.ration_refusal(audit.operator) else { return Ok(()) };
         self.administer(Call::now(), operator, action).await.map(drop)
     }
 
-    /// Sets or, with `None`, removes keys if the version is as `expected`. The last write of a key
-    /// counts. Returns the new version. A full disk refuses a write that grows the catalog.
+    /// Sets keys, or removes those whose value is `None`, if the catalog's version is `expected`.
+    /// Returns the new version.
+    ///
+    /// If `writes` names a key twice, the later value counts. On a full disk, a write that would
+    /// enlarge the catalog is refused.
     pub async fn write_catalog(
         &self,
         call: Call,
@@ -86,7 +95,9 @@ impl Node {
         self.write_and_rebind(call, expected, writes, audit, Vec::new()).await
     }
 
-    /// The same, for a write that changes the enforced bindings of the locks with these prefixes.
+    /// As [`Node::write_catalog`], for a write that changes the enforced policy bindings of the
+    /// locks whose names have these `prefixes`. Earlier verdicts on those locks become outdated, so
+    /// their waiters are evaluated again.
     pub(super) async fn write_and_rebind(
         &self,
         call: Call,
@@ -103,12 +114,14 @@ impl Node {
             command::CatalogAudit { by, source, reason, action, target }
         });
         let write = Box::new(WriteCatalog { expected, writes, audit, rebinds: Some(prefixes) });
-        // Before the log too: no frame could carry an oversized entry to a follower.
+        // The state machine checks the limits too, but that is too late for an oversized write: no
+        // message could carry its log entry to a follower.
         let catalog = self.catalog();
         if catalog.check(&write).map_err(|refusal| self.explain(refusal))? > catalog.bytes() {
             self.check_storage()?;
         }
-        // Ahead of acquires: an operator must get through an overload.
+        // The class `Release` goes ahead of acquires, so that an operator gets through in an
+        // overload.
         let entry = self
             .batcher()
             .commit(Class::Release, Command::WriteCatalog(write), call.deadline)

@@ -1,4 +1,12 @@
-//! Changes the catalog, one change at a time. All of its keys share one version.
+//! Changes the catalog, the replicated map that stores policies, bindings and credentials.
+//!
+//! All keys of the catalog share one version, and a write fails if that version has changed. Two
+//! concurrent changes would therefore make each other fail, so each takes the [`CatalogLock`]
+//! first.
+//!
+//! A change may be too large for one log entry, as the upload of a policy is. It then consists of
+//! *prepare* writes, which store its chunks, and a final *commit* write, which puts it into effect
+//! and is audited.
 
 use crate::answer::{CATALOG_WAITERS_MAX, Call, Failure};
 use crate::node::Node;
@@ -11,15 +19,17 @@ use tokio::sync::{OwnedMutexGuard, oneshot};
 /// Keys with their new values. `None` removes a key.
 pub type CatalogWrites = Vec<(Arc<str>, Option<Arc<[u8]>>)>;
 
-/// The right to change the catalog, among the requests of this node.
+/// The exclusive right to change the catalog. It is a mutex in this process, and does not bind
+/// another leader.
 #[derive(Debug)]
 pub struct CatalogLock {
     node: Node,
+    /// The name prefixes of the locks whose enforced bindings the change alters.
     rebinds: Vec<Arc<str>>,
     _guard: OwnedMutexGuard<()>,
 }
 
-/// What the other changes do while one of several commands is written.
+/// Whether waiting changes may interrupt a change between two of its writes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Others {
     Wait,
@@ -27,7 +37,7 @@ enum Others {
 }
 
 impl Node {
-    /// Waits for the changes before this one. It fails at once if too many are waiting.
+    /// Waits until the earlier changes are done. Fails at once if too many are waiting.
     pub async fn lock_catalog(&self) -> Result<CatalogLock, Failure> {
         let leader = &self.inner.leader;
         let _waiting = leader.catalog_waiters.try_acquire().map_err(|_| Failure::CatalogBusy)?;
@@ -37,14 +47,16 @@ impl Node {
 }
 
 impl CatalogLock {
-    /// Says that the change is one of the enforced bindings of the locks with these prefixes.
+    /// Declares that the change alters the enforced bindings of the locks whose names have these
+    /// prefixes. Earlier verdicts on those locks become outdated with it.
     #[must_use]
     pub fn rebinding(self, prefixes: Vec<Arc<str>>) -> Self {
         Self { rebinds: prefixes, ..self }
     }
 
-    /// Writes each of `prepare` and then `commit`, if the catalog is still at `version`. Returns the
-    /// revision. The change is completed also if the future is dropped.
+    /// Commits each write of `prepare` and then `commit`, if the catalog is still at `version`.
+    /// Returns the revision of the last write. The change is completed even if the future is
+    /// dropped.
     pub async fn write(
         self,
         version: u64,
@@ -56,8 +68,9 @@ impl CatalogLock {
         written.ok_or(Failure::UNKNOWN)
     }
 
-    /// As [`Self::write`], but it stops after any of `prepare` if another change waits. Then it
-    /// returns `None`.
+    /// As [`Self::write`], but if another change is waiting after a write of `prepare`, it stops
+    /// and returns `None`. So a long upload does not hold up an urgent change. The caller then
+    /// takes the lock again, and continues.
     pub async fn write_or_give_way(
         self,
         version: u64,
@@ -68,6 +81,8 @@ impl CatalogLock {
         self.write_detached(version, prepare, commit, audit, Others::GoFirst).await
     }
 
+    /// Runs the writes in a task of its own, so that a client's hang-up neither stops the change
+    /// half way nor releases the lock early.
     async fn write_detached(
         self,
         version: u64,
@@ -80,12 +95,13 @@ impl CatalogLock {
         runtime::spawn(async move {
             let written = self.write_in_steps(version, prepare, commit, audit, others).await;
             drop(self);
-            // It fails only if the client is gone.
+            // Sending fails only if the client is gone.
             let _ = send.send(written);
         });
         match written.await.unwrap_or(Err(Failure::UNKNOWN)) {
-            // The version is no precondition of the client's. It differs only after another leader's
-            // change, or after one whose outcome was unknown.
+            // The client did not ask for this version, so do not report a failed precondition. The
+            // version differs only after a change by another leader, or after one whose outcome was
+            // unknown.
             Err(Failure::Refused(Refusal::VersionDiffers { .. })) => Err(Failure::CatalogChanged),
             written => written,
         }

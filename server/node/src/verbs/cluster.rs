@@ -1,4 +1,9 @@
-//! Cluster status, forwarding, membership changes and leadership transfer.
+//! The methods of [`Node`] that concern its cluster: status, forwarding to the leader, changes of
+//! members, and leadership transfer. Most only pass the call on to the modules `cluster`,
+//! `membership` and `leader::succession`.
+//!
+//! Methods that reach openraft's generics return a boxed future and are never inlined, so that the
+//! crates which call them need not compile those generics again.
 
 use crate::answer::Failure;
 use crate::cluster::membership_state::Removed;
@@ -21,7 +26,8 @@ use openraft::async_runtime::WatchReceiver as _;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-/// A longer body is forwarded in the session for uploads.
+/// A body above this size is forwarded over a separate connection, so that other requests do not
+/// queue behind it.
 const UPLOAD_ABOVE_BYTES: usize = 1 << 20;
 
 impl Node {
@@ -31,13 +37,15 @@ impl Node {
         self.table().cluster()
     }
 
-    /// The same once this node serves. It never waits for the table.
+    /// The cluster id, or `None` until this node serves. Unlike [`Node::cluster`], this never waits
+    /// for the lock table.
     #[must_use]
     pub fn served_cluster(&self) -> Option<ClusterId> {
         self.inner.cluster.served_id.get().copied()
     }
 
-    /// What this node has found at the addresses that it was given.
+    /// What this node has found at the addresses of `--peers` and `--join`, such as a node of
+    /// another cluster.
     #[must_use]
     pub fn surroundings(&self) -> Surroundings {
         self.inner.cluster.surroundings.lock().clone()
@@ -61,7 +69,7 @@ impl Node {
         self.inner.replica.leader()
     }
 
-    /// How many milliseconds ago this node saw that leader replace another, if it did.
+    /// How many milliseconds ago this node saw the current leader replace another, if it did.
     #[must_use]
     pub fn leader_age_ms(&self) -> Option<u64> {
         self.inner.replica.leader_age().map(crate::runtime::ms)
@@ -105,7 +113,8 @@ impl Node {
         self.inner.replica.membership.waits_for()
     }
 
-    /// What an admin should do, while this node waits for its move to be confirmed.
+    /// The advice for an admin, if this node has a new address and waits for
+    /// `leasehold cluster confirm-move`.
     #[must_use]
     pub fn move_advice(&self) -> Option<&'static str> {
         self.waits_for()?.contains(ADVICE).then_some(ADVICE)
@@ -151,7 +160,8 @@ impl Node {
             Priority::First => &cluster.first_forwarder,
             Priority::Ordinary => &cluster.forwarder,
         };
-        // Nothing is sent yet, so the request need not wait for a leader that has been replaced.
+        // If the leader is replaced while this node still connects to it, give up at once. Nothing
+        // has been sent, so the caller can safely try the new leader.
         tokio::select! {
             biased;
             waited = forwarder.connect(leader, &member) => request.elapsed += waited?,
@@ -165,13 +175,14 @@ impl Node {
         let _ = self.inner.cluster.answers.set(answers);
     }
 
-    /// Waits until a request that failed at leader `before` can be retried; false on time-out.
+    /// Waits until a request that failed at leader `before` can be retried; false on timeout.
     #[inline(never)]
     pub fn led_again(&self, before: u64, within: Duration) -> BoxFuture<'_, bool> {
         Box::pin(self.inner.replica.led_again(before, within))
     }
 
-    /// The end of the election, if the leader was lost a moment ago.
+    /// If the leader was lost a moment ago, returns a future that completes when the election is
+    /// over.
     #[inline(never)]
     pub fn election(&self) -> Option<BoxFuture<'static, ()>> {
         let replica =
@@ -193,8 +204,9 @@ impl Node {
         network
     }
 
-    /// How long ago this leader's latest standstill began and was last seen, if there is news of it
-    /// since the last call. In a standstill it is frozen, or commits nothing, for 5 s or more.
+    /// Takes the record of this leader's latest *standstill*, a time of 5 s or more in which it was
+    /// frozen or committed nothing. Returns how long ago that began, and how long ago it was last
+    /// seen. `None` if nothing new has been recorded since the last call.
     #[must_use]
     pub fn take_standstill(&self) -> Option<[Duration; 2]> {
         let time = self.inner.leader.hub.standstill.lock().take()?;
@@ -215,8 +227,8 @@ impl Node {
         })
     }
 
-    /// Confirms that all members have moved to the `join` addresses, unless an original answers.
-    /// The first leader writes the audit record.
+    /// Confirms that all members have moved to the `join` addresses. Fails if a node may still run
+    /// at an old address. There is no leader yet, so the next one writes the audit record.
     #[inline(never)]
     pub fn confirm_move(
         &self,
@@ -231,22 +243,26 @@ impl Node {
         Box::pin(async move { relocation.confirm(author).await })
     }
 
-    /// Adds a learner, which must be reachable, empty and have this id. A member stays as it is.
+    /// Adds the node at `peer` as a learner. It must be reachable, be empty and have this id. If
+    /// that node is a member already, nothing changes.
     #[inline(never)]
     pub fn add_learner(&self, id: u64, peer: &str) -> BoxFuture<'_, Result<(), MembershipError>> {
         let members = &self.inner.cluster.reconfigurer;
         Box::pin(members.change(format!("adding node {id}"), members.clone().add(id, peer.into())))
     }
 
-    /// Makes a learner that has caught up a voter. A voter stays one.
+    /// Promotes a learner that has caught up to a voter. If it is a voter already, nothing changes.
     #[inline(never)]
     pub fn promote(&self, id: u64) -> BoxFuture<'_, Result<(), MembershipError>> {
         let members = &self.inner.cluster.reconfigurer;
         Box::pin(members.change(format!("promoting node {id}"), members.clone().promote(id)))
     }
 
-    /// Removes a member, reachable or not, which then stops. A leader first hands over. A removal
-    /// that leaves no reachable quorum cannot be forced: it could never commit.
+    /// Removes a member, which need not be reachable, and which stops when it learns of that. A
+    /// leader that is removed first hands over its role.
+    ///
+    /// A removal that would leave no reachable quorum is refused. It cannot be forced, because it
+    /// could never be committed.
     #[inline(never)]
     pub fn remove(&self, id: u64) -> BoxFuture<'_, Result<(), MembershipError>> {
         let members = &self.inner.cluster.reconfigurer;
@@ -267,7 +283,8 @@ impl Node {
         Box::pin(self.inner.cluster.succession.depart())
     }
 
-    /// Lets the policies count in the choice of the next leader. Only the first call has an effect.
+    /// Sets the source that tells which policies each member cannot run, so that the leadership
+    /// goes to a member that can. Only the first call has an effect.
     pub fn rank_successors_with(&self, policies: Weak<dyn PolicyLacks>) {
         let _ = self.inner.cluster.succession.policies.set(policies);
     }

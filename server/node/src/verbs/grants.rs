@@ -1,4 +1,11 @@
-//! Queries over live and ended grants.
+//! Lists and looks up grants, both live and ended, for `GET /v1/grants`.
+//!
+//! Live grants are in the lock table, and ended ones in the history. A list has all live grants
+//! first, so its cursor ([`PageEnd`]) says in which of the two parts a page has ended. The table is
+//! read in short steps, because no log entry can be applied while it is locked.
+//!
+//! The history does not record who has force-released or revoked a grant. That *order* of an
+//! operator is looked up in the audit log.
 
 use super::lists::CENSUS_MAX;
 use crate::answer::{AtRevision, Failure, Holder, Page};
@@ -13,30 +20,32 @@ use std::fmt;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-/// After this long, a search that has found something returns a short page with a cursor.
+/// How long a read of the history tries to fill its page. If it has found anything by then, it
+/// returns a short page with a cursor.
 const FILL_TIME: Duration = Duration::from_secs(1);
-/// More grants than revocations end in one millisecond: one ends 256 at a time by default.
+/// The most records that [`Node::has_revoked_grant`] reads. Revocations end fewer grants than this
+/// in one millisecond, because by default a lease ends in steps of 256.
 const REVOKED_AT_ONCE: usize = 4_096;
 
-/// Audit records per read.
+/// How many audit records are read at a time.
 const AUDIT_PAGE: usize = 64;
 
-/// Which grants.
+/// Selects the grants of a list.
 #[derive(Debug, Clone, Default)]
 pub struct GrantsFilter {
-    /// Only of the resources in this scope.
+    /// Only grants of the resources in this scope.
     pub scope: Scope,
-    /// Only of this resource.
+    /// Only grants of this resource.
     pub resource: Option<ResourceName>,
-    /// Only of the resources whose names start with this.
+    /// Only grants of the resources whose names start with this.
     pub prefix: Option<String>,
-    /// Only of this client.
+    /// Only grants of this client.
     pub client: Option<ClientId>,
-    /// Only those that were valid at this instant or later, by the service's wall clocks.
+    /// Only grants that were valid at this instant or later, by the service's wall clocks.
     pub from_ms: Option<u64>,
-    /// Only those that were valid at this instant or earlier.
+    /// Only grants that were valid at this instant or earlier.
     pub to_ms: Option<u64>,
-    /// Only those that ended so.
+    /// Only grants that ended in this way, such as by expiry.
     pub how: Option<EndedHow>,
 }
 
@@ -49,13 +58,15 @@ impl GrantsFilter {
             && self.to_ms.is_none_or(|to_ms| grant.granted_at_ms <= to_ms)
     }
 
-    /// A census of the locks that the live grants must belong to, if those are only a few locks.
+    /// If the scope or the prefix selects only a few locks, collects their grants in a [`Census`].
+    /// That is cheaper than scanning the grants of all other locks for them.
     fn census(&self, table: &LockTable) -> Option<Census> {
         let (scope, prefix) = (self.scope.clone(), self.prefix.clone());
         let locks = LockFilter { scope, prefix, ..LockFilter::default() };
         locks.skips_names().then(|| Census::take(table, &locks, CENSUS_MAX))?
     }
 
+    /// The index of the history that narrows the search most.
     fn index(&self) -> Filter {
         match (&self.resource, &self.client, self.from_ms) {
             (Some(resource), _, _) => Filter::Resource(resource.clone()),
@@ -79,13 +90,13 @@ pub struct GrantSeen {
     pub renewed_at_ms: Option<u64>,
     /// What the client attached to its lease.
     pub lease_metadata: Option<Metadata>,
-    /// The operator's order that ended it, while the audit has it.
+    /// The operator's command that ended the grant, for as long as the audit log has its record.
     pub ended_by: Option<Administer>,
 }
 
 impl GrantSeen {
-    /// Whether it was valid at an instant, by the service's wall clocks: from its grant on, and
-    /// not any more when it ended.
+    /// Whether the grant was valid at an instant, by the service's wall clocks. The moment of the
+    /// grant counts as valid, and the moment of its end does not.
     #[must_use]
     pub fn was_valid_at(&self, at_ms: u64) -> bool {
         let ended = self.ended.is_some_and(|(_, ended_at_ms)| ended_at_ms <= at_ms);
@@ -133,14 +144,16 @@ pub enum NoGrant {
     Forgotten,
 }
 
-/// Where a page ended: the live grants come first.
+/// The cursor of a list: where a page has ended. As text it begins with `l`, `c` or `e`, in the
+/// order of the variants.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum PageEnd {
-    /// After the live grant with this token.
+    /// The page ended after the live grant with this token.
     Live(Token),
-    /// After this entry of the client index.
+    /// In the list of one client, the page ended after this entry of the table's index by client.
     Of(Piece),
-    /// After all live ones, and after this ended one.
+    /// All live grants have been listed. The page ended at this position in the history, or with
+    /// `None` before its first record.
     Ended(Option<Cursor>),
 }
 
@@ -195,8 +208,9 @@ impl GrantsFilter {
 }
 
 impl Node {
-    /// Grants, the live ones first, then those that ended, each newest first. `after` is the
-    /// `next` of the page before. A short page may have a next one; an empty page is the last.
+    /// A page of grants: the live ones first and then the ended ones, each newest first. `after` is
+    /// the `next` of the previous page. A page with fewer than `limit` grants may still have a next
+    /// one, but an empty page is the last.
     pub async fn grants(
         &self,
         filter: GrantsFilter,
@@ -207,7 +221,8 @@ impl Node {
         let end = after.and_then(PageEnd::parse);
         let AtRevision { value: (items, mut next), revision } =
             self.read_live(&filter, end, limit).await;
-        // A cursor must not lead to an empty page.
+        // An empty page would end the list for its reader. So return a cursor into the live grants
+        // only if another one matches.
         if next.is_some() && self.read_live(&filter, next, 1).await.value.0.is_empty() {
             next = None;
         }
@@ -221,7 +236,7 @@ impl Node {
                 _ => None,
             };
             let (ended, cursor) = self.read_ended(filter, before, limit - seen.len()).await?;
-            // A grant that ended between the two reads appears in both.
+            // A grant that ended between the two reads is in both results, so drop its second copy.
             let ended = ended
                 .into_iter()
                 .filter(|record| seen.iter().all(|live| live.grant.token != record.grant.token))
@@ -250,6 +265,8 @@ impl Node {
         .await
     }
 
+    /// Up to `limit` ended grants after the cursor `before`, newest first, and the cursor if more
+    /// may follow.
     async fn read_ended(
         &self,
         filter: GrantsFilter,
@@ -343,8 +360,10 @@ impl Node {
         }
     }
 
-    /// Adds from the audit who forced or revoked these grants. An order was given while its grant
-    /// was valid, so the audit records of all other times are skipped.
+    /// Adds to each force-released or revoked grant the operator's order from the audit log.
+    ///
+    /// An order was given while its grant was valid. So the search goes back from the newest end of
+    /// a grant that still lacks its order, and skips the times in which no such grant was valid.
     pub(super) async fn with_orders(
         &self,
         records: Vec<Arc<GrantRecord>>,
@@ -372,7 +391,8 @@ impl Node {
     }
 }
 
-/// Live grants after `end`, and the next cursor.
+/// One step of the search for live grants after `end`, in the index that suits the filter. Returns
+/// those found, and the cursor if the search is not over.
 fn live(
     table: &LockTable,
     filter: &GrantsFilter,

@@ -1,4 +1,9 @@
-//! Checks the grants that an acquire says its client holds.
+//! Checks the list `holding` of an acquire, in which the client declares the grants that it already
+//! has.
+//!
+//! The lock table uses that list to detect deadlocks, and silently ignores an entry that is not a
+//! grant of the caller. A client that sent wrong entries would have no deadlock detection, and
+//! never know. So such an acquire is refused here.
 
 use crate::answer::Failure;
 use crate::node::Node;
@@ -6,15 +11,18 @@ use leasehold_core::Token;
 use leasehold_core::command::Acquire;
 
 impl Node {
-    /// Refuses a `holding` entry that deadlock detection would ignore. An ended grant of the caller
-    /// passes: the caller may not know of the end yet.
+    /// Fails if an entry of `holding` names a token that was never issued, or a grant of another
+    /// client or resource. An ended grant of the caller passes, because the caller may not know of
+    /// its end yet.
     pub(crate) async fn check_holding(&self, request: &Acquire) -> Result<(), Failure> {
         let highest = request.holding.iter().map(|named| named.token).max();
         self.confirm_if_unknown(highest).await?;
         self.check_confirmed_holding(request).await
     }
 
-    /// A deposed leader does not know the newest tokens, and must not call one of them unissued.
+    /// If `token` is above this node's last token, has a quorum confirm that this node still leads.
+    /// A deposed leader does not know the newest tokens, and would wrongly report that one was
+    /// never issued.
     pub(crate) async fn confirm_if_unknown(&self, token: Option<Token>) -> Result<(), Failure> {
         if token.is_some_and(|token| token > self.table().last_token()) {
             self.inner.leader.confirmer.confirm().await?;
@@ -32,7 +40,8 @@ impl Node {
             }
             let is_wrong = match &grant {
                 Some(grant) => grant.resource != named.resource || *grant.owner != request.owner,
-                // One that was issued has left the history.
+                // If the token was issued, the history has dropped its record. The entry cannot be
+                // checked then, and passes.
                 None => !was_issued,
             };
             if is_wrong {

@@ -1,4 +1,7 @@
-//! Leases that hold many grants: opened and ended.
+//! Opens and ends the leases that a client manages itself, and to which it can attach many locks.
+//!
+//! Opening a lease adds to the state, so it passes the same checks as an acquire: disk space,
+//! memory, quotas and admission control. Ending a lease frees resources, and skips those checks.
 
 use crate::answer::{AtRevision, Call, Failure, Opened, Validity};
 use crate::leader::batcher::await_commit;
@@ -15,7 +18,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 impl Node {
-    /// Opens a lease.
+    /// Opens a lease, whose TTL counts from when its log entry was handed to Raft.
     pub async fn open_lease(
         &self,
         call: Call,
@@ -47,7 +50,8 @@ impl Node {
         }
     }
 
-    /// Ends a lease at once. The grants and tickets of a large one end in pieces afterwards.
+    /// Ends a lease at once. If it has very many grants and waiters, later log entries remove them
+    /// in steps.
     pub async fn end_lease(
         &self,
         call: Call,

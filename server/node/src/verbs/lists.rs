@@ -1,7 +1,15 @@
-//! Pages of locks, leases and clients.
+//! Pages of the live locks, leases and clients.
 //!
-//! Cursors are opaque, and a list refuses those of other lists. A lease id is a credential, so only
-//! the cursors of the lease list contain one.
+//! No log entry can be applied while the lock table is being read. So a list that may have to
+//! search far reads the table in short steps, and releases it in between.
+//!
+//! A caller's *scope* is the set of resources that its credential may see. If a scope has only a
+//! few grants and *tickets* (places in queues), they are first collected in a [`Census`]. That is
+//! cheaper than scanning the leases or clients of all other teams.
+//!
+//! A cursor names the last item of its page, and is opaque to clients. Each list refuses the
+//! cursors of other lists. A lease id is a secret, so only the cursors of the lease list contain
+//! one. A `Piece` is a position in the table's index of one client's grants and tickets.
 
 use crate::answer::{AtRevision, Failure, Holder, LeaseStatus, Page};
 use crate::node::Node;
@@ -15,12 +23,12 @@ use leasehold_core::{
 };
 use std::collections::BTreeSet;
 
-/// Index entries that a search reads while it holds the table.
+/// The most index entries that a search reads before it releases the table's lock.
 const SEARCH_STEP: usize = 500;
 /// The most grants and tickets in a [`Census`] that is taken under the table's lock.
 pub(super) const CENSUS_MAX: usize = 2_000;
 
-/// Which locks are listed.
+/// Selects the locks of a list, and its page.
 #[derive(Debug, Clone, Default)]
 pub struct LocksFilter {
     /// Only names in this scope.
@@ -35,7 +43,7 @@ pub struct LocksFilter {
     pub state: Option<LockState>,
     /// Only elections, or only other locks.
     pub election: Option<bool>,
-    /// Only names that contain this, in any case.
+    /// Only names that contain this text, in upper or lower case.
     pub search: Option<String>,
     /// The order. Without one, a search goes by name and other lists by their index.
     pub sort: Option<LockOrder>,
@@ -43,7 +51,7 @@ pub struct LocksFilter {
     pub limit: usize,
     /// Where the page before ended.
     pub after: Option<LocksAfter>,
-    /// Where the page before ended, with `search` or `sort`.
+    /// Where the previous page ended, in a list with `search` or `sort`.
     pub after_key: Option<SortKey>,
 }
 
@@ -69,16 +77,17 @@ pub struct LockSummary {
     pub permits: Option<u16>,
     /// The number of waiters.
     pub queue_length: usize,
-    /// When the oldest of them asked.
+    /// When the oldest waiter joined the queue.
     pub waiting_since_ms: Option<u64>,
 }
 
 /// Which leases are listed.
 #[derive(Debug, Clone, Default)]
 pub struct LeasesFilter {
-    /// Only leases with something in this scope, and nothing outside of it.
+    /// Only leases that have a grant or a waiter in this scope, and none outside of it.
     pub scope: Scope,
-    /// An empty lease is in the scope if one of these has opened it.
+    /// A lease without grants and waiters counts as in the scope if one of these principals has
+    /// opened it.
     pub principals: BTreeSet<Principal>,
     /// Only leases of this client.
     pub client: Option<ClientId>,
@@ -94,20 +103,21 @@ const LEASES_SAMPLED: usize = 16;
 /// A client in a list.
 #[derive(Debug, Clone)]
 pub struct ClientStatus {
-    /// Its name and counts.
+    /// The client's name, and the numbers of its leases, grants and waiters.
     pub view: ClientView,
-    /// Of its first leases, the one that was renewed or opened last.
+    /// The lease that was renewed or opened last, among a sample of the client's leases. It tells
+    /// the client's address.
     pub lease: Option<LeaseStatus>,
 }
 
 /// Which clients are listed.
 #[derive(Debug, Clone, Default)]
 pub struct ClientsFilter {
-    /// Only clients with something in this scope, and nothing outside of it.
+    /// Only clients that have a grant or a waiter in this scope, and none outside of it.
     pub scope: Scope,
-    /// Only this label, under whatever principal.
+    /// Only clients with this client id, under any principal.
     pub client: Option<ClientId>,
-    /// Only labels that contain this, in any case.
+    /// Only client ids that contain this text, in upper or lower case.
     pub search: Option<String>,
     /// How many a page has at most.
     pub limit: usize,
@@ -183,6 +193,7 @@ impl ClientsFilter {
     }
 }
 
+/// The first letter of a cursor in this order, by which a cursor of another order is refused.
 fn cursor_kind(order: LockOrder) -> char {
     match order {
         LockOrder::Name => 's',
@@ -207,7 +218,8 @@ fn write_leases(after: LeasesAfter) -> String {
     }
 }
 
-/// Both names may contain any character, so a length prefix separates them.
+/// The cursor after a client: its principal and its client id. Both may contain any character, so
+/// the principal's length separates them.
 fn write_owner(owner: &Owner) -> String {
     format!("{}.{}{}", owner.principal.as_str().len(), owner.principal, owner.client)
 }
@@ -220,7 +232,8 @@ fn read_owner(cursor: &str) -> Option<Owner> {
     (write_owner(&owner) == cursor).then_some(owner)
 }
 
-/// A census for a list that is limited to a small scope. One client's list has an index of its own.
+/// Takes a census if the list is limited to a scope, and that scope is small. The list of a single
+/// client needs none, because the table has an index by client.
 fn census_for(table: &LockTable, scope: &Scope, client: Option<&ClientId>) -> Option<Census> {
     let filter = LockFilter { scope: scope.clone(), ..LockFilter::default() };
     (client.is_none() && !scope.is_whole()).then(|| Census::take(table, &filter, CENSUS_MAX))?
@@ -242,6 +255,8 @@ impl Node {
             Some(order) => {
                 let text = search.unwrap_or_default();
                 let mut search = LockSearch::new(filter, &text, order, after_key, limit);
+                // For some filters there are two ways to find the page, and either may be much
+                // faster. Run both in turn, and take the first result.
                 let mut alternative = search.alternative();
                 let cursor = |(rank, name)| format!("{}{rank}.{name}", cursor_kind(order));
                 self.read_in_steps(|table| {
@@ -279,8 +294,9 @@ impl Node {
         .await
     }
 
-    /// Releases the table between steps. The revision is that of the first, so that a watch from it
-    /// misses nothing.
+    /// Calls `step` with the locked table until it returns a value, and releases the lock between
+    /// the calls. The result has the revision of the first step, so that a watch from that revision
+    /// misses no change.
     pub(super) async fn read_in_steps<T>(
         &self,
         mut step: impl FnMut(&LockTable) -> Option<T>,
@@ -298,8 +314,8 @@ impl Node {
         }
     }
 
-    /// The [`Census::totals`] of a scope. A large scope is counted in a copy-on-write clone of the
-    /// table, so that applying does not wait.
+    /// The numbers of locks, grants, waiters, leases and clients in a scope. A large scope is
+    /// counted in a copy-on-write clone of the table, so that log entries can be applied meanwhile.
     pub async fn count(&self, scope: Scope) -> [usize; 5] {
         let filter = LockFilter { scope, ..LockFilter::default() };
         if let Some(census) = Census::take(&self.table(), &filter, CENSUS_MAX) {
@@ -317,8 +333,11 @@ impl Node {
         table.lease_view(lease, 0).is_some_and(|view| filter.covers(&table, &view))
     }
 
-    /// A page of the items of `list` that are in a scope. A cursor names its item, so the page ends
-    /// at one of those. It has a cursor only if another such item follows.
+    /// A page of those items of `list` that pass `is_within`. With `takes_all`, every item passes,
+    /// and the page is read in one step.
+    ///
+    /// A cursor names its item, so it must never point at one that the caller may not see. The page
+    /// therefore ends at an item that passes, and has a cursor only if another such item follows.
     async fn page_within<T, K: Clone>(
         &self,
         (takes_all, mut after, limit): (bool, Option<K>, usize),
@@ -390,7 +409,7 @@ impl Node {
         ClientStatus { view, lease: newest.map(|lease| self.lease_status(lease)) }
     }
 
-    /// Owners with a lease, a page at a time, by label.
+    /// A page of the clients that have a lease, ordered by client id.
     pub async fn clients(
         &self,
         filter: ClientsFilter,

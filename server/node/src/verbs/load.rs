@@ -1,4 +1,11 @@
-//! What a policy may know about a request, from this node's memory and without a quorum round.
+//! The reads with which the evaluation of policies learns about a request, its lock and its client.
+//!
+//! They lie on the path of acquires and renewals, and must be cheap. So they use only this node's
+//! own state, and do not have a quorum confirm that it is current.
+//!
+//! A *ticket* is a waiter's place in a queue. It is *called* when its turn has come, and the lock
+//! is reserved for it while its policies are evaluated again. A *binding* applies a policy to a set
+//! of locks.
 
 use crate::answer::{Failure, Holder};
 use crate::node::Node;
@@ -19,9 +26,9 @@ pub struct Load {
     pub queue_depth: usize,
     /// At most four of its holders, oldest first.
     pub holders: Vec<Holder>,
-    /// The requests that are in flight.
+    /// The number of acquires and new leases that admission control counts as in flight.
     pub proposals: usize,
-    /// The gate's limit.
+    /// Admission control's current limit on `proposals`.
     pub proposals_max: usize,
     /// The log entries that are not applied yet.
     pub raft_lag: u64,
@@ -31,9 +38,11 @@ pub struct Load {
 #[derive(Debug, Clone, Copy)]
 #[non_exhaustive]
 pub struct Room {
-    /// Its holders and its called tickets admit the request.
+    /// Whether the lock's holders leave room for the request. Called tickets count as holders, and
+    /// other waiters are ignored.
     pub is_free: bool,
-    /// The newest token of the service. The history has each grant up to it that has ended.
+    /// The newest token at that moment. Each grant up to this token was then either live or in the
+    /// history.
     pub last_token: Token,
 }
 
@@ -46,7 +55,7 @@ impl Node {
         Room { is_free, last_token: table.last_token() }
     }
 
-    /// How many waiters this one has to let go first.
+    /// How many waiters are ahead of this ticket; 0 if its turn has come.
     #[must_use]
     pub fn waiters_before(&self, ticket: &Ticket) -> usize {
         if ticket.called {
@@ -61,7 +70,8 @@ impl Node {
         self.table().is_rebound_since(grant)
     }
 
-    /// The same for a waiter, since the verdict with which it joined the queue.
+    /// Whether the bindings that are enforced on a waiter's lock may have changed since the verdict
+    /// with which it joined the queue.
     #[must_use]
     pub fn is_rebound_since_arrival(&self, ticket: &Ticket) -> bool {
         self.table().is_rebound_since_arrival(ticket)
@@ -86,13 +96,15 @@ impl Node {
         }
     }
 
-    /// The grants and the waiters of a client. A proposed acquire counts as what it is expected to become.
+    /// The numbers of a client's grants and waiters. An acquire that is still on its way through
+    /// the log counts as what it is expected to become.
     #[must_use]
     pub fn client_load(&self, owner: &Owner) -> (u32, u32) {
         self.inner.leader.quota.held_and_queued(&self.table(), owner)
     }
 
-    /// The same of a group.
+    /// As [`Node::client_load`], for one `group` of the grouping `by`, such as the locks of one
+    /// principal that a binding covers.
     #[must_use]
     pub fn group_load(&self, by: &Arc<dyn Grouping>, group: u64) -> (u32, u32) {
         self.inner.leader.quota.of_group(&self.table(), by, group)
@@ -104,7 +116,7 @@ impl Node {
         self.table().clone()
     }
 
-    /// The gate at this moment; `None` unless this node leads.
+    /// The current state of admission control; `None` unless this node leads.
     #[must_use]
     pub fn gate(&self) -> Option<leasehold_gate::Status> {
         self.is_leading().then(|| self.batcher().status())
@@ -147,7 +159,8 @@ impl Node {
         self.table().lease(lease).ok().map(|(owner, ttl_ms)| (owner.clone(), ttl_ms))
     }
 
-    /// The grant of a resource that ended last. Unlike the rest, it may read the disk.
+    /// The grant of a resource that ended last. Unlike the other reads for policies, this one may
+    /// read the disk.
     pub async fn previous_grant(
         &self,
         resource: ResourceName,

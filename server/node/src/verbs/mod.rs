@@ -1,4 +1,9 @@
-//! What clients and operators ask of a node. `admit`, `pending` and `holding` are parts of `acquire`.
+//! The *verbs*: the operations that clients, operators and the higher layers ask of a node. Each
+//! file adds methods to `Node`.
+//!
+//! A verb that changes the state checks its request, proposes a command to Raft, and waits for the
+//! outcome. A verb that reads normally first has a quorum confirm that this node's state is
+//! current. The files `admit`, `pending`, `holding`, `holders` and `review` are parts of `acquire`.
 
 pub(crate) mod acquire;
 pub(crate) mod administer;

@@ -1,4 +1,9 @@
-//! Lets the layers above measure this node, and exchange reports with the other members.
+//! The hooks and readings with which the higher layers keep statistics on this node, and exchange
+//! them with the other members.
+//!
+//! This crate knows nothing of those layers. So they register *observers*, which the node calls
+//! when something happens, and *sources*, which answer the questions of other members. A callback
+//! must not own a [`Node`], because the node would then own itself and never be freed.
 
 use crate::cluster::reporter::Topic;
 use crate::cluster::reports::Reports;
@@ -12,8 +17,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 impl Node {
-    /// Sets the receiver of stage durations. Only the first call has an effect. It runs under the
-    /// node's locks, so it must be quick, and must not own the node.
+    /// Sets the observer that is told how long each stage of a commit takes. Only the first call
+    /// has an effect. The observer runs under the node's locks, so it must be quick, and it must
+    /// not own the node.
     pub fn observe_stages(&self, observer: impl Fn(LogStage, Duration) + Send + Sync + 'static) {
         let _ = self.inner.metrics.stages.0.set(Box::new(observer));
     }
@@ -31,7 +37,8 @@ impl Node {
         let _ = self.inner.stale_observer.set(observer);
     }
 
-    /// The numbers of locks, and of waiters that are no standbys. Only the leader tells those apart.
+    /// The numbers of locks and waiters. The leader leaves out the standbys of clients' leader
+    /// elections, which are meant to wait. A follower counts them too.
     #[must_use]
     pub fn locks_and_waiters(&self) -> (u64, u64) {
         let table = self.table();
@@ -47,21 +54,26 @@ impl Node {
         domains.items.into_iter().map(|(name, _)| name).collect()
     }
 
-    /// The journal's file in this node's data directory.
+    /// The file in this node's data directory that stores the journal, the statistics of the last
+    /// week.
     #[must_use]
     pub fn journal_file(&self) -> JournalFile {
         let config = &self.inner.cluster.reporter.config;
         JournalFile::new(&config.dir, config.journal_max_bytes)
     }
 
-    /// The stamp of the last command that was applied when this node opened. It is `None` after a
-    /// restore or a recovery, which stamp the table although nobody leads.
+    /// The time stamp of the last command that had been applied when this node was opened. It shows
+    /// that a leader still served at that time.
+    ///
+    /// It is `None` for a restored or recovered directory that has granted nothing, because a
+    /// restore sets the stamp although nobody leads.
     #[must_use]
     pub fn last_led_stamp_ms(&self) -> Option<u64> {
         self.inner.last_led_stamp_ms
     }
 
-    /// Whether the free space of this node's disk is needed for locks.
+    /// Whether this node's disk is so full that the remaining space is needed for the Raft log. The
+    /// statistics should then not write to it.
     #[must_use]
     pub fn is_disk_short(&self) -> bool {
         let reserve = &self.inner.leader.reserve;
@@ -76,8 +88,9 @@ impl Node {
         self.hub().memory().ages.of_grant(grant)
     }
 
-    /// Sets the function that answers questions on a topic. Only the first call has an effect.
-    /// `source` must return at most [`crate::REPORT_BYTES_MAX`], and not own the node.
+    /// Sets the function with which this node answers [`Node::reports`] on a topic. Only the first
+    /// call has an effect. `source` must return at most [`crate::REPORT_BYTES_MAX`] bytes, and must
+    /// not own the node.
     pub fn report_with(
         &self,
         topic: Topic,
@@ -86,7 +99,8 @@ impl Node {
         self.inner.cluster.reports.sources.set(topic, Box::new(source));
     }
 
-    /// The reports of all members, by id; `None` for one that gave none. It waits at most a second.
+    /// Sends `question` to all members, this node included, and returns their answers by id. A
+    /// member that gives none within a second has `None`.
     #[inline(never)]
     pub fn reports(&self, topic: Topic, question: Vec<u8>) -> BoxFuture<'_, Reports> {
         Box::pin(self.inner.cluster.reports.collect(&self.inner.replica, topic, question))

@@ -1,10 +1,15 @@
-//! Who has held a lock for how long, by this node's own state.
+//! Finds the locks that have been held longest, for the health report and its concerns.
+//!
+//! Only the leader measures the ages of grants. These reads use this node's own state, without a
+//! quorum round. A lock that serves a leader election among clients is meant to be held for long,
+//! so such *elections* are listed separately.
 
 use crate::node::Node;
 use crate::runtime;
 use leasehold_core::{ClientId, ResourceName, Scope, Token};
 
-/// The search for the oldest grants holds the table lock.
+/// The most grants that the search for the oldest looks at. It holds the table's lock, so it must
+/// stay short.
 const GRANTS_SEARCHED: usize = 20_000;
 
 /// The oldest grant of a lock.
@@ -18,23 +23,25 @@ pub struct OldestGrant {
     pub held_ms: u64,
     /// The length of the lock's queue.
     pub waiters: u64,
-    /// The holder is an elected leader, or the domain has long waits.
+    /// Whether a long hold is normal here: the holder has won an election, or the domain has the
+    /// setting `long_waits`.
     pub is_long_by_design: bool,
 }
 
 /// The locks with the oldest grants, oldest first.
 #[derive(Debug, Clone)]
 pub struct LongestHeld {
-    /// Those that are no elections.
+    /// The ordinary locks, without elections.
     pub locks: Vec<ResourceName>,
     /// The elections that are older than the last of `locks`.
     pub elections: Vec<ResourceName>,
-    /// False if the search has stopped at its bound.
+    /// False if the search has stopped at its limit, so that locks may be missing.
     pub is_complete: bool,
 }
 
 impl Node {
-    /// `None` if the lock is free, or if this node does not know the ages of grants.
+    /// The oldest grant of a lock. `None` if the lock is free, or if this node does not lead and so
+    /// does not know the ages of grants.
     #[must_use]
     pub fn oldest_grant(&self, resource: &ResourceName) -> Option<OldestGrant> {
         let table = self.table();

@@ -1,4 +1,13 @@
-//! An acquire between its admission and its answer, and what happens if its client hangs up.
+//! The guards that follow an acquire from its admission until its response, and clean up if its
+//! client hangs up.
+//!
+//! A hang-up shows only as the request's future being dropped, which can happen at any `await`. So
+//! the clean-up is in `Drop`. It looks at the request's [`Cell`], in which the hub (the leader's
+//! memory) records how far the acquire has come. A *ticket*, which is a place in the lock's queue,
+//! is removed. A grant that was not delivered *passes on* to the next waiter.
+//!
+//! If the request has an id, its ticket or grant is first kept for the *claim window*, in which a
+//! retry with that id can take it over.
 
 use crate::answer::Failure;
 use crate::leader::batcher::Admission;
@@ -14,8 +23,10 @@ use tokio::sync::oneshot;
 
 /// An admitted acquire. Dropping it before it is answered reports the client as gone.
 pub(crate) struct PendingAcquire<'a> {
-    /// It is dropped first, so the hub knows of the hang-up before the receiver closes.
+    /// This field must come first, and so be dropped first. The hub then knows of the hang-up
+    /// before `resolution` closes.
     pub(super) client: Unanswered,
+    /// Receives the final outcome from the hub: a grant, a refusal or a failure.
     pub(super) resolution: oneshot::Receiver<Resolution>,
     pub(super) admission: Admission<'a>,
 }
@@ -24,11 +35,12 @@ pub(crate) struct PendingAcquire<'a> {
 pub(crate) struct Unanswered {
     pub(super) node: Node,
     pub(super) cell: Arc<Cell>,
-    /// With an id, its ticket or its grant waits for a repeat during the claim window.
+    /// Whether the request has an id, so that a retry can take over its ticket or grant.
     pub(super) has_request_id: bool,
 }
 
-/// What the log has made of an acquire.
+/// The state of an acquire whose command has been applied: it waits in the queue, or has its final
+/// outcome.
 pub(super) enum Applied {
     Queued { ticket: TicketId, attachment: u32 },
     Resolved(Resolution),
@@ -39,6 +51,8 @@ impl PendingAcquire<'_> {
         (&mut self.resolution).await.map_err(|_| Failure::UNKNOWN)
     }
 
+    /// Waits for the final outcome. At `deadline` it withdraws the request, or reports an unknown
+    /// outcome if Raft already has it.
     pub(super) async fn resolve_by(&mut self, deadline: Instant) -> Result<Resolution, Failure> {
         let resolution = runtime::timeout_at(deadline, &mut self.resolution).await;
         resolution.ok_or_else(|| self.admission.give_up())?.map_err(|_| Failure::UNKNOWN)
@@ -65,13 +79,14 @@ impl PendingAcquire<'_> {
         }
     }
 
-    /// From here on a grant counts as handed out.
+    /// Marks the response as delivered, so that a later hang-up no longer ends the grant.
     pub(super) fn mark_answered(&mut self) {
         self.client.mark_answered();
         self.admission.leave();
     }
 
-    /// Ends the acquire's time in the gate, but does not hand its grant out yet.
+    /// Keeps only the guard against a hang-up. An operation of an independent batch needs that,
+    /// because its grant is delivered only with the response to the whole batch.
     pub(super) fn into_unanswered(mut self) -> Unanswered {
         self.admission.leave();
         self.client
@@ -95,8 +110,8 @@ impl Drop for Unanswered {
         let now = runtime::now();
         match self.cell.abandon(now) {
             Phase::Over | Phase::Abandoned { .. } => return,
-            // Dropping the admission withdraws it. If it is in the log already, the hub will see
-            // that its client is gone.
+            // Dropping the `Admission` withdraws the request. If it is in the log already, the hub
+            // will see that its client is gone.
             Phase::Proposed => return,
             Phase::Queued { ticket, attachment } => {
                 let window_ms = self.node.limits().claim_window_ms;
@@ -108,7 +123,8 @@ impl Drop for Unanswered {
                     if self.has_request_id { self.node.limits().claim_window_ms } else { 0 };
                 let at = now + Duration::from_millis(window_ms);
                 let mut memory = self.node.hub().memory();
-                // Never before the end of an earlier promise.
+                // If the grant already has a timer, an earlier attempt may have been promised the
+                // time until then. The grant must not pass on before that.
                 let promised = memory.due.pass_on_of(pass_on.token).map(|(at, _)| at);
                 memory
                     .due

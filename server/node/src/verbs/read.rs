@@ -1,4 +1,8 @@
-//! Reads of one lock, lease or token.
+//! Reads the state of one lock or lease, and checks a fencing token.
+//!
+//! Each read first has a quorum confirm that this node still leads, so that it sees every
+//! acknowledged write. Only the read of a lock can skip that, if the caller accepts a `stale`
+//! result. If a lock has no holder, its last token comes from the history.
 
 use crate::answer::{AtRevision, Failure, FenceStatus, LeaseStatus, LockStatus, WaiterStatus};
 use crate::node::Node;
@@ -10,7 +14,7 @@ use leasehold_core::row::Ticket;
 use leasehold_core::{LeaseId, ResourceName, Token};
 use std::sync::Arc;
 
-/// The most grants and tickets that a lease status lists.
+/// The most grants, and the most waiting requests, that the status of a lease lists.
 const LEASE_SHOWN: usize = 1_000;
 
 impl Node {
@@ -64,7 +68,8 @@ impl Node {
         Ok(AtRevision { value: self.lease_status(view), revision })
     }
 
-    /// Whether a token is that of the live exclusive grant, and the highest one known.
+    /// Tells whether `token` is that of the resource's live exclusive grant, and returns the
+    /// highest exclusive token that is known for the resource.
     pub async fn fence_check(
         &self,
         resource: ResourceName,
@@ -73,6 +78,8 @@ impl Node {
         self.confirm_read(false).await?;
         let (live, revision) = {
             let table = self.table();
+            // A token that this cluster has not issued suggests that the storage has seen an
+            // earlier cluster. Remember it, so that operators are warned.
             if token > table.last_token() {
                 self.inner.leader.token_floor.note_unissued(token);
             }

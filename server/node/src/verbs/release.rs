@@ -1,4 +1,9 @@
-//! Releases a lock, cancels a wait or withdraws a request.
+//! The three ways in which a client gives something up: it releases a grant, cancels a wait, or
+//! withdraws a request whose outcome it may not know.
+//!
+//! Each is one command in the Raft log. They have the class `Release`, which goes ahead of acquires
+//! and does not count against the limit of admission control, so that locks are still freed in an
+//! overload.
 
 use crate::answer::{AtRevision, Call, Failure, Gone, Released};
 use crate::leader::hub::cell::Committed;
@@ -27,6 +32,8 @@ impl Node {
         Ok(AtRevision { value, revision })
     }
 
+    /// Interprets the outcome of a release. If the grant was not live, the history tells whether
+    /// the caller had already released it, which counts as a success.
     pub(crate) async fn finish_release(
         &self,
         request: &GrantRef,
@@ -48,7 +55,8 @@ impl Node {
         }
     }
 
-    /// Ends the ticket or grant of a request, and returns the state that the request had.
+    /// Ends whatever the acquire with a given request id has obtained, a place in the queue or a
+    /// grant. Returns the state that the request had.
     pub async fn withdraw(
         &self,
         call: Call,

@@ -1,8 +1,14 @@
-//! Renewals: one quorum round, no disk write.
+//! Renews leases. A renewal needs no disk write, because the deadlines are only in the leader's
+//! memory (the *hub*). Only a change of the TTL goes through the Raft log.
 //!
-//! The leader notes the request, confirms its leadership with a quorum, and checks the lease again. A
-//! renewal that arrives before the deadline postpones the expiry until its round has ended. A follower
-//! answers that round without waiting for a sync that it is running.
+//! The leader notes the renewal, has a quorum confirm its leadership in a *round* of heartbeats,
+//! and then checks the lease again. Without that round, a deposed leader could promise time that
+//! its successor does not know of. A follower answers the round without waiting for a sync that it
+//! is running.
+//!
+//! A renewal that arrives before the deadline postpones the expiry until its round has ended. If
+//! the expiry has been proposed already, it cannot be withdrawn, so the renewal waits for its
+//! outcome.
 
 use crate::answer::{Call, DrainingGrant, Failure, Renewed, Validity};
 use crate::leader::hub::{CannotRenew, Renewing};
@@ -20,9 +26,10 @@ use std::sync::Arc;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub struct NewTtl {
-    /// Its length.
+    /// The new TTL, in milliseconds.
     pub ms: u64,
-    /// The version of the catalog whose bindings allow it. Without one, the grant's own cap decides.
+    /// The version of the policy catalog under which the policies have allowed this TTL. With
+    /// `None`, the TTL may not exceed the cap that the policies have set on the grant.
     pub approved_in: Option<u64>,
 }
 
@@ -33,8 +40,10 @@ impl From<u64> for NewTtl {
 }
 
 impl Node {
-    /// Renews a grant's lease; with `ttl` it also changes the TTL. [`Failure::Gone`] always
-    /// rests on applied state.
+    /// Renews a grant's lease. With `ttl`, it also changes the TTL.
+    ///
+    /// [`Failure::Gone`] is returned only once the applied state shows that the grant is not live,
+    /// and never merely because its deadline has passed.
     pub async fn renew(
         &self,
         call: Call,
@@ -49,8 +58,8 @@ impl Node {
         renewed.inspect_err(|failure| self.note_lost_grant(StaleUse::Renewal, failure))
     }
 
-    /// Goes through the log and counts as a renewal from its hand-over. It holds the expiry back
-    /// until its outcome is known.
+    /// Changes the TTL through the log. That also renews the lease, from when the entry was handed
+    /// to Raft. The lease cannot expire until the outcome is known.
     async fn change_ttl(
         &self,
         call: Call,
@@ -77,7 +86,9 @@ impl Node {
         }
     }
 
-    /// Returns `None` if no deadline could expire; the log then gives the reason.
+    /// Keeps the grant's lease from expiring until the returned guard is dropped. Returns `None` if
+    /// there is no such deadline, for example because the grant has ended. The outcome of the
+    /// command then tells why.
     async fn postpone_expiry(
         &self,
         call: Call,
@@ -99,7 +110,8 @@ impl Node {
     async fn renew_grant(&self, call: Call, request: GrantRef) -> Result<Renewed, Failure> {
         let mut live = self.live(&request);
         if live.is_none() {
-            // The grant may not be applied here yet: check the confirmed state.
+            // This node may have been deposed, or may not have applied the grant yet. Look again
+            // after a quorum round.
             self.inner.leader.confirmer.confirm().await?;
             live = self.live(&request);
         }
@@ -124,7 +136,7 @@ impl Node {
         table.grant(request.token).filter(|grant| grant.resource == request.resource).cloned()
     }
 
-    /// Renews leases in one shared round. Each has its own result.
+    /// Renews several leases in one shared quorum round. Each has its own result.
     pub async fn keep_alive(
         &self,
         call: Call,
@@ -144,7 +156,8 @@ impl Node {
                 false => Err(Failure::NoLeader),
             }
         };
-        // Only a lease that did not start gets a future of its own, which finds the reason.
+        // Only a lease whose renewal could not begin takes the slower path for a single lease,
+        // which finds out why.
         let others = leases.iter().zip(&started).filter(|(_, renewing)| renewing.is_none());
         let others = others.map(|(lease, _)| self.keep_one_alive(call, &caller, *lease));
         let (confirmed, others) = join(round, join_all(others)).await;
@@ -156,12 +169,17 @@ impl Node {
         Ok(leases.into_iter().zip(started).map(result).collect())
     }
 
-    /// The tokens on a lease, for as long as its client may believe in a grant that this leader has never
-    /// seen. The state may be an old copy, and a keep-alive names no grants. Ending the lease instead
-    /// would hit every healthy holder at each restart of a standalone node.
+    /// The tokens of all grants on a lease, if this node has led for less than two of its TTLs.
+    /// Otherwise `None`.
+    ///
+    /// The state may be an old copy that lacks a grant in which the client still believes. A
+    /// keep-alive names only the lease, so its success would extend that belief. With this list in
+    /// the response, the client notices the loss. Ending the lease instead would hit every healthy
+    /// holder at each restart of a standalone node.
     #[must_use]
     pub fn tokens_after_election(&self, lease: LeaseId) -> Option<Vec<u64>> {
-        /// Such a grant is valid for one TTL. A keep-alive that has crossed its answer adds another.
+        /// A lost grant is valid for one TTL. A keep-alive that was sent before the grant's
+        /// response arrived cannot reveal the loss, and adds a second TTL.
         const TTLS: u64 = 2;
 
         let led_ms = runtime::ms(self.hub().memory().ages.of_term());
@@ -187,9 +205,8 @@ impl Node {
 
     /// Renews a lease from the leader's memory.
     ///
-    /// Safety needs this order: receipt, quorum round, second check of the lease. A renewal
-    /// received before the deadline holds the expiry back until the round ends. If the expiry is
-    /// already proposed, the renewal waits for its outcome.
+    /// The order matters: first the renewal is noted, then a quorum confirms the leadership, and
+    /// then the lease is checked again. The top of this file says why.
     pub(crate) async fn renew_lease(&self, call: Call, lease: LeaseId) -> Result<Renewed, Failure> {
         let renewing = match self.hub().start_renewal(lease, call.received) {
             Ok(renewing) => renewing,
@@ -202,8 +219,8 @@ impl Node {
         self.complete(call, lease, renewing, term)
     }
 
-    /// Ends a renewal after its round. If the term is over or the lease has begun to end, the client
-    /// is told to repeat.
+    /// Extends the lease after a quorum has confirmed `term`. If that term is over or the lease has
+    /// begun to end, it fails with `NoLeader`, which makes the client retry.
     fn complete(
         &self,
         call: Call,
@@ -218,7 +235,8 @@ impl Node {
         drop(table);
         self.inner.metrics.renewals.inc();
         if !renewal.reported.is_empty() {
-            // If this proposal is lost, the next renewal reports the losses again.
+            // These lost grants have been reported to the client for a whole TTL, so the table can
+            // forget them. If this proposal is lost, the next renewal only reports them again.
             let forget = Command::ConfirmEnded { lease, tokens: renewal.reported };
             self.batcher().propose(Class::Background, forget);
         }
@@ -235,7 +253,8 @@ impl Node {
         })
     }
 
-    /// Explains from confirmed state why a lease cannot be renewed.
+    /// Explains why the leader has no deadline for a lease, after a quorum round has shown that the
+    /// table is current. If the lease turns out to be live, the client is told to retry.
     async fn confirmed_end(&self, lease: LeaseId) -> Result<Renewed, Failure> {
         self.inner.leader.confirmer.confirm().await?;
         match self.table().lease(lease) {
@@ -244,17 +263,20 @@ impl Node {
         }
     }
 
-    /// The expiry is proposed. Once a later entry is applied, its outcome is known.
+    /// Handles a renewal that arrived after the lease's expiry was proposed. It waits for the
+    /// outcome of that expiry, and renews the lease if it has survived.
     async fn after_expiry(&self, call: Call, lease: LeaseId) -> Result<Renewed, Failure> {
         self.wait_for_end(call, lease).await?;
         let ended = self.table().lease(lease).err();
         match ended {
-            // The expiry was void, so the lease is timed again.
+            // The expiry had no effect, so the lease has a deadline again.
             None => Box::pin(self.renew_lease(call, lease)).await,
             Some(refusal) => Err(Failure::Refused(refusal)),
         }
     }
 
+    /// Waits for the outcome of a proposed end of the lease, by committing a command without effect
+    /// behind it.
     async fn wait_for_end(&self, call: Call, lease: LeaseId) -> Result<(), Failure> {
         let command = Command::ConfirmEnded { lease, tokens: Vec::new() };
         self.batcher().commit(Class::Background, command, call.deadline).await.map(drop)

@@ -1,4 +1,7 @@
-//! Shows and changes how much history is kept.
+//! Shows and changes how much of the history of ended grants is kept.
+//!
+//! The limits on the number and the age of records are replicated, and so are the same on every
+//! node. Each node also has a *budget* of disk space, and drops records early to stay within it.
 
 use crate::answer::{AtRevision, Call, Failure};
 use crate::leader::propose::Class;
@@ -20,7 +23,7 @@ pub struct Retention {
     pub history_max: u64,
     /// For how long they are kept.
     pub history_ms: u64,
-    /// This node's budget.
+    /// The most bytes that this node's history may take; `None` without such a limit.
     pub max_bytes: Option<u64>,
     /// From when on the history is complete; `None` if nothing is missing.
     pub complete_since_ms: Option<u64>,
@@ -58,7 +61,9 @@ impl Node {
         Ok(records.saturating_sub(self.inner.history.reserved()) < self.limits().history_max)
     }
 
-    /// Replaces [`NodeConfig::find_readers`](crate::NodeConfig::find_readers) once policies can be asked.
+    /// Replaces [`NodeConfig::find_readers`](crate::NodeConfig::find_readers), the function that
+    /// finds the bindings whose policies read a lock's previous grant. Call this once the policies
+    /// themselves can be asked.
     pub fn find_readers_with(
         &self,
         find: impl Fn(&Catalog) -> Vec<PreviousReader> + Send + Sync + 'static,
@@ -66,14 +71,16 @@ impl Node {
         self.inner.history.find_readers_with(find);
     }
 
-    /// The bindings for which this process has dropped the newest record of a lock within that time.
+    /// The bindings whose policies may have missed a previous grant, because this process has
+    /// dropped the newest record of one of their locks within the last `time`.
     #[must_use]
     pub fn previous_dropped_within(&self, time: Duration) -> Vec<String> {
         let losses = self.inner.history.previous_dropped_at().into_iter();
         losses.filter(|(_, at)| runtime::since(*at) < time).map(|(binding, _)| binding).collect()
     }
 
-    /// Changes the limits that are given. A repeat changes nothing. It works on a full disk.
+    /// Changes the limits that are not `None`. If they have these values already, nothing is
+    /// written. This works on a full disk too.
     pub async fn set_retention(
         &self,
         operator: Operator,
@@ -83,7 +90,8 @@ impl Node {
         self.inner.replica.check_leading()?;
         let node = self.clone();
         let (reply, changed) = oneshot::channel();
-        // A caller that hangs up must not part the change from its audit record.
+        // Run the change in a task of its own. Otherwise a hang-up between its two commands would
+        // leave an audit record of a change that was never made.
         runtime::spawn(async move {
             let _ = reply.send(node.change_retention(operator, history_max, history_ms).await);
         });
@@ -120,7 +128,7 @@ impl Node {
     }
 }
 
-/// Uses the largest unit that divides it: an audit record must not round.
+/// Writes a duration in the largest unit that divides it, because an audit record must not round.
 fn exact_age(ms: u64) -> String {
     let units = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "m"), (1_000, "s")];
     let fitting = units.into_iter().find(|(unit_ms, _)| ms.is_multiple_of(*unit_ms));

@@ -1,4 +1,12 @@
-//! Asks the policies again about a waiting request, and answers the call of its ticket.
+//! Evaluates the policies again for a request that waits in a lock's queue.
+//!
+//! The verdict with which a request joined the queue can become outdated. A [`WaitReviewer`], which
+//! a higher layer supplies, evaluates the request again on two occasions:
+//! - A *review* happens during the wait, for example when a policy binding has changed. It may end
+//!   the wait.
+//! - The request's *ticket*, its place in the queue, is *called* when its turn has come but its
+//!   verdict no longer permits a grant. The lock is reserved meanwhile. If the policies allow the
+//!   request, it *answers the call* with the command `Approve`, which grants the lock.
 
 use crate::answer::Failure;
 use crate::leader::batcher::await_commit;
@@ -15,15 +23,19 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// How long a call goes on while its bindings keep changing. Even distant nodes commit ten changes in it.
+/// How long a called request is evaluated again and again while the bindings keep changing. Its
+/// wait then ends without a verdict. Even a cluster of distant nodes commits ten changes in this
+/// time.
 const REEVALUATE_FOR: Duration = Duration::from_secs(5);
 
-/// Evaluates the policies again while a request waits. `()` knows no policy, and so approves nothing.
+/// Evaluates the policies again while a request waits. `()` is the reviewer for callers without
+/// policies: it never reviews, and approves nothing.
 pub trait WaitReviewer: Send {
-    /// Ends when there is something to review. It may be dropped at any time.
+    /// Completes when the request needs a review. The future may be dropped at any time.
     fn review_due(&mut self) -> impl Future<Output = ()> + Send;
 
-    /// Ends the wait, or with `None` lets it go on. The request takes no grant while this runs.
+    /// Evaluates the request, and returns why its wait must end, or `None` to let it go on. The
+    /// request takes no grant while this runs.
     fn review(&mut self, ticket: Option<&Ticket>) -> impl Future<Output = Option<WaitEnd>> + Send;
 
     /// Evaluates the request at its turn. The lock is reserved meanwhile, so this must end soon.
@@ -32,7 +44,8 @@ pub trait WaitReviewer: Send {
         ticket: &Ticket,
     ) -> impl Future<Output = Result<Approved, WaitEnd>> + Send;
 
-    /// Sees the grant that a wait has ended with, before the client gets it. This must end soon.
+    /// Is told of the grant with which a wait has ended. The client gets its response only
+    /// afterwards, so this must end soon.
     fn granted(&mut self, _grant: &Grant) -> impl Future<Output = ()> + Send {
         async {}
     }
@@ -52,7 +65,7 @@ impl WaitReviewer for () {
     }
 }
 
-/// A request with the terms of its turn.
+/// A request that the policies have allowed at its turn, as they have adjusted it.
 #[expect(missing_debug_implementations, reason = "it holds the guards of its reviewer")]
 pub struct Approved {
     request: Acquire,
@@ -70,9 +83,10 @@ impl Approved {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum WaitEnd {
-    /// Its time is over, also if a policy has shortened it.
+    /// The wait has timed out, perhaps earlier than asked because a policy has shortened it.
     TimedOut,
-    /// Its time is over, but it has `keep_place`: the client will send the next part of its wait.
+    /// The wait of this HTTP request is over, but it has `keep_place`: the client will send another
+    /// request to wait on.
     PartOver,
     /// The node is shutting down, so the client must repeat it at the next leader.
     ShuttingDown,
@@ -96,7 +110,8 @@ impl Node {
         self.table().ticket(ticket).cloned()
     }
 
-    /// Returns `None` if the request's ticket is not called.
+    /// If the request's ticket is called, evaluates the request and commits its approval. Returns
+    /// how the wait ends, or `None` if the ticket is not called.
     pub(super) async fn answer_call(
         &self,
         pending: &mut PendingAcquire<'_>,
@@ -111,14 +126,14 @@ impl Node {
             };
             let outcome = self.commit_approval(ticket.id, term, approved).await;
             match outcome.map_err(|failure| self.while_queued(failure))? {
-                // A binding has changed meanwhile.
+                // The verdict became outdated before it was applied, so evaluate again.
                 Outcome::Refused(Refusal::Outdated(_))
                     if runtime::since(began) < REEVALUATE_FOR => {}
                 Outcome::Refused(Refusal::Outdated(_)) => {
                     return Ok(Some(Woken::Ended(WaitEnd::NotEvaluated)));
                 }
                 Outcome::Refused(Refusal::Void) => return Err(Failure::UNKNOWN),
-                // The hub has told the request of its grant, or of the end of its ticket.
+                // The ticket was granted or removed, and that outcome has been sent to the request.
                 _ => return Ok(Some(Woken::Resolved(pending.resolved().await?))),
             }
         }
@@ -136,7 +151,8 @@ impl Node {
         drop(until_counted);
         let command = Command::Approve(Box::new(Approve::new(ticket, term, &request)));
         let (reply, resolution) = oneshot::channel();
-        // It is the second half of a hand-over, so it is neither shed nor kept for a fuller batch.
+        // The lock stands idle until this command is applied. So it bypasses the limit of admission
+        // control, and does not wait for other commands to fill its batch.
         self.batcher().push(
             Class::Release,
             Proposal::new(command, ReplyTo::Counted(reply, Box::new(counted))),
@@ -145,7 +161,9 @@ impl Node {
         Ok(await_commit(resolution, None).await?.outcome)
     }
 
-    /// Replaces a failure that would tell the client that nothing was done, since its ticket is still queued.
+    /// Adapts a failure for a request whose ticket is still in the queue. `NoLeader` or a refusal
+    /// by admission control would tell the client that nothing was done, which is not true of such
+    /// a request.
     pub(super) fn while_queued(&self, failure: Failure) -> Failure {
         match failure {
             Failure::NoLeader => self.hub().failure_at_end(),

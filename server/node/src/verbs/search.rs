@@ -1,4 +1,7 @@
-//! The search of the history by a part of a name.
+//! Searches the history for ended grants by a part of a resource's name or a client id.
+//!
+//! Such a search has to scan names, and can keep a core of the leader busy. So only a few run at
+//! once, and each stops after a fixed time with what it has found.
 
 use super::grants::GrantSeen;
 use crate::answer::{AtRevision, Failure};
@@ -9,18 +12,19 @@ use leasehold_core::Scope;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Half of the time that the dashboard waits for a read.
+/// The time limit of a search. It is half of the time that the dashboard waits for a read, so that
+/// the page can still show a partial result.
 const SEARCH_TIME: Duration = Duration::from_secs(1);
 
 /// What a search of the history has found.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct GrantMatches {
-    /// The highest token first.
+    /// The grants that match, the highest token first.
     pub grants: Vec<GrantSeen>,
-    /// More match than the limit.
+    /// Whether more grants match than the limit allows.
     pub more: bool,
-    /// Older names were not searched.
+    /// Whether the time ran out, so that older matches may be missing.
     pub timed_out: bool,
 }
 
@@ -35,12 +39,13 @@ impl Node {
         self.confirm_read(false).await?;
         let revision = self.table().revision();
         let search = NameSearch { text, scope, limit };
-        // The wait counts as searching, so that no queue builds up.
+        // The wait for a permit counts towards the time limit, so that searches cannot pile up.
         let begun = runtime::now();
         let running = Arc::clone(&self.inner.searches).acquire_owned().await;
         let running = running.map_err(|_| Failure::ShuttingDown)?;
         let read = move |history: &History| {
-            // The thread keeps the permit, because it runs on if the client leaves.
+            // The blocking thread holds the permit, because it keeps running if the client hangs
+            // up.
             let _running = running;
             history.search_names(&search, || runtime::since(begun) < SEARCH_TIME)
         };

@@ -1,4 +1,6 @@
-//! The node in numbers, and how far each bound is used up.
+//! Collects a node's counts, its usage of each *bound* (a limit such as the number of grants), and
+//! its signs of trouble. `GET /v1/stats` shows these figures, and the concerns of
+//! `leasehold attention` are derived from them.
 
 use crate::answer::Failure;
 use crate::node::Node;
@@ -11,7 +13,7 @@ use leasehold_core::view::Counts;
 use leasehold_core::{Limits, LockTable, Token};
 use std::sync::Arc;
 
-/// The node in numbers.
+/// A node's counts, usage and signs of trouble at one moment.
 #[derive(Debug, Clone)]
 pub struct Stats {
     /// The sizes of the lock table.
@@ -26,11 +28,12 @@ pub struct Stats {
     pub outside_token: u64,
     /// The oldest revision that a watcher can still read.
     pub oldest_change: Option<u64>,
-    /// Every bound.
+    /// The usage of every bound.
     pub usage: Vec<Usage>,
-    /// The disk has only its reserve left.
+    /// Whether acquires are refused, because only the disk space is left that is reserved for
+    /// releases and expiries.
     pub storage_full: bool,
-    /// Too little space is free to fill the reserve.
+    /// Whether the disk has too little free space to set that whole reserve aside.
     pub reserve_incomplete: bool,
     /// For how long a grant pause refuses all grants, in milliseconds.
     pub pause_ms: u64,
@@ -38,13 +41,14 @@ pub struct Stats {
     pub clock: ClockSigns,
     /// Other voters that answer and could not help to form a quorum, and why.
     pub unhealthy: Vec<(u64, &'static str)>,
-    /// A member as which a second process has called lately, and the address of that process.
+    /// The id of a member and the address of a second process that has lately claimed to be that
+    /// member, probably from a copy of its data directory.
     pub twin: Option<(u64, String)>,
     /// Whether this node leads.
     pub leading: bool,
-    /// The age of the oldest ticket in milliseconds; 0 without one, and on a follower.
+    /// How long the oldest waiter has waited, in milliseconds; 0 without one, and on a follower.
     pub oldest_waiter_ms: u64,
-    /// That ticket.
+    /// The ticket (place in a queue) of the oldest waiter.
     pub oldest_waiter: Option<Arc<Ticket>>,
 }
 
@@ -58,13 +62,14 @@ pub struct ClockSigns {
     pub records_ahead_ms: u64,
     /// By how many milliseconds the cluster's clock was set back, if that was within the last day.
     pub set_back_ms: Option<u64>,
-    /// The token floor that earlier backups need, if a token jump may have passed their automatic one.
+    /// The token floor to use when an earlier backup is restored, if the automatic one may be too
+    /// low. That happens if the tokens have jumped while the clock was far ahead.
     pub floor_for_backups: Option<InterimFloor>,
 }
 
 impl ClockSigns {
     fn of(table: &LockTable) -> Self {
-        /// Long enough for a set-back at night to be seen in the morning.
+        /// How long a set-back of the clock is reported. One at night is still seen in the morning.
         const SET_BACK_SHOWN_MS: u64 = 24 * 3_600_000;
 
         let calendar = table.calendar();

@@ -1,4 +1,8 @@
-//! The quotas of teams.
+//! What the higher layers need for the quotas of teams. A *team* is all callers whose credentials
+//! have the same scope, and each team may use only a part of every limit.
+//!
+//! This crate knows nothing of credentials, so access control tells it the teams. The refusals at
+//! all quotas are recorded here, including those that the HTTP layer keeps.
 
 use crate::answer::{Failure, OverQuota};
 use crate::node::Node;
@@ -8,12 +12,13 @@ use leasehold_core::Principal;
 use std::time::Duration;
 
 impl Node {
-    /// Says which team each principal of a credential is in, so that a new leader counts its locks.
+    /// Sets the team of each principal that a credential names. A new leader needs this to count
+    /// the locks that it inherits for their teams.
     pub fn assign_teams(&self, named: Vec<(Principal, Team)>) {
         self.inner.leader.quota.teams.assign(named);
     }
 
-    /// Counts a refusal at a team's quota.
+    /// Records a refusal at a team's quota, and returns the failure for the client.
     #[must_use]
     pub fn refuse_team(&self, over: OverQuota) -> Failure {
         self.inner.metrics.count_refusal("team");
@@ -21,7 +26,7 @@ impl Node {
         Failure::TeamFull(Box::new(over))
     }
 
-    /// The last such refusal, and its age.
+    /// The last refusal at a team's quota, and how long ago it was.
     #[must_use]
     pub fn last_over_quota(&self) -> Option<(OverQuota, Duration)> {
         let (over, at) = self.inner.leader.over_quota.lock().clone()?;

@@ -1,4 +1,8 @@
-//! Shows and switches the token jump.
+//! Shows the setting of the token jump, and turns it on or off.
+//!
+//! With the jump on, the token counter leaps ahead after a majority of the voters has restarted.
+//! Nodes that run on old copies of their data then issue no token twice. An operator's choice is
+//! stored in the catalog, the replicated map that also has the policies.
 
 use crate::answer::{AtRevision, Call, Failure};
 use crate::node::Node;
@@ -14,8 +18,8 @@ impl Node {
         TokenJump::of(&self.table())
     }
 
-    /// Stores the operator's choice. A repeat changes nothing. The caller keeps other writers of
-    /// the catalog away.
+    /// Stores the operator's choice, unless it is in force already. The caller must hold the lock
+    /// from [`Node::lock_catalog`], or a concurrent change of the catalog could make this one fail.
     #[inline(never)]
     pub fn set_token_jump(
         &self,

@@ -1,10 +1,15 @@
-//! Watches deliver each change once and in order, from any retained revision.
+//! Watches: streams that deliver each change of the state once and in order. Every change has a
+//! *revision*, its sequence number, and a watch can start after any revision that the history still
+//! has.
 //!
-//! They resume like etcd's watch and Kubernetes' list-then-watch. Unlike those, they report a gap
-//! and continue.
+//! A client resumes a watch by its last revision, as in etcd or Kubernetes. If the changes after
+//! that revision are no longer kept, those systems fail the watch. This one reports a *gap* and
+//! continues.
 //!
-//! A stream has no buffer of its own, and a change wakes only the watchers that it matches. A follower
-//! serves watches itself, after it has reached the leader's read index.
+//! A watch has no buffer of its own, but reads the history at its client's pace, so a slow client
+//! costs no memory. A watch that has read everything becomes *idle*, and only a change that matches
+//! its filter wakes it. A follower serves watches itself, once it has applied all that the leader
+//! had committed when the watch began.
 
 use crate::answer::Failure;
 use crate::change::{Change, WatchFilter};
@@ -14,7 +19,7 @@ use crate::storage::history::{Idle, Next};
 use leasehold_core::Scope;
 use tokio::sync::watch;
 
-/// Changes per read.
+/// The most changes that are read from the history at a time.
 const STEP: usize = 512;
 
 /// A stream of changes.
@@ -25,10 +30,12 @@ pub struct Watch {
     scope: Scope,
     /// Every change up to this revision was delivered or filtered out.
     at: u64,
-    /// A gap to deliver first.
+    /// The revisions of a gap that must be reported before any change.
     gap: Option<(u64, u64)>,
+    /// Signals every new change, whether it matches the filter or not.
     news: watch::Receiver<u64>,
-    /// Set while it has nothing to read. It outlives a dropped [`Watch::next`].
+    /// The registration of an idle watch. It is kept here, so that it survives if the future of
+    /// [`Watch::next`] is dropped.
     idle: Option<Idle>,
 }
 
@@ -39,9 +46,9 @@ pub enum Watched {
     Changes(Vec<Change>),
     /// Changes after `from`, up to and with `to`, are not kept any more.
     Gap {
-        /// Where the watcher was.
+        /// The last revision before the gap.
         from: u64,
-        /// Where it is now.
+        /// The revision after which the watch continues.
         to: u64,
     },
 }
@@ -54,7 +61,8 @@ impl Node {
         self.caught_up().await?;
         let newest = self.table().revision();
         let from = from.unwrap_or(newest);
-        // A future revision comes from another cluster or from before a restore.
+        // A revision in the future must come from another cluster, or from before a restore. Report
+        // a gap, so that the client reads the state again.
         let gap = (from > newest).then_some((from, newest));
         Ok(Watch {
             node: self.clone(),
@@ -87,8 +95,10 @@ impl Watch {
         self.idle.as_ref().map_or(self.at, |idle| idle.skipped_to().max(self.at))
     }
 
-    /// Waits for the next item. Cancel-safe. Fails with [`Failure::NoLeader`] once this node has
-    /// lost contact for so long that the client should move.
+    /// Waits for the next item. The future can be dropped without losing a change.
+    ///
+    /// Fails with [`Failure::NoLeader`] once this node has been cut off from its cluster for so
+    /// long that the client should watch on another node.
     pub async fn next(&mut self) -> Result<Watched, Failure> {
         if let Some((from, to)) = self.gap.take() {
             return Ok(Watched::Gap { from, to });
@@ -117,7 +127,8 @@ impl Watch {
                         continue;
                     };
                     self.at = last;
-                    // Now, because on a busy node it is behind again after any await.
+                    // Try to become idle right now. That works only while the watch has read
+                    // everything, and on a busy node it is behind again after any `await`.
                     self.try_idle();
                     changes.retain(|change| {
                         self.filter.takes(change) && change.is_within(&self.scope)
@@ -125,7 +136,8 @@ impl Watch {
                     if !changes.is_empty() {
                         return Ok(Watched::Changes(changes));
                     }
-                    // A narrow filter must not monopolise the thread.
+                    // Nothing matched. Yield, so that a watch with a narrow filter does not
+                    // monopolise the thread while it skips changes.
                     runtime::yield_now().await;
                 }
             }
@@ -145,6 +157,8 @@ impl Watch {
         }
     }
 
+    /// Reads the next changes without filtering them, from memory if they are recent, and otherwise
+    /// from the history's file.
     async fn step(&self) -> Result<Next, Failure> {
         let newest = self.node.table().revision();
         if newest <= self.at {

@@ -1,4 +1,8 @@
-//! Explains why a client waits for a resource, or would.
+//! Explains why a client waits for a lock, or would have to, for `GET /v1/lock/why`.
+//!
+//! The lock table tells the client's position: what it holds, its place in the queue, and who is
+//! ahead of it. This file adds what only the leader knows: the holders' deadlines, the predicted
+//! wait, and the limit on the domain's holders.
 
 use crate::answer::{AtRevision, Failure, Holder, WaiterStatus};
 use crate::node::Node;
@@ -15,17 +19,19 @@ pub struct WhyStatus {
     pub resource: ResourceName,
     /// The client or request in question.
     pub subject: Subject,
-    /// Its position.
+    /// What the lock table says about the client and this resource.
     pub client_position: ClientPosition,
-    /// Its ticket.
+    /// The client's place in the queue, if it waits.
     pub waiter: Option<WaiterStatus>,
     /// The waiters ahead of it.
     pub ahead: Vec<WaiterStatus>,
-    /// The holders that the position names.
+    /// The holders in `client_position`, with their deadlines.
     pub holders: Vec<Holder>,
-    /// The rest of its wait, or the wait of a new exclusive request.
+    /// The predicted rest of the client's wait. If it does not wait, the predicted wait of a new
+    /// exclusive request.
     pub prediction: Option<leasehold_gate::Prediction>,
-    /// The holders of the resource's domain, if that has a hold target and is wholly in the scope.
+    /// The number of holders in the resource's domain, and their limit. `None` unless the domain
+    /// has a hold target, which sets that limit, and the caller may see the whole domain.
     pub domain_holders: Option<leasehold_gate::HolderStatus>,
 }
 

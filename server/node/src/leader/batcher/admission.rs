@@ -1,4 +1,10 @@
-//! The ways in which a command enters the queue of the gate, which is admission control.
+//! The ways in which a command enters the queue in front of the Raft log.
+//!
+//! That queue belongs to the *gate*, which is admission control. Requests for new locks and leases
+//! are *offered*: they count against the gate's limit, and are refused in an overload. Other
+//! commands, such as releases, are *pushed* past that limit. A queued command goes to Raft with the
+//! next *kick*, which forms a batch at once. To *gather* is to kick after this thread has served
+//! the other requests that have already arrived.
 
 use super::Batcher;
 use crate::answer::{ANSWER_WITHIN, Failure};

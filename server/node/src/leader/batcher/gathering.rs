@@ -36,14 +36,14 @@ impl Batcher {
         }
     }
 
-    /// Announces that this thread is about to queue several commands. They wait for each other, even
-    /// if the last batch had only one command, and are handed over as soon as the result is dropped.
+    /// Announces that this thread is about to queue several commands, which should share a batch
+    /// even if the node is not busy. They are handed to Raft when the returned guard is dropped.
     pub(crate) fn expect_company(self: &Arc<Self>) -> impl Sized + use<> {
         self.is_busy.store(true, Ordering::Relaxed);
         self.begin_gathering()
     }
 
-    /// `None` if this thread is gathering already.
+    /// Marks this thread as gathering. Returns `None` if it is marked already.
     fn begin_gathering(self: &Arc<Self>) -> Option<Gathering> {
         let thread = thread::current().id();
         let mut gathering = self.gathering.lock();

@@ -1,5 +1,8 @@
 //! Measures the ages of tickets and grants on the monotonic clock, and counts their events. The
 //! ages serve metrics, reports and the prediction of waits. No deadline depends on them.
+//!
+//! A *ticket* is a waiter's place in a queue, and a *stamp* is the wall-clock time that a log entry
+//! records.
 
 use super::blockers::Blockers;
 use super::census::Census;
@@ -30,8 +33,10 @@ pub(crate) struct Ages {
     /// them.
     standbys: BTreeSet<TicketId>,
     grants: BTreeMap<Token, Instant>,
+    /// The number of live grants in each domain.
     pub(crate) census: Census,
     takeover: Option<Takeover>,
+    /// The recent hold times of locks, from which waits are predicted.
     holds: Holds<ResourceName>,
 }
 

@@ -2,6 +2,16 @@
 //!
 //! This code runs under the table lock and in log order. So a waiter is always registered before a
 //! later entry can grant it the lock, and no grant misses its request.
+//!
+//! Some terms recur here:
+//! - A *ticket* is a waiter's place in a queue. It is *called* when its turn has come, but the
+//!   policies must evaluate the request again first.
+//! - A client may retry an acquire with the same request id. Each try is an *attempt*, and a later
+//!   one is a *repeat*. `attachment` numbers the attempts that have waited on a ticket.
+//! - A grant *passes on* if it has reached no client: the leader ends it, and the next waiter gets
+//!   the lock. If the request has an id, a repeat can first take the grant over during the *claim
+//!   window*.
+//! - `handed` is when the entry was handed to Raft. Its leases count their TTL from then.
 
 use super::cell::{Acquirer, Committed, GrantedAt, Phase, ReplyTo, Resolution};
 use super::due::{Due, PassOn};
@@ -38,6 +48,8 @@ impl Sink for Hub {
         let own =
             if batch.proposer == self.proposer { memory.batches.remove(&batch.seq) } else { None };
         let leading = memory.term == Some(term);
+        // After a stalled commit, the hold times are too long through no fault of the holders,
+        // whose releases had to wait.
         if own.as_ref().is_some_and(|batch| runtime::since(batch.handed) > SILENT) {
             self.holders.forget();
         }

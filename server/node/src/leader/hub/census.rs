@@ -1,12 +1,17 @@
-//! Counts the live grants of each domain, apart from those of elections.
+//! Counts the live grants of each domain, for the statistics on holders.
+//!
+//! Grants that a client has won in a leader election are left out. They are held indefinitely, and
+//! so say nothing about the load on the resource behind a domain's locks.
 
 use foldhash::HashMap;
 use leasehold_core::outcome::Grant;
 use std::collections::hash_map::Entry;
 use std::hash::BuildHasher as _;
 
-/// The key is a hash of the domain's name, so that a grant copies no name. A collision would only
-/// add up two counts.
+/// The number of live grants, by domain and in all.
+///
+/// The key is a hash of the domain's name, so that counting a grant copies no name. A collision
+/// would only add the counts of two domains together.
 #[derive(Debug, Default)]
 pub(crate) struct Census {
     by_domain: HashMap<u64, u64>,
@@ -34,7 +39,7 @@ impl Census {
         }
     }
 
-    /// The grants of one domain, or of all.
+    /// The number of grants in `domain`, or with `None` in all domains.
     pub(crate) fn of(&self, domain: Option<&str>) -> u64 {
         let of_one = |domain| self.by_domain.get(&self.key(domain)).copied().unwrap_or(0);
         domain.map_or(self.total, of_one)

@@ -1,4 +1,10 @@
-//! The leader's timers, other than lease expiry.
+//! The leader's timers, other than lease expiry. Most of them clean up after a client that has
+//! disconnected.
+//!
+//! A *ticket* is a waiter's place in a queue. After a disconnect, the client's ticket or
+//! undelivered grant is kept for the *claim window*, in which a retry with the same request id can
+//! take it over. `attachment` numbers these attempts, so that the timer of an earlier attempt
+//! cannot end what a later one has.
 
 use foldhash::HashMap;
 use leasehold_core::outcome::Grant;

@@ -1,7 +1,13 @@
 //! Keeps a [`HolderLimit`] for each domain that has a hold target.
 //!
-//! Every node feeds these from the entries that it applies, so a new leader knows the holders that
-//! it inherits. Only the leader asks them to admit anybody.
+//! A *hold target* is the longest hold time that is still of use in a domain. While the domain's
+//! holders take longer, for example because their database is slow, the limit admits only as many
+//! new holders as finish in time. The rule itself is in the crate `leasehold_gate`. This file gives
+//! it the grants, their ends and the time.
+//!
+//! Every node does that for the log entries that it applies, so a new leader knows the holders that
+//! it inherits. Only the leader asks the limits to admit requests. The winners of clients' leader
+//! elections are not counted, because they hold their locks indefinitely.
 
 use crate::runtime;
 use foldhash::HashMap;
@@ -13,23 +19,29 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// So much of the time before a takeover may have been without a leader.
+/// A new leader assumes that the cluster had no leader for up to this long. Holders could not
+/// release then, so that time is skipped. Otherwise they would wrongly look slow.
 const ELECTION_MAX: Duration = Duration::from_secs(4);
 
-/// The caller of each method holds the table lock, so no entry is applied meanwhile.
+/// The limits by the name of their domain. A method that takes the table is called under the
+/// table's lock, so no entry is applied while it runs.
 #[derive(Debug, Default)]
 pub(crate) struct HolderLimits(Mutex<HashMap<String, Domain>>);
 
 #[derive(Debug)]
 struct Domain {
     limit: HolderLimit,
-    /// Each of its clones is an acquire that was admitted and is not applied yet.
+    /// Every acquire that is admitted and not yet applied holds a clone of this. So the reference
+    /// count tells their number.
     admitted: Admitted,
     last_event: Option<Moment>,
 }
 
-/// When a grant began or ended. A follower goes by the leader's stamps, because it may apply an entry
-/// late.
+/// When a grant began or ended.
+///
+/// A follower measures the time between two such events by `stamp_ms`, the leader's wall clock in
+/// the log entry, because it may apply an entry late. It compares only stamps of the same `term`,
+/// which come from one leader's clock.
 #[derive(Debug, Clone, Copy)]
 struct Moment {
     term: u64,
@@ -37,24 +49,26 @@ struct Moment {
     applied: Instant,
 }
 
-/// Counts an acquire among the holders of its domain until this value is dropped. Without that, each
-/// free place would admit all acquires that arrive during one commit.
+/// Counts an acquire among the holders of its domain until this value is dropped. Without that,
+/// each free place would admit all acquires that arrive during one commit.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Admitted(Arc<()>);
 
-/// What the limit makes of an acquire.
+/// How an acquire asks for a place among the holders.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Asking {
-    /// Its caller gives up at a refusal.
+    /// The caller has no wait or a short one, and gives up if it is refused.
     Once,
-    /// Its caller asks again after a refusal.
+    /// The caller has a long wait, and retries if it is refused. It gets a little extra room, or
+    /// callers that arrive more often would take every free place.
     Patiently,
-    /// It only counts, because its batch was judged as a whole.
+    /// The acquire is part of a batch that was already admitted as a whole. It is counted, and
+    /// never refused.
     Judged,
 }
 
 impl HolderLimits {
-    /// Counts the grants and the ends of an applied entry.
+    /// Counts the grants that an applied log entry has made or ended.
     pub(crate) fn record(&self, table: &LockTable, events: &[Event], term: u64, is_leading: bool) {
         for event in events {
             let (grant, end) = match &event.kind {
@@ -85,10 +99,12 @@ impl HolderLimits {
         }
     }
 
-    /// Admits an acquire that would be granted now, or returns the state that refuses it.
+    /// Decides on an acquire whose lock is free. Returns the guard that counts it, or `None` if its
+    /// domain has no hold target. If the acquire is refused, the error has the figures for the
+    /// response.
     ///
-    /// A caller that already holds a counted lock of the domain is admitted. Refusing its second lock
-    /// would waste the place that its first lock has taken.
+    /// A caller that already holds a counted lock of the domain is admitted. Refusing its second
+    /// lock would waste the place that its first lock has taken.
     pub(crate) fn admit(
         &self,
         table: &LockTable,
@@ -113,7 +129,8 @@ impl HolderLimits {
         verdict.transpose()
     }
 
-    /// `None` if the domain has no hold target. Only the leader may ask.
+    /// The number of a domain's holders and their limit; `None` if it has no hold target. Only the
+    /// leader may call this, because it advances the limit by this node's own clock.
     pub(crate) fn status(&self, table: &LockTable, name: &str) -> Option<HolderStatus> {
         self.with(table, name, |Domain { limit, .. }| {
             limit.advance(runtime::now());
@@ -121,7 +138,8 @@ impl HolderLimits {
         })
     }
 
-    /// Call it when this node begins to lead.
+    /// Switches the limits from the stamps in the log to this node's own clock. Call this when the
+    /// node begins to lead.
     pub(crate) fn take_over(&self) {
         for Domain { limit, last_event, .. } in self.0.lock().values_mut() {
             let idle = last_event.map_or(Duration::ZERO, |event| runtime::since(event.applied));
@@ -130,8 +148,8 @@ impl HolderLimits {
         }
     }
 
-    /// Call it after the log has stalled. Releases had to wait then, so the hold times say nothing
-    /// about the holders.
+    /// Forgets all counts. Call this after the log has stalled: releases had to wait then, so the
+    /// holders would wrongly look slow.
     pub(crate) fn forget(&self) {
         self.0.lock().clear();
     }
@@ -140,7 +158,8 @@ impl HolderLimits {
         self.0.lock().remove(name);
     }
 
-    /// Calls `act` if the domain has a hold target. A new target begins with no holders.
+    /// Calls `act` with the domain's limit, if the domain has a hold target. If the target is new
+    /// or has changed, the limit starts again with no holders.
     fn with<T>(
         &self,
         table: &LockTable,

@@ -5,17 +5,17 @@
 //! - The **token jump** is needed after a [cold start](crate::cluster::witness), when the state may
 //!   be an old copy. The cluster may have gone on after that copy was made, and issued tokens that
 //!   the copy knows nothing of. It issued fewer than 1,000 a millisecond, so a jump of 1,000 for
-//!   each millisecond of the state's age passes them all. The jump goes at least to the
-//!   [clock's floor](crate::token_floor::clock_floor), and so does a new cluster, which may replace
-//!   a cluster whose data is lost.
+//!   each millisecond of the state's age passes them all. The jump goes at least to the [clock's
+//!   floor](crate::token_floor::clock_floor), and so does a new cluster, which may replace a
+//!   cluster whose data is lost.
 //! - The [**token floor**](crate::token_floor) is needed while the cluster's tokens are below it.
-//! - The [**command version**](crate::leader::command_version) must be raised if the cluster is new,
-//!   or its data is from an old release.
+//! - The [**command version**](crate::leader::command_version) must be raised if the cluster is
+//!   new, or its data is from an old release.
 //!
 //! The first three must come before every other command, not only before acquires. A release could
-//! hand its lock to a waiter, which issues a token, and so can the raise of the command version. And
-//! every command stamps the state with the current time, which would erase the age from which the
-//! jump is computed.
+//! hand its lock to a waiter, which issues a token, and so can the raise of the command version.
+//! And every command stamps the state with the current time, which would erase the age from which
+//! the jump is computed.
 
 mod plan;
 
@@ -34,7 +34,7 @@ use std::sync::atomic::Ordering;
 /// Commits the prerequisites that this leader needs. Returns whether it may serve. If not, the
 /// caller may try again for as long as this node leads.
 ///
-/// The commit has no time-out, and is abandoned only when `term_ends` completes. With a time-out, a
+/// The commit has no timeout, and is abandoned only when `term_ends` completes. With a timeout, a
 /// leader on slow disks might never serve: the state ages during each attempt, so the next attempt
 /// would need a new jump, and be just as slow.
 pub(crate) async fn fulfil(

@@ -1,4 +1,13 @@
 //! Decides what the winner of an election must do before it serves. There is no I/O here.
+//!
+//! It may have to commit up to four things:
+//! - A *grant pause*, if the end of the log may be lost. New grants wait until the lost leases
+//!   would have expired.
+//! - A *token jump* after a *cold start*, in which a majority of the voters has restarted, perhaps
+//!   on old copies of their data. The token counter skips all tokens that can have been issued
+//!   since those copies were made.
+//! - A *token floor*, a number from the settings that all new tokens must exceed.
+//! - A higher *command version*, which is the format of the log's entries.
 
 use crate::log_end::GrantPause;
 use crate::token_floor::{TokenFloor, clock_floor};
@@ -60,7 +69,8 @@ impl Winner {
         let raise_to =
             |to| (table.command_version() < to).then_some(Command::RaiseCommandVersion { to });
 
-        // The pause needs the fourth command version, and a floor the second.
+        // Raise the version to 4 first. The command for the pause needs that version, and the one
+        // for a floor needs version 2.
         let mut commands = Vec::from_iter(raise_to(Command::FOURTH));
         if self.pause.is_pending(table) {
             commands.push(self.pause_grants());

@@ -11,7 +11,7 @@ use openraft::async_runtime::WatchReceiver as _;
 use std::pin::pin;
 use std::time::Duration;
 
-/// For this many election time-outs, a leader that has resigned does not stand for election. Its
+/// For this many election timeouts, a leader that has resigned does not stand for election. Its
 /// log is the longest, so it would win and bring its problem back.
 const ELECTIONS_SAT_OUT: u32 = 3;
 
@@ -29,10 +29,10 @@ impl Succession {
         let leader = self.term()?;
         let held = self.batcher.hold().ok_or(TransferError::UnderWay)?;
         // Keep this node from standing for election. Otherwise Raft would stand against the target
-        // after one election time-out, and split the vote.
+        // after one election timeout, and split the vote.
         let _sitting_out = self.replica.guard.sit_out();
         let began = runtime::now();
-        // Wait up to half an election time-out for the batches in flight. An entry that is still
+        // Wait up to half an election timeout for the batches in flight. An entry that is still
         // uncommitted after that stays in the log for the next leader.
         let election = self.replica.timing.election();
         let _ = runtime::timeout_at(began + election / 2, held.idle()).await;
@@ -129,7 +129,7 @@ impl Succession {
         let mut client = PeerClient::new(self.replica.identity.clone(), successor, &member);
         let message = codec::encode_transfer(&TransferRequest::new(vote, successor, None));
         // A failure is ignored. If the message is lost, the voters begin an election anyway after
-        // Raft's time-out.
+        // Raft's timeout.
         let _ = client.call(message, self.replica.timing.awake()).await;
     }
 

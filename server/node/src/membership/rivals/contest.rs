@@ -1,5 +1,10 @@
-//! Decides whether a node gives way to its rivals. There is no I/O here. The rules R1 to R5 are at
-//! the top of the parent module.
+//! Decides whether a node *gives way*, that is, stops serving and exits, because it has found a
+//! *rival*: a node of another cluster that its clients may reach too. Both clusters would grant the
+//! same locks. There is no I/O here.
+//!
+//! The nodes compare their [`Standing`]s, which say whether each has a quorum, has been used and
+//! serves. The weaker one gives way. The rules R1 to R5 are explained at the top of [the parent
+//! module](super).
 
 use crate::cluster_id::Lineage;
 use crate::codec::Standing;
