@@ -1,4 +1,8 @@
-//! `/v1/credentials`, `/v1/whoami` and `/v1/access`: who may do what.
+//! `/v1/credentials`, `/v1/whoami` and `/v1/access`: who may do what, and who was refused.
+//!
+//! A *credential* is a secret, a JWT or a client certificate. It proves a *principal*, the identity
+//! that owns locks. Its *role* says what the caller may do, and its *scopes* say on which
+//! resources.
 
 use crate::api::parse::{Field, Kind, Shape, given};
 use crate::api::time::Time;
@@ -211,7 +215,7 @@ impl Credential {
         }
     }
 
-    /// The conditions as words, if it is a rule.
+    /// The claims that a JWT must match, joined by "and" for display; `None` if there are none.
     #[must_use]
     pub fn rule(&self) -> Option<String> {
         in_words(&self.claims)
@@ -231,7 +235,7 @@ pub struct CredentialCreated {
 }
 
 impl CredentialCreated {
-    /// An answer of these parts.
+    /// The response for a stored credential, with its secret if the service has generated one.
     #[must_use]
     pub fn new(credential: Credential, secret: Option<String>) -> Self {
         Self { credential, secret }
@@ -301,7 +305,7 @@ impl Caller {
         }
     }
 
-    /// The conditions as words, if it is a rule.
+    /// The claims that a JWT must match, joined by "and" for display; `None` if there are none.
     #[must_use]
     pub fn rule(&self) -> Option<String> {
         in_words(&self.claims)

@@ -1,4 +1,9 @@
-//! `POST /v1/acquire-lock`: asks for a lock.
+//! `POST /v1/acquire-lock`: the request for a lock, and the *grant* that a successful request gets.
+//!
+//! Every grant belongs to a lease, and ends if that is not renewed within its time to live (TTL).
+//! An acquire either opens a lease of its own with `ttl_ms`, or names an open one with `lease_id`.
+//! The grant's *fencing token* is higher than that of every earlier grant, so that storage can
+//! refuse the writes of an earlier holder.
 
 use crate::api::id::HexId;
 use crate::api::metadata::Metadata;
@@ -176,7 +181,7 @@ pub struct Grant<'a> {
 }
 
 impl<'a> Grant<'a> {
-    /// A grant whose durations are still zero.
+    /// A grant without the optional fields. Its durations are zero, and the caller must set them.
     #[must_use]
     pub fn new(
         resource: impl Into<Cow<'a, str>>,

@@ -1,4 +1,5 @@
-//! `GET /v1/audit`: who did what, when, from where, and with what result.
+//! `GET /v1/audit`: the log of administrative actions. Each record says who did what, when, from
+//! where, and with what result.
 
 use crate::api::schema;
 use crate::api::time::Time;

@@ -1,4 +1,12 @@
-//! `POST /v1/batch`: several operations in one request, without waits.
+//! `POST /v1/batch`: several acquires, renewals and releases in one request. Each has its own
+//! result, and none waits for a lock.
+//!
+//! An *ordered* batch runs its operations one after the other. An *independent* batch serves each
+//! as if it had come alone, so a client library can combine unrelated calls in it. An acquire in it
+//! that would have to wait gets the status 307, and must be sent again by itself.
+//!
+//! An operation is first read as a [`RawOperation`], which has the fields of all three *verbs*. It
+//! is then converted to an [`Operation`], which refuses the fields that its verb does not take.
 
 use crate::api::acquire::{Acquire, Grant, HOLDING_FIELDS, Holding};
 use crate::api::metadata::Metadata;
@@ -32,7 +40,7 @@ impl<'a> Batch<'a> {
     /// How many operations one request may have.
     pub const OPERATIONS_MAX: usize = 256;
 
-    /// A batch of these operations.
+    /// An ordered batch of these operations.
     #[must_use]
     pub fn new(operations: Vec<Operation<'a>>) -> Self {
         let operations = operations.into_iter().map(RawOperation::from).collect();
@@ -49,8 +57,8 @@ impl<'a> Shape<'a> for Batch<'a> {
 
 /// One operation, before it is known which fields its verb takes.
 ///
-/// One flat struct rather than a tagged enum, which would read through a buffer and see neither
-/// positions nor repeated fields.
+/// This is one flat struct rather than a tagged enum. Serde reads a tagged enum through a buffer,
+/// and would then report neither the position of an error nor a repeated field.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
@@ -179,7 +187,8 @@ pub enum Operation<'a> {
 }
 
 impl<'a> RawOperation<'a> {
-    /// Converts to the verb's own shape. The error names a missing or surplus field.
+    /// Converts the operation to the request type of its verb. The error names a field that is
+    /// missing, or that the verb does not take.
     pub fn shaped(self) -> Result<Operation<'a>, Invalid> {
         match self.op {
             Verb::Acquire => self.into_acquire().map(Operation::Acquire),
@@ -188,7 +197,8 @@ impl<'a> RawOperation<'a> {
         }
     }
 
-    /// Like [`RawOperation::shaped`], in a batch that is not independent.
+    /// Like [`RawOperation::shaped`], for an ordered batch. It also refuses the fields that only an
+    /// independent batch allows.
     pub fn in_order(self) -> Result<Operation<'a>, Invalid> {
         let Some(name) = self.of_wait().or(self.timeout_ms.map(|_| "timeout_ms")) else {
             return self.shaped();
@@ -235,7 +245,8 @@ impl<'a> RawOperation<'a> {
     }
 }
 
-/// For a batch that runs in order, so an acquire loses `wait_ms`, `keep_place` and `shed_early`.
+/// Converts an operation for an ordered batch. Such a batch allows no wait, so an acquire loses
+/// `wait_ms`, `keep_place` and `shed_early`.
 impl<'a> From<Operation<'a>> for RawOperation<'a> {
     fn from(operation: Operation<'a>) -> Self {
         let bare = |op, resource| Self {
@@ -284,7 +295,8 @@ impl<'a> From<Operation<'a>> for RawOperation<'a> {
     }
 }
 
-/// One schema for each verb: it is exact, and suits generated clients.
+/// The schema is a choice of three, one for each verb. Unlike the flat struct, that says exactly
+/// which fields each verb takes, and gives generated clients a type for each.
 impl JsonSchema for RawOperation<'_> {
     fn schema_name() -> Cow<'static, str> {
         "BatchOperation".into()
@@ -317,7 +329,8 @@ fn with_timeout(mut operation: Schema) -> Schema {
 
 macro_rules! operation_schemas {
     ($($name:ident $verb:literal $of:ty;)+) => {$(
-        /// Stands for the schema only; the operation is read as a [`RawOperation`].
+        /// A type that exists only for its schema. The operation itself is read as a
+        /// [`RawOperation`].
         struct $name;
 
         impl JsonSchema for $name {
@@ -397,7 +410,8 @@ impl<'a> BatchResult<'a> {
     /// The status of an operation that must be sent as a request of its own.
     pub const CONTINUE_ALONE: u16 = 307;
 
-    /// A result whose other field is still to be set.
+    /// A result with only its status. The caller sets the field that belongs to it, such as `grant`
+    /// or `problem`.
     #[must_use]
     pub fn new(status: u16) -> Self {
         Self {

@@ -1,4 +1,11 @@
-//! `/v1/bindings`: which version of which policy judges which resources, and how.
+//! `/v1/bindings`: which policies evaluate the requests for which resources.
+//!
+//! A *policy* is a sandboxed program that allows, denies, sheds or adjusts a request. That answer
+//! is its *verdict*. A *binding* applies one version of a policy, with its settings, to the
+//! resources that match a pattern. In *shadow mode* its verdicts are only counted.
+//!
+//! Every change of a binding creates a new *revision*. Earlier revisions are kept, so that a change
+//! can be rolled back.
 
 use crate::api::denial::DeniedRequest;
 use crate::api::parse::{Field, Kind, Shape, given};
@@ -83,7 +90,7 @@ words! {
 }
 
 impl CountBy {
-    /// Whether it is the default.
+    /// Whether this is the default, `service`, which is left out of the JSON.
     #[must_use]
     pub fn is_service(&self) -> bool {
         *self == Self::Service
@@ -225,7 +232,7 @@ pub struct EarlierActivity {
 }
 
 impl EarlierActivity {
-    /// An activity of these parts.
+    /// The statistics of the earlier revision with the number `revision`.
     #[must_use]
     pub fn new(
         revision: u64,
@@ -255,7 +262,8 @@ impl Binding {
         }
     }
 
-    /// The earlier activity with its revision, if that is among `earlier`.
+    /// The last earlier revision that refused a request, with its statistics. `None` if there is
+    /// none, or that revision is no longer kept.
     #[must_use]
     pub fn last_refusing(&self) -> Option<(&BindingRevision, &EarlierActivity)> {
         let activity = self.earlier_activity.as_ref()?;
@@ -350,7 +358,8 @@ fn is_true(flag: &bool) -> bool {
 }
 
 impl BindingRevision {
-    /// What `rule` leaves out is as in a new binding of the policy's first version.
+    /// The revision that the request `rule` describes. An omitted field gets the default of a new
+    /// binding, and an omitted version is 1.
     #[must_use]
     pub fn new(revision: u64, rule: SetBinding, changed_at: Time, changed_by: String) -> Self {
         Self {

@@ -1,4 +1,5 @@
-//! `POST /v1/cancel-wait`: leaves the queue.
+//! `POST /v1/cancel-wait`: takes a waiting acquire out of its lock's queue. The acquire is named by
+//! its client id and request id.
 
 use crate::api::parse::{Field, Kind, Shape};
 use crate::api::schema;

@@ -1,4 +1,5 @@
-//! `GET /v1/clients`: clients with a lease, grant or ticket.
+//! `GET /v1/clients`: the clients that have a lease, with the numbers of their grants and waiting
+//! requests.
 
 use crate::api::metadata::Metadata;
 use crate::api::time::Time;

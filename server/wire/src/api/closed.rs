@@ -1,4 +1,10 @@
-//! Whether a cluster is closed, and how its members are set up.
+//! Whether a cluster requires authentication, and how each member is set up for it.
+//!
+//! The API calls a cluster *closed* if its replicated state says that every member must require
+//! credentials. One node that is restarted with a weaker `--auth` then cannot admit anonymous
+//! callers. An admin lifts that rule with a [`Reopen`] request.
+//!
+//! A *cluster key* is the shared secret with which the members authenticate each other.
 
 use crate::api::access::AuthMode;
 use crate::api::parse::{Field, Kind, Shape};
@@ -45,7 +51,8 @@ pub struct MemberAccess {
 }
 
 impl MemberAccess {
-    /// Without a key file, `cluster_keys` is empty.
+    /// The settings of the member `id`. An empty `cluster_keys`, from a member without a key file,
+    /// is reported as `none`.
     #[must_use]
     pub fn new(id: u64, auth: AuthMode, mut cluster_keys: Vec<String>) -> Self {
         if cluster_keys.is_empty() {
@@ -56,13 +63,13 @@ impl MemberAccess {
 }
 
 impl ClusterAccess {
-    /// Puts the reports together.
+    /// The cluster's settings, with those that its members have reported.
     #[must_use]
     pub fn new(closed: bool, members: Vec<MemberAccess>) -> Self {
         Self { closed, members }
     }
 
-    /// One sentence on the state.
+    /// A sentence for operators that says whether the cluster requires authentication.
     #[must_use]
     pub fn summary(&self) -> &'static str {
         if self.closed {
@@ -72,7 +79,9 @@ impl ClusterAccess {
         }
     }
 
-    /// A sentence for each member whose first key another one lacks. Open connections hide that.
+    /// A warning for each member that presents a cluster key which another member lacks.
+    /// Connections that are already open keep working, so the mistake would otherwise show only
+    /// when one of them is next opened.
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
         let warning = |member: &MemberAccess| {

@@ -1,4 +1,12 @@
-//! `/v1/cluster`: status, membership changes and leadership transfer.
+//! `/v1/cluster`: the status of a cluster, and the requests with which operators change it.
+//!
+//! A member is a *voter*, which counts towards the quorum, or a *learner*, which only receives the
+//! Raft log. A *grant pause* is a time without new grants after a restore or a possible loss of log
+//! entries. The *token jump* raises the fencing tokens after a *cold start*, in which a majority of
+//! the voters was down, in case they have restarted on old data.
+//!
+//! Some names were released under older terms: `hold` is the grant pause, `founded` means
+//! bootstrapped, and `unfit` means unhealthy.
 
 use crate::api::parse::{Field, Kind, Shape, given, text};
 use crate::api::schema;
@@ -171,7 +179,8 @@ impl<'a> ClusterNode<'a> {
         }
     }
 
-    /// Whether it could help to form a quorum now, if it has a vote.
+    /// Whether the node is reachable and healthy, so that as a voter it could help to form a quorum
+    /// now.
     #[must_use]
     pub fn is_fit(&self) -> bool {
         self.role != NodeRole::Unreachable && self.unfit.is_none()
@@ -309,7 +318,7 @@ pub struct MoveConfirmed {
 }
 
 impl MoveConfirmed {
-    /// Takes the fields in their order.
+    /// The result of a confirmed move, from the lists that its fields describe.
     #[must_use]
     pub fn new(moved: Vec<u64>, missing: Vec<u64>, unverified: Vec<String>) -> Self {
         Self { moved, missing, unverified }
@@ -339,7 +348,8 @@ pub enum NodeStanding {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TransferLeadership<'a> {
-    /// The id of the new leader. Default: the voter whose log is most up to date.
+    /// The id of the new leader. Default: the best voter, judged by its health, its disk, its
+    /// policies, its connections and its log.
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::node_id")]
     pub to: Option<u64>,
@@ -418,7 +428,7 @@ pub struct TokenJump {
 }
 
 impl TokenJump {
-    /// Takes its one field.
+    /// The response that says whether the token jump is on.
     #[must_use]
     pub fn new(enabled: bool) -> Self {
         Self { enabled }

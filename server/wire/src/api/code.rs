@@ -1,4 +1,8 @@
-//! Every code that an error can have. Stable: programs switch on it.
+//! The codes that an error response can have. Programs branch on them, so a released code must not
+//! change.
+//!
+//! Each row of the table below has the code's meaning as its doc comment, its name in JSON, and its
+//! title. The macro makes the enum [`Code`] and its methods from those rows.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

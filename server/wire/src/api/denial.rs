@@ -1,4 +1,8 @@
-//! A request that a policy denied or failed on, with all that the policy saw.
+//! A request that a policy has denied or failed on, with the whole input that the policy saw. An
+//! operator can pass that input to a policy test, to reproduce the denial or to try a fix.
+//!
+//! A *binding* applies a policy to a set of resources. In *shadow mode* its denials are recorded,
+//! but not enforced.
 
 use crate::api::facts::PolicyFacts;
 use crate::api::policy::{PolicyInput, PolicyLoad, PolicyOutcome, PolicyRequest};
@@ -38,7 +42,7 @@ pub struct DeniedRequest {
 }
 
 impl DeniedRequest {
-    /// A denial with this input, and as yet without id, revision and occasion.
+    /// A denial with this input. The caller must still set `id`, `revision` and `occasion`.
     #[must_use]
     pub fn new(refused: RefusedRequest, input: PolicyInput, facts: PolicyFacts) -> Self {
         Self {
@@ -55,7 +59,7 @@ impl DeniedRequest {
         }
     }
 
-    /// Replaces the names of the held locks that a reader may not see.
+    /// Replaces each name in `facts.holding` that the reader may not see with `[redacted]`.
     pub fn hide_held(&mut self, may_see: impl Fn(&str) -> bool) {
         for name in self.facts.holding.iter_mut().filter(|name| !may_see(name)) {
             "[redacted]".clone_into(name);

@@ -1,4 +1,6 @@
-//! `/v1/domains`: the settings of one domain.
+//! `/v1/domains`: the settings of a *domain*, which is all resources whose names share the part
+//! before the first `/`. They limit its queues and its slow holders, and set its share of the
+//! service in an overload.
 
 use crate::api::parse::{Field, Kind, Shape, given};
 use schemars::JsonSchema;
@@ -91,7 +93,8 @@ pub struct SetDomain {
 }
 
 impl SetDomain {
-    /// The range of a hold target. A shorter one would mostly measure the service's own commits.
+    /// The allowed values of `hold_target_ms`, apart from 0. A shorter target would mostly measure
+    /// the service's own commits, and not the holders.
     pub const HOLD_TARGET_MS: RangeInclusive<u64> = 50..=3_600_000;
     /// The largest `share`.
     pub const SHARE_MAX: u64 = 1_000;

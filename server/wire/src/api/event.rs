@@ -1,8 +1,9 @@
-//! `GET /v1/watch`: what happened, in order, as server-sent events.
+//! `GET /v1/watch`: the changes of the service's state, in order, as server-sent events. A
+//! *revision* is the sequence number of a change.
 //!
 //! Each event of the stream has the revision as its `id:`, its kind as `event:`, and an [`Event`]
-//! as `data:`. Where the service does not keep what lies between two revisions any more, the
-//! kind is [`Gap::EVENT`] and the data a [`Gap`].
+//! as `data:`. If the service no longer has the changes between two revisions, it sends the kind
+//! [`Gap::EVENT`] with a [`Gap`] as the data.
 
 use crate::api::acquire::PolicyVerdict;
 use crate::api::mode::Mode;
@@ -112,7 +113,7 @@ macro_rules! kinds {
         }
 
         impl EventKind {
-            /// All that this version sends.
+            /// All kinds that this release sends, which excludes `Other`.
             pub const ALL: &'static [Self] = &[$(Self::$variant,)+];
 
             /// The kind's name in the stream.

@@ -1,4 +1,6 @@
-//! What version 0.2.0 of the policy interface adds: the types of `plugins/wit/0.2.0/policy.wit` as JSON.
+//! The *facts*: the inputs that a policy gets besides the request and the load, since version 0.2.0
+//! of the policy interface. These are the types of `plugins/wit/0.2.0/policy.wit` as JSON, for
+//! policy tests and for the records of denials.
 
 use crate::api::parse::{Field, Kind, Shape, given};
 use schemars::JsonSchema;
@@ -48,7 +50,7 @@ pub struct PreviousGrant {
 }
 
 impl PreviousGrant {
-    /// A grant that ended so.
+    /// A grant that ended for the reason `how`, at `ended_ms`.
     #[must_use]
     pub fn new(how: crate::api::EndedHow, ended_ms: u64) -> Self {
         Self { how, ended_ms }

@@ -1,7 +1,8 @@
-//! `POST /v1/fence/check`: is this token good?
+//! `POST /v1/fence/check`: asks whether a fencing token is that of a lock's current exclusive
+//! holder.
 //!
-//! For storage that cannot remember the highest token that it saw. Weaker than a check inside
-//! the write itself: between the answer and the write the grant may end.
+//! This is for storage that cannot remember the highest token that it has seen. It is weaker than a
+//! check inside the write itself, because the grant may end between the response and the write.
 
 use crate::api::parse::{Field, Kind, Shape};
 use crate::api::schema;

@@ -1,4 +1,7 @@
 //! `POST /v1/lock/force-release`: an operator ends a grant against its holder's will.
+//!
+//! By default the grant is *drained*: it can no longer be renewed, and ends at its deadline. Its
+//! holder has stopped relying on it by then, so two holders never overlap.
 
 use crate::api::parse::{Field, Kind, Shape};
 use crate::api::schema;

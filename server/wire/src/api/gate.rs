@@ -1,4 +1,8 @@
-//! `GET /v1/gate`: how much the leader takes, and whom it holds back.
+//! `GET /v1/gate`: the state of admission control, which the API calls the *gate*.
+//!
+//! The gate limits how many acquires and new leases may be on their way through the leader's Raft
+//! log, and refuses (*sheds*) the rest. In an overload it throttles the domains that exceed their
+//! share. The field `held_back` means throttled.
 
 use crate::api::performance::Window;
 use schemars::JsonSchema;

@@ -1,4 +1,4 @@
-//! `/livez`, `/readyz`, `/healthz`.
+//! `/livez`, `/readyz` and `/healthz`: the response to a health check that a node has passed.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

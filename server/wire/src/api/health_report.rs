@@ -1,4 +1,8 @@
-//! `GET /v1/health`: who is refused, and who holds a lock for long, over all nodes.
+//! `GET /v1/health`: which clients, domains and locks have been refused lately, and which locks
+//! have been held longest, over all nodes.
+//!
+//! A request is *denied* if a policy forbids it. It is *shed* if it is refused because of load, and
+//! may be retried later. A *binding* applies a policy to a set of resources.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -11,7 +15,9 @@ pub struct HealthReport {
     /// The length of the period that the counts cover, in milliseconds. If there was a flood of
     /// events in its first minute, all of that minute is counted.
     pub window_ms: u64,
-    /// The ids of the members that did not report. Their last minute is missing.
+    /// The ids of the members that did not report. What they have recorded since they last shared
+    /// their statistics is missing. A busy member shares them every 5 s, and an idle one every
+    /// minute.
     pub missing_nodes: Vec<u64>,
     /// Whether some refusals were counted without their lock or client, so that rows may be missing
     /// and counts too low.

@@ -1,4 +1,5 @@
-//! `GET /v1/grants`: every grant that is live or remembered, newest first.
+//! `GET /v1/grants`: the live grants, and the ended ones that the history still has. A *grant* is
+//! one client's hold on a lock, and is identified by its fencing token.
 
 use crate::api::acquire::PolicyVerdict;
 use crate::api::metadata::Metadata;

@@ -1,4 +1,5 @@
-//! The secret name of a lease, as text.
+//! The id of a lease: 128 random bits, written as hexadecimal text. The id is a secret, because it
+//! is used to end the lease.
 
 use crate::api::schema;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
@@ -13,14 +14,16 @@ pub struct HexId(pub u128);
 
 impl fmt::Display for HexId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Every grant shows one, and `{:032x}` takes several times as long.
+        // The digits are written by hand, because every grant's response has an id and `{:032x}`
+        // takes several times as long.
         let digit = |nth: usize| b"0123456789abcdef"[(self.0 >> (124 - 4 * nth)) as usize & 0xf];
         let digits: [u8; 32] = std::array::from_fn(digit);
         f.write_str(str::from_utf8(&digits).map_err(|_| fmt::Error)?)
     }
 }
 
-/// Debug output ends up in logs, where the whole id would let a reader act as its owner.
+/// Shows only the first eight digits. Debug output ends up in logs, where the whole id would let a
+/// reader act as the lease's owner.
 impl fmt::Debug for HexId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "HexId({:08x}..)", self.0 >> 96)

@@ -1,4 +1,10 @@
-//! `GET /v1/journal`: what happened in a period of the last week, over all nodes.
+//! `GET /v1/journal`: the notable events in a period of the last week, over all nodes.
+//!
+//! The *journal* is the record of statistics and events that every node keeps for the dashboard. It
+//! is stored in time *steps*, so a period is rounded to those. Its size is bounded: similar events
+//! share one [`JournalEntry`], and in a flood some are counted without their lock or client. A
+//! *concern* is a problem that `/v1/attention` lists, and a *stale holder* is a client that uses a
+//! grant after its end.
 
 use crate::api::schema;
 use crate::api::time::Time;
@@ -53,7 +59,8 @@ impl Journal {
         }
     }
 
-    /// Moves the actions among the entries, and counts all of them, worst kind first.
+    /// Moves `actions` into `entries`, newest first, and counts all entries again. `counts` then
+    /// has the most serious kind first.
     #[must_use]
     pub fn merged(mut self) -> Self {
         self.entries.append(&mut self.actions);
@@ -118,7 +125,8 @@ words! {
 }
 
 impl JournalKind {
-    /// Its place when the worst comes first: what hit everybody, then some, then nobody.
+    /// The position of this kind when the most serious comes first. Kinds that affect all clients
+    /// come before those that affect some, and purely informative ones come last.
     #[must_use]
     pub const fn rank(self) -> u8 {
         match self {
@@ -175,8 +183,9 @@ pub struct JournalEntry {
     /// their own. It names a binding or a pattern only if that holds for all of them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub others: bool,
-    /// Whether this entry sums up all that had no room, so that long calms may lie between its
-    /// events. It comes with `others`. No other entry counts events across a calm of 5 minutes.
+    /// Whether this entry sums up the events for which the journal had no room. Long quiet periods
+    /// may lie between them, whereas no other entry counts events across a pause of 5 minutes. If
+    /// it is set, so is `others`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub scattered: bool,
     /// The operation that was refused, if the event is a refusal and the operation is on record.
@@ -250,8 +259,9 @@ pub struct JournalEntry {
 }
 
 impl JournalEntry {
-    /// A longer pause between like events is a calm, which ends their entry and their incident.
-    /// Jobs often run once in a few minutes.
+    /// A pause between similar events that is longer than this is called a *calm*. It ends their
+    /// entry, and their incident on the dashboard. It is this long because many jobs run only once
+    /// in a few minutes.
     pub const CALM_MS: u64 = 300_000;
     /// The reasons with which a cluster refuses requests while it has no working leader.
     pub const UNAVAILABLE: [&'static str; 5] =
@@ -326,7 +336,7 @@ pub struct JournalGap {
 }
 
 impl JournalGap {
-    /// A time that no node has recorded.
+    /// A period for which the records of all nodes are lost.
     #[must_use]
     pub fn new(from: Time, to: Time) -> Self {
         Self { from, to, node: None, leader: true }

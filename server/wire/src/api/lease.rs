@@ -1,4 +1,8 @@
-//! `/v1/leases`: leases that can hold many grants.
+//! `/v1/leases`: opening, renewing, ending and reading leases.
+//!
+//! A *lease* has a time to live (TTL), and ends with all its grants unless it is renewed in time.
+//! An acquire normally gets a lease of its own. A client can instead open one and attach many locks
+//! to it, which a single *keep-alive* then renews together.
 
 use crate::api::code::Code;
 use crate::api::id::HexId;
@@ -133,7 +137,7 @@ pub struct KeptAlive<'a> {
 }
 
 impl KeptAlive<'_> {
-    /// A result that only names its lease.
+    /// A result with only the lease's id. The caller sets either the validity or `code`.
     #[must_use]
     pub fn new(lease_id: HexId) -> Self {
         Self {
@@ -209,7 +213,8 @@ pub struct Lease<'a> {
 }
 
 impl<'a> Lease<'a> {
-    /// A lease with nothing on it, whose remaining times are still zero.
+    /// A lease without grants or waiters. Its remaining times are zero, and the caller must set
+    /// them.
     #[must_use]
     pub fn new(
         lease_id: HexId,

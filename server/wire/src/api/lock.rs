@@ -1,4 +1,5 @@
-//! `GET /v1/lock` and `GET /v1/locks`: what readers see of a lock.
+//! `GET /v1/lock` and `GET /v1/locks`: a lock with its holders and its queue, as any reader may see
+//! it. These types never have a lease's id, which is a secret of its owner.
 
 use crate::api::metadata::Metadata;
 use crate::api::mode::Mode;
@@ -39,8 +40,8 @@ pub struct Lock<'a> {
     pub queue: Vec<Waiter<'a>>,
     /// The number of waiters, including those of a long queue that `queue` leaves out.
     pub queue_length: usize,
-    /// The highest fencing token among the holders, or else the last one in the lock's history.
-    /// Absent if none is known.
+    /// The highest fencing token among the holders, or else the last one in the lock's history. It
+    /// is null if none is known.
     pub last_token: Option<u64>,
     /// The predicted wait of a new exclusive request, in milliseconds. Only the leader knows this,
     /// and only after the lock has had waiters.
@@ -219,7 +220,7 @@ pub struct Waiter<'a> {
 }
 
 impl<'a> Waiter<'a> {
-    /// A live request that has just begun to wait.
+    /// A waiter with an open request that has just joined the queue.
     #[must_use]
     pub fn new(position: usize, client_id: impl Into<Cow<'a, str>>, mode: Mode) -> Self {
         Self {

@@ -1,16 +1,20 @@
-//! Reads a body that the typed parse has refused: as plain JSON, or with an error that names a field.
+//! Reads a request body leniently, when serde's strict parse into the request's type (the *typed
+//! parse*) has refused it. The result is either the body in its *plain* form, which the typed parse
+//! accepts, or an error that names the wrong field.
 //!
-//! The body is read into a loose tree that keeps order and repeated keys, and notes where it is,
-//! so that a fault of the text itself (a number out of range, bytes that are not UTF-8) is
-//! attributed to a field as well. Then the tree is compared with the table of fields, and what
-//! serialisers write in their own way becomes what the typed parse takes:
+//! The body is first read into a tree of [`Loose`] values, which keeps the order of keys and any
+//! repeated keys. A [`Trail`] follows the reader's position, so that even a fault in the text
+//! itself, such as a number out of range, is attributed to a field. The tree is then compared with
+//! the request's table of fields. That step also converts the forms which some JSON libraries
+//! write:
 //!
 //! - A field that is `null` is left out.
 //! - `10000.0` and `1e4` become `10000`.
 //! - `[]`, which PHP writes for an empty object, becomes `{}`.
 //!
-//! The result is text, because a [`Value`] would sort the metadata. A repeat of the request in its plain
-//! form would then count as another request.
+//! The result is JSON text, because a [`Value`] would sort the keys of the metadata. A retry of the
+//! request in its plain form would then differ from the first attempt, and count as another
+//! request.
 
 use crate::api::metadata::{self, Metadata};
 use crate::api::parse::{Field, Invalid, Kind};
@@ -23,14 +27,15 @@ use std::fmt;
 /// Names from a body are cut to this many characters before they go into an error.
 const NAME_SHOWN: usize = 64;
 
-/// A number with a point or an exponent is read as an `f64`. From here on, its rounding could turn
-/// one token into another.
+/// A number with a point or an exponent is read as an `f64`, and is accepted as a whole number only
+/// below this limit. With larger numbers, rounding could turn one token into another.
 const DECIMAL_LIMIT: f64 = 1e15;
 
-/// The plain form of an entry that is left out.
+/// Stands for an entry that must be left out of the result. No JSON value is the empty text.
 const ABSENT: &str = "";
 
-/// The body as the typed parse takes it, or the first thing in it that does not fit the table.
+/// Returns the body in its plain form, or an error for the first thing in it that does not fit
+/// `fields`. The fields named in `limits` restrict a credential, and must not be `null`.
 #[cold]
 pub(crate) fn read(
     body: &[u8],
@@ -59,6 +64,8 @@ pub(crate) fn read(
     fit(&tree, Kind::Object(fields), "")
 }
 
+/// The error for a body that is not valid JSON. It names the field in which the reader stopped, if
+/// there is one.
 fn unreadable(body: &[u8], fields: &[Field], trail: &Trail, fault: &serde_json::Error) -> Invalid {
     let what = match std::str::from_utf8(body) {
         Err(bad) => format!("is not UTF-8 (byte {})", bad.valid_up_to()),
@@ -71,7 +78,7 @@ fn unreadable(body: &[u8], fields: &[Field], trail: &Trail, fault: &serde_json::
     }
 }
 
-/// A JSON value, as far as a comparison needs it.
+/// A JSON value, in as much detail as the comparison with the table of fields needs.
 enum Loose {
     Null,
     Flag(bool),
@@ -107,7 +114,8 @@ impl Loose {
     }
 }
 
-/// Reads the value at `path` as this kind. The path of the body itself is empty.
+/// Checks that `value` is of this `kind`, and returns its plain form as JSON text. `path` names the
+/// value in errors, and is empty for the body itself.
 fn fit(value: &Loose, kind: Kind, path: &str) -> Result<String, Invalid> {
     match (kind, value) {
         (Kind::Text, Loose::Text(text)) => Ok(quoted(text)),
@@ -150,7 +158,8 @@ fn list(items: &[Loose], kind: Kind, path: &str) -> Result<String, Invalid> {
     Ok(format!("[{}]", plain?.join(",")))
 }
 
-/// Reads each entry with `read_entry`, which gets its name, value and path.
+/// Returns the plain form of an object, and refuses repeated keys. `read_entry` converts each
+/// entry, given its name, its value and its path.
 fn object(
     value: &Loose,
     kind: Kind,
@@ -172,6 +181,7 @@ fn object(
     Ok(format!("{{{}}}", pairs.join(",")))
 }
 
+/// Returns the plain form of an object that must have the required `fields`, and no unknown ones.
 fn shape(value: &Loose, fields: &'static [Field], path: &str) -> Result<String, Invalid> {
     let all = object(value, Kind::Object(fields), path, |name, entry, at| {
         match fields.iter().find(|field| field.name == name) {
@@ -205,7 +215,8 @@ fn text_map(value: &Loose, path: &str) -> Result<String, Invalid> {
     Ok(all)
 }
 
-/// A setting cannot be `null`, because an unset variable would then lift a policy's restriction.
+/// Returns the plain form of a policy's setting. `null` is refused rather than left out. It often
+/// comes from an unset variable in a script, which would silently lift a restriction of the policy.
 fn setting(value: &Loose, path: &str) -> Result<String, Invalid> {
     const ALLOWED: &str = "true, false, a whole number below 2^63, a string or a list of strings";
     match value {
@@ -248,7 +259,8 @@ impl Trail {
         Ok(value)
     }
 
-    /// `None` if the body is a list.
+    /// The path as text, such as `operations[3].ttl_ms`. `None` if the reader is in no field, or
+    /// the body is a list.
     fn path(&self) -> Option<String> {
         let steps = self.0.borrow();
         if matches!(steps.first(), Some(Step::Index(_))) {
@@ -261,6 +273,7 @@ impl Trail {
         (!path.is_empty()).then_some(path)
     }
 
+    /// The kind that the table of fields expects at the reader's position, if it knows that field.
     fn kind(&self, fields: &[Field]) -> Option<Kind> {
         let mut fields = fields;
         let mut kind = None;
@@ -279,6 +292,7 @@ impl Trail {
     }
 }
 
+/// The serde visitor that builds a [`Loose`] tree, and keeps the trail up to date.
 #[derive(Clone, Copy)]
 struct Look<'t> {
     trail: &'t Trail,

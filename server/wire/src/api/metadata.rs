@@ -1,4 +1,5 @@
-//! String pairs that a client attaches to a grant or lease.
+//! The key-value strings that a client attaches to a grant or a lease. They are kept as a list, so
+//! that their order survives and a repeated key can be refused.
 
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::de::{self, Deserialize, Deserializer, MapAccess, Visitor};
@@ -43,7 +44,8 @@ impl<'de> Visitor<'de> for Pairs {
         let mut bytes = 0;
         while let Some((name, value)) = entries.next_entry::<String, String>()? {
             bytes += name.len() + value.len();
-            // Checked while reading, so that the search for repeats below stays short.
+            // Check the limits while reading. The search for a repeated key below is quadratic, so
+            // a huge object would otherwise keep the thread busy.
             if pairs.len() == ENTRIES_MAX || bytes > BYTES_MAX {
                 return Err(de::Error::custom(ALLOWED));
             }

@@ -1,4 +1,5 @@
-//! The types of the API: one for each JSON shape.
+//! The types of the API: one for each *shape*, which is the structure of a JSON request or
+//! response. A *verb* is an operation such as acquire, renew or release.
 //!
 //! | file | holds |
 //! | --- | --- |

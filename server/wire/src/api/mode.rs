@@ -1,4 +1,4 @@
-//! One or many holders.
+//! Whether a lock is acquired by one holder alone, or shared with others.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

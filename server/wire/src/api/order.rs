@@ -1,9 +1,13 @@
-//! The order in which the API's documents show fields: those that most calls need come first.
+//! The order in which the OpenAPI document and the dashboard's API reference show the fields of an
+//! object.
+//!
+//! A `serde_json::Value` sorts its keys alphabetically, which would bury fields such as `resource`
+//! among rare options. So the fields that most calls need are moved to the front.
 
 use serde::ser::{Serialize, Serializer};
 use serde_json::Value;
 
-/// The other fields follow by their names.
+/// The fields that come first, in this order. All others follow alphabetically.
 const FIRST: [&str; 26] = [
     "op",
     "status",
@@ -33,18 +37,19 @@ const FIRST: [&str; 26] = [
     "items",
 ];
 
-/// Sorts a field among the others of its object.
+/// The sort key of a field. All fields that have no fixed place get the same key, so a stable sort
+/// keeps their order.
 #[must_use]
 pub fn rank(field: &str) -> usize {
     FIRST.iter().position(|first| *first == field).unwrap_or(FIRST.len())
 }
 
-/// Serializes each object in that order.
+/// Serialises a JSON value with the fields of each object sorted by [`rank`].
 #[derive(Debug, Clone, Copy)]
 pub struct InOrder<'a>(&'a Value);
 
 impl<'a> InOrder<'a> {
-    /// Of this value and all that it contains.
+    /// Wraps `value`. The order also applies to all objects within it.
     #[must_use]
     pub fn new(value: &'a Value) -> Self {
         Self(value)

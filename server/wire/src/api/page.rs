@@ -1,4 +1,5 @@
-//! One page of a list.
+//! The envelope in which the API returns a long list, one page at a time. The client passes each
+//! page's cursor back to get the next page.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

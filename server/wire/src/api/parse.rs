@@ -1,8 +1,10 @@
 //! Reads a request body.
 //!
-//! The typed parse is fast, takes only the plain form of each value, and says little about what is
-//! wrong. Only when it fails is the body read again, loosely, and compared with the table of fields
-//! of its shape. That takes the forms that serialisers write, or names the field that is wrong.
+//! Serde's parse into the request's type, the *typed parse*, is fast. But it accepts only the plain
+//! form of each value, and says little about what is wrong. So if it fails, the module `loose`
+//! reads the body again and compares it with the request's table of fields, [`Shape::FIELDS`]. That
+//! second reading accepts what some JSON libraries write, such as `null` for an omitted field or
+//! `1e4` for a whole number. Otherwise it names the field that is wrong.
 
 use crate::api::loose;
 use serde::{Deserialize, Deserializer};
@@ -16,11 +18,13 @@ pub trait Shape<'a>: Deserialize<'a> {
     /// The JSON Schema cannot supply this table: it is built at run time, and sorts fields by name.
     /// A test compares the two.
     const FIELDS: &'static [Field];
-    /// Whether it has a [`Kind::Object`] or [`Kind::Settings`]. The typed parse lets a list for
-    /// the one and a repeated key in the other pass, so such a body is always read twice.
+    /// Whether the body has a field of [`Kind::Object`] or [`Kind::Settings`]. The typed parse
+    /// wrongly accepts a list in the place of an object, and a repeated key in settings. So such a
+    /// body is always checked by the second reading too.
     const NESTED: bool = false;
-    /// The optional fields that limit a credential. They cannot be `null`, because an unset variable
-    /// would then lift the limit.
+    /// The optional fields that restrict a credential. `null` is refused for them rather than taken
+    /// as omitted. It often comes from an unset variable in a script, which would silently give the
+    /// credential more rights.
     const LIMITS: &'static [&'static str] = &[];
 }
 
@@ -133,17 +137,20 @@ impl std::error::Error for Invalid {}
 /// Parses a body, borrowing strings without escapes. The error names the first wrong field.
 pub fn parse<'a, T: Shape<'a>>(body: &'a [u8]) -> Result<T, Invalid> {
     let body = without_bom(body);
-    // One check of the whole text is quicker than serde's of each string. If the check fails, so
-    // does the typed parse.
+    // Checking the whole body for UTF-8 once is quicker than serde's check of each string. An
+    // invalid body becomes the empty text, so the typed parse fails and the second reading reports
+    // the fault.
     let text = str::from_utf8(body).unwrap_or_default();
     let read_loosely = || loose::read(body, T::FIELDS, T::LIMITS);
     match serde_json::from_str::<T>(text) {
         Ok(read) if T::NESTED || may_have_list_for_object(text) => read_loosely().map(|_| read),
         Ok(read) => Ok(read),
-        // The typed parse takes whatever fits the table. Tests keep the two in step.
+        // Once the body fits the table of fields, the typed parse accepts its plain form. Tests
+        // keep the table and the type in step.
         Err(_) => {
             let plain = read_loosely()?;
-            // A reader lends no text, so the result may outlive `plain`.
+            // With `from_reader`, serde copies strings instead of borrowing them, so the result can
+            // outlive `plain`.
             let mut source = serde_json::Deserializer::from_reader(plain.as_bytes());
             T::deserialize(&mut source).map_err(|cause| {
                 Invalid::body(format!("does not have the expected JSON structure: {cause}"))
@@ -158,14 +165,18 @@ pub fn without_bom(body: &[u8]) -> &[u8] {
     body.strip_prefix(b"\xef\xbb\xbf").unwrap_or(body)
 }
 
-/// Whether the body may be a list or have a list of lists. Serde takes a list for a struct, as its
-/// values in the order of its fields. A false alarm from within a string only costs time.
+/// Whether the body may be a list, or have a list within a list.
+///
+/// Serde accepts a list in the place of a struct, as the values of its fields in order. The API
+/// must refuse that, so such a body needs the second reading. A false alarm, from a bracket within
+/// a string, only costs time.
 fn may_have_list_for_object(text: &str) -> bool {
     let mut before = memchr::memchr_iter(b'[', text.as_bytes()).map(|at| text[..at].trim_end());
     before.any(|before| before.is_empty() || before.ends_with(['[', ',']))
 }
 
-/// Reads an optional field that is there. `null` is an error, which leaves it to the loose reading.
+/// Deserialises an optional field that is present. Unlike serde's default it refuses `null`, so
+/// that the second reading decides whether `null` is allowed for this field.
 pub(crate) fn given<'de, T, D>(source: D) -> Result<Option<T>, D::Error>
 where
     T: Deserialize<'de>,

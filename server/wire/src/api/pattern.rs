@@ -1,13 +1,16 @@
-//! Patterns of resource names.
+//! The patterns with which a policy binding selects resources, such as `payments/**`.
 //!
-//! `*` is any text within a segment. The segment `**` is any number of segments, and at the end at
-//! least one. A pattern has at most one `**` and a segment at most one `*`, so matching never
-//! backtracks.
+//! A *segment* is a part of a name between slashes. `*` matches any text within one segment. The
+//! segment `**` matches any number of segments, and at the end of a pattern at least one. A pattern
+//! has at most one `**` and a segment at most one `*`, so matching never backtracks.
+//!
+//! The functions `doubt` and `doubt_of_settings` warn of patterns that are valid, but probably do
+//! not mean what their author intended.
 
 use crate::api::parse::Invalid;
 use crate::api::{SettingValue, Settings};
 
-/// As long as the name of a resource.
+/// The longest pattern, which equals the longest name of a resource.
 const BYTES_MAX: usize = 512;
 const ALLOWED: &str = "a resource name of 1 to 512 bytes, with at most one `*` in each segment \
                        and one segment `**`, as in `payments/**`, `*/nightly` or `jobs/eu-*`";
@@ -15,7 +18,7 @@ const ALLOWED: &str = "a resource name of 1 to 512 bytes, with at most one `*` i
 #[derive(Debug)]
 enum Segment {
     Exact(String),
-    /// What stands before and after the `*`.
+    /// A segment with a `*`: the text before it, and the text after it.
     Around(String, String),
 }
 
@@ -43,20 +46,23 @@ impl Segment {
 /// The pattern of the resources that a binding covers.
 #[derive(Debug)]
 pub struct Pattern {
+    /// The segments before `**`, or all segments if there is none.
     head: Vec<Segment>,
     /// The segments after `**`, if there is one.
     tail: Option<Vec<Segment>>,
 }
 
 impl Pattern {
-    /// Reads the field `pattern`.
+    /// Parses a binding's field `pattern`. The error names that field.
     pub fn parse(text: &str) -> Result<Self, Invalid> {
         Self::in_field("pattern", text)
     }
 
-    /// Reads the field `except` of a binding with this pattern.
+    /// Parses the field `except` of a binding that has this pattern. An exception that overlaps
+    /// nothing of this pattern is refused.
     pub fn exceptions(&self, texts: &[String]) -> Result<Vec<Self>, Invalid> {
-        // All revisions of a binding share one value of the catalog.
+        // The size is limited because a binding is stored with all its kept revisions in one value
+        // of the catalog, the replicated store of policies.
         let (count, bytes) = (texts.len(), texts.iter().map(String::len).sum::<usize>());
         if count > 16 || bytes > 2048 {
             let problem =
@@ -93,7 +99,8 @@ impl Pattern {
         if text.contains(char::is_control) {
             return refuse("a control character");
         }
-        // Such names exist, but a slip is more likely, and it would guard nothing.
+        // A resource's name may have the following features too. But in a pattern they are more
+        // likely a typing error, with which the binding would silently match nothing.
         if text.contains('\u{feff}') {
             return refuse("a byte order mark (U+FEFF): remove it");
         }
@@ -117,13 +124,14 @@ impl Pattern {
             };
             tail.as_mut().unwrap_or(&mut head).push(segment);
         }
+        // A final `**` must match at least one segment, so treat it as `**/*`.
         if let Some(tail) = tail.as_mut().filter(|tail| tail.is_empty()) {
             tail.push(Segment::Around(String::new(), String::new()));
         }
         Ok(Self { head, tail })
     }
 
-    /// Whether it covers a resource.
+    /// Whether the pattern matches the name of a resource.
     #[must_use]
     pub fn matches(&self, resource: &str) -> bool {
         let fits = |segment: &Segment, part: Option<&str>| part.is_some_and(|p| segment.matches(p));
@@ -144,7 +152,7 @@ impl Pattern {
         }
     }
 
-    /// Whether some resource matches both.
+    /// Whether any name matches both this pattern and `other`.
     #[must_use]
     pub fn overlaps(&self, other: &Self) -> bool {
         let same_end = |ours: &[Segment], theirs: &[Segment]| {
@@ -181,8 +189,9 @@ pub fn doubt(pattern: &str) -> Option<String> {
     ))
 }
 
-/// Warns of a regular expression where a built-in policy knows only `*`. It is no error, because a
-/// value can have these signs, and so can a stored binding.
+/// Warns if a setting of a built-in policy looks like a regular expression, although that policy's
+/// only wildcard is `*`. This is no error, because the value may really contain those characters,
+/// and a stored binding may already have them.
 #[must_use]
 pub fn doubt_of_settings(policy: &str, settings: &Settings) -> Option<String> {
     let keys: &[&str] = match policy {
@@ -205,7 +214,9 @@ pub fn doubt_of_settings(policy: &str, settings: &Settings) -> Option<String> {
     ))
 }
 
-/// Single signs prove nothing: `renovate[bot]`, `auth0|7` and `eu.*` are ordinary patterns.
+/// Whether a pattern has a combination of characters that is typical of a regular expression. A
+/// single special character proves nothing: `renovate[bot]`, `auth0|7` and `eu.*` are ordinary
+/// patterns.
 fn looks_like_regex(pattern: &str) -> bool {
     let signs = ["0-9]", "a-z]", "A-Z]", "]+", "]{", "\\d", "\\w", "\\.", ".+", "-.*", "=.*", "=^"];
     let has_choice = pattern.split_once(['=', '(']).is_some_and(|(_, rest)| rest.contains('|'));

@@ -1,4 +1,9 @@
-//! `GET /v1/performance`: how long requests took, over all nodes.
+//! `GET /v1/performance`: how long requests took and how many locks were in use, over all nodes.
+//!
+//! The statistics cover a [`Window`], a period that is divided into equal time *steps*, and each
+//! series has one value for each step. The other routes for statistics use the same type. If the
+//! leader crashes, the statistics that it had not yet saved are lost. The rates of a window
+//! therefore divide by the *recorded* time, which leaves out those gaps.
 
 use crate::api::time::Time;
 use schemars::JsonSchema;
@@ -59,7 +64,9 @@ pub struct Window {
     pub steps: usize,
     /// The ids of the members that reported.
     pub nodes: Vec<u64>,
-    /// The ids of the members that did not report. Their last minute may be missing.
+    /// The ids of the members that did not report. What they have recorded since they last shared
+    /// their statistics may be missing. A busy member shares them every 5 s, and an idle one every
+    /// minute.
     pub missing_nodes: Vec<u64>,
     /// Whether more than 32 domains had requests, so that some are counted, wholly or in part, in
     /// the row without a domain.
@@ -105,7 +112,8 @@ impl Window {
     pub const MIN_MS: u64 = 10_000;
     /// The longest `window_ms` of `/v1/gate`. The other routes reach back a week.
     pub const MAX_MS: u64 = 3_600_000;
-    /// The most changes of one kind in a window. A chart has about as many steps.
+    /// The most entries of one kind in `changes`. A chart has about as many steps, so it could not
+    /// show more.
     pub const CHANGES_MAX: usize = 64;
 
     /// The start of each step.
@@ -113,33 +121,36 @@ impl Window {
         (0..self.steps as u64).map(|step| Time(self.from.0 + step * self.step_ms))
     }
 
-    /// The time whose statistics are lost.
+    /// The total time in this window for which the leader's statistics are lost, in milliseconds.
     #[must_use]
     pub fn lost_total_ms(&self) -> u64 {
         self.lost_ms.iter().fold(0, |sum, ms| sum.saturating_add(*ms))
     }
 
-    /// Whether no figure of a step is lost.
+    /// Whether the leader's statistics cover all of this step.
     #[must_use]
     pub fn is_whole(&self, step: usize) -> bool {
         self.lost_ms.get(step).is_none_or(|ms| *ms == 0)
     }
 
-    /// The rate of `count` requests in the recorded time.
+    /// The rate per second of `count` requests in the window's recorded time.
     #[must_use]
     pub fn per_second(&self, count: u64) -> f64 {
         count as f64 * 1e3 / self.recorded_ms().max(1) as f64
     }
 
-    /// The rate of all `counts` in the recorded time, if there is any.
+    /// The rate per second of the sum of `counts` in the window's recorded time; `None` if no time
+    /// is recorded.
     #[must_use]
     pub fn mean(&self, counts: &[u64]) -> Option<f64> {
         let sum = counts.iter().copied().fold(0, u64::saturating_add);
         (self.recorded_ms() > 0).then(|| self.per_second(sum))
     }
 
-    /// The rate in the recorded time of each step. With less than a second of record, it is that of
-    /// [`Self::rates_at_least`].
+    /// The rate per second in each step, given its count, over the step's recorded time.
+    ///
+    /// Less than a second is too short to divide by. Such a step gets the rate over its full
+    /// length, as in [`Self::rates_at_least`], or `None` if it has counted nothing.
     pub fn rates(&self, counts: impl IntoIterator<Item = u64>) -> Vec<Option<f64>> {
         let rate = |(step, (ms, count)): (usize, (u64, u64))| {
             let recorded_ms = ms.saturating_sub(self.lost_ms.get(step).copied().unwrap_or(0));
@@ -149,8 +160,12 @@ impl Window {
         self.spans().zip(counts).enumerate().map(rate).collect()
     }
 
-    /// The rate over the full length of each step. It suits refusals, which followers count also
-    /// while the leader's record is lost. An incomplete step that counted nothing has none.
+    /// The rate per second in each step, given its count, over the step's full length. This is a
+    /// lower bound if a part of the step is lost. It suits refusals, which followers count even
+    /// while the leader's record is lost.
+    ///
+    /// The rate is `None` for a step of less than a second, and for an incomplete step that has
+    /// counted nothing.
     pub fn rates_at_least(&self, counts: impl IntoIterator<Item = u64>) -> Vec<Option<f64>> {
         let rate = |(step, (ms, count))| {
             let is_known = count > 0 || self.is_whole(step);
@@ -163,6 +178,7 @@ impl Window {
         self.to.0.saturating_sub(self.from.0).saturating_sub(self.lost_total_ms())
     }
 
+    /// The length of each step in milliseconds. The last step is shorter while it is still running.
     fn spans(&self) -> impl Iterator<Item = u64> {
         self.times().map(|start| self.to.0.saturating_sub(start.0).min(self.step_ms))
     }

@@ -1,4 +1,8 @@
-//! What a policy is asked and what it answers: the types of `plugins/wit/policy.wit` as JSON.
+//! The input and the result of a policy, as JSON. A *policy* is a sandboxed WebAssembly program
+//! that the leader runs on a request, and its answer is a *verdict*.
+//!
+//! These types mirror those of the policy interface, `plugins/wit/policy.wit`. The API uses them to
+//! describe policies, to test them on sample input, and to show what they have decided.
 
 use crate::api::metadata::Metadata;
 use crate::api::mode::Mode;
@@ -8,7 +12,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// How many holders a policy is told of.
+/// The most holders of a lock that a policy's input lists.
 pub const HOLDERS_MAX: usize = 4;
 
 /// The settings that a binding gives its policy, by key.
@@ -81,7 +85,8 @@ pub struct PolicyInput {
 }
 
 impl PolicyInput {
-    /// An input that somebody wrote down. A domain that was left out follows from the resource.
+    /// The input for a test of a policy. If the request has no domain, it is derived from the
+    /// resource's name, as for a real request.
     #[must_use]
     pub fn new(mut request: PolicyRequest, load: PolicyLoad) -> Self {
         if request.domain.is_empty() {
@@ -145,7 +150,8 @@ pub struct PolicyRequest {
 }
 
 impl PolicyRequest {
-    /// Makes a request that somebody wrote down a possible one. `has` tells which fields they gave.
+    /// Fills in the defaults of a sample request for a test, where an empty or zero value could not
+    /// occur in a real request. `has` tells whether the user has given a field.
     pub fn complete(&mut self, has: impl Fn(&str) -> bool, now_ms: u64) {
         if !has("client_id") {
             self.client_id = "test".into();

@@ -1,4 +1,8 @@
-//! `/v1/policies`: uploaded policies, their versions, and how each node stands with them.
+//! `/v1/policies`: the uploaded policies, their versions, and whether each node can run them.
+//!
+//! A *policy* is a sandboxed WebAssembly program that evaluates requests. Each upload of a new file
+//! under a policy's name creates a version, which every node compiles for itself. A version has no
+//! effect until a *binding* applies it to a set of resources.
 
 use crate::api::policy::PolicyAbout;
 use crate::api::time::Time;
@@ -7,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 /// The longest name of a policy or a binding, in bytes.
 pub const NAME_MAX: usize = crate::api::schema::POLICY_NAME_MAX;
-/// What [`is_name`] takes, for people.
+/// Describes the names that [`is_name`] accepts, for error messages.
 pub const NAME_ALLOWED: &str =
     "1 to 64 lower-case letters, digits, `-`, `_` and `.`, the first a letter or a digit";
 

@@ -1,4 +1,5 @@
-//! The one shape of every error: RFC 9457, `application/problem+json`.
+//! The body of every error response: a *problem* in the format of RFC 9457,
+//! `application/problem+json`. Programs branch on its `code`, and people read its `detail`.
 
 use crate::api::code::Code;
 use crate::api::lock::Holder;
@@ -108,14 +109,15 @@ impl<'a> Problem<'a> {
     /// The `reason` of a 429 for a request that is shed because its domain's holders are slow.
     pub const HOLDERS: &'static str = "holders";
 
-    /// Whether a policy pauses the lock. That is a denial, which only has the form of shedding so
-    /// that clients retry.
+    /// Whether a policy has refused the request until a later time. That is really a denial. It is
+    /// sent with the code `shed`, like a refusal for load, only so that clients retry.
     #[must_use]
     pub fn is_not_yet(&self) -> bool {
         self.code == Code::Shed && self.reason.as_deref() == Some(Self::NOT_YET)
     }
 
-    /// The word for it in metrics and messages: its code, or `not_yet` for a pause.
+    /// The name of this problem in metrics and messages: its code, or `not_yet` if
+    /// [`Problem::is_not_yet`] holds.
     #[must_use]
     pub fn outcome(&self) -> &'static str {
         if self.is_not_yet() { Self::NOT_YET } else { self.code.as_str() }
@@ -201,7 +203,7 @@ pub struct CycleStep<'a> {
 }
 
 impl<'a> CycleStep<'a> {
-    /// A step of an anonymous client.
+    /// A waiting client without a principal.
     #[must_use]
     pub fn new(client_id: impl Into<Cow<'a, str>>, resource: impl Into<Cow<'a, str>>) -> Self {
         Self { client_id: client_id.into(), resource: resource.into(), principal: None }

@@ -1,4 +1,6 @@
-//! `GET /v1/refusals`: which requests for locks and leases were refused, over all nodes.
+//! `GET /v1/refusals`: which requests for locks and leases were refused, over all nodes. The
+//! response has counts by reason and by domain, and a sample of single refusals. To *shed* a
+//! request is to refuse it because of load, so that the client can retry later.
 
 use crate::api::code::Code;
 use crate::api::performance::Window;
@@ -46,8 +48,8 @@ pub struct RefusalReason {
     /// The category of a refusal.
     pub kind: RefusalKind,
     /// The reason for the refusals: usually the error code. For shedding it is `queue_full`,
-    /// `client`, `capacity`, `connections`, `policy`, `overloaded`, `domain`, `timeout` or `wait`.
-    /// For a policy's pause it is `not_yet`.
+    /// `client`, `capacity`, `connections`, `policy`, `overloaded`, `domain`, `timeout`, `wait` or
+    /// `holders`. For a policy's pause it is `not_yet`.
     pub reason: String,
     /// The number of refusals in the whole period.
     pub count: u64,

@@ -1,4 +1,13 @@
-//! Trying a version of a policy without effect: on one request, or on the recorded ones.
+//! The ways to try a version of a policy without any effect on real requests, and their results.
+//!
+//! - A *test* runs the policy once, on a sample input.
+//! - A *back-test* runs it on the past requests that the leader has recorded, and compares its
+//!   verdicts with the original ones. It also evaluates the present holders and waiters.
+//! - *Shadow mode* runs it on live requests, and only counts the verdicts.
+//!
+//! The last two can miss requests, for example when a node restarts. A [`Coverage`] says so, lest a
+//! policy seem harmless only because little was seen. A *binding* applies a policy to a set of
+//! resources.
 
 use crate::api::binding::{Binding, SetBinding};
 use crate::api::facts::PolicyFacts;
@@ -94,14 +103,15 @@ pub struct Backtest {
 impl Backtest {
     /// The back-test of a change from `old` to `new`, or without `old` of a new binding.
     ///
-    /// It has `on_renew` and `except` only if the change affects them, because a leader of release
-    /// 0.7.0 refuses these fields.
+    /// The request has `on_renew` and `except` only if the change affects them, because a leader of
+    /// release 0.7.0 refuses these fields.
     #[must_use]
     pub fn of(new: &SetBinding, old: Option<&Binding>) -> Self {
         let before = old.map(|old| &old.current);
         let old_except = before.map(|it| it.except.as_slice()).unwrap_or_default();
         let except = new.except.as_deref().unwrap_or(old_except);
-        // The old exceptions may not fit a new pattern, and only those that are sent get checked.
+        // If the pattern changes, send the exceptions even if they are the same. They may not fit
+        // the new pattern, and the leader checks only exceptions that are sent.
         let has_moved = before.is_some_and(|it| it.pattern != new.pattern) && !except.is_empty();
         Self {
             binding: old.map(|old| old.name.clone()),
@@ -204,7 +214,7 @@ pub struct Affected {
 }
 
 impl Affected {
-    /// A waiter with this request and this TTL.
+    /// A waiter with this request and this TTL. For a holder, the caller also sets `token`.
     #[must_use]
     pub fn new(request: RefusedRequest, ttl_ms: u64) -> Self {
         let RefusedRequest { resource, client_id, principal, outcome, failure, .. } = request;
@@ -227,7 +237,7 @@ pub struct Coverage {
 }
 
 impl Coverage {
-    /// A coverage of these parts.
+    /// The coverage from `since` until now, apart from `gaps`.
     #[must_use]
     pub fn new(since: Option<Time>, gaps: Vec<CoverageGap>, more_refused: u64) -> Self {
         Self { since, gaps, more_refused }
@@ -247,7 +257,7 @@ pub struct CoverageGap {
 }
 
 impl CoverageGap {
-    /// A gap of these parts.
+    /// A gap with a machine-readable `code` and a `message` for people.
     #[must_use]
     pub fn new(code: &str, message: impl Into<String>) -> Self {
         Self { code: code.to_owned(), message: message.into() }

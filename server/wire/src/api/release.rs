@@ -1,4 +1,5 @@
-//! `POST /v1/release-lock`: gives a grant back.
+//! `POST /v1/release-lock`: ends a grant, so that the next waiter can have the lock. The request is
+//! safe to retry: a second release succeeds too, and says that it has released nothing.
 
 use crate::api::parse::{Field, Kind, Shape, text};
 use crate::api::schema;

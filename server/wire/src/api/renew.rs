@@ -1,4 +1,9 @@
-//! `POST /v1/renew-lock`: keeps a grant.
+//! `POST /v1/renew-lock`: restarts the time to live of a grant's lease, so that the holder keeps
+//! its lock.
+//!
+//! A lease can have many grants. So the response also names those that the client has lost, and
+//! those that are *draining*: an operator has force-released them, and they end at their old
+//! deadline.
 
 use crate::api::parse::{Field, Kind, Shape, given, text};
 use crate::api::schema;

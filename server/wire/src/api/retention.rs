@@ -1,11 +1,12 @@
-//! `/v1/retention`: how much history is kept.
+//! `/v1/retention`: how many ended grants the history keeps, and for how long.
 
 use crate::api::Time;
 use crate::api::parse::{Field, Kind, Shape, given};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Ends the warning on a list of grants that lacks some which the retention would keep.
+/// The last words of the warning that a list of grants gets if the history lacks records which the
+/// retention would keep. The dashboard recognises that warning by this text.
 pub const INCOMPLETE: &str = "may be missing from the history";
 
 /// The retention limits of the grant history.

@@ -1,9 +1,13 @@
-//! JSON Schemas (2020-12, as OpenAPI 3.1 has them) of the shapes, taken from the types themselves.
+//! Generates the JSON Schemas for the OpenAPI document from the API's types, in the dialect 2020-12
+//! that OpenAPI 3.1 uses. The output of schemars is simplified, so that generators of clients
+//! handle it well.
 //!
-//! A request's schema says what [`crate::api::parse()`] and the checks behind it take; an answer's says
-//! what is always there, and leaves room for fields to come. Where JSON Schema has no word for a
-//! rule, the schema is the wider one and the description says the rest: lengths of names count
-//! bytes of UTF-8 but `maxLength` counts characters, and the range of a TTL is a setting.
+//! A request's schema describes what [`crate::api::parse()`] and the later validation accept. A
+//! response's schema requires only the fields that are always there, and allows new ones.
+//!
+//! Where JSON Schema cannot express a rule, the schema allows more than the service does, and the
+//! description gives the exact rule. For example, the limits on names count bytes of UTF-8 whereas
+//! `maxLength` counts characters, and the range of a TTL depends on the settings.
 
 use schemars::generate::SchemaSettings;
 use schemars::transform::{RecursiveTransform, Transform as _};
@@ -12,7 +16,7 @@ use serde_json::{Map, Value};
 
 /// The longest name of a resource, in bytes.
 pub const RESOURCE_MAX: u32 = 512;
-/// The longest label of a client, in bytes.
+/// The longest id of a client, in bytes.
 pub const CLIENT_ID_MAX: u32 = 256;
 /// The longest id of a request, in bytes.
 pub const REQUEST_ID_MAX: u32 = 128;
@@ -20,14 +24,18 @@ pub const REQUEST_ID_MAX: u32 = 128;
 pub const REASON_MAX: u32 = 512;
 pub(crate) const POLICY_NAME_MAX: usize = 64;
 pub(crate) const LEASES_MAX: usize = 1_000;
-/// The largest whole number that every reader of JSON reads exactly; tokens end here.
+/// The largest whole number that every JSON parser reads exactly, including those that use doubles.
+/// No token is higher.
 pub const EXACT_MAX: u64 = (1 << 53) - 1;
 
 /// The longest address of a node, in bytes.
 pub const ADDR_MAX: u32 = 261;
 
-/// Text without ASCII's control characters. The service refuses the others too, but PHP matches bytes,
-/// and would take a part of `ß` for such a character.
+/// The pattern for text without ASCII's control characters.
+///
+/// The service also refuses Unicode's other control characters. The pattern leaves them out,
+/// because PHP matches it against bytes, and would take the second byte of `ß` for such a
+/// character.
 pub const NO_CONTROL: &str = r"^[^\x00-\x1f\x7f]*$";
 /// The id of a lease: 32 hexadecimal digits in lower case.
 pub const HEX_ID: &str = "^[0-9a-f]{32}$";
@@ -39,7 +47,9 @@ pub struct Schemas {
     answers: SchemaGenerator,
 }
 
-/// An answer has these so that they can be sent back. They keep the looser schema of the request.
+/// The request types that also appear in responses, so that a client can send them back as the
+/// input of a policy test. Both directions use the request's schema, in which more fields are
+/// optional.
 const ECHOED: [&str; 4] = ["PolicyRequest", "PolicyLoad", "PolicyHolder", "PolicyFacts"];
 
 impl Default for Schemas {
@@ -68,8 +78,10 @@ impl Schemas {
         self.answers.subschema_for::<T>().to_value()
     }
 
-    /// A reference to one object for an answer that is an `A` or a `B`. It has the fields of both, and
-    /// requires none. For a union, most generators write a client that fails to compile or to read it.
+    /// A reference to the schema of a response that is either an `A` or a `B`.
+    ///
+    /// The schema is one object with the fields of both, none of them required. Given a union
+    /// instead, most generators write a client that does not compile, or cannot read the response.
     pub fn either_answer<A: JsonSchema, B: JsonSchema>(&mut self, description: &str) -> Value {
         let mut properties = Map::new();
         for mut form in [A::json_schema(&mut self.answers), B::json_schema(&mut self.answers)] {
@@ -93,7 +105,8 @@ impl Schemas {
                 continue;
             }
             let twin = all.insert(name.clone(), schema.clone());
-            // What both directions use has no optional fields, or it would need two names.
+            // A type that is used in requests and in responses must have the same schema in both,
+            // because they share its name. Optional fields would make the two differ.
             debug_assert!(twin.is_none_or(|twin| twin == schema), "{name} has two meanings");
         }
         for schema in all.values_mut() {
@@ -121,8 +134,10 @@ fn plain(schema: &mut Schema) {
     };
 }
 
-/// A field that may be left out is never `null` in an answer. A request may have `null` there, but
-/// saying so would wrap each such field of a generated client in a type of its own.
+/// Removes `null` from the types of an object's optional fields.
+///
+/// A response leaves such a field out, and never has `null` there. A request may have `null`, but
+/// saying so would make generators wrap each such field in a type of its own.
 fn omit_null(schema: &mut Schema) {
     let required = schema.get("required").and_then(Value::as_array).cloned().unwrap_or_default();
     let Some(Value::Object(properties)) = schema.get_mut("properties") else { return };
@@ -181,7 +196,7 @@ fn without_links(text: &str) -> String {
     text.replace("[`", "`").replace("`]", "`").replace("(parse())", "")
 }
 
-/// A name that the service keeps: at least one byte, no control characters.
+/// The schema of a name that the service stores: at least one byte, and no control characters.
 #[must_use]
 pub fn name(bytes_max: u32) -> Schema {
     json_schema!({
@@ -192,37 +207,37 @@ pub fn name(bytes_max: u32) -> Schema {
     })
 }
 
-/// The name of a resource.
+/// The schema of a resource's name.
 pub fn resource(_: &mut SchemaGenerator) -> Schema {
     name(RESOURCE_MAX)
 }
 
-/// The id of a client.
+/// The schema of a client's id.
 pub fn client_id(_: &mut SchemaGenerator) -> Schema {
     name(CLIENT_ID_MAX)
 }
 
-/// The id that makes a request safe to repeat.
+/// The schema of the id that makes a request safe to retry.
 pub fn request_id(_: &mut SchemaGenerator) -> Schema {
     name(REQUEST_ID_MAX)
 }
 
-/// Why an operator does something.
+/// The schema of the reason that an operator gives for the audit log.
 pub fn reason(_: &mut SchemaGenerator) -> Schema {
     name(REASON_MAX)
 }
 
-/// The id of a lease.
+/// The schema of a lease's id.
 pub fn hex_id(_: &mut SchemaGenerator) -> Schema {
     json_schema!({ "type": "string", "pattern": HEX_ID })
 }
 
-/// A token.
+/// The schema of a fencing token.
 pub fn token(_: &mut SchemaGenerator) -> Schema {
     json_schema!({ "type": "integer", "format": "int64", "minimum": 1, "maximum": EXACT_MAX })
 }
 
-/// The name of a policy or a binding.
+/// The schema of the name of a policy or a binding.
 pub fn policy_name(_: &mut SchemaGenerator) -> Schema {
     json_schema!({
         "type": "string",
@@ -236,7 +251,7 @@ pub fn policy_name(_: &mut SchemaGenerator) -> Schema {
 /// settings have the range of a token.
 pub use {token as duration_ms, token as node_id, token as serial};
 
-/// A node's peer address.
+/// The schema of a node's peer address: `HOST:PORT`, with a port from 1 to 65535.
 pub fn peer_addr(_: &mut SchemaGenerator) -> Schema {
     json_schema!({
         "type": "string",

@@ -1,4 +1,6 @@
-//! Semaphores: shared grants of which only so many hold at once.
+//! Semaphores: shared locks with a limit on the number of holders. An acquire names that limit as
+//! `permits`. Its grant gets a *slot*, a number below `permits` that no other holder has at the
+//! same time.
 
 use crate::api::schema;
 use schemars::JsonSchema;
@@ -20,7 +22,7 @@ pub struct Semaphore {
 }
 
 impl Semaphore {
-    /// An answer of these parts.
+    /// A semaphore with `used` holders, of which the response lists those in `slots`.
     #[must_use]
     pub fn new(permits: u16, used: usize, slots: Vec<Slot>) -> Self {
         Self { permits, used, slots }
@@ -47,7 +49,7 @@ pub struct Slot {
 }
 
 impl Slot {
-    /// An answer of these parts.
+    /// The slot of the holder with this `token`, whose request gave `permits`.
     #[must_use]
     pub fn new(slot: u16, token: u64, permits: u16) -> Self {
         Self { slot, token, permits }

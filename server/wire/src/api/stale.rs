@@ -1,4 +1,6 @@
-//! `GET /v1/stale-holders`: who used a grant after losing it, over all nodes.
+//! `GET /v1/stale-holders`: the clients that have used a grant after its end, over all nodes. Such
+//! a *stale holder* has typically paused for longer than its lease. The service notices it by a
+//! late renewal, release or fence check.
 
 use crate::api::history::EndedHow;
 use crate::api::schema;

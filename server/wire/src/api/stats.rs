@@ -1,4 +1,6 @@
-//! `GET /v1/stats`, `GET /v1/attention` and `GET /v1/config`: the service about itself.
+//! `GET /v1/stats`, `GET /v1/attention` and `GET /v1/config`: what the service reports about
+//! itself. These are its counts and usage of limits, its *concerns* (problems that need an
+//! operator's attention), and a node's effective settings.
 
 use crate::api::why::Usage;
 use schemars::JsonSchema;
@@ -86,7 +88,7 @@ pub struct Concern<'a> {
 }
 
 impl<'a> Concern<'a> {
-    /// A concern that names nothing yet.
+    /// A concern without `about` and `command`.
     pub fn new(
         severity: Severity,
         code: &'a str,
@@ -98,13 +100,15 @@ impl<'a> Concern<'a> {
         Self { severity, code, message, value, threshold, about: About::default(), command: None }
     }
 
-    /// Adds what it is about.
+    /// Sets the node, lock, client, domain or binding that the concern refers to.
     #[must_use]
     pub fn about(self, about: About) -> Self {
         Self { about, ..self }
     }
 
-    /// The message for a reader who does not know which node reports it.
+    /// The message with the reporting node's id in the place of "this node", for a reader who sees
+    /// the concerns of several nodes. If the message then still does not name the node, a sentence
+    /// is appended that does.
     #[must_use]
     pub fn message_naming_node(&self) -> String {
         let Some(id) = self.about.node else { return self.message.to_string() };
@@ -117,7 +121,7 @@ impl<'a> Concern<'a> {
         format!("{}. This was seen on {name}.", message.trim_end_matches('.'))
     }
 
-    /// Adds a command.
+    /// Sets the command that shows details or fixes the problem.
     #[must_use]
     pub fn see(self, command: impl Into<String>) -> Self {
         Self { command: Some(command.into()), ..self }

@@ -1,6 +1,7 @@
 //! Wall-clock times as text: RFC 3339, UTC, milliseconds.
 //!
-//! jiff knows the calendar. Its grammar is not ours: it takes `12:00Z`, and refuses `12:00:00 UTC`.
+//! The crate jiff converts between milliseconds and dates. The syntax is checked here, because
+//! jiff's differs from the API's: it accepts `12:00Z`, and refuses `12:00:00 UTC`.
 
 use jiff::SignedDuration;
 use jiff::civil::DateTime;
@@ -15,8 +16,9 @@ use std::ops::Range;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Time(pub u64);
 
+/// The one format that the API writes, with `0` for each digit.
 const SHAPE: &[u8; 24] = b"0000-00-00T00:00:00.000Z";
-/// Where its numbers stand.
+/// The positions of year, month, day, hour, minute, second and millisecond in `SHAPE`.
 const PLACES: [Range<usize>; 7] = [0..4, 5..7, 8..10, 11..13, 14..16, 17..19, 20..23];
 const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
 /// The last millisecond of the year 9999, the latest time that RFC 3339 can write.
@@ -28,7 +30,8 @@ impl fmt::Display for Time {
         let at = EPOCH.saturating_add(SignedDuration::from_millis(ms));
         let [month, day, hour, minute, second] =
             [at.month(), at.day(), at.hour(), at.minute(), at.second()].map(i16::from);
-        // By hand: every grant has a time, and `write!` would take a third of its answer's cost.
+        // The digits are written by hand. Every grant's response has a time, and `write!` would
+        // take a third of that response's cost.
         let mut text = *SHAPE;
         let fields = [at.year(), month, day, hour, minute, second, at.millisecond()];
         for (place, number) in PLACES.into_iter().zip(fields) {
@@ -78,9 +81,11 @@ impl Time {
         u64::try_from(utc).ok().map(Self)
     }
 
-    /// Why [`Time::read`] refuses `text`, as the rest of a sentence that starts with a field.
+    /// Explains why [`Time::read`] refuses `text`, as the rest of a sentence that starts with the
+    /// name of a field.
     ///
-    /// A time without a zone is not guessed at: the wrong hour would name the wrong holder.
+    /// A time without a zone is refused instead of guessed. With the wrong hour, a query for who
+    /// held a lock would name the wrong holder.
     #[must_use]
     pub fn explain(text: &str) -> String {
         let shown = format!("{text:.64}").escape_debug().to_string();

@@ -1,4 +1,8 @@
-//! `GET /v1/verdicts`: what the bindings have decided in a period, over all nodes.
+//! `GET /v1/verdicts`: what the policies have decided in a period, over all nodes.
+//!
+//! A *binding* applies a policy to a set of resources, and a *verdict* is the policy's answer to
+//! one request. The verdicts of a binding in *shadow mode* affect no request, so they are counted
+//! separately.
 
 use crate::api::performance::Window;
 use crate::api::rehearsal::VerdictCounts;

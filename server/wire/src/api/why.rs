@@ -1,4 +1,5 @@
-//! `GET /v1/lock/why`: why a client waits, or would.
+//! `GET /v1/lock/why`: explains why a client waits for a lock, or would have to. The response has a
+//! sentence for people, and the holders, waiters and limits behind it.
 
 use crate::api::acquire::PolicyVerdict;
 use crate::api::code::Code;

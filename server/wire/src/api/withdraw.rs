@@ -1,4 +1,8 @@
 //! `POST /v1/withdraw`: gives up an acquire request, whatever has become of it.
+//!
+//! This is for a client that does not know the outcome of its acquire, for example after a timeout.
+//! If the request waits, it leaves the queue. If it has the lock, the lock is released. If it has
+//! not arrived yet, it will be refused.
 
 use crate::api::parse::{Field, Kind, Shape};
 use crate::api::schema;
@@ -26,7 +30,8 @@ pub struct Withdraw<'a> {
 }
 
 impl<'a> Withdraw<'a> {
-    /// Names the request.
+    /// The withdrawal of the acquire that `client_id` has sent for `resource` with this
+    /// `request_id`.
     #[must_use]
     pub fn new(resource: &'a str, client_id: &'a str, request_id: &'a str) -> Self {
         Self {

@@ -1,6 +1,7 @@
-//! Enums that are one of a few words in JSON and on the command line.
+//! The macro `words!`, for enums whose values are fixed words in JSON and on the command line.
 
-/// Defines such an enum with `WORDS`, `as_str`, `Display` and `FromStr`.
+/// Defines an enum from rows of the form `Variant = "word",`. It gets serde's traits, a JSON
+/// Schema, `WORDS`, `as_str`, `Display` and `FromStr`, which all use the same words.
 macro_rules! words {
     ($(#[$about:meta])* $name:ident { $($(#[$doc:meta])* $variant:ident = $word:literal,)+ }) => {
         $(#[$about])*
@@ -14,7 +15,7 @@ macro_rules! words {
             /// All words, in the order of the variants.
             pub const WORDS: &'static [&'static str] = &[$($word,)+];
 
-            /// Its word.
+            /// The word for this value in JSON and on the command line.
             #[must_use]
             pub const fn as_str(self) -> &'static str {
                 Self::WORDS[self as usize]
