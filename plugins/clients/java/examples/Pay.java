@@ -15,18 +15,23 @@ import leasehold.Client;
 import leasehold.Guard;
 
 /**
- * Pays into an account, in PostgreSQL or in HTTP storage behind a fence: PAYMENT_ID=ID Pay URL
- * AMOUNT. PostgreSQL needs the tables {@code account (id, balance)} and {@code payment (id)}.
+ * An example that pays into an account under a lock, in storage that has a fence: a check that
+ * refuses the token of an earlier holder. Run it as {@code PAYMENT_ID=ID java Pay URL AMOUNT}. The
+ * URL is either a JDBC URL of PostgreSQL, which needs the tables {@code account (id, balance)} and
+ * {@code payment (id)}, or that of HTTP storage behind a fence.
  *
- * <p>A lock can be lost after the write. So that write stores the payment's id, and a second run
- * adds nothing.
+ * <p>The lock can be lost after the write, and the caller then cannot tell whether the payment was
+ * made. So the write also stores the payment's id, and a second run with that id adds nothing.
  *
- * <p>A fence cannot stop a call to a payment provider: that needs docs/charge-once.md.
+ * <p>A fence cannot stop a call to a payment provider. docs/charge-once.md shows what that needs.
  */
 public final class Pay {
   private static final String PAYMENT = System.getenv().getOrDefault("PAYMENT_ID", "");
 
-  /** It is one statement, so the id and the balance are stored together or not at all. */
+  /**
+   * One statement, so that the id and the balance are stored together or not at all.
+   * {@code leasehold.passes} is the fence's check of the token.
+   */
   private static final String WRITE =
       "WITH paid AS (INSERT INTO payment (id) VALUES (?))"
           + " UPDATE account SET balance = ? WHERE id = 42 AND leasehold.passes(?, ?)"
@@ -50,7 +55,8 @@ public final class Pay {
 
   static long bySql(String url, Guard guard, long amount) throws SQLException {
     try (Connection db = DriverManager.getConnection(url)) {
-      // From the seal on, no older holder can write.
+      // Sealing shows the token to the fence before the first read. From then on, no earlier holder
+      // can change the balance that is read below.
       query(db, "SELECT leasehold.seal(?, ?)", guard.resource(), guard.token());
       long balance = query(db, "SELECT balance FROM account WHERE id = 42");
       if (query(db, "SELECT count(*) FROM payment WHERE id = ?", PAYMENT) > 0) {
@@ -76,9 +82,9 @@ public final class Pay {
   static long byHttp(String url, Guard guard, long amount) throws IOException, InterruptedException {
     HttpRequest.Builder request = HttpRequest.newBuilder(URI.create(url + "/account/42"));
     guard.headers().forEach(request::header);
-    // The read carries the token too, and seals.
+    // The read carries the token too, so from here on the fence refuses every earlier holder.
     List<String> paid = new ArrayList<>(send(request).lines().toList());
-    // The ids of the payments follow the balance.
+    // The first line of the account is its balance, and each further line is a payment's id.
     long balance = Long.parseLong(paid.remove(0));
     if (paid.contains(PAYMENT)) {
       return balance;

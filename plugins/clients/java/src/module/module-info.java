@@ -1,4 +1,7 @@
-/** Locks with fencing tokens. It is open, so that an application's tests can mock its classes. */
+/**
+ * The Leasehold client: locks with fencing tokens. The module is open, so that an application's
+ * tests can mock its classes.
+ */
 open module leasehold {
   requires java.net.http;
   requires java.sql;

@@ -10,21 +10,36 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executor;
 import java.util.stream.Stream;
 
-/** One call for a lock, on the event loop: the parts of its wait, and the clean-up if it fails. */
+/**
+ * One acquire of one lock, from the application's call until it has a {@link Guard} or an error. It
+ * runs on the event loop.
+ *
+ * <p>The transport retries failed attempts. This class reads the service's final answers, and asks
+ * again where the call can still succeed: after a shed (a refusal because of load), after a grant
+ * that arrived with too little validity, and after each part of a long wait. A long wait is sent as
+ * several requests, its parts. They have the same request id, by which the service recognises a
+ * repeat, so the caller keeps its place in the lock's queue.
+ *
+ * <p>If the call fails or is cancelled, an attempt may still be queued or may have been granted.
+ * The lock would then be held by nobody until its TTL ends. So the call counts what it has sent,
+ * and cleans up by withdrawing its request id, which ends both a wait and a grant.
+ */
 final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
-  /** The service's limit. */
+  /** The service accepts this many grants in an acquire's list of locks that the caller holds. */
   static final int HOLDING_MAX = 256;
 
-  /** Long enough to pass over a frozen server. */
+  /**
+   * The time limit of a clean-up. An attempt gets half, so a frozen server leaves time for another.
+   */
   static final long CLEAN_UP_MS = 2_500;
 
-  /** Proxies cut a request that is silent for 30 s or more. */
+  /** The longest part of a wait. Proxies cut a request that is silent for 30 s or more. */
   private static final long PART_MAX_MS = 25_000;
 
-  /** Keeps callers that were turned away together from returning together. */
+  /** The longest random extra pause, so that callers refused together do not all retry together. */
   private static final long JITTER_MS = 100;
 
-  /** A node stores an id of this length without an allocation. */
+  /** A node stores a request id of this length without a heap allocation. */
   private static final int REQUEST_ID_LENGTH = 23;
 
   private static final String DIGITS =
@@ -35,7 +50,7 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
   private static final String LATE_GRANT =
       "the lock was granted, but the response arrived after the grant's validity had run out";
 
-  /** A {@link LockRequest} as it was at the call. */
+  /** The settings of a {@link LockRequest}, copied when the call is made. */
   record Options(
       String resource,
       Request.Terms terms,
@@ -44,7 +59,7 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
       long maxHoldMs,
       List<Guard> holding,
       Caller caller) {
-    /** The same for one of several locks. */
+    /** The options for one lock of a request for several locks. */
     Options forLock(String resource, long waitLeftMs, List<Guard> held) {
       return new Options(resource, terms, waitLeftMs, shedsEarly, maxHoldMs, held, caller);
     }
@@ -54,23 +69,34 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
   private final long waitEndsMs;
   private final long deadlineMs;
 
-  /** Set by the transport. It is kept here because it must last through all parts of the wait. */
+  /**
+   * Whether this acquire may have a place in the lock's queue, or has been refused without its
+   * wait. From then on every attempt includes the wait. The transport sets this field, which is
+   * kept here because it must last through all parts of the wait.
+   */
   boolean isWaiter;
 
-  /** Set by the transport for an attempt that must leave out the wait. */
+  /**
+   * Set by the transport during a burst of acquires, when the next attempt must leave out the wait
+   * so that it does not occupy a connection for long.
+   */
   boolean omitsWait;
 
   private String requestId = newRequestId();
   private Request.Wait part = Request.Wait.NONE;
   private Runnable cancelStep = () -> {};
 
-  /** The batch that has carried the first attempt. It is done from the start if there is none. */
+  /** The batch that carried the first attempt, or a completed future if there was no batch. */
   private CompletableFuture<?> batch = CompletableFuture.completedFuture(null);
 
-  // The monitor guards these, because requests leave on other threads.
+  // The monitor guards both counters, because requests are sent on other threads. `sends` is the
+  // number of attempts that may have reached a node.
   private int sends;
 
-  /** The attempts that may have got a grant. A refusal counts until the call goes on after it. */
+  /**
+   * The number of attempts that may have got a grant. A refused attempt stays in this count until
+   * the call goes on after the refusal, so the count includes a refusal that ends the call.
+   */
   private int sendsInDoubt;
 
   Acquisition(Session session, Options options, Executor delivery) {
@@ -106,7 +132,7 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
 
   @Override
   public synchronized boolean beginSending() {
-    // The caller may have given up a moment ago, with the abort still on its way to the loop.
+    // The caller may have cancelled a moment ago, and the event loop may not have handled that yet.
     if (result.isDone() || outcome.isDone()) {
       return false;
     }
@@ -131,14 +157,18 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
     this.batch = batch;
   }
 
-  /** Begins with the time, so that consecutive ids lie together in the node's sorted map. */
+  /**
+   * Makes an id of four base-62 digits of the time, followed by random letters and digits. The time
+   * comes first so that consecutive ids lie together in the node's sorted map.
+   */
   static String newRequestId() {
     var id = new StringBuilder();
     long nowMs = System.currentTimeMillis();
     for (int unit = 62 * 62 * 62; unit > 0; unit /= 62) {
       id.append(DIGITS.charAt(Math.floorMod(nowMs / unit, 62)));
     }
-    // Without padding, each character of Base64 is as likely as any other.
+    // 18 bytes need no Base64 padding, so every character is equally likely. If too few letters and
+    // digits remain, the method starts again.
     byte[] bytes = new byte[18];
     RANDOM.nextBytes(bytes);
     id.append(Base64.getEncoder().encodeToString(bytes).replace("+", "").replace("/", ""));
@@ -151,6 +181,7 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
         .map(guard -> guard.hold.grant);
   }
 
+  /** Fails at once if the caller itself holds the lock in a mode that conflicts with this call. */
   private void refuseReentry() {
     Request.Terms terms = options.terms();
     for (Grant held : stillHeld().toList()) {
@@ -190,7 +221,7 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
     if (hold.isPresent()) {
       outcome.complete(new Guard(session, hold.get()));
     } else {
-      // A repeat renews the grant.
+      // The grant's validity ran out on the way. Repeating the request id renews the grant.
       askAgain(Millis.random(JITTER_MS), LATE_GRANT);
     }
   }
@@ -200,11 +231,12 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
         error instanceof NotAcquiredException refusal ? refusal.problem() : Problem.NONE;
     long waitLeftMs = waitEndsMs - Moment.steadyMs();
     if (problem.code().equals(Problem.GRANT_ENDED)) {
+      // The grant ended before its answer arrived. Only a new request id can get another grant.
       requestId = newRequestId();
       forgetDoubts();
       askAgain(Millis.random(JITTER_MS), LATE_GRANT);
     } else if (isShedForNow(problem) && waitLeftMs > 0) {
-      // Unlike the other two answers, this one says nothing about the earlier attempts.
+      // A shed shows only that this attempt got nothing. An earlier one may have been granted.
       synchronized (this) {
         sendsInDoubt--;
       }
@@ -224,6 +256,7 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
     }
   }
 
+  /** Notes an answer which shows that no attempt so far has left a grant. */
   private synchronized void forgetDoubts() {
     sendsInDoubt = 0;
   }
@@ -235,13 +268,19 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
         && session.keeper.holds(options.resource());
   }
 
+  /**
+   * Whether the service shed the request and named a time for a retry that the caller will make.
+   */
   private boolean isShedForNow(Problem problem) {
     return problem.code().equals(Problem.SHED)
         && problem.retryAfterMs() > 0
         && !options.shedsEarly();
   }
 
-  /** A policy may have shortened the whole wait. */
+  /**
+   * Whether only one part of the wait has timed out, so that the next part must follow. If the
+   * problem names a policy, that policy has shortened the whole wait, and the call is over.
+   */
   private boolean endsOnlyThePart(Problem problem) {
     return problem.code().equals(Problem.WAIT_TIMEOUT)
         && part.keepsPlace()
@@ -251,8 +290,8 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
   @Override
   void discard(Guard guard) {
     guard.closeAsync(options.caller());
-    // The keeper completes this under its monitor, and the end of a call takes that of the session.
-    // A shutdown takes the two in the opposite order.
+    // The keeper completes `freed` under its monitor, and finishing a call takes the session's
+    // monitor. A shutdown takes the two in the opposite order, so finishing inline could deadlock.
     guard.hold.freed.thenAcceptAsync(finished::complete, session.loop);
   }
 
@@ -267,23 +306,31 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
     }
   }
 
-  /** A withdrawal can overtake an open batch, so another one follows when that batch has ended. */
+  /**
+   * Withdraws the request id. A withdrawal can overtake a batch that is still in flight, and the
+   * service remembers only a limited number of withdrawals. So a second withdrawal follows when
+   * that batch has ended.
+   */
   private CompletableFuture<Boolean> cleanUp() {
     var withdrawn = session.cleanUp(options.resource(), options.caller(), this::withdraw);
     var bothEnded = CompletableFuture.allOf(withdrawn, batch).exceptionally(failure -> null);
     return batch.isDone() ? withdrawn : bothEnded.thenCompose(ended -> cleanUp());
   }
 
+  /** Whether the service may have a place in the queue or a grant for this failed call. */
   private synchronized boolean mayHaveLeftSomething(Throwable error) {
     boolean isUnanswered =
         error instanceof UnavailableException || error instanceof CancellationException;
-    // The heap may have run out between the grant and its guard.
+    // An OutOfMemoryError may have struck after the grant arrived and before its guard was made.
     boolean isInDoubt = isUnanswered || error instanceof Error;
-    // An attempt before a refused one may have been granted.
+    // If the call ended with a refusal, only an attempt before the refused one can have a grant.
     return isInDoubt ? sends > 0 : sendsInDoubt > 1;
   }
 
-  /** Each repeat of the clean-up tries this route first, because a gateway's routes may change. */
+  /**
+   * Makes one attempt at the clean-up. Every repeat tries the route for withdrawals first, even if
+   * a gateway lacked it before, because the gateway's routes may change.
+   */
   private CompletableFuture<Boolean> withdraw(Caller caller) {
     var withdraw = new Request.Withdraw(options.resource(), options.terms().clientId(), requestId);
     return call(withdraw, caller, Moment.steadyMs() + CLEAN_UP_MS)
@@ -293,8 +340,8 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
   }
 
   /**
-   * Leaves the queue if a gateway lacks the route for withdrawals. If the request is not in the
-   * queue, a repeat finds its grant, or makes one.
+   * Cleans up behind a gateway that lacks the route for withdrawals, by leaving the lock's queue.
+   * If the request was not queued, it may have been granted.
    */
   private CompletableFuture<Boolean> cancelWait(Caller caller) {
     long untilMs = Moment.steadyMs() + CLEAN_UP_MS;
@@ -307,6 +354,7 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
                     : findAndRelease(caller, untilMs));
   }
 
+  /** Repeats the acquire, which returns its grant or makes a new one, and releases that grant. */
   private CompletableFuture<Boolean> findAndRelease(Caller caller, long untilMs) {
     var repeat =
         new Request.Acquire(

@@ -9,20 +9,33 @@ import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 
 /**
- * The last good addresses of a host, for the scenarios of dns.py. HttpClient looks the name up for
- * each request, and tries only its first address.
+ * Chooses the IP address for a request to one host. Only the event loop uses this class.
+ *
+ * <p>The JDK's HttpClient looks the name up for each request, and tries only its first address. So
+ * an outage of the DNS, or one dead address, would stop the renewals and cost the application its
+ * locks. This class remembers the result of the last successful lookup, and which of those
+ * addresses have failed. If it chooses an address that HttpClient would not find by the name, the
+ * request is sent by a {@link SocketTransfer} instead.
  */
 final class Addresses {
-  /** After a lookup the JVM most likely has the name in its cache for this long. */
+  /** For this long after a lookup, the JVM most likely still has the name in its DNS cache. */
   private static final long FRESH_MS = 1_000;
 
   /** A name server that hangs delays a request by no more than this, once an address is known. */
   private static final long LOOKUP_WAIT_MS = 250;
 
-  /** Only the first address has pooled connections, so it soon gets another chance. */
+  /**
+   * Failed addresses are avoided until this long after the last failure. The time is short because
+   * only a host's first address gets pooled connections.
+   */
   private static final long AVOID_FOR_MS = 30_000;
 
-  /** {@code isFoundByName} says that a lookup would lead to this address now. */
+  /**
+   * The address for one request.
+   *
+   * @param isFoundByName whether HttpClient's own lookup would lead to this address at once
+   * @param hasOthers whether the host has further addresses to try
+   */
   record Choice(InetSocketAddress address, boolean isFoundByName, boolean hasOthers) {}
 
   private final Network network;
@@ -40,6 +53,9 @@ final class Addresses {
     this.endpoint = endpoint;
   }
 
+  /**
+   * Chooses an address, after a new lookup if one is due. Fails only if no lookup ever succeeded.
+   */
   CompletableFuture<Choice> next() {
     if (isFresh()) {
       return CompletableFuture.completedFuture(choose());
@@ -52,7 +68,7 @@ final class Addresses {
     return (known.isEmpty() ? lookup : lookupOrLate).thenApply(done -> choose());
   }
 
-  /** Avoids an address that has failed, for a time or until all have. */
+  /** Avoids a failed address for {@link #AVOID_FOR_MS}, or until all addresses have failed. */
   void passOver(InetAddress address) {
     failed.add(address);
     failedAtMs = Moment.steadyMs();

@@ -10,18 +10,35 @@ import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Consumer;
 
-/** Asks one server, and accepts only Leasehold's answer to this very request. */
+/**
+ * Sends one request to one server, and classifies what comes back. It runs on the event loop.
+ *
+ * <p>An attempt succeeds only with Leasehold's answer to this very request, so that a faulty proxy
+ * or cache cannot hand one caller another's grant. It fails with an {@link AttemptFailure} if
+ * another attempt may succeed, and with the application's exception if the service has refused the
+ * request for good. It also tells {@link Servers} whether the server has answered or failed, which
+ * decides where the next attempt goes.
+ *
+ * <p>The only retry that happens here is after a pooled connection turns out to be closed, because
+ * that says nothing about the server. Other retries are left to whoever started the attempt.
+ *
+ * <p>The request comes from a {@code source}, which counts the requests that may have taken effect.
+ * It may be a batch, which carries the operations of several calls.
+ */
 final class Attempt<T> {
-  /** Lets the service end a wait with {@code wait_timeout}, before the request's own time-out. */
+  /**
+   * The service gets this much time beyond a request's wait for the lock, so that it answers
+   * {@code wait_timeout} instead of failing the request with a timeout.
+   */
   private static final long WAIT_MARGIN_MS = 250;
 
-  /** The service refuses a time-out of more than a day. */
+  /** The service refuses a timeout of more than a day. */
   private static final long TIMEOUT_MAX_MS = 86_400_000;
 
-  /** What gateways answer to a route that is not on their list. */
+  /** The statuses with which gateways answer a route that they are not configured to pass. */
   private static final Set<Integer> UNLISTED_ROUTE = Set.of(403, 404, 405);
 
-  /** A single call would get these answers too. */
+  /** A request for a single lock would get these statuses too, so they do not refuse a batch. */
   private static final Set<Integer> FAILS_ANY_ROUTE = Set.of(HttpProxy.LOGIN_REFUSED, 408, 429);
 
   private final Network network;
@@ -38,10 +55,14 @@ final class Attempt<T> {
   private Moment sent;
   private Exchange exchange;
   private boolean isResent;
+
+  /** Whether the timeout has passed and was reported, while the request stays open for overtime. */
   private boolean isOverdue;
+
+  /** Whether the request has begun to be sent, and the source has counted it as sent. */
   private volatile boolean hasLeft;
 
-  /** The time-out counts from the end of the request's wait. */
+  /** {@code timeoutMs} counts from the end of the request's wait for the lock, if it has a wait. */
   Attempt(Network network, Servers.Server server, Service.Source<T> source, long timeoutMs) {
     this.network = network;
     this.server = server;
@@ -50,7 +71,11 @@ final class Attempt<T> {
     limitMs = timeoutMs;
   }
 
-  /** Makes the attempt only report its time-out, and accept an answer until this limit. */
+  /**
+   * Keeps the request open after its timeout. The timeout is then only reported to
+   * {@code onOverdue}, and an answer is accepted until {@code limitMs} after the start. On a slow
+   * network, such a late answer can still renew a lock.
+   */
   void allowOvertime(long limitMs, Consumer<AttemptFailure> onOverdue) {
     this.limitMs = limitMs;
     this.onOverdue = onOverdue;
@@ -62,14 +87,16 @@ final class Attempt<T> {
   }
 
   /**
-   * Whether an attempt that has ended with this error, or with null, cannot have taken effect. If
-   * its connection is only now coming about, the question also keeps it from being sent.
+   * Whether this attempt, which has ended, certainly had no effect. If the attempt has no
+   * connection yet, this method also keeps it from ever being sent, so that the result stays true.
+   *
+   * @param error how the attempt has ended, or null if it has succeeded
    */
   boolean hasReachedNoNode(Throwable error) {
     return sending.cancel(false) || (error instanceof AttemptFailure it && it.wasTurnedAway());
   }
 
-  /** Fails with an {@link AttemptFailure}, or with the service's refusal. It can be cancelled. */
+  /** Sends the request. Cancelling the result closes the request's connection. */
   CompletableFuture<Service.Answer<T>> start() {
     Futures.step(result, network.credential().current(), this::send);
     return result;
@@ -79,7 +106,8 @@ final class Attempt<T> {
     this.bearer = bearer;
     request = source.next();
     correlationId = UUID.randomUUID().toString();
-    // An earlier start of the validity is safe, and a later one is not.
+    // A grant's validity counts from this moment, so it is read before the request can leave. A
+    // later reading could make the client trust a lock that the service has already ended.
     sent = Moment.now();
     hasLeft = false;
     Map<String, Object> fields = request.body();
@@ -102,7 +130,10 @@ final class Attempt<T> {
     return Math.min(timeoutMs, TIMEOUT_MAX_MS);
   }
 
-  /** An {@link AttemptFailure} if another attempt may succeed, or else the caller's exception. */
+  /**
+   * Turns the service's error into an {@link AttemptFailure} if another attempt may succeed, and
+   * otherwise into the exception for the application.
+   */
   static RuntimeException errorOf(int status, Problem problem) {
     boolean isPassing = (status == 408 || status == 503) && !problem.isPolicyFailure();
     boolean isRetryable = isPassing || problem.needsOtherServer();
@@ -137,14 +168,16 @@ final class Attempt<T> {
     if (error instanceof CancellationException) {
       result.cancel(false);
     } else if (isOverdue) {
-      // The server has had its blame, and may have answered a newer attempt since.
+      // The server was marked as failed at the timeout, and may have answered a newer attempt
+      // since.
       result.completeExceptionally(describe(error));
     } else if (exchange.wasStale(error) && !isResent) {
       network.loop().log().debug("retrying on a new connection after " + error);
       exchange.dropIdleConnections();
       isResent = true;
       if (request instanceof Request.Independent) {
-        // Some of its callers may have given up since, so each call is sent again by itself.
+        // Some callers in this batch may have given up since, so the batch is not sent again. The
+        // combiner sees the cancellation, and sends each call as a request of its own.
         result.cancel(false);
         return;
       }
@@ -171,7 +204,8 @@ final class Attempt<T> {
   }
 
   private void read(Response response) {
-    // An answer without the echo is accepted, because a gateway may strip the header.
+    // Leasehold echoes the request's correlation id, so another id means another request's answer.
+    // An answer without the header is accepted, because a gateway may strip it.
     String echo = response.header("Leasehold-Correlation-Id").orElse(correlationId);
     if (!echo.equals(correlationId)) {
       throw AttemptFailure.ofMismatch();
@@ -180,7 +214,8 @@ final class Attempt<T> {
     boolean wasForwarded = response.header("Leasehold-Leader").isPresent();
     if (response.status() == 200) {
       T value = request.read(json);
-      // A batch succeeds even if this server could not serve its operations.
+      // A batch gets the status 200 even if this server could not serve its operations. Such a
+      // server must count as failed, so that the retries go to another.
       json.list("results").stream()
           .map(operation -> operation.get("problem"))
           .filter(Json::isObject)
@@ -202,6 +237,7 @@ final class Attempt<T> {
 
   private void onProblem(int status, Problem problem) {
     if (status == 401) {
+      // The credential's file may have been rotated. Retry only if it has a new credential.
       Futures.step(
           result,
           network.credential().reload(),
@@ -215,14 +251,19 @@ final class Attempt<T> {
     }
   }
 
+  /**
+   * Whether the answer means that a gateway or a node does not pass this route, and the request has
+   * a fallback for that case ({@link Request#withoutRoute}).
+   */
   private boolean lacksRoute(int status, boolean isUnknown) {
     boolean isBatch = request.path().equals(Request.BATCH_PATH);
     return isBatch ? isRefused(status) : isUnknown && request.withoutRoute().isPresent();
   }
 
   /**
-   * Whether an answer without results refuses a batch of the keeper or of the combiner. A gateway
-   * that refuses batches may answer anything, even an unreadable 200.
+   * Whether an answer to a batch that has this status, and no results, means that batches do not
+   * get through although single requests may. A gateway that refuses batches can answer almost
+   * anything, even an unreadable 200.
    */
   private static boolean isRefused(int status) {
     return status == 501 || (status < 500 && !FAILS_ANY_ROUTE.contains(status));
@@ -237,6 +278,7 @@ final class Attempt<T> {
     return AttemptFailure.at(server.route.server + viaProxy, error);
   }
 
+  /** Marks the server as failed, so that the next attempt avoids it and its idle connections. */
   private AttemptFailure blameServer(Throwable error) {
     AttemptFailure failure = describe(error);
     if (hasLeft && failure.wasTurnedAway()) {

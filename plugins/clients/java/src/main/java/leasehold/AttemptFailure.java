@@ -8,22 +8,29 @@ import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 import java.util.stream.Stream;
 
-/** An attempt has failed, and another one may succeed. */
+/**
+ * The failure of one HTTP request to one server, after which the transport may try again. Examples
+ * are a timeout, a broken connection, a gateway's error page and a node without a leader.
+ *
+ * <p>The application never sees this exception. If the transport gives up, it turns the last
+ * failure into an {@link UnavailableException}.
+ */
 final class AttemptFailure extends RuntimeException {
   private static final long serialVersionUID = 1;
 
   enum Kind {
+    /** The failure may pass, so a later attempt at the same server can succeed. */
     TRANSIENT,
-    /** The same server would fail in the same way again. */
+    /** The same server would fail in the same way again, as when the address is not Leasehold's. */
     LASTING,
-    /** It is lasting, and the request has not got past the proxy or the TLS handshake. */
+    /** A lasting failure at the proxy or in the TLS handshake, so the request had no effect. */
     TURNED_AWAY
   }
 
-  /** HttpClient tells of a refused tunnel only in its message. */
+  /** HttpClient reports a proxy's refusal of a tunnel only in the text of an exception. */
   private static final Pattern TUNNEL_REFUSAL = Pattern.compile("Tunnel failed, got: (\\d{3})");
 
-  /** More than HttpClient wraps around an error. */
+  /** How many nested causes are examined. HttpClient wraps an error in fewer exceptions. */
   private static final int CAUSES_MAX = 8;
 
   private final Kind kind;
@@ -35,7 +42,7 @@ final class AttemptFailure extends RuntimeException {
     this.problem = problem;
   }
 
-  /** For a response that is not from Leasehold. */
+  /** The failure for a response that is not from Leasehold, such as a gateway's error page. */
   static AttemptFailure ofStatus(String message, int status, long retryAfterMs) {
     if (status == HttpProxy.LOGIN_REFUSED) {
       return new AttemptFailure(
@@ -49,6 +56,7 @@ final class AttemptFailure extends RuntimeException {
     return ofStatus("the proxy refuses a CONNECT tunnel with HTTP " + status, status, retryAfterMs);
   }
 
+  /** The failure for a response from Leasehold that answers another request. */
   static AttemptFailure ofMismatch() {
     return new AttemptFailure(
         Kind.TRANSIENT,
@@ -106,6 +114,11 @@ final class AttemptFailure extends RuntimeException {
     return problem.retryAfterMs();
   }
 
+  /**
+   * The application's exception for a call that gives up after this failure.
+   *
+   * @param isMisconfigured whether the client has met only lasting failures since it was made
+   */
   UnavailableException toUnavailable(boolean isMisconfigured) {
     return new UnavailableException(
         "no server could serve the request: " + getMessage(), problem, getCause(), isMisconfigured);

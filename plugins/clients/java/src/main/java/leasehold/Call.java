@@ -5,42 +5,62 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executor;
 import java.util.function.Supplier;
 
-/** A call of the application. It runs on the event loop, and a shutdown ends it. */
+/**
+ * A call that the application has made, such as an acquire or a read. It runs on the event loop,
+ * and the client's shutdown aborts it.
+ *
+ * <p>A call has three futures, because the application can cancel at any moment, even while a grant
+ * is on its way. {@link #outcome} is what the work has produced, {@link #result} is what the
+ * application sees, and {@link #finished} says that nothing remains to be done. If the application
+ * has ended {@code result} before the value arrives, {@link #discard} disposes of the value, so
+ * that no lock stays held without an owner.
+ */
 abstract class Call<T> {
   final Session session;
 
-  /** Only the loop completes it. */
+  /** The value or the error of the work. Only the event loop completes this future. */
   final CompletableFuture<T> outcome = new CompletableFuture<>();
 
-  /** The caller's future, which anybody may complete. */
+  /** The application's future. Any thread may cancel or complete it, which aborts the call. */
   final CompletableFuture<T> result;
 
-  /** Completes when the caller has the result, or the clean-up is over: with false if it failed. */
+  /**
+   * Completes when the application has its value, or when the clean-up after a failure is over. It
+   * is false if the clean-up has failed, and a lock may be left to its TTL. A shutdown waits for
+   * it.
+   */
   final CompletableFuture<Boolean> finished = new CompletableFuture<>();
 
   private final Executor delivery;
 
-  /** The caller's future is completed through {@code delivery}. */
+  /** {@code delivery} completes {@code result}, and so runs the application's dependent stages. */
   Call(Session session, CompletableFuture<T> result, Executor delivery) {
     this.session = session;
     this.result = result;
     this.delivery = delivery;
   }
 
+  /** Starts the work, which must complete {@link #outcome} in the end. */
   abstract void begin();
 
-  /** Finishes after a caller that has given up just before it got the value. It may clean up. */
+  /**
+   * Disposes of a value that the application will not get, because it gave up just before. An
+   * override must complete {@link #finished} when it has done so.
+   */
   void discard(T value) {
     finished.complete(true);
   }
 
-  /** Tells the caller, and finishes. A call that may have left something cleans up in between. */
+  /**
+   * Passes the error to the application, and finishes. A call that may have left a grant or a place
+   * in a queue overrides this method, and finishes only after its clean-up.
+   */
   void fail(Throwable error) {
     tellCaller(error);
     finished.complete(true);
   }
 
-  /** Only the event loop calls it. */
+  /** Starts the call, unless it is already cancelled. Only the event loop may call this method. */
   final void start() {
     Futures.step(finished, outcome, this::deliver, this::fail);
     Futures.always(result, () -> abort(CancellationException::new));
@@ -49,7 +69,7 @@ abstract class Call<T> {
     }
   }
 
-  /** Ends the wait. Any thread may call it. */
+  /** Fails the call with this error, unless it has an outcome. Any thread may call this method. */
   final void abort(Supplier<RuntimeException> why) {
     if (!outcome.isDone()) {
       session.loop.execute(() -> outcome.completeExceptionally(why.get()));

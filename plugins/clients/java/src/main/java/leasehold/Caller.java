@@ -6,15 +6,24 @@ import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
 
 /**
- * What all attempts of a call take from the thread that made it: headers, and a trace context.
+ * What the HTTP requests of a call inherit from the application's thread that made the call: the
+ * call's own headers, and the trace context of a tracing agent such as OpenTelemetry's.
  *
- * <p>The attempts run on the event loop, but a tracing agent must see them in the caller's context.
- * The client cannot ask the agent for that context without depending on the agent. So it uses what
- * every agent does for thread pools: the agent ties the current context to each task that is given
- * to a pool, and restores the context whenever that task runs, on any thread.
+ * <p>The requests are sent from the client's event loop. Without this class, an agent would see no
+ * trace on that thread, and the requests would be missing from the caller's trace. The client has
+ * no dependencies, so it cannot ask the agent for the context. It relies instead on what agents do
+ * for the JDK's thread pools: when a task is submitted, the agent attaches the current context to
+ * the task, and when the task runs, on whichever thread, the agent restores that context.
  *
- * <p>The caller's thread gives a task, the {@code carrier}, to a pool that only hands the task
- * back. Later the event loop runs the carrier, and sends the attempt from inside it.
+ * <ul>
+ *   <li>On the caller's thread, {@link #ofThisThread} submits a task, the {@code carrier}, to a
+ *       pool that runs nothing and only hands the task back. The carrier then has the caller's
+ *       context.
+ *   <li>On the event loop, {@link #runInContext} runs the carrier. The agent restores the context,
+ *       and the carrier runs the action that sends the request.
+ * </ul>
+ *
+ * <p>Without an agent, the carrier simply runs the action.
  */
 final class Caller {
   /** Where {@link #REJECTING} leaves the task that this thread has just given to it. */
@@ -41,7 +50,11 @@ final class Caller {
   }
 
   private final Map<String, String> headers;
+
+  /** A task that runs {@link #action}, and to which an agent has attached the caller's context. */
   private Runnable carrier;
+
+  /** What the carrier does when it next runs. */
   private Runnable action;
 
   private Caller(Map<String, String> headers) {
@@ -68,7 +81,11 @@ final class Caller {
     }
   }
 
-  /** An agent may restore a task's context only once, so each carrier makes the next carrier. */
+  /**
+   * Makes a new carrier with the current trace context. An agent may restore a task's context only
+   * once, and a call can need several requests. So each carrier, while it runs in the context,
+   * makes the carrier for the next request.
+   */
   private void captureContext() {
     REJECTING.execute(
         () -> {

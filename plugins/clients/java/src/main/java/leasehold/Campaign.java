@@ -7,16 +7,26 @@ import java.util.concurrent.CompletableFuture;
 import java.util.stream.Stream;
 
 /**
- * One call of {@link Election#lead}. The instance waits for the lock ({@link #waitForLock}), and runs the
- * task while it holds the lock ({@link #leadOnce}). If it loses the lock, it waits for the lock again.
+ * Runs one call of {@link Election#lead}: this instance of the application competes for a lock, and
+ * is the leader while it holds that lock. One period of holding the lock is a term.
+ *
+ * <p>The campaign waits for the lock ({@link #waitForLock}), and then runs the application's task
+ * ({@link #leadOnce}). If the lock is lost, it interrupts the task, waits until the task has ended,
+ * and then waits for the lock again. So one instance never runs two copies of the task. The
+ * campaign ends if the task ends while the lock is held, if the caller is interrupted, or if the
+ * client is closed.
+ *
+ * <p>Outages and most refusals do not end a campaign, because the application would then be left
+ * without standbys. Only an error that points to a wrong request or setting is thrown.
  */
 final class Campaign<T, E extends Exception> {
   /** The backoff after the first failed acquire. It doubles with each further failure. */
   private static final long FIRST_BACKOFF_MS = 100;
 
   /**
-   * While all instances back off, nobody leads. This limit is half the default TTL, so such a gap
-   * is shorter than the gap after a leader's crash, when the others wait for its lock to expire.
+   * The longest backoff between acquires. While all instances back off, nobody leads. After a
+   * leader's crash nobody leads either, until its lock expires, which takes 10 s with the default
+   * TTL. This limit keeps the gap that a backoff causes shorter than the gap after a crash.
    */
   private static final long BACKOFF_MAX_MS = 5_000;
 
@@ -25,8 +35,9 @@ final class Campaign<T, E extends Exception> {
   private final Election.Task<T, E> task;
 
   /**
-   * Until this time, a policy's denial fails the call, because the request is probably wrong. Later
-   * the cause is more likely a freeze or a quota, which will end, so the instance keeps trying.
+   * Until this time on the steady clock, a policy's denial fails the call, because the request is
+   * probably wrong. After it, or after the first term, the cause is more likely temporary, such as
+   * a quota or a policy that freezes the lock, so the instance keeps trying.
    */
   private long denialFailsUntilMs;
 
@@ -55,7 +66,7 @@ final class Campaign<T, E extends Exception> {
     return Optional.empty();
   }
 
-  /** Waits for the lock. Empty once the client is closed. */
+  /** Waits for the lock, and retries after failures. Returns empty once the client is closed. */
   private Optional<Guard> waitForLock() throws InterruptedException {
     long backoffMs = FIRST_BACKOFF_MS;
     long pauseMs = 0;
@@ -71,7 +82,7 @@ final class Campaign<T, E extends Exception> {
         backoffMs = Math.min(2 * backoffMs, BACKOFF_MAX_MS);
         String message = "standing for election again for " + name() + ": " + error.getMessage();
         // The transport warns only once for each outage. Without this warning, the log would not
-        // show that the instance still cannot stand.
+        // show that the instance still cannot join the lock's queue.
         boolean isRoutine = error instanceof NotAcquiredException;
         if (!isRoutine && !session.awaitShutdown(0)) {
           session.loop.log().warn(message);
@@ -93,7 +104,10 @@ final class Campaign<T, E extends Exception> {
         : error.code().equals(Problem.WOULD_DEADLOCK);
   }
 
-  /** Runs the task to its end, frees the lock, and returns whether it was held until then. */
+  /**
+   * Runs the task until it ends, puts its result or error into {@code outcome}, and releases the
+   * lock. Returns whether the lock was held until then.
+   */
   private boolean leadOnce(Guard guard, CompletableFuture<T> outcome) throws InterruptedException {
     TaskLocks.Ending term = () -> guard.close(options.caller());
     try (term) {
@@ -116,7 +130,8 @@ final class Campaign<T, E extends Exception> {
 
   private T runTask(Guard guard) throws E, InterruptedException {
     guard.check();
-    // The caller waits for the task, so the task would deadlock on the caller's locks too.
+    // The caller's thread waits for the task. So if the task waited for a lock that the caller
+    // holds, it would deadlock, and those locks count as the task's own.
     List<Guard> held = Stream.concat(Stream.of(guard), options.holding().stream()).toList();
     TaskLocks.Ending block = session.taskLocks.enter(held);
     try (block) {
@@ -124,7 +139,10 @@ final class Campaign<T, E extends Exception> {
     }
   }
 
-  /** Throws any error unchanged, because the cast is erased. The task can throw no other types. */
+  /**
+   * Throws the task's error unchanged, if there is one. The cast is erased, so it never fails. It
+   * is sound because the task can throw only what {@link #run} declares, and unchecked errors.
+   */
   @SuppressWarnings("unchecked")
   private void rethrow(Throwable error) throws E {
     if (error != null) {

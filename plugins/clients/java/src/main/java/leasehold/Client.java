@@ -15,13 +15,17 @@ import java.util.function.Supplier;
 import javax.net.ssl.SSLContext;
 
 /**
- * Takes locks with fencing tokens from a Leasehold service. Make one for a process. A test gets one
- * from {@link FakeService}.
+ * Takes locks with fencing tokens from a Leasehold service. A fencing token is a number that rises
+ * with every grant, so that storage can refuse the writes of an earlier holder.
+ *
+ * <p>Make one client for a process, and share it between threads. Start with {@link #lock}, whose
+ * request returns a {@link Guard} that is renewed in the background until you close it. A test gets
+ * a client without a server from {@link FakeService}.
  */
 public final class Client implements AutoCloseable {
   static final long DEFAULT_TIMEOUT_MS = 15_000;
 
-  /** Fits into the 10 s that Docker leaves between SIGTERM and SIGKILL. */
+  /** The limit of {@link #close()}. It fits into Docker's 10 s between SIGTERM and SIGKILL. */
   private static final Duration CLOSE_LIMIT = Duration.ofSeconds(5);
 
   private final Session session;
@@ -30,44 +34,46 @@ public final class Client implements AutoCloseable {
     this.session = session;
   }
 
-  /** A client as the LEASEHOLD_* variables describe it. */
+  /** Makes a client with the settings in the environment variables {@code LEASEHOLD_*}. */
   public static Client create() {
     return builder().build();
   }
 
-  /** What is left out comes from the LEASEHOLD_* variables. */
+  /**
+   * Starts from the settings in the {@code LEASEHOLD_*} variables, which the builder can replace.
+   */
   public static Builder builder() {
     return new Builder(System.getenv());
   }
 
-  /** Begins the request for a lock. */
+  /** Makes a request for the lock with this name. Nothing is sent until you acquire or run it. */
   public LockRequest lock(String resource) {
     return new LockRequest(session, resource);
   }
 
-  /** Begins the request for 1 to 16 locks, all or none. Order and duplicates do not matter. */
+  /** Makes a request for 1 to 16 locks, all or none. Order and duplicates do not matter. */
   public MultiLockRequest lockAll(Collection<String> resources) {
     return new MultiLockRequest(session, resources);
   }
 
-  /** Begins the request to lead among all instances that name this lock. */
+  /** Makes a request to become the leader among all instances that name this lock. */
   public Election election(String resource) {
     return new Election(session, resource);
   }
 
   /**
-   * The exclusive holder of the lock, or empty if there is none. A leader that has died shows until
-   * its TTL ends.
+   * Reads the exclusive holder of the lock, which is empty if there is none. A leader that has died
+   * is still reported until its TTL ends.
    *
    * @throws DeniedException if the credential may not read the lock
-   * @throws UnavailableException if no server could serve, or the client is closed
+   * @throws UnavailableException if no server could serve the call, or the client is closed
    */
   public Optional<Leader> leader(String resource) throws InterruptedException {
     var request = new Request.ReadLeader(Names.checked(resource));
     return Query.callBlocking(session, request, session.caller());
   }
 
-  /** Like {@link #leader}, but no thread waits. */
+  /** Like {@link #leader}, but returns a future instead of blocking. */
   public CompletableFuture<Optional<Leader>> leaderAsync(String resource) {
     var request = new Request.ReadLeader(Names.checked(resource));
     return session.submit(
@@ -75,11 +81,11 @@ public final class Client implements AutoCloseable {
   }
 
   /**
-   * Up to {@link RecentGrant#COUNT_MAX} grants of the lock: the live ones, and then the newest that
-   * have ended. The Spring starter finds a job's last run with them.
+   * Reads up to {@link RecentGrant#COUNT_MAX} grants of the lock: first the live grants, and then
+   * the newest that have ended. The Spring starter uses them to find a job's last run.
    *
    * @throws DeniedException if the credential may not read the lock
-   * @throws UnavailableException if no server could serve, or the client is closed
+   * @throws UnavailableException if no server could serve the call, or the client is closed
    */
   public List<RecentGrant> recentGrants(String resource) throws InterruptedException {
     var request = new Request.ReadRecent(Names.checked(resource));
@@ -87,16 +93,18 @@ public final class Client implements AutoCloseable {
   }
 
   /**
-   * Frees a lock by its name and token, also if another process has taken it. With authentication,
-   * that process must have had the same principal. A guard of the grant is lost: at once in this
-   * client, and elsewhere at its next renewal. An interrupt does not stop the call, and stays set.
+   * Releases a lock by its name and token, even if another process acquired it. With
+   * authentication, that process must have had the same principal (the identity that a credential
+   * proves). The grant's guard is then lost: at once if it belongs to this client, and otherwise at
+   * its next renewal. An interrupt does not stop the call, and the thread's interrupt flag stays
+   * set.
    *
    * @return false if the grant was released before, perhaps by a retry within this call
    * @throws LockLostException if the grant has ended in another way, or the token is not that of
    *     this lock and principal
    * @throws DeniedException if the credential may not use the lock
-   * @throws UnavailableException if no server could serve, or the client is closed. The release is
-   *     not repeated in the background, so call again.
+   * @throws UnavailableException if no server could serve the call, or the client is closed. The
+   *     release is not repeated in the background, so call again.
    */
   public boolean release(String resource, long token) {
     if (token < 1) {
@@ -134,12 +142,15 @@ public final class Client implements AutoCloseable {
 
   /**
    * Shuts the client down. Waits and new acquires fail with {@link UnavailableException}, and every
-   * guard is lost. Each lock is renewed until its guard is closed, and is then freed. It also waits
-   * for releases that are being repeated. A lock that is not free at the limit ends with its TTL.
-   * An interrupt does not shorten the wait, and stays set.
+   * guard reports its lock as lost, which tells the work to stop. Each lock is still renewed until
+   * its guard is closed, and is then released.
    *
-   * @return whether all was freed, apart from locks that {@code runIfFree} keeps for {@code
-   *     atLeast}
+   * <p>This method waits up to the limit for those releases, and for earlier releases that are
+   * being retried. A lock that is not released by then expires after its TTL. An interrupt does not
+   * shorten the wait, and the thread's interrupt flag stays set.
+   *
+   * @return whether all locks were released, apart from those that {@code runIfFree} keeps for
+   *     {@code atLeast}
    */
   public boolean close(Duration limit) {
     return session.close(Millis.of("limit", limit, 0));
@@ -175,13 +186,13 @@ public final class Client implements AutoCloseable {
       return this;
     }
 
-    /** Others see it as the holder. HOST/PID by default. */
+    /** Sets the name under which others see this client as a holder. It is HOST/PID by default. */
     public Builder clientId(String id) {
       this.id = isLeftOut(id) ? this.id : id;
       return this;
     }
 
-    /** A secret or a token. */
+    /** Sets the secret or the JWT that the client sends as its bearer token. */
     public Builder credential(String credential) {
       this.credential = isLeftOut(credential) ? this.credential : credential;
       return this;
@@ -202,7 +213,9 @@ public final class Client implements AutoCloseable {
       return this;
     }
 
-    /** For a client certificate. It takes the place of {@link #caFile}. */
+    /**
+     * Sets the TLS context, as is needed for a client certificate. It overrides {@link #caFile}.
+     */
     public Builder sslContext(SSLContext tls) {
       this.tls = tls;
       return this;
@@ -217,17 +230,18 @@ public final class Client implements AutoCloseable {
       return this;
     }
 
-    /** Limits a call with its retries, beyond its wait for the lock. 15 s by default. */
+    /** Sets how long a call may take with all retries, not counting its wait. 15 s by default. */
     public Builder timeout(Duration timeout) {
       timeoutMs = Millis.of("timeout", timeout, 1);
       return this;
     }
 
     /**
-     * Headers for every request, such as the key of a gateway. A header with a blank value is left
-     * out. {@link #build} refuses {@code Authorization} if the client also has a credential.
+     * Sets headers for every request, such as the key of a gateway. A header with a blank value is
+     * left out. {@link #build} refuses {@code Authorization} if the client also has a credential.
      *
-     * @throws IllegalArgumentException if one is malformed, or is set by the client or HTTP itself
+     * @throws IllegalArgumentException if a header is malformed, or is set by the client or by HTTP
+     *     itself
      */
     public Builder headers(Map<String, String> headers) {
       this.headers = ExtraHeaders.checked(headers, false);
@@ -235,10 +249,13 @@ public final class Client implements AutoCloseable {
     }
 
     /**
-     * Headers for all attempts of one call, such as {@code traceparent}. The supplier is asked once
-     * for each call, on the caller's thread. Closing a guard is a call, and a renewal is none. They
-     * replace {@link #headers} of the same name, and are checked alike. If that or the supplier
-     * throws, the call does too, but a release goes on without them.
+     * Sets a supplier of headers for all attempts of one call, such as {@code traceparent}. The
+     * supplier is asked once for each call, on the caller's thread. Closing a guard counts as a
+     * call. Renewals run in the background, and get none of these headers.
+     *
+     * <p>These headers replace {@link #headers} of the same name, and are checked in the same way.
+     * If the check or the supplier throws, the call throws too. Only a release is still sent,
+     * without these headers, so that the lock does not stay held.
      */
     public Builder callHeaders(Supplier<Map<String, String>> supplier) {
       callHeaders = Objects.requireNonNull(supplier, "supplier");
@@ -248,16 +265,21 @@ public final class Client implements AutoCloseable {
     /**
      * Lets concurrent acquires and releases share a request, which saves CPU time here and in the
      * service. It is off by default, because a shared request is in no caller's trace, and the
-     * client cannot tell whether an agent traces it. A call with {@link #callHeaders} goes alone.
+     * client cannot tell whether an agent traces its calls. A call for which {@link #callHeaders}
+     * supplies a header is always sent separately.
      */
     public Builder combine(boolean isOn) {
       combining = isOn ? Combiner.DEFAULT_LIMITS : null;
       return this;
     }
 
-    /** Reads the files. It does not call the service. */
+    /**
+     * Checks the settings, reads the credential and CA files, and makes the client. It does not
+     * call the service.
+     */
     public Client build() {
-      // This comes before the split, because a password may have a comma.
+      // A server's URL must have no login. This check comes before the split at commas, because a
+      // password may have a comma, and the error for one piece would then show a part of it.
       if (servers.contains("@")) {
         throw Endpoint.malformed(servers, Endpoint.SERVER_EXAMPLE);
       }

@@ -14,34 +14,47 @@ import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 
 /**
- * Sends the first attempts of concurrent acquires and releases as one independent batch.
- * docs/client-design.md has the rules. Only the event loop uses this class.
+ * Sends the first attempts of concurrent acquires and releases together in one HTTP request, a
+ * batch, which costs the client and the node less CPU time than a request for each. A call that
+ * "goes alone" is sent as a request of its own instead. Only the event loop uses this class.
+ * docs/client-design.md has the rules, which all clients share.
  *
- * <p>A call that has company takes a {@link Seat} in the {@code queue}. The queue is flushed while
- * fewer than {@link #YOUNG_MAX} requests are young, which means unanswered and not yet {@link
- * #LINGER_MS} old. So calls gather while the node works, and a stuck request holds later calls back
- * for the linger at most.
+ * <p>Each call has a {@link Seat}, its entry in the combiner. A call is queued only if it has
+ * company, which means that calls for other locks are under way. The queue is flushed while fewer
+ * than {@link #YOUNG_MAX} requests from it are young: still in flight, and not yet
+ * {@link #LINGER_MS} old. So calls gather while the node works, and a stuck request delays the
+ * queued calls by {@code LINGER_MS} at most.
  *
  * <p>Combining changes only how the first attempt travels. The transport reads each result like the
  * answer to a request of its own, and retries, waits and withdrawals go alone with the same request
  * id. So a batch that is lost or refused can neither grant a lock twice nor leave a grant behind.
+ *
+ * <p>A gateway may not pass batches. After a refused batch, or after a failure while no batch has
+ * ever succeeded, the combiner pauses, and all calls go alone until the pause ends.
  */
 final class Combiner {
-  /** With fewer locks that have calls under way, the queue would only add latency. */
+  /**
+   * A call is queued only if this many locks have calls under way, counting its own lock. With
+   * fewer, the queue would only add latency.
+   */
   private static final int COMPANY_MIN = 2;
 
-  /** The node works on one request while the client prepares the other. */
+  /** With two young requests, the node works on one while the client prepares the other. */
   private static final int YOUNG_MAX = 2;
 
+  /** How long an unanswered request stays young, and so can hold the queued calls back. */
   private static final long LINGER_MS = 3;
+
+  /** The largest batch. A queue of this length is flushed at once, since waiting gains nothing. */
   private static final int OPERATIONS_MAX = 128;
 
-  /** A larger call goes alone. That keeps a full batch under 200 KiB, which gateways accept. */
+  /** A larger call goes alone. A full batch then stays under 200 KiB, which gateways accept. */
   private static final int OPERATION_BYTES_MAX = 1_536;
 
+  /** The pause after the first failed batch, if none has succeeded. Each further pause doubles. */
   private static final long PAUSE_FIRST_MS = 5_000;
 
-  /** The status of an operation that the service has not begun, because it would have to wait. */
+  /** The status of an operation that would have to wait. The service has done nothing for it. */
   private static final int CONTINUE_ALONE = 307;
 
   /** The constants that tests replace. */
@@ -50,11 +63,12 @@ final class Combiner {
   static final Limits DEFAULT_LIMITS = new Limits(COMPANY_MIN, LINGER_MS, Service.CONNECTIONS_MAX);
 
   /**
-   * The first attempt of an acquire or a release.
+   * A call's entry in the combiner, with the request for the call's first attempt.
    *
    * @param number rises in the order of arrival
    * @param call the outcome of the whole call, which a successful operation completes
-   * @param resumed completes if the call must make this attempt alone, and fails if it has failed
+   * @param resumed hands the call back to the transport. It completes if the call must go alone,
+   *     and fails if the call's attempt in the batch has failed.
    */
   private record Seat<T>(
       long number,
@@ -103,11 +117,14 @@ final class Combiner {
 
     private void onBatchFailure(Throwable error) {
       boolean wasStale = error instanceof CancellationException;
-      // A node that is full or stopping refuses batches, and still serves releases.
+      // A batch is cancelled if its pooled connection was already closed, which is no failure of
+      // the server. A release goes alone after any failure, because a node that is full or stopping
+      // refuses batches and still serves releases.
       if (isRelease() || wasStale) {
         goAlone();
       } else if (error instanceof LeaseholdException refusal) {
-        // Each caller needs an exception of its own, because it gets that caller's stack.
+        // Each caller needs an exception of its own, because the exception later gets that caller's
+        // stack trace. These statuses make a copy of the same class.
         int otherStatus = refusal instanceof NotAcquiredException ? 429 : 500;
         int status = refusal instanceof DeniedException ? 401 : otherStatus;
         resumed.completeExceptionally(refusal.problem().toException(status));
@@ -121,7 +138,7 @@ final class Combiner {
   private final Transport transport;
   private final Limits limits;
 
-  /** Releases come first, because others may be waiting for their locks. */
+  /** The queued calls. Releases come first, because others may be waiting for their locks. */
   private final Set<Seat<?>> queue =
       new TreeSet<>(
           Comparator.comparing((Seat<?> seat) -> !seat.isRelease())
@@ -130,7 +147,7 @@ final class Combiner {
   /** Each future completes when its request is no longer young. */
   private final Set<CompletableFuture<Void>> young = new HashSet<>();
 
-  /** The answer to each open batch. */
+  /** The answer to each batch that is in flight. */
   private final Set<CompletableFuture<?>> openBatches = new HashSet<>();
 
   /** The calls under way by lock, the oldest first, and for each whether it has been queued. */
@@ -147,7 +164,7 @@ final class Combiner {
     this.limits = limits;
   }
 
-  /** Queues a call, or lets it go alone. {@link Seat} explains the two futures. */
+  /** Queues a call, or lets it go alone. {@link Seat} explains {@code call} and {@code resumed}. */
   <T> void enter(
       Service.Source<T> source,
       Request<T> request,
@@ -162,7 +179,7 @@ final class Combiner {
     var first = calls.entrySet().iterator().next();
     if (isQueued) {
       queue.add(seat);
-      // The calls that have already reached the loop join the queue before this task runs.
+      // The flush is a new task, so that calls already waiting on the loop join the queue first.
       loop.execute(this::flush);
     } else if (first.getKey() != seat && first.getValue()) {
       follow(first.getKey(), seat);
@@ -176,17 +193,22 @@ final class Combiner {
         && !isPaused()
         && seat.source.mayBeBatched()
         && seat.source.caller().headers().isEmpty()
-        // A batch would send a waiter back, and the release of a wanted lock is a hand-over.
+        // For a lock that was just found held, a batch would only tell an acquire to go alone, and
+        // the queue would delay a release for which somebody is waiting.
         && !transport.wasFoundHeld(seat.lock())
         && Json.write(seat.operation()).getBytes(UTF_8).length <= OPERATION_BYTES_MAX;
   }
 
-  /** Lets a later call for a lock go alone, without overtaking the first call, which was queued. */
+  /**
+   * Lets a later call for the same lock go alone, without overtaking the first call. The first call
+   * was queued, and may already be in a batch.
+   */
   private void follow(Seat<?> first, Seat<?> later) {
     if (queue.remove(first)) {
       first.goAlone();
     }
-    // The queue has cost the release its head start, so the acquire could find the lock still held.
+    // The queue has delayed the release, so an acquire sent right away could arrive first and find
+    // the lock still held by this client. The acquire waits for the release, but only briefly.
     if (first.isRelease() && !later.isRelease()) {
       loop.doneOrLate(first.call, limits.lingerMs()).thenRun(later::goAlone);
     } else {
@@ -215,7 +237,11 @@ final class Combiner {
     }
   }
 
-  /** Takes the whole queue. Halves would lose time, because each request costs HttpClient much. */
+  /**
+   * The calls for the next request: the whole queue, up to the size of a batch. Most other clients
+   * send half of the calls, but a request through HttpClient costs too much for that. While the
+   * batches in flight are at their limit, only releases leave the queue.
+   */
   private List<Seat<?>> nextSeats() {
     boolean hasConnection = openBatches.size() < limits.connectionsMax();
     return queue.stream()
@@ -224,19 +250,20 @@ final class Combiner {
         .toList();
   }
 
-  /** Makes one request of the calls, and returns its end. */
+  /** Sends the calls as a batch, or a single call alone. The future ends when that request does. */
   private CompletableFuture<?> send(List<Seat<?>> seats) {
     if (seats.size() == 1) {
       seats.get(0).goAlone();
       return seats.get(0).call;
     }
-    // From here on each call counts as sent, unless it has gone alone or its caller has given up.
+    // Leave out the calls that have gone alone or were cancelled. All others count as sent from
+    // here on, so that a failed acquire is withdrawn.
     List<Seat<?>> wanted =
         seats.stream().filter(it -> !it.resumed.isDone() && it.source.beginSending()).toList();
     return wanted.isEmpty() ? CompletableFuture.completedFuture(null) : sendBatch(wanted);
   }
 
-  /** The batch belongs to no caller, so no cancellation ends it for the others. */
+  /** Sends a batch. It belongs to no caller, so one caller's cancellation cannot end it for all. */
   private CompletableFuture<?> sendBatch(List<Seat<?>> seats) {
     long timeoutMs = seats.stream().mapToLong(Seat::timeoutMs).max().orElseThrow();
     var request = new Request.Independent(seats.stream().map(Seat::operation).toList());
@@ -245,7 +272,8 @@ final class Combiner {
     openBatches.add(batch);
     for (Seat<?> seat : seats) {
       seat.source.onJoinedBatch(batch);
-      // A stuck batch must leave a release the time for a second attempt. A repeat does no harm.
+      // The batch has the longest timeout of its calls. A release with a shorter timeout goes alone
+      // when that is over, or it would have no time for a retry. Releasing twice does no harm.
       if (seat.isRelease() && seat.timeoutMs < timeoutMs) {
         loop.unlessDone(batch, seat.timeoutMs, seat::goAlone);
       }
@@ -262,13 +290,15 @@ final class Combiner {
 
   private void deliver(List<Seat<?>> seats, Service.Answer<List<Json>> answer, Throwable error) {
     if (error != null) {
-      // A gateway may fail every batch in a way that looks like an outage.
+      // A gateway may fail every batch in a way that looks like an outage. So until one batch has
+      // succeeded, any failure pauses the combiner.
       if (!hasBatchSucceeded && !isPaused()) {
         pause(nextPauseMs);
         nextPauseMs = Math.min(2 * nextPauseMs, Service.PAUSE_MAX_MS);
       }
       seats.forEach(seat -> seat.onBatchFailure(error));
     } else if (answer.value().isEmpty()) {
+      // An answer without results means that the batch was refused.
       loop.log().debug("calls go alone for now: a node or a gateway does not combine them");
       seats.forEach(Seat::goAlone);
       pause(Service.PAUSE_MAX_MS);

@@ -6,9 +6,15 @@ import java.nio.file.Path;
 import java.util.concurrent.CompletableFuture;
 import java.util.regex.Pattern;
 
-/** A secret or a token, or a file that has one. It is empty if the client has none. */
+/**
+ * The bearer token of the client's requests: a fixed secret or JWT, or the content of a file. It is
+ * "" if the client has no credential.
+ *
+ * <p>A file is read again every few seconds while requests are made, so that a rotated credential
+ * needs no restart. The read runs on a worker thread, and all else on the event loop.
+ */
 final class Credential {
-  /** A replaced file is in use this soon, without a read for each request. */
+  /** A request reads the file again if the last read is older than this. */
   private static final long REREAD_MS = 5_000;
 
   /** A file system that hangs delays a request by no more than this. */
@@ -24,7 +30,7 @@ final class Credential {
   private Workers.BlockingTask<String> readTask;
   private CompletableFuture<Void> readOrLate = CompletableFuture.completedFuture(null);
 
-  /** Either may be null. The text takes precedence. */
+  /** {@code text} and {@code file} may each be null. If both are given, the file is ignored. */
   Credential(EventLoop loop, Workers workers, String text, Path file) throws IOException {
     this.loop = loop;
     this.workers = workers;
@@ -40,7 +46,7 @@ final class Credential {
     return Moment.steadyMs() - readAtMs > REREAD_MS ? reload() : readOrLate.thenApply(done -> text);
   }
 
-  /** A file that cannot be read now leaves the last text in use. */
+  /** Reads the file again. If the read fails or is slow, the last credential stays in use. */
   CompletableFuture<String> reload() {
     readAtMs = Moment.steadyMs();
     if (file != null && (readTask == null || readTask.isOver())) {
@@ -58,6 +64,7 @@ final class Credential {
     return oneWord(Files.readString(file), file);
   }
 
+  /** Strips white space and a byte order mark, and checks that the rest fits into a header. */
   private static String oneWord(String text, Object source) {
     String word = text.replace("\ufeff", "").strip();
     if (!ONE_WORD.matcher(word).matches()) {

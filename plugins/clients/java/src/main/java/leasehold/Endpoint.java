@@ -8,11 +8,12 @@ import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
 /**
- * The URL of a server or a proxy. {@link URI} cannot parse it, because it finds no host in a name
- * with an underscore, which Compose gives to containers.
+ * The parsed URL of a server or a proxy. {@link URI} cannot do the parsing, because it finds no
+ * host in a name with an underscore, and Docker Compose gives such names to containers.
  *
  * @param host has brackets if it is an IPv6 address
  * @param authority the host, and the port if the URL has one
+ * @param basePath the prefix of all routes, as behind a gateway, without a final slash
  */
 record Endpoint(boolean isTls, String host, int port, String authority, String basePath) {
   static final String SERVER_EXAMPLE = "http://127.0.0.1:7070";
@@ -27,15 +28,22 @@ record Endpoint(boolean isTls, String host, int port, String authority, String b
   private static final String OCTET = "(25[0-5]|(2[0-4]|1?\\d)?\\d)";
   private static final Pattern IPV4 = Pattern.compile(OCTET + "(\\." + OCTET + "){3}");
 
-  /** Only these may lack the scheme. To another machine, plain HTTP could give a secret away. */
+  /**
+   * The addresses that may be given without a scheme, and then mean {@code http://}. For another
+   * machine, assuming plain HTTP could expose the credential.
+   */
   private static final String LOOPBACK = "(localhost|127(\\." + OCTET + "){3}|\\[::1]):\\d+";
 
-  /** Behind a gateway, {@code /ui/prod} may be the prefix of a node, but no prefix has a query. */
+  /**
+   * Matches a URL that was copied from the dashboard, and captures the server's URL before
+   * {@code /ui}. A longer path such as {@code /ui/prod} matches only with a query or a fragment,
+   * because without those it could be the base path of a node behind a gateway.
+   */
   private static final String DASHBOARD = "^(\\w+://[^?#]+)/ui(/|(/[^/?#]*)?[?#].*)?$";
 
   private static final int PORT_MAX = 65_535;
 
-  /** Also reads the address that a node prints, and the address of a page of the dashboard. */
+  /** Parses a server's URL. It also accepts a loopback {@code host:port} or a dashboard's URL. */
   static Endpoint ofServer(String typed) {
     String url = typed.matches(LOOPBACK) ? "http://" + typed : typed.replaceFirst(DASHBOARD, "$1");
     return parse(url).orElseThrow(() -> malformed(typed, SERVER_EXAMPLE));
@@ -61,6 +69,7 @@ record Endpoint(boolean isTls, String host, int port, String authority, String b
     }
   }
 
+  /** The error for a bad URL. It leaves out the URL's login, which may contain a password. */
   static IllegalArgumentException malformed(String url, String example) {
     String withoutPassword = url.replaceFirst("(?s)^(\\w+://)?.*@", "$1...@");
     return new IllegalArgumentException(
@@ -71,7 +80,10 @@ record Endpoint(boolean isTls, String host, int port, String authority, String b
     return host.startsWith("[") || IPV4.matcher(host).matches();
   }
 
-  /** Whether HttpClient takes the name. TLS allows no final dot, which it fails to remove. */
+  /**
+   * Whether the JDK's HttpClient can use this host name. It refuses a name with an underscore, and
+   * with TLS it fails on a name that ends in a dot.
+   */
   boolean hasRegularName() {
     return URI.create(toString()).getHost() != null && !(isTls && host.endsWith("."));
   }

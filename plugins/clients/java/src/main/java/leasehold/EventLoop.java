@@ -11,16 +11,18 @@ import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.LockSupport;
 
 /**
- * One thread for the state and the timers of a client. It never blocks and runs no code of the
- * application. It ends when nothing is left to do, so a client that is dropped leaks nothing.
+ * The one thread that runs a client's tasks and timers, so that most of the client's state needs no
+ * mutex. Its tasks must never block or run code of the application, because that would delay the
+ * renewals. The thread starts on demand and ends when no task or timer is left, so a client that
+ * the application drops leaks no thread.
  *
- * <p>It is no executor of the JDK, because a tracing agent would pass a caller's context through
- * that to the renewals, against the scenarios of tracing.py.
+ * <p>This is not one of the JDK's executors, because a tracing agent instruments those. The agent
+ * would pass a caller's trace context on to the renewals, which belong to no caller.
  *
  * <p>Other threads may call only {@link #execute}, {@link #isCurrent} and {@link #log}.
  */
 final class EventLoop implements Executor {
-  /** Keeps a lasting fault, such as a full heap, from spinning the thread. */
+  /** The pause after an uncaught error, so that a full heap does not make the thread spin. */
   private static final long FAULT_PAUSE_NANOS = 20_000_000;
 
   /** An action that is due later. */
@@ -46,7 +48,7 @@ final class EventLoop implements Executor {
   private final Log log = new Log(this::isCurrent);
   private long timersMade;
 
-  // These change only under the monitor.
+  // These two fields change only under the monitor. `thread` is null while the loop is stopped.
   private final Queue<Runnable> tasks = new ArrayDeque<>();
   private volatile Thread thread;
 
@@ -75,12 +77,15 @@ final class EventLoop implements Executor {
     return timer;
   }
 
-  /** Runs the action after the delay, unless the future completes first, on the loop. */
+  /**
+   * Runs the action after the delay, unless the future completes first. The future must be
+   * completed on the loop, because that cancels the timer.
+   */
   void unlessDone(CompletableFuture<?> future, long delayMs, Runnable action) {
     Futures.always(future, schedule(delayMs, action)::cancel);
   }
 
-  /** Completes when the step has ended in any way, or after the time-out. */
+  /** Returns a future that succeeds when the step has ended in any way, or after the timeout. */
   CompletableFuture<Void> doneOrLate(CompletableFuture<?> step, long timeoutMs) {
     CompletableFuture<Void> over = new CompletableFuture<>();
     Futures.always(step, () -> over.complete(null));
@@ -104,7 +109,9 @@ final class EventLoop implements Executor {
     } while (isCurrent());
   }
 
-  /** All locks of the client depend on this thread, so it outlives any fault. */
+  /**
+   * Logs an uncaught error. The thread must survive it, because it renews all the client's locks.
+   */
   private void recoverFrom(Throwable fault) {
     try {
       LockSupport.parkNanos(FAULT_PAUSE_NANOS);
@@ -115,8 +122,8 @@ final class EventLoop implements Executor {
   }
 
   private void turn() {
-    // A timer fires only if it was due before the tasks ran, so an answer that has arrived comes
-    // before its time-out.
+    // A timer fires only if it was due before the tasks ran. So a response that has already arrived
+    // is handled before its timeout, even after a pause of the process.
     long nowMs = Moment.steadyMs();
     for (int left = countTasks(); left > 0; left--) {
       takeTask().run();
@@ -128,7 +135,8 @@ final class EventLoop implements Executor {
   }
 
   private void sleep() {
-    // A stray interrupt would end every sleep at once.
+    // Clear the interrupt flag. While it is set, parkNanos returns at once, and the loop would
+    // spin.
     Thread.interrupted();
     if (countTasks() == 0 && !timers.isEmpty()) {
       LockSupport.parkNanos(
@@ -144,7 +152,7 @@ final class EventLoop implements Executor {
       } catch (RuntimeException | LinkageError fault) {
         log.fault(fault);
       }
-      // A timer that ran out of memory does not get here, and fires again.
+      // An action that throws OutOfMemoryError skips this line, so its timer stays and fires again.
       timer.cancel();
     }
   }
@@ -157,7 +165,10 @@ final class EventLoop implements Executor {
     return tasks.remove();
   }
 
-  /** Every request and every pool of connections has a timer. */
+  /**
+   * Ends the thread if no task or timer is left. Every open request and every idle pool of
+   * connections has a timer, so the loop keeps running while one of those exists.
+   */
   private synchronized boolean stopIfIdle() {
     if (!tasks.isEmpty() || !timers.isEmpty()) {
       return false;

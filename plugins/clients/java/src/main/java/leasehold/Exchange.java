@@ -10,15 +10,31 @@ import java.util.TreeMap;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Consumer;
 
-/** One HTTP request to one server, with its time limits. */
+/**
+ * One HTTP request to one server, and its response, with the timeouts for connecting and for the
+ * answer. This class knows nothing of locks, and it runs on the event loop.
+ *
+ * <p>It chooses an IP address, adds the headers, and sends the request through the JDK's HttpClient
+ * ({@link HttpPool}). Where HttpClient cannot be used, it sends the request on a socket of its own
+ * ({@link SocketTransfer}).
+ */
 final class Exchange {
-  /** Limits DNS, TCP, the tunnel and TLS together, also where the answer may take much longer. */
+  /**
+   * The timeout for getting a connection, with the proxy's tunnel and TLS. It also applies to a
+   * request that waits for a lock, whose answer may take much longer.
+   */
   private static final long SET_UP_MS = 5_000;
 
-  /** A dead address must leave time for the next. This allows for one lost SYN. */
+  /**
+   * The timeout for connecting if the host has further addresses, so that a dead address leaves
+   * time to try the next. It allows for one lost SYN packet.
+   */
   private static final long SET_UP_BEFORE_NEXT_MS = 2_000;
 
-  /** A connection that the server has closed fails at once, so a later failure is a real one. */
+  /**
+   * A pooled connection that the server has already closed fails at once. So if a wait for a lock
+   * fails later than this, the failure is real.
+   */
   private static final long STALE_WAIT_MS = 1_000;
 
   private final Network network;
@@ -27,13 +43,15 @@ final class Exchange {
   private final Message message;
   private final long beganMs = Moment.steadyMs();
 
-  /** It completes on the event loop. */
+  /** The outcome for the user of this exchange. It completes on the event loop. */
   private final CompletableFuture<Response> response = new CompletableFuture<>();
 
-  /** It completes on any thread. */
+  /** The outcome of the I/O, which completes on any thread and is passed on to the loop. */
   private final CompletableFuture<Response> transfer = new CompletableFuture<>();
 
+  /** Handles a timeout. Unless overtime is allowed, it fails the exchange. */
   private Consumer<Throwable> onSilence = response::completeExceptionally;
+
   private volatile boolean isConnected;
   private InetSocketAddress address;
   private HttpPool pool;
@@ -46,7 +64,10 @@ final class Exchange {
     this.message = message;
   }
 
-  /** Its time-outs are then only reported, and it runs on until this limit. */
+  /**
+   * Keeps the request open after a timeout, which is then only reported to {@code onSilence}. The
+   * exchange fails when {@code limitMs} has passed.
+   */
   void allowOvertime(long limitMs, Consumer<Throwable> onSilence) {
     this.onSilence = onSilence;
     network.loop().unlessDone(response, limitMs, this::hangUp);
@@ -81,14 +102,17 @@ final class Exchange {
     return mayHaveReused && isBroken && !hasWaited;
   }
 
-  /** The many failures of a retired pool do not cost a new one each. */
+  /**
+   * Drops the idle connections to the server, unless this request's pool is already retired.
+   * Otherwise each of the many requests that fail on one pool would retire its replacement too.
+   */
   void dropIdleConnections() {
     if (pool == null || !pool.isRetired()) {
       route.dropIdleConnections();
     }
   }
 
-  /** Makes the next exchange dial, and another address if there is one. */
+  /** Makes the next request open a new connection, and use another address if the host has one. */
   void distrustRoute() {
     dropIdleConnections();
     if (address != null) {
@@ -129,7 +153,10 @@ final class Exchange {
     return headers;
   }
 
-  /** OpenTelemetry's agent adds its headers to those of any HttpRequest, also of one never sent. */
+  /**
+   * Adds the trace headers for a request that bypasses HttpClient. OpenTelemetry's agent adds them
+   * to every HttpRequest, even one that is never sent, so they are copied from a dummy request.
+   */
   private static void addTraceHeaders(Map<String, String> headers) {
     HttpRequest unsent = HttpRequest.newBuilder(URI.create(Endpoint.SERVER_EXAMPLE)).build();
     unsent.headers().map().forEach((name, values) -> headers.put(name, String.join(",", values)));

@@ -9,13 +9,15 @@ import java.util.regex.Pattern;
 final class ExtraHeaders {
   private static final Pattern NAME = Pattern.compile("[\\w!#$%&'*+.^`|~-]+");
   private static final Pattern VALUE = Pattern.compile("[ -~\\t]*");
+
+  /** The headers that the client or HTTP itself sets, or that would change a request's meaning. */
   private static final Pattern RESERVED =
       Pattern.compile(
           "(?i)accept-encoding|connection|content-(encoding|length|type)|expect|host|keep-alive|te"
               + "|if-(none-)?match|leasehold-.*|proxy-.*|trailer|transfer-encoding|upgrade"
               + "|user-agent");
 
-  /** Gateways commonly refuse more. */
+  /** The limit for all names and values together. Gateways commonly refuse larger headers. */
   private static final int BYTES_MAX = 16 * 1024;
 
   private ExtraHeaders() {}
@@ -51,6 +53,7 @@ final class ExtraHeaders {
   }
 
   private static IllegalArgumentException refusal(String name, String why) {
+    // The application may have passed a whole line such as "Name: secret" as the name.
     String withoutValue = String.valueOf(name).replaceFirst("(?s):.+", ":...");
     return new IllegalArgumentException("headers: " + Json.write(withoutValue) + " " + why);
   }

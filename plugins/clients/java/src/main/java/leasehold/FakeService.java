@@ -13,12 +13,13 @@ import java.util.concurrent.atomic.AtomicLong;
 import java.util.function.LongSupplier;
 
 /**
- * A lock service in memory, for the tests of an application. Its clients are real ones without
- * sockets: they exclude each other, wait in line and get rising tokens. No lock expires, whatever
- * the wall clock says. It has no policies, and does not find a deadlock between two callers.
+ * A lock service in memory, for the tests of an application. Its clients are real {@link Client}s
+ * that use no sockets: they exclude each other, wait in queues and get rising tokens. No lock
+ * expires, whatever the wall clock says. The fake has no policies, and does not detect a deadlock
+ * between two callers.
  */
 public final class FakeService {
-  /** All fakes share it, so that tokens also rise while the clock stands still or goes back. */
+  /** The last clock token of any fake, so that tokens rise even if the clock stops or goes back. */
   private static final AtomicLong LAST_CLOCK_TOKEN = new AtomicLong();
 
   private final EventLoop loop = new EventLoop();
@@ -35,8 +36,10 @@ public final class FakeService {
   }
 
   /**
-   * A service whose tokens pass a real fence in test after test. Each is at least the microseconds
-   * since 1970, and higher than all that such fakes have issued in this process.
+   * A service for tests that write to real fenced storage. Such storage remembers the tokens of
+   * earlier tests, and would refuse tokens that start from 1 again. Each token of this service is
+   * at least the number of microseconds since 1970, and higher than every token that such fakes
+   * have issued in this process.
    */
   public static FakeService withClockTokens() {
     return new FakeService(() -> nextClockToken(Instant.now()));
@@ -70,7 +73,7 @@ public final class FakeService {
     loop.execute(() -> service.refuse(resource, error));
   }
 
-  /** Ends a refusal. */
+  /** Lets requests for the lock succeed again after {@code refuse}. */
   public void allow(String resource) {
     loop.execute(() -> service.allow(resource));
   }
@@ -102,6 +105,7 @@ public final class FakeService {
     grants.forEach(service::end);
   }
 
+  /** Makes the grant's guard lost. Only the keeper of the client that holds it finds the grant. */
   private void tellHolder(Grant grant) {
     var ended = new Request.Release(grant);
     keepers.forEach(keeper -> keeper.onEnded(ended, "the test has ended the grant"));

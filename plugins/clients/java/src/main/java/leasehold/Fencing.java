@@ -7,19 +7,22 @@ import java.util.Objects;
 import java.util.Optional;
 import java.util.Queue;
 
-/** Recognises the refusals of fenced storage. */
+/**
+ * Recognises the error with which fenced storage refuses a stale token. Fenced storage remembers
+ * the highest token that it has seen for each lock, and refuses an earlier holder's lower token.
+ */
 public final class Fencing {
   private static final String STALE_SQL_STATE = "LH001";
   private static final String STALE_REDIS_START = "STALETOKEN {\"code\":\"stale_token\"";
 
-  /** More than frameworks wrap around an error. It also ends a cycle of causes. */
+  /** The search examines this many nested errors at most, so that a cycle of causes ends it. */
   private static final int ERRORS_MAX = 64;
 
   private Fencing() {}
 
   /**
-   * Whether the error, or one of its causes, says that the PostgreSQL kit or the Redis library has
-   * seen a higher token. The lock is then lost. Null gives false.
+   * Whether the error, or one of its causes, says that Leasehold's fence in PostgreSQL or Redis has
+   * seen a higher token. The lock is then lost. Returns false for null.
    */
   public static boolean isStaleToken(Throwable error) {
     Queue<Throwable> pending = new ArrayDeque<>();

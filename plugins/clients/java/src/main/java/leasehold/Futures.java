@@ -10,13 +10,20 @@ import java.util.function.Consumer;
 import java.util.function.Supplier;
 
 /**
- * What CompletableFuture lacks. Nothing here uses the common pool, which the application may fill.
+ * Helpers for chaining and awaiting {@link CompletableFuture}s. None of them uses the common
+ * ForkJoinPool, because the application may keep that pool busy.
+ *
+ * <p>The client's asynchronous work has one future for its overall outcome, here called
+ * {@code whole}, and one for each {@code step} on the way. The helpers skip all further steps once
+ * {@code whole} is done, as after a cancellation. They also fail {@code whole} with whatever a
+ * callback throws, which would otherwise go unnoticed and leave the caller waiting.
  */
 final class Futures {
   private Futures() {}
 
   /**
-   * Handles the outcome of a step unless the whole is done. What a handler throws fails the whole.
+   * Passes the step's value or error to a handler, unless {@code whole} is done by then. If the
+   * handler throws, {@code whole} fails.
    */
   static <T> void step(
       CompletableFuture<?> whole,
@@ -33,12 +40,14 @@ final class Futures {
         });
   }
 
-  /** The same for a step whose failure fails the whole. */
+  /**
+   * Passes the step's value to the handler. If the step or the handler fails, {@code whole} fails.
+   */
   static <T> void step(CompletableFuture<?> whole, CompletableFuture<T> step, Consumer<T> onValue) {
     step(whole, step, onValue, whole::completeExceptionally);
   }
 
-  /** Runs the action unless the whole is done. What it throws fails the whole. */
+  /** Runs the action unless {@code whole} is done. If the action throws, {@code whole} fails. */
   static void within(CompletableFuture<?> whole, Runnable action) {
     try {
       if (!whole.isDone()) {
@@ -49,6 +58,7 @@ final class Futures {
     }
   }
 
+  /** Runs the action when the future succeeds, fails or is cancelled. */
   static void always(CompletableFuture<?> future, Runnable action) {
     future.whenComplete((value, error) -> action.run());
   }
@@ -74,7 +84,7 @@ final class Futures {
     };
   }
 
-  /** Starts a daemon thread that is {@link #reporting} on the work. */
+  /** Starts a daemon thread that does the work, and puts its result or error into the outcome. */
   static <T> Thread onNewThread(String name, Callable<T> work, CompletableFuture<T> outcome) {
     Thread thread = Workers.daemons(name).newThread(reporting(work, outcome));
     thread.start();
@@ -86,8 +96,9 @@ final class Futures {
   }
 
   /**
-   * Returns whether the future is done in time. On a thread of a fork-join pool, the future's own
-   * {@code get} could run other tasks meanwhile, which would then seem to hold the caller's locks.
+   * Waits for the future, and returns whether it is done in time. This avoids the future's own
+   * {@code get}: on a thread of a fork-join pool, that could run other tasks meanwhile, and
+   * {@link TaskLocks} would count the caller's locks as theirs.
    */
   static boolean await(CompletableFuture<?> future, long limitMs) throws InterruptedException {
     CountDownLatch done = new CountDownLatch(1);
@@ -95,7 +106,9 @@ final class Futures {
     return done.await(limitMs, TimeUnit.MILLISECONDS);
   }
 
-  /** Returns whether the future is done in time. An interrupt is kept for afterwards. */
+  /**
+   * Like {@link #await}, but an interrupt does not end the wait. The interrupt flag is restored.
+   */
   static boolean awaitUninterruptibly(CompletableFuture<?> future, long limitMs) {
     long deadlineMs = Moment.steadyMs() + limitMs;
     boolean wasInterrupted = false;
@@ -128,13 +141,17 @@ final class Futures {
       if (call.cancel(false)) {
         throw interrupt;
       }
-      // The outcome came first, so the interrupt is for the work.
+      // The call ended before it could be cancelled. Its value may be a guard, which must reach the
+      // caller, so the interrupt is left for the caller's next blocking operation.
       Thread.currentThread().interrupt();
     }
     return join(call);
   }
 
-  /** Like join, but throws the error itself, with the stack of the caller. */
+  /**
+   * Like the future's {@code join}, but throws an unchecked error without its wrapper. An exception
+   * gets this thread's stack trace, because that of the event loop would not show the caller.
+   */
   static <T> T join(CompletableFuture<T> future) {
     try {
       return future.join();

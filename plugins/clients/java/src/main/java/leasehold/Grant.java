@@ -3,7 +3,13 @@ package leasehold;
 import java.util.Map;
 import java.util.OptionalInt;
 
-/** A lock as the service has granted it. Only a permit has a slot. */
+/**
+ * A lock as the service has granted it.
+ *
+ * @param token the fencing token, which is higher than that of every earlier grant
+ * @param validForMs how long the client may rely on the lock, from when it sent the request
+ * @param slot the number of a semaphore's permit, or empty for any other lock
+ */
 record Grant(
     String resource,
     String clientId,
@@ -12,7 +18,7 @@ record Grant(
     long ttlMs,
     long validForMs,
     OptionalInt slot) {
-  /** The fields by which a request names it. */
+  /** The JSON fields by which a request refers to this grant. */
   Map<String, Object> reference() {
     return Map.of("resource", resource, "token", token);
   }

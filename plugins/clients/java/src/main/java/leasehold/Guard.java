@@ -8,16 +8,29 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executor;
 import java.util.function.Consumer;
 
-/** A lock that is renewed until it is closed or lost. Any thread may use it. */
+/**
+ * A held lock. The client renews it in the background until the guard is closed or the lock is
+ * lost. Any thread may use a guard.
+ *
+ * <p>A lock can be lost while the work runs, for example in an outage or a long pause of the
+ * process. So call {@link #check} before each step, or register {@link #onLost}. A pause can still
+ * come just after a check, so also give the {@link #token} to storage that refuses stale tokens.
+ */
 public final class Guard implements AutoCloseable {
-  /** A lock is uncertain while it is valid and its last renewal has failed. Lost is final. */
+  /**
+   * Whether the work may rely on the lock. {@code HELD}: the lock is valid. {@code UNCERTAIN}: it
+   * is still valid, but its last renewal has failed. {@code LOST}: it is lost or closed, for good.
+   */
   public enum State {
     HELD,
     UNCERTAIN,
     LOST
   }
 
-  /** Ends {@link #close} even if an OutOfMemoryError has swallowed the release's own time-out. */
+  /**
+   * {@link #close} waits this long at most. The release has a shorter timeout of its own, but an
+   * OutOfMemoryError can drop the callback that reports it.
+   */
   static final long CLOSE_MAX_MS = 2 * Service.ATTEMPT_MAX_MS;
 
   final Hold hold;
@@ -38,13 +51,17 @@ public final class Guard implements AutoCloseable {
     return hold.grant.resource();
   }
 
-  /** Give it to the storage before the first read and with every write. */
+  /**
+   * The fencing token, which is higher than that of every earlier grant. Give it to the storage
+   * before the first read and with every write, so that the storage can refuse an earlier holder.
+   */
   public long token() {
     return hold.grant.token();
   }
 
   /**
-   * The number of this permit, from 0 to one less than the permits. No other holder has it.
+   * The number of this permit of a semaphore, from 0 to the number of permits minus one. No other
+   * current holder has the same number.
    *
    * @throws IllegalStateException if the request had no {@link LockRequest#permits}
    */
@@ -57,7 +74,7 @@ public final class Guard implements AutoCloseable {
                     "the lock " + Json.write(resource()) + " was acquired without permits"));
   }
 
-  /** The headers for HTTP storage behind a fence. */
+  /** The headers that carry the lock's name, token and mode to HTTP storage that checks tokens. */
   public Map<String, String> headers() {
     return Map.of(
         "Fencing-Resource", Names.percentEncoded(resource()),
@@ -70,7 +87,7 @@ public final class Guard implements AutoCloseable {
     return Duration.ofMillis(keeper.remainingMs(hold));
   }
 
-  /** The state now. */
+  /** The lock's state at this moment. It is computed from the clocks, without a request. */
   public State state() {
     return keeper.state(hold);
   }
@@ -83,11 +100,14 @@ public final class Guard implements AutoCloseable {
     }
   }
 
-  /** Calls back once, on another thread, if the lock is lost before it is closed. It may block. */
+  /**
+   * Calls the callback once, on another thread, if the lock is lost before the guard is closed. The
+   * callback may block.
+   */
   public void onLost(Consumer<? super LockLostException> callback) {
     Objects.requireNonNull(callback, "callback");
     Executor worker = session.workers.immediate();
-    // Not thenAcceptAsync, which would swallow what the callback throws.
+    // thenAcceptAsync would hide what the callback throws in a future that nobody reads.
     hold.lost.thenAccept(loss -> worker.execute(() -> callback.accept(toException(loss))));
   }
 
@@ -105,9 +125,9 @@ public final class Guard implements AutoCloseable {
   }
 
   /**
-   * Frees the lock, and throws {@link LockLostException} if it was lost first. A second call does
-   * nothing. An interrupt does not stop the release, and stays set. If the service cannot be
-   * reached, the client repeats the release in the background.
+   * Releases the lock, and throws {@link LockLostException} if it was lost first. A second call
+   * does nothing. An interrupt does not stop the release, and the thread's interrupt flag stays
+   * set. If the service cannot be reached, the client repeats the release in the background.
    */
   @Override
   public void close() {
@@ -141,23 +161,33 @@ public final class Guard implements AutoCloseable {
         .thenRunAsync(() -> finishClose(released), session.workers.completions());
   }
 
-  /** Begins the release, which goes to {@link #finishClose}. Empty if the guard is closed. */
+  /**
+   * Begins the release, whose future must then be passed to {@link #finishClose}. Returns empty if
+   * the guard is already closed.
+   */
   Optional<CompletableFuture<Void>> beginClose(Caller caller) {
     return markClosed() ? Optional.of(releaseNow(caller)) : Optional.empty();
   }
 
+  /**
+   * Makes {@link #endTask} keep the lock until this long after the grant, for {@code runIfFree}.
+   */
   void keepAtLeast(long atLeastMs) {
     keeper.keepAtLeast(hold, atLeastMs);
   }
 
-  /** Like {@link #close}, but the grant stays for its at-least time. */
+  /**
+   * Like {@link #close}, but a lock with a {@link #keepAtLeast} time is released only after that.
+   */
   void endTask() {
     if (markClosed()) {
       awaitRelease(keeper.endWork(hold, session.releasingCaller()));
     }
   }
 
-  /** A task that closes its own guard gives up the at-least time. */
+  /**
+   * Releases at once. So a task that closes its own guard gives up its {@link #keepAtLeast} time.
+   */
   private CompletableFuture<Void> releaseNow(Caller caller) {
     keepAtLeast(0);
     return keeper.endWork(hold, caller);
@@ -199,7 +229,10 @@ public final class Guard implements AutoCloseable {
     }
   }
 
-  /** Each caller gets its own: an exception cannot suppress itself in try-with-resources. */
+  /**
+   * Makes a new exception for each throw. If {@code check} and {@code close} threw the same object,
+   * try-with-resources would fail, because an exception cannot suppress itself.
+   */
   private LockLostException toException(Renewal.Loss loss) {
     return new LockLostException(
         "the lock " + resource() + " is lost: " + loss.reason(), loss.problem(), loss.cause());

@@ -2,19 +2,26 @@ package leasehold;
 
 import java.util.concurrent.CompletableFuture;
 
-/** A grant in the care of a {@link Keeper}, whose monitor guards the state machine. */
+/**
+ * One grant that this client holds. It links the application's {@link Guard} with the
+ * {@link Keeper}, which renews and releases the grant. The keeper's monitor guards {@code renewal}
+ * and {@code plan}.
+ */
 final class Hold {
   final Grant grant;
   final Renewal renewal;
+
+  /** Completes if the lock is lost while the work runs, which triggers the guard's callbacks. */
   final CompletableFuture<Renewal.Loss> lost = new CompletableFuture<>();
 
   /**
-   * Completes when the keeper is done with the grant: with false if it is left to its TTL. A lost
-   * grant gets a new future when it comes back to the keeper for its release.
+   * Completes when the keeper is done with the grant, with false if the grant is left to expire
+   * after its TTL. The keeper forgets a grant whose validity has ended, but still releases it when
+   * the guard is closed. For that release, it replaces this future.
    */
   volatile CompletableFuture<Boolean> freed = new CompletableFuture<>();
 
-  /** The lock's entry in the keeper's heaps, or null if the lock is in none. */
+  /** The lock's entry in the keeper's schedule, or null if nothing is scheduled for the lock. */
   Keeper.Plan plan;
 
   Hold(Grant grant, Renewal renewal) {

@@ -9,9 +9,12 @@ import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.TimeUnit;
 
-/** The name of this machine. InetAddress would ask the DNS, which may take seconds. */
+/**
+ * Finds the name of this machine, for the default client id. {@code InetAddress.getLocalHost} would
+ * ask the DNS, which can take seconds.
+ */
 final class HostName {
-  /** The command needs milliseconds. The limit only keeps a client from hanging at its start. */
+  /** The timeout of the {@code hostname} command, so that it cannot hang the client's start. */
   private static final long COMMAND_SECONDS = 5;
 
   private HostName() {}
@@ -20,7 +23,7 @@ final class HostName {
     return find(Path.of("/proc/sys/kernel/hostname"), System.getenv(), "/bin/hostname");
   }
 
-  /** Linux has the file, Windows has a variable, and macOS has only the command. */
+  /** Tries a file (Linux), two variables (such as Windows's), and a command (macOS) in turn. */
   static String find(Path file, Map<String, String> variables, String... command) {
     return read(file)
         .or(() -> nonBlank(variables.get("COMPUTERNAME")))

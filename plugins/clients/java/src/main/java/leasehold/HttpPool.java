@@ -25,24 +25,29 @@ import java.util.concurrent.Semaphore;
 import javax.net.ssl.SSLParameters;
 
 /**
- * One HttpClient for one server. It cannot drop its idle connections, so it is retired as a whole.
- * Only the event loop calls it.
+ * A pool of connections to one server, in the form of one HttpClient of the JDK. Only the event
+ * loop calls this class.
+ *
+ * <p>HttpClient has no way to close its idle connections, which the client must do when they may
+ * lead to a dead node. So the whole pool is retired instead: it gets no further requests, and is
+ * stopped when its open requests have ended. {@link Route} then makes a new pool.
  */
 final class HttpPool {
-  /** Below the minute after which load balancers commonly forget a connection. */
+  /** An idle pool is retired after this time. Load balancers often drop a connection at 60 s. */
   private static final long IDLE_MS = 50_000;
 
   /**
-   * Waits come in bursts, and must take neither the connection nor the thread of a renewal.
+   * The kinds of request that get separate pools. Waits for locks come in bursts and last long, so
+   * they must not take the connection or the thread that a renewal needs.
    *
-   * <p>{@code sendAsync} tells of a failure only on the common pool, which the application may
-   * fill. So a number of requests at a time use {@code send} on a worker, and only further ones
-   * depend on that pool.
+   * <p>HttpClient's {@code sendAsync} reports a failure only through the common ForkJoinPool, which
+   * the application may keep busy. So up to {@code sendersMax} requests at a time use the blocking
+   * {@code send} on a worker thread, and only further requests depend on the common pool.
    */
   enum Use {
-    /** Most applications have no more waiters. */
+    /** Acquires that wait for a lock. Most applications have no more than 16 at a time. */
     WAITS(16),
-    /** Enough for the threads of a busy application. */
+    /** All other requests. 64 at a time are enough for the threads of a busy application. */
     OTHERS(64);
 
     final int sendersMax;
@@ -56,10 +61,12 @@ final class HttpPool {
   private final Endpoint server;
   private final HttpClient http;
 
-  /** The thread of the HttpClient. It is empty on a platform that hides it or has renamed it. */
+  /** HttpClient's selector thread. It is empty on a JDK that hides or has renamed that thread. */
   private final Optional<Thread> selector;
 
+  /** Has a permit for each further request that may block a worker thread. See {@link Use}. */
   private final Semaphore senders;
+
   private Runnable cancelExpiry = () -> {};
   private int openRequests;
   private boolean hasAnswered;
@@ -75,7 +82,8 @@ final class HttpPool {
       Endpoint hop = network.proxy().endpoint();
       proxy = ProxySelector.of(InetSocketAddress.createUnresolved(hop.host(), hop.port()));
     }
-    // Otherwise a system property that is meant for other servers turns the check of the name off.
+    // Ask for the check of the server's name explicitly. Otherwise an application that turns it off
+    // for other servers, with a system property of the JDK, would turn it off here too.
     SSLParameters checkingName = network.tls().getDefaultSSLParameters();
     checkingName.setEndpointIdentificationAlgorithm("HTTPS");
     http =
@@ -89,7 +97,7 @@ final class HttpPool {
     selector = findSelector(http);
   }
 
-  /** An HttpClient serves no request once its thread has met an error, such as a full heap. */
+  /** Whether the selector thread has died, as on a full heap. HttpClient then serves no request. */
   boolean isDead() {
     return selector.isPresent() && !selector.get().isAlive();
   }
@@ -111,7 +119,8 @@ final class HttpPool {
   }
 
   /**
-   * Completes the response on any thread, and hangs up if it fails. {@link #onEnded} must follow.
+   * Sends the request, and completes the response on any thread. If the response fails or is
+   * cancelled, the connection is closed. The caller must call {@link #onEnded} afterwards.
    */
   void send(Message message, CompletableFuture<Response> response) {
     openRequests++;
@@ -164,8 +173,9 @@ final class HttpPool {
   }
 
   /**
-   * Without TLS the platform's tasks are short, and a change of thread costs more than they do. But
-   * the first one looks the name up, so none runs on the event loop.
+   * HttpClient's executor for plain HTTP. Without TLS its tasks are so short that handing them to
+   * another thread costs more than running them. But a request's first task looks the host name up,
+   * which can block, so no task runs on the event loop.
    */
   private void runInPlace(Runnable task, Executor workers) {
     if (network.loop().isCurrent()) {
@@ -193,7 +203,10 @@ final class HttpPool {
     return task;
   }
 
-  /** The platform asks for the body once it has a connection. */
+  /**
+   * HttpClient asks for the body once it has a connection. That is the last moment at which the
+   * request can be held back, so the publisher calls the message's {@code beginSending} then.
+   */
   private static BodyPublisher publisher(Message message) {
     Flow.Publisher<ByteBuffer> body =
         subscriber -> {
@@ -218,7 +231,10 @@ final class HttpPool {
     }
   }
 
-  /** The platform skips the body handler only when a proxy refuses the login for a tunnel. */
+  /**
+   * The response if HttpClient has skipped the body handler, which otherwise completes the response
+   * first. That happens only when a proxy refuses the login for a tunnel.
+   */
   private static Response withoutBody(HttpResponse<Void> answer) {
     return new Response(answer.statusCode(), answer.headers(), new byte[0]);
   }
@@ -227,13 +243,15 @@ final class HttpPool {
     try {
       HttpClient.class.getMethod("shutdownNow").invoke(http);
     } catch (ReflectiveOperationException beforeJava21) {
-      // For the scenario a_shutdown_leaves_no_connection. Otherwise the thread and the connections
-      // of each retired pool would stay until a garbage collection.
+      // Before Java 21, only an interrupt of the selector thread stops an HttpClient. Without it,
+      // the thread and the connections of each retired pool would stay until a garbage collection.
       selector.ifPresent(Thread::interrupt);
     }
   }
 
-  /** It is in the group of the thread that has built the client. */
+  /**
+   * Finds the selector thread by its name, in the group of the thread that built the HttpClient.
+   */
   private static Optional<Thread> findSelector(HttpClient http) {
     String name = "HttpClient-" + http.toString().replaceAll(".*\\(|\\)", "") + "-SelectorManager";
     Thread[] threads = new Thread[2 * Thread.activeCount()];

@@ -8,7 +8,11 @@ import java.util.Map;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
-/** A forward proxy, and the headers that it gets. */
+/**
+ * A forward proxy through which the client reaches its servers.
+ *
+ * @param headers the {@code Proxy-Authorization} header if the proxy's URL has a login, or none
+ */
 record HttpProxy(Endpoint endpoint, Map<String, String> headers) {
   static final int LOGIN_REFUSED = 407;
 
@@ -27,19 +31,19 @@ record HttpProxy(Endpoint endpoint, Map<String, String> headers) {
     try {
       return new HttpProxy(endpoint, login == null ? Map.of() : authorization(login));
     } catch (IllegalArgumentException badEscape) {
-      // The cause would show a part of the password.
+      // The decoder's exception is not attached, because its message shows a part of the password.
       throw Endpoint.malformed(url, EXAMPLE);
     }
   }
 
   private static Map<String, String> authorization(String login) {
     String pair = login.contains(":") ? login : login + ":";
-    // The decoder is for forms, where a plus is a space.
+    // URLDecoder is made for forms, and would turn a plus in the password into a space.
     byte[] decoded = URLDecoder.decode(pair.replace("+", "%2B"), UTF_8).getBytes(UTF_8);
     return Map.of("Proxy-Authorization", "Basic " + Base64.getEncoder().encodeToString(decoded));
   }
 
-  /** Leaves out the password. */
+  /** The proxy's URL without its password, for logs and errors. */
   @Override
   public String toString() {
     return endpoint.toString();

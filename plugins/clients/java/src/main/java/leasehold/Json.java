@@ -11,29 +11,39 @@ import java.util.regex.Pattern;
 import java.util.stream.Collectors;
 
 /**
- * A JSON value, since the JDK has none. A field that is absent or of another type reads as empty,
- * unless it is required.
+ * A parsed JSON value, with a small parser and a writer. The JDK has no JSON library, and the
+ * client has no dependencies.
+ *
+ * <p>There are two kinds of accessor for the fields of an object. {@link #required}, {@link #count}
+ * and {@link #epochMs} throw {@link Malformed} if the field is absent or has another type, which is
+ * how the client recognises a response that is not Leasehold's. The others are for optional fields,
+ * and return "", 0, false or an empty value in that case.
+ *
+ * @param value a Map, List, String, Long, Double or Boolean, or null for JSON's null and for an
+ *     absent value
  */
 record Json(Object value) {
   static final Json EMPTY = new Json(null);
 
-  /** The largest integer that the service sends. Sums of such numbers do not overflow. */
+  /** The largest integer that the service sends. The bound keeps sums of times from overflowing. */
   private static final long COUNT_MAX = (1L << 53) - 1;
 
-  /** The text is not JSON, or lacks what is required. */
+  /** Thrown if a value lacks a required field, or a field has the wrong type or range. */
   static final class Malformed extends IllegalArgumentException {
     private static final long serialVersionUID = 1;
   }
 
+  /** Throws {@link Malformed} unless the condition holds. */
   static void require(boolean holds) {
     if (!holds) {
       throw new Malformed();
     }
   }
 
-  /** Returns {@link #EMPTY} for what is not JSON. */
+  /** Parses the text, or returns {@link #EMPTY} if it is not JSON, such as a proxy's error page. */
   static Json parse(String text) {
     try {
+      // The NUL marks the end, so that the parser can look at the character after the last value.
       Parser parser = new Parser(text + "\0");
       Object value = parser.value(0);
       return parser.next() == 0 && parser.at == text.length() ? new Json(value) : EMPTY;
@@ -52,14 +62,14 @@ record Json(Object value) {
     return type.cast(field);
   }
 
-  /** A required integer that is not negative. */
+  /** Reads a required field that is an integer from 0 to {@link #COUNT_MAX}. */
   long count(String name) {
     long count = required(name, Long.class);
     require(count >= 0 && count <= COUNT_MAX);
     return count;
   }
 
-  /** A required time in the form of RFC 3339. */
+  /** Reads a required field that is an RFC 3339 time, as milliseconds since 1970. */
   long epochMs(String name) {
     try {
       return Instant.parse(required(name, String.class)).toEpochMilli();
@@ -80,6 +90,7 @@ record Json(Object value) {
     return get(name).value instanceof Number number ? number.longValue() : 0;
   }
 
+  /** Whether the field is present and {@code true}. */
   boolean is(String name) {
     return Boolean.TRUE.equals(get(name).value);
   }
@@ -90,7 +101,7 @@ record Json(Object value) {
         : List.of();
   }
 
-  /** An object whose values are strings. */
+  /** Reads an optional object whose values must all be strings, such as a grant's metadata. */
   Map<String, String> pairs(String name) {
     Json object = get(name);
     Map<String, String> pairs = new HashMap<>();
@@ -102,6 +113,10 @@ record Json(Object value) {
     return pairs;
   }
 
+  /**
+   * Writes maps, lists, strings, numbers and booleans as JSON. The client also uses this method to
+   * quote a lock's name in a message.
+   */
   static String write(Object value) {
     if (value instanceof Map<?, ?> fields) {
       var pairs =
@@ -117,28 +132,35 @@ record Json(Object value) {
   private static String quote(String text) {
     StringBuilder quoted = new StringBuilder("\"");
     for (char it : text.toCharArray()) {
-      // An encoder would turn half a surrogate pair into "?", and so into another lock's name.
+      // Surrogates are escaped, because encoding to UTF-8 would turn an unpaired surrogate into
+      // "?". The request would then name another lock.
       boolean isPlain = it >= ' ' && it != '"' && it != '\\' && !Character.isSurrogate(it);
       quoted.append(isPlain ? String.valueOf(it) : String.format("\\u%04x", (int) it));
     }
     return quoted.append('"').toString();
   }
 
+  /**
+   * A recursive-descent parser. On bad input it throws an IllegalArgumentException, or an
+   * IndexOutOfBoundsException if it runs past the end or meets an unknown escape.
+   */
   private static final class Parser {
-    /** Deeper than any answer, and far from the end of the stack. */
+    /** Bounds the recursion, so that a deeply nested response cannot overflow the stack. */
     private static final int DEPTH_MAX = 64;
 
     /** Up to 18 digits always fit into a long. */
     private static final Pattern INTEGER = Pattern.compile("-?\\d{1,18}");
 
     private final String text;
+
+    /** The index of the next character to read. */
     private int at;
 
     Parser(String text) {
       this.text = text;
     }
 
-    /** Skips white space. */
+    /** Skips white space, and returns the next character without consuming it. */
     char next() {
       while (" \t\r\n".indexOf(text.charAt(at)) >= 0) {
         at++;
@@ -198,18 +220,21 @@ record Json(Object value) {
           read.append((char) HexFormat.fromHexDigits(text, at, at + 4));
           at += 4;
         } else {
+          // Look the letter after the backslash up in one string, and take its match in the other.
           read.append("\"\\/\b\f\n\r\t".charAt("\"\\/bfnrt".indexOf(text.charAt(at - 1))));
         }
       }
       return read.toString();
     }
 
+    /** Consumes a comma and returns true, or consumes the closing bracket and returns false. */
     private boolean goesOn(char end) {
       boolean more = take(',');
       require(more || take(end));
       return more;
     }
 
+    /** Consumes the next character if it is the wanted one, and returns whether it was. */
     private boolean take(char wanted) {
       boolean isThere = next() == wanted;
       at += isThere ? 1 : 0;

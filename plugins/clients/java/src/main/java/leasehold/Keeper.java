@@ -20,52 +20,69 @@ import java.util.function.ToLongFunction;
 import java.util.stream.Stream;
 
 /**
- * Renews and releases the locks of a client, and reports their losses. docs/client-design.md has
- * the rules.
+ * Renews and releases all locks of a client, and reports their losses. Each lock is a {@link Hold},
+ * whose {@link Renewal} says what is due and when. The keeper has the timer, and sends the
+ * requests. docs/client-design.md has the rules, which all clients share.
  *
  * <p>Whenever a lock changes, {@link #plan} puts it into the heap {@code timers}, at the next
- * moment at which it needs attention. {@link #wake} plans anew only the locks whose moment has
- * come, and sends those that are {@code due}. {@link #settle} touches only the locks of the request
- * that was answered. So a lock costs the same, however many others there are.
+ * moment at which it needs attention. {@link #wake} looks only at the locks whose moment has come,
+ * and sends those that are {@code due}. {@link #settle} touches only the locks of the request that
+ * was answered. So a lock costs the same, however many others there are.
  *
- * <p>A renewal gets through any gateway that passes the single routes. Each refused batch makes the
- * next batch smaller, down to one lock, which goes alone. A lock whose batches get no answer from
- * Leasehold goes alone too, once half of its TTL is gone.
+ * <p>Locks that are due together share one request, a batch. A single lock "goes alone", in a
+ * request to the route for one lock. Some gateways pass only that route, or only small bodies, and
+ * the locks must survive behind them. So each refused batch makes the next batch smaller, down to
+ * one lock. A lock whose batches get no answer from Leasehold goes alone too, once half of its TTL
+ * is gone.
  *
- * <p>The timer and the requests run on the event loop, and nothing that may block runs under the
- * keeper's monitor. So a loss is reported on time.
+ * <p>A request that has timed out is overdue. Its locks are retried, but the request stays open,
+ * because on a slow network its late answer can still renew them.
+ *
+ * <p>The timer and the requests run on the event loop. Guards call in from any thread, under the
+ * keeper's monitor. Nothing that may block runs under that monitor, so a loss is reported on time.
  */
 final class Keeper {
-  /** The timer does not run through a suspend, so the other clocks are read this often. */
+  /**
+   * The keeper wakes at least this often while it has locks. Timers stand still while the machine
+   * is suspended, so only a new reading of the clocks shows that validities have run down.
+   */
   private static final long SLEEP_MAX_MS = 1_000;
 
-  /** A smaller difference between the clocks is no jump: the boot clock has steps of 10 ms. */
+  /** A smaller difference between the clocks is not a jump: the boot clock moves in 10 ms steps. */
   private static final long JUMP_MIN_MS = 20;
 
-  /** The service's limit. */
+  /** The service accepts this many operations in a batch. */
   static final int BATCH_MAX = 256;
 
+  /** No further request is sent once the open requests could carry this many locks. */
   static final int RENEWALS_OPEN_MAX = 1_024;
 
-  /** The share of the TTL that an attempt may take. Three fit into what is left of a validity. */
+  /**
+   * A request's timeout, as a share of the shortest TTL in it. A renewal is due when two thirds of
+   * the TTL are left, so three attempts fit in before the lock is lost.
+   */
   private static final double TIMEOUT_SHARE = 1.0 / 5;
 
+  /** At most this many overdue requests stay open. Each occupies a connection. */
   static final int OVERDUE_MAX = 12;
 
   /**
-   * A lock's entry in the heaps, with its moments in {@link #heapTimeMs}.
+   * A lock's entry in the heaps. Its times are on the clock of {@link #heapTimeMs}.
    *
-   * @param number tells plans with equal moments apart
-   * @param joinAtMs from when the lock joins a request that leaves anyway
+   * @param number tells plans with equal times apart
+   * @param wakeAtMs when the lock next needs attention
+   * @param joinAtMs from when the lock may be renewed early, in a request that is sent anyway
+   * @param validUntilMs when the lock's validity ends
    */
   record Plan(Hold hold, long number, long wakeAtMs, long joinAtMs, long validUntilMs) {}
 
-  /** One attempt at the operations of some locks. */
+  /** A request that has been sent, with one renewal or release for each of {@code holds}. */
   private record Sent(
       List<Hold> holds,
       Request.Upkeep request,
       Moment began,
       CompletableFuture<Service.Answer<List<Operation.Outcome>>> answer) {
+    /** Whether an answer to this request could still extend the validity of any of its locks. */
     boolean canHelp() {
       return holds.stream().anyMatch(hold -> hold.renewal.canGainFrom(began));
     }
@@ -76,7 +93,8 @@ final class Keeper {
   private final Leftovers leftovers;
   private final Map<String, Set<Hold>> holdsByLock = new HashMap<>();
 
-  // A plan is in `timers`, and in either `due` or `notDue`. A due plan may also be in `dueAlone`.
+  // The heaps. Every plan is in `timers`, and also in either `due` (its operation waits for a free
+  // request) or `notDue`. A due plan that must not go in a batch is in `dueAlone` as well.
   private final NavigableSet<Plan> timers = heapBy(Plan::wakeAtMs);
   private final NavigableSet<Plan> notDue = heapBy(Plan::joinAtMs);
   private final NavigableSet<Plan> due = heapBy(Plan::validUntilMs);
@@ -86,7 +104,8 @@ final class Keeper {
   private long jumpedMs;
   private boolean isClosing;
 
-  // Only the event loop uses these. A request is in one of the first three until it has ended.
+  // Only the event loop uses the fields from here on. Until a request has ended, it is in `open`,
+  // in `openAlone` (if it came from `dueAlone`) or in `overdue`.
   private final List<Sent> open = new ArrayList<>();
   private final List<Sent> openAlone = new ArrayList<>();
   private final Deque<Sent> overdue = new ArrayDeque<>();
@@ -102,7 +121,10 @@ final class Keeper {
     lastReading = service.now();
   }
 
-  /** Begins to renew a grant, unless its validity has ended on the way. Only the loop calls it. */
+  /**
+   * Begins to renew a grant. Returns empty if the grant's validity ended before its answer arrived.
+   * Only the event loop may call this method.
+   */
   synchronized Optional<Hold> keep(Service.Answer<Grant> granted, long maxHoldMs) {
     if (isClosing) {
       throw UnavailableException.closed();
@@ -120,7 +142,7 @@ final class Keeper {
     return Optional.of(hold);
   }
 
-  /** A grant that is lost, or only kept for its at-least time, does not count. */
+  /** Whether work in this client holds the lock. A grant that is lost or closed does not count. */
   synchronized boolean holds(String resource) {
     return holdsOf(resource).stream().anyMatch(hold -> remainingMs(hold) > 0);
   }
@@ -144,11 +166,16 @@ final class Keeper {
     return hold.renewal.loss();
   }
 
+  /** Sets the at-least time: the lock is not released until this long after its grant. */
   synchronized void keepAtLeast(Hold hold, long atLeastMs) {
     hold.renewal.keepAtLeast(atLeastMs);
   }
 
-  /** Releases the grant now or after its at-least time. The future fails if that attempt does. */
+  /**
+   * Notes that the work under the lock has ended, and releases the grant. The future fails if that
+   * release fails. If the lock's at-least time is not over, the keeper releases the grant later,
+   * and the future completes at once.
+   */
   synchronized CompletableFuture<Void> endWork(Hold hold, Caller caller) {
     hold.renewal.endWork(service.now());
     if (remember(hold)) {
@@ -164,7 +191,10 @@ final class Keeper {
     return released;
   }
 
-  /** Tells all work to stop. The future says whether every grant was then freed. */
+  /**
+   * Begins the shutdown by reporting every lock as lost, which tells its work to stop. The future
+   * completes when the keeper is done with all grants, with false if any was left to its TTL.
+   */
   synchronized CompletableFuture<Boolean> stopAll() {
     isClosing = true;
     var freed = allHolds().stream().map(hold -> hold.freed).toList();
@@ -172,13 +202,16 @@ final class Keeper {
     return Futures.allTrue(freed);
   }
 
-  /** Leaves the remaining grants to their TTL. */
+  /** Stops renewing the remaining grants, which then expire after their TTL. */
   synchronized void abandonAll() {
     change(allHolds(), Renewal::abandon);
     loop.execute(this::wake);
   }
 
-  /** Loses the grant's guard first, so that the guard is never valid beside a successor. */
+  /**
+   * Makes the grant's guard lost before {@link Client#release} sends its request. Otherwise the
+   * guard could still say that it is valid when the next holder already has the lock.
+   */
   synchronized void beforeReleaseByToken(Request.Release release) {
     if (isClosing) {
       throw UnavailableException.closed();
@@ -186,7 +219,10 @@ final class Keeper {
     onEnded(release, "the grant was released by its token");
   }
 
-  /** Learns of the end of a grant without a renewal. A guard that is being closed ignores it. */
+  /**
+   * Marks a grant as ended, without waiting for a renewal to find that out. It has no effect on a
+   * grant whose guard is already releasing it.
+   */
   synchronized void onEnded(Request.Release grant, String why) {
     Moment now = service.now();
     var how = new Operation.Failed(why, Problem.of(Problem.GRANT_ENDED), null);
@@ -200,13 +236,13 @@ final class Keeper {
     long nowMs = heapTimeMs(now);
     long untilDueMs = renewal.untilOperationMs(now);
     long untilAloneMs = renewal.untilAloneMs(now);
-    // A due lock that finds no free request is looked at again when it must go alone.
+    // A due lock may have to wait for a free request. It is planned again when it must go alone.
     long recheckMs = untilAloneMs > 0 ? Math.min(untilAloneMs, SLEEP_MAX_MS) : SLEEP_MAX_MS;
     long sleepMs = Math.min(untilDueMs > 0 ? untilDueMs : recheckMs, renewal.untilChangeMs(now));
     long joinAtMs = nowMs + untilDueMs - renewal.earlyMs();
     long validUntilMs = nowMs + renewal.validityLeftMs(now);
     Plan next = new Plan(hold, plansMade++, nowMs + sleepMs, joinAtMs, validUntilMs);
-    // In this order, no OutOfMemoryError can leave the lock without a timer.
+    // Add the new plan first, so that an OutOfMemoryError cannot leave the lock without a timer.
     timers.add(next);
     unplan(hold);
     hold.plan = next;
@@ -227,8 +263,8 @@ final class Keeper {
   }
 
   /**
-   * The steady clock, plus all suspends and forward jumps of the wall clock. Those shorten every
-   * validity, so they must bring every moment in the heaps nearer too.
+   * The clock of the heaps: the steady clock, plus all suspends and forward jumps of the wall clock
+   * so far. Such a jump shortens every validity, so it must also bring every planned time nearer.
    */
   private long heapTimeMs(Moment now) {
     long jumpMs = now.since(lastReading) - (now.steady() - lastReading.steady());
@@ -249,7 +285,7 @@ final class Keeper {
     while (!dueAlone.isEmpty() && openAlone.size() < Service.CONNECTIONS_MAX) {
       send(List.of(dueAlone.first().hold()), openAlone);
     }
-    // While no request is free, the end of a request wakes the keeper.
+    // If due locks remain because no request is free, the end of a request wakes the keeper again.
     while (!due.isEmpty() && hasFreeRequest()) {
       send(nextRequest(nowMs), open);
     }
@@ -264,13 +300,18 @@ final class Keeper {
     return open.size() < Service.CONNECTIONS_MAX && open.size() * batchSize < RENEWALS_OPEN_MAX;
   }
 
-  /** The due locks whose validity ends first, and then those that may go early. */
+  /**
+   * Picks the locks for one request: the due locks, of which the first to expire comes first, and
+   * then locks that are nearly due. Renewing those early makes locks share their later renewals.
+   */
   private List<Hold> nextRequest(long nowMs) {
     Stream<Plan> early = notDue.stream().takeWhile(plan -> plan.joinAtMs() <= nowMs);
     return Stream.concat(due.stream(), early).limit(batchSize).map(Plan::hold).toList();
   }
 
-  /** Forgets the requests that have ended, and hangs up on overdue ones that are useless. */
+  /**
+   * Forgets the requests that have ended, and cancels overdue ones that are useless or too many.
+   */
   private void pruneRequests() {
     overdue.stream().filter(sent -> !sent.canHelp()).forEach(sent -> sent.answer.cancel(false));
     Stream.of(open, openAlone, overdue).forEach(all -> all.removeIf(sent -> sent.answer.isDone()));
@@ -287,15 +328,17 @@ final class Keeper {
     for (Hold hold : holds) {
       operations.add(new Operation(hold.renewal.beginOperation(now), hold.grant));
       timeoutMs = Math.min(timeoutMs, Math.round(hold.grant.ttlMs() * TIMEOUT_SHARE));
-      // A later answer would confirm a validity that is over.
+      // An overdue request is given up after a TTL, when the validity that it could bring is over.
       limitMs = Math.max(limitMs, hold.grant.ttlMs());
     }
     publish(holds);
     var request = new Request.Upkeep(operations);
+    // Completes when the request becomes overdue.
     CompletableFuture<Throwable> silence = new CompletableFuture<>();
     var answer = service.attempt(request, timeoutMs, limitMs, silence::complete);
     Sent sent = new Sent(holds, request, now, answer);
-    // The attempt reports its time-out sooner, unless an OutOfMemoryError swallows that report.
+    // The attempt reports its timeout sooner, unless an OutOfMemoryError drops that callback. The
+    // request would then keep its place among the open requests.
     loop.unlessDone(
         answer,
         2 * Service.ATTEMPT_MAX_MS,
@@ -313,6 +356,7 @@ final class Keeper {
           if (error == null) {
             settle(sent, answered.value(), answered.sent());
           } else if (request.goesAlone() && problem.isAboutGrant()) {
+            // The request named only one lock, so the service's error is about that lock's grant.
             settle(sent, List.of(new Operation.Failed(problem.detail(), problem, null)), now);
           } else if (!silence.isDone()) {
             fail(sent, error);
@@ -326,6 +370,7 @@ final class Keeper {
     settle(sent, Collections.nCopies(sent.holds.size(), failed), sent.began);
   }
 
+  /** Applies one outcome to each lock of the request, which was sent at {@code asked}. */
   private synchronized void settle(Sent sent, List<Operation.Outcome> outcomes, Moment asked) {
     Moment now = service.now();
     if (outcomes.get(0) instanceof Operation.Refused) {
@@ -351,7 +396,10 @@ final class Keeper {
     loop.execute(this::wake);
   }
 
-  /** Returns the end of a warning, if it calls for one. */
+  /**
+   * Applies a renewal's outcome. For the first failure in a row, it returns the text of a warning,
+   * which is to follow the lock's name.
+   */
   private Optional<String> onRenewalOutcome(
       Hold hold, Operation.Outcome outcome, Moment asked, Moment now, double jitter) {
     boolean wasFailing = hold.renewal.isFailing();
@@ -369,9 +417,11 @@ final class Keeper {
     return Optional.of(what + ": " + failed.message());
   }
 
+  /** Applies a release's outcome. After a failure, it returns the text of a warning. */
   private Optional<String> onReleaseOutcome(Hold hold, Operation.Outcome outcome) {
     if (hold.renewal.phase() == Renewal.Phase.DROPPED) {
-      // The request was overdue, or the work has ended meanwhile and has made its own release.
+      // The keeper has already let go of the grant. Either this request became overdue and was
+      // settled then, or the work has ended meanwhile and has made its own release.
       return Optional.empty();
     }
     if (outcome instanceof Operation.Refused) {
@@ -386,6 +436,9 @@ final class Keeper {
     return Optional.empty();
   }
 
+  /**
+   * Queues the release for retries in the background. Returns false if the queue has refused it.
+   */
   private boolean repeatRelease(Grant grant) {
     var release = new Request.Release(grant);
     return leftovers.add(
@@ -393,10 +446,11 @@ final class Keeper {
         () -> service.attempt(release, Leftovers.TIMEOUT_MS, Leftovers.TIMEOUT_MS, silence -> {}));
   }
 
+  /** Sends the release for a guard that is being closed, as a call with retries. */
   private void release(Hold hold, Caller caller, CompletableFuture<Void> released) {
     long limitMs = Math.min(hold.grant.ttlMs(), Service.ATTEMPT_MAX_MS);
     var release = new Service.Fixed<>(new Request.Release(hold.grant), caller, true);
-    // A dead idle connection must leave time for a second attempt.
+    // An attempt gets half of the time, so that a dead pooled connection leaves time for a second.
     var call = service.call(release, Moment.steadyMs() + limitMs, limitMs / 2);
     call.whenComplete(
         (answer, error) -> {
@@ -408,7 +462,10 @@ final class Keeper {
         });
   }
 
-  /** Returns whether the grant is gone. */
+  /**
+   * Applies the outcome of {@link #release}, and returns whether the service no longer has the
+   * grant.
+   */
   private synchronized boolean onReleaseEnded(Hold hold, Throwable error) {
     if (error == null) {
       hold.renewal.onReleased();
@@ -475,7 +532,7 @@ final class Keeper {
     return new TreeSet<>(Comparator.comparingLong(moment).thenComparingLong(Plan::number));
   }
 
-  /** Writes one line for any number of locks, and not under the monitor. */
+  /** Logs one line for any number of locks. It does so in a new task, outside the monitor. */
   private void warnOnce(List<String> warnings) {
     if (!warnings.isEmpty()) {
       String others = warnings.size() == 1 ? "" : " (and " + (warnings.size() - 1) + " more)";

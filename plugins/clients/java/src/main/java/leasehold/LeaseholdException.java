@@ -2,7 +2,11 @@ package leasehold;
 
 import java.time.Duration;
 
-/** One of the four ways in which a lock fails. A wrong argument is an IllegalArgumentException. */
+/**
+ * The base class of the client's four errors: {@link NotAcquiredException},
+ * {@link DeniedException}, {@link UnavailableException} and {@link LockLostException}. A wrong
+ * argument causes an {@link IllegalArgumentException} instead.
+ */
 public abstract class LeaseholdException extends RuntimeException {
   private static final long serialVersionUID = 1;
   private final transient Problem problem;
@@ -12,17 +16,17 @@ public abstract class LeaseholdException extends RuntimeException {
     this.problem = problem;
   }
 
-  /** The service's code, or "" if it has not answered. */
+  /** The service's error code, such as {@code held}, or "" if the service has given none. */
   public String code() {
     return problem().code();
   }
 
-  /** When the service asks to be called again, or zero. */
+  /** How long the service asks the caller to wait before a retry, or zero if it has not said. */
   public Duration retryAfter() {
     return Duration.ofMillis(problem().retryAfterMs());
   }
 
-  /** A deserialized exception has none. */
+  /** The service's description of the error. It is not serialised, so the field can be null. */
   Problem problem() {
     return problem == null ? Problem.NONE : problem;
   }

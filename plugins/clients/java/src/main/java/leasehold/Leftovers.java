@@ -6,25 +6,39 @@ import java.util.concurrent.CompletableFuture;
 import java.util.function.Supplier;
 
 /**
- * Repeats releases and withdrawals, one at a time, until Leasehold answers or the client is closed.
- * No clock can tell that a grant is gone, because a restart or a failover gives it its whole TTL
- * again. Only the event loop uses it.
+ * The queue of releases, and of withdrawals of abandoned acquires, whose first try has failed. It
+ * repeats them in the background, one at a time, until Leasehold answers or the client is closed.
+ * Only the event loop uses this class.
+ *
+ * <p>An entry is not dropped when its lock's TTL has passed, because a restart or a failover of the
+ * service gives every grant its whole TTL again. Without the repeats, a lock that nobody uses would
+ * block other clients for that long after an outage.
  */
 final class Leftovers {
-  /** Bounds the memory of a client that is cut off for long. */
+  /** The limit of the queue. It bounds the memory of a client that is cut off for a long time. */
   static final int ENTRIES_MAX = 10_000;
 
   /** An attempt waits this long for its answer. */
   static final long TIMEOUT_MS = 2_500;
 
   /**
-   * After a failure it pauses for one to two times this, so that clients do not return together.
+   * The pause after a failure is random, between this time and twice this time, so that clients do
+   * not all retry together after an outage.
    */
   private static final long PAUSE_MS = 500;
 
-  /** Longer than any attempt with all its steps. Then a full heap has swallowed the outcome. */
+  /**
+   * If an attempt has no outcome after this time, an OutOfMemoryError has dropped its callback, and
+   * the entry is tried again. Without that, the queue would stop for good.
+   */
   private static final long NO_OUTCOME_MS = 4 * TIMEOUT_MS;
 
+  /**
+   * One release or withdrawal.
+   *
+   * @param attempt starts a new attempt
+   * @param freed completes when the entry leaves the queue, with whether the grant is gone
+   */
   private record Entry(
       String resource, Supplier<CompletableFuture<?>> attempt, CompletableFuture<Boolean> freed) {}
 
@@ -38,19 +52,21 @@ final class Leftovers {
     nextTurn = new Alarm(loop);
   }
 
-  /** Whether a request that ended so has left the state of its grant open. */
+  /**
+   * Whether a request that failed with this error must be repeated: it met an outage or was shed.
+   */
   static boolean needsRepeat(Throwable error) {
     return error instanceof UnavailableException || Problem.in(error).code().equals(Problem.SHED);
   }
 
-  /** Whether a request that ended so shows that the service has no such grant. */
+  /** Whether the outcome shows that the grant is gone. The error is null after a success. */
   static boolean showsNoGrant(Throwable error) {
     return error == null
         || (error instanceof NotAcquiredException && !needsRepeat(error))
         || Problem.in(error).endsGrant();
   }
 
-  /** Returns false if the grant is left to its TTL instead. */
+  /** Queues an entry. Returns false if the queue is full or closed, so the grant must expire. */
   boolean add(String resource, Supplier<CompletableFuture<?>> attempt) {
     if (isClosed) {
       return false;
@@ -67,12 +83,12 @@ final class Leftovers {
     return true;
   }
 
-  /** Says whether all was freed that is in the queue now. */
+  /** Completes when the present entries have left the queue, with whether all grants are gone. */
   CompletableFuture<Boolean> freed() {
     return Futures.allTrue(entries.stream().map(Entry::freed).toList());
   }
 
-  /** Leaves the rest to their TTL. */
+  /** Stops the repeats. The remaining grants expire after their TTL. */
   void close() {
     isClosed = true;
     nextTurn.clear();

@@ -1,15 +1,18 @@
 package leasehold;
 
-/** The lock may be somebody else's. Work under it may be half done. */
+/**
+ * The lock is lost, and another client may hold it. Stop the work that the lock protected, and bear
+ * in mind that this work may be half done.
+ */
 public final class LockLostException extends LeaseholdException {
   private static final long serialVersionUID = 1;
 
-  /** An error without a code. */
+  /** Makes an exception whose {@link #code} is "". */
   public LockLostException(String message) {
     this(message, Problem.NONE, null);
   }
 
-  /** An error with the service's code. The cause may be null. */
+  /** Makes an exception with one of the service's error codes. The cause may be null. */
   public LockLostException(String message, String code, Throwable cause) {
     this(message, Problem.of(code), cause);
   }

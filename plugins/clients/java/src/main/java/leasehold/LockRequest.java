@@ -10,21 +10,27 @@ import java.util.concurrent.CompletableFuture;
 import java.util.stream.Stream;
 
 /**
- * The request for a lock. Each setter changes it, and returns it. Taking the lock does not change
- * it, so threads can share a finished request.
+ * The request for a lock, from {@link Client#lock}. Set its options, and then take the lock with a
+ * method such as {@link #acquire()} or {@link #run}.
+ *
+ * <p>Each setter changes this request, and returns it. Taking the lock does not change the request,
+ * so threads can share a request once it is configured.
  */
 public final class LockRequest {
   /** Work under a lock. */
   @FunctionalInterface
   public interface Task<E extends Exception> {
-    /** Does the work. */
+    /** Does the work while the guard's lock is held. The client closes the guard afterwards. */
     void run(Guard guard) throws E;
   }
 
-  /** The service's limit. */
+  /** The largest number of permits that the service accepts for a semaphore. */
   private static final int PERMITS_MAX = 1_024;
 
-  /** A try that took less has met no outage, and is spared the read of the history. */
+  /**
+   * If the acquire of {@link #runIfFree} took this long, it may have met an outage, and the lock's
+   * history is checked. A faster acquire saves that request.
+   */
   private static final long LATE_AFTER_MS = 1_000;
 
   private final Session session;
@@ -43,27 +49,32 @@ public final class LockRequest {
     this.resource = Objects.requireNonNull(resource, "resource");
   }
 
-  /** Others get the lock this long after this process has died. 10 s by default. */
+  /**
+   * Sets the time to live: how long the service keeps the lock after its last renewal. If this
+   * process dies, others must wait this long for the lock. It is 10 s by default.
+   */
   public LockRequest ttl(Duration ttl) {
     ttlMs = Millis.of("ttl", ttl, 1);
     return this;
   }
 
-  /** How long to stand in line. Not at all by default. */
+  /** Sets how long to wait in the lock's queue if it is held. By default the call does not wait. */
   public LockRequest waitUpTo(Duration wait) {
     waitMs = Millis.of("waitUpTo", wait, 0);
     return this;
   }
 
-  /** Admits other readers. A shared token fences nothing. */
+  /**
+   * Lets other shared holders have the lock too. A shared lock's token cannot be used for fencing.
+   */
   public LockRequest shared() {
     mode = Mode.SHARED;
     return this;
   }
 
   /**
-   * Makes the lock a semaphore that admits this many holders, from 1 to 1,024. Each has its own
-   * {@link Guard#slot}. A permit's token fences nothing.
+   * Makes the lock a semaphore that admits this many holders, from 1 to 1,024. Each holder has its
+   * own {@link Guard#slot}. A permit's token cannot be used for fencing.
    */
   public LockRequest permits(int permits) {
     if (permits < 1 || permits > PERMITS_MAX) {
@@ -74,19 +85,27 @@ public final class LockRequest {
     return shared();
   }
 
-  /** The lock is lost after this time, and freed a second later even if the work hangs. */
+  /**
+   * Limits the hold: after this time the guard reports the lock as lost, and a second later the
+   * lock is released, even if the work hangs.
+   */
   public LockRequest maxHold(Duration maxHold) {
     maxHoldMs = Millis.of("maxHold", maxHold, 1);
     return this;
   }
 
-  /** Refuses a wait at once that the service expects to be in vain. */
+  /**
+   * Asks the service to refuse the request at once if it expects the wait to time out. The client
+   * then also passes on a refusal because of load, instead of retrying during the wait.
+   */
   public LockRequest shedEarly() {
     shedsEarly = true;
     return this;
   }
 
-  /** Pairs that policies and the readers of the lock see. */
+  /**
+   * Attaches key-value pairs to the grant. Policies and anybody who reads the lock can see them.
+   */
   public LockRequest metadata(Map<String, String> metadata) {
     this.metadata = Map.copyOf(metadata);
     return this;
@@ -107,21 +126,23 @@ public final class LockRequest {
   }
 
   /**
-   * Takes the lock for try-with-resources. An interrupt leaves neither a place in line nor a grant.
+   * Takes the lock, and returns its guard for use in try-with-resources. If the thread is
+   * interrupted during the wait, the request leaves the queue and keeps no lock.
    *
-   * @throws NotAcquiredException if it is still held at the end of the wait
-   * @throws DeniedException if a policy or the credential refuses it
-   * @throws UnavailableException if no server could serve, or the client is closed
+   * @throws NotAcquiredException if the lock is still held at the end of the wait
+   * @throws DeniedException if a policy denies the request, or the credential does not allow it
+   * @throws UnavailableException if no server could serve the call, or the client is closed
    */
   public Guard acquire() throws InterruptedException {
     return acquire(blockingOptions());
   }
 
   /**
-   * Like {@link #acquire()}, but no thread waits. If this future or a stage derived from it is
-   * cancelled or times out during the wait, that leaves neither a place in line nor a grant. After
-   * the grant, a stage that takes the guard runs even if it is cancelled. The stages run on a
-   * thread of the client that has no part in renewals.
+   * Like {@link #acquire()}, but returns a future instead of blocking. If this future or a stage
+   * derived from it is cancelled or times out during the wait, the request leaves the queue and
+   * keeps no lock. After the grant, a stage that takes the guard runs even if it is cancelled, so
+   * that it can close the guard. The stages run on a thread of the client that has no part in
+   * renewals.
    */
   public CompletableFuture<Guard> acquireAsync() {
     return session.acquire(asyncOptions(), session.workers.completions());
@@ -144,19 +165,22 @@ public final class LockRequest {
   }
 
   /**
-   * Runs the task unless the lock is held, and returns whether it did. Nobody gets the lock until
-   * {@code atLeast} after its start, even if the task fails or this process dies: the TTL is raised
-   * to that. A task that closes the guard itself frees the lock at once.
+   * Runs the task unless the lock is held, and returns whether it did. This is meant for a job that
+   * is scheduled on several machines. Nobody else gets the lock until {@code atLeast} after the
+   * task's start, even if the task fails or this process dies, because the TTL is raised to cover
+   * that time. A task that closes the guard itself releases the lock at once.
    *
-   * <p>An exclusive try without a wait that took a second or more reads the lock's history. It
-   * returns false if another run's {@code atLeast} reached into that time, and throws if the read
-   * fails. Both free the lock at once.
+   * <p>An outage can delay the acquire until another machine has run the job and released the lock.
+   * So if an exclusive acquire with an {@code atLeast} and without a wait took a second or more,
+   * this method reads the lock's history. It returns false if another run's {@code atLeast}
+   * overlapped the delay, and throws if the read fails. In both cases it releases the lock at once.
    */
   public <E extends Exception> boolean runIfFree(Duration atLeast, Task<E> task)
       throws E, InterruptedException {
     Objects.requireNonNull(task, "task");
     long atLeastMs = Millis.of("atLeast", atLeast, 0);
-    // This leaves time for the release.
+    // The TTL is 4 % longer than `atLeast`, so that the client can release the lock before it
+    // expires.
     long marginMs = atLeastMs / 25;
     Acquisition.Options options =
         options(Math.max(ttlMs, atLeastMs + marginMs), holdingOnThisThread());
@@ -176,7 +200,10 @@ public final class LockRequest {
     return true;
   }
 
-  /** The service's refusal names only the TTL, which the caller has not given if it was raised. */
+  /**
+   * Like {@link #tryAcquire()}, but if the service refuses the raised TTL, the error names
+   * {@code atLeast}. The service's own message names only a TTL that the caller never gave.
+   */
   private Optional<Guard> tryAcquireForAtLeast(Acquisition.Options options, Duration atLeast)
       throws InterruptedException {
     try {
@@ -193,8 +220,9 @@ public final class LockRequest {
   }
 
   /**
-   * An outage can hold up a try until another machine has run the job, and has kept the lock for
-   * its time. The lock is free then, so only the history can tell.
+   * Returns whether the lock's previous grant was made at least {@code leastMs} before the guard's.
+   * If it was not, or if the history cannot be read, this method closes the guard. A shorter gap
+   * means that another machine may have run the same job while this acquire was delayed.
    */
   private boolean keepIfGapIsAtLeast(long leastMs, Guard guard, Caller caller)
       throws InterruptedException {
@@ -222,16 +250,21 @@ public final class LockRequest {
   }
 
   private Guard acquire(Acquisition.Options options) throws InterruptedException {
-    // No stage of the application hangs on this future, so the event loop may complete it.
+    // The application never sees this future, so completing it on the event loop runs no foreign
+    // code.
     return Futures.callBlocking(
         () -> session.acquire(options, Runnable::run), waitMs + session.callMaxMs());
   }
 
+  /** The options of a blocking call, which also holds the locks of the tasks on this thread. */
   Acquisition.Options blockingOptions() {
     return options(ttlMs, holdingOnThisThread());
   }
 
-  /** An enclosing task need not wait for a future, so its lock is not added. */
+  /**
+   * The options of a call that returns a future. The locks of this thread's tasks are not declared
+   * as held, because a task need not wait for the future, and then cannot deadlock with it.
+   */
   Acquisition.Options asyncOptions() {
     return options(ttlMs, holding);
   }

@@ -8,12 +8,14 @@ import java.util.concurrent.TimeUnit;
 import java.util.function.Supplier;
 
 /**
- * Writes to the logger {@code leasehold}. A handler may block, so the event loop hands lines over.
+ * Writes to the {@code System.Logger} named {@code leasehold}. The application's log handler may
+ * block, which on the event loop would delay renewals. So the loop's lines are written by a
+ * separate thread, and other threads write their lines themselves.
  */
 final class Log {
   private static final System.Logger LOGGER = System.getLogger("leasehold");
 
-  /** Lines beyond these are dropped while the handler is stuck. */
+  /** This many lines can wait for a blocked handler. Further lines are dropped. */
   private static final int BACKLOG_MAX = 1_000;
 
   private final Supplier<Boolean> isOnLoop;
@@ -52,7 +54,7 @@ final class Log {
       if (!LOGGER.isLoggable(level)) {
         return;
       }
-      // A server's text must not pass for a further line of the log.
+      // A message can quote a server. A line break in that text could forge a further log line.
       String line = message.replaceAll("\\p{Cc}", " ");
       Executor where = isOnLoop.get() ? writer : Runnable::run;
       where.execute(() -> log(level, line, cause));
@@ -61,7 +63,9 @@ final class Log {
     }
   }
 
-  /** The default format shows the calling method, which should not be a lambda. */
+  /**
+   * This is a named method because the default log format shows the method that calls the logger.
+   */
   private static void log(Level level, String line, Throwable cause) {
     LOGGER.log(level, line, cause);
   }

@@ -16,11 +16,21 @@ import java.util.function.Consumer;
 import java.util.function.LongSupplier;
 import java.util.stream.Collectors;
 
-/** The grants and queues behind a {@link FakeService}. Only its event loop uses them. */
+/**
+ * The lock service behind a {@link FakeService}. It takes the place of the HTTP transport, and
+ * answers the client's requests from grants and queues in memory. Only the fake's event loop
+ * changes or reads them.
+ *
+ * <p>Waiters get a lock in the order of their arrival. Grants are valid for ever, so they end only
+ * by a release, a withdrawal or {@link FakeService#lose}.
+ */
 final class MemoryService implements Service {
   private record Waiter(Request.Acquire request, CompletableFuture<Object> answer) {}
 
-  /** Like the service, the fake forgets old grants. */
+  /**
+   * This many released grants are remembered, so that a repeated release returns false instead of
+   * failing. The real service forgets old grants too.
+   */
   private static final int RELEASES_REMEMBERED = 10_000;
 
   private final EventLoop loop;
@@ -32,7 +42,10 @@ final class MemoryService implements Service {
   private final Map<String, RuntimeException> refusals = new HashMap<>();
   private final List<Waiter> waiters = new ArrayList<>();
 
-  /** No guard of the fake is renewed, so {@code tellHolder} reports the end of its grant. */
+  /**
+   * {@code tellHolder} reports the end of a grant to its guard. With a real service the next
+   * renewal would do that, but the fake's grants are never renewed.
+   */
   MemoryService(EventLoop loop, LongSupplier tokens, Consumer<Grant> tellHolder) {
     this.loop = loop;
     this.tokens = tokens;
@@ -58,6 +71,7 @@ final class MemoryService implements Service {
     return call(new Fixed<>(request, Caller.NOBODY), Moment.steadyMs() + limitMs, limitMs);
   }
 
+  /** Reads only the steady clock, so that a test which moves the wall clock loses no lock. */
   @Override
   public Moment now() {
     return new Moment(Moment.steadyMs(), 0, 0);
@@ -83,7 +97,7 @@ final class MemoryService implements Service {
         .toList();
   }
 
-  /** Returns whether the grant was held. */
+  /** Ends the grant, passes the lock on to its waiters, and returns whether the grant was live. */
   boolean end(Grant grant) {
     tellHolder.accept(grant);
     boolean wasHeld = grantsByRequestId.values().remove(grant);
@@ -124,7 +138,7 @@ final class MemoryService implements Service {
     } else if (request instanceof Request.ReadRecent read) {
       answer.complete(recentGrants(read.resource()));
     } else if (request instanceof Request.ReadGap) {
-      // It keeps no history, so each grant looks like the first.
+      // The fake keeps no history, so each grant looks like the lock's first.
       answer.complete(Long.MAX_VALUE);
     } else {
       answer.complete(((Request.Upkeep) request).operations().stream().map(this::apply).toList());
@@ -146,7 +160,7 @@ final class MemoryService implements Service {
         .map(grant -> Leader.ofHolder(grant.clientId(), grant.token(), metadata.get(grant)));
   }
 
-  /** It keeps no history, so only live grants count. */
+  /** Lists the live grants, the newest first. The fake keeps no history of ended grants. */
   private List<RecentGrant> recentGrants(String resource) {
     return holders(resource).stream()
         .sorted(Comparator.comparingLong(Grant::token).reversed())
@@ -159,7 +173,8 @@ final class MemoryService implements Service {
     if (operation.kind() == Operation.Kind.RENEW) {
       return new Operation.Renewed(Millis.FOR_EVER);
     }
-    // A release may grant the lock to a waiter, and the keeper cannot take a grant while it sends.
+    // Release in a later task. The release may grant the lock to a waiter, and the keeper, which is
+    // in the middle of sending this request, cannot take on a new grant now.
     loop.execute(() -> release(operation.grant()));
     return new Operation.Released();
   }
@@ -181,7 +196,9 @@ final class MemoryService implements Service {
     waiters.add(waiter);
     serveQueue(resource);
     if (request.waitMs() > 0) {
-      // It waits for all parts at once, and so keeps its place.
+      // The real transport sends a long wait in parts. The fake serves the whole wait at once, so
+      // the waiter keeps its place. The call's deadline is the end of the wait plus the client's
+      // timeout.
       long waitMs = deadlineMs - Client.DEFAULT_TIMEOUT_MS - Moment.steadyMs();
       loop.unlessDone(waiter.answer(), waitMs, () -> turnAway(waiter, Problem.WAIT_TIMEOUT));
     } else if (!waiter.answer().isDone()) {
@@ -189,6 +206,7 @@ final class MemoryService implements Service {
     }
   }
 
+  /** Whether the request would wait for a semaphore of which the caller holds every permit. */
   private static boolean waitsForOwnPermit(Request.Acquire request) {
     String pool = request.resource();
     long own = request.holding().stream().filter(grant -> grant.resource().equals(pool)).count();

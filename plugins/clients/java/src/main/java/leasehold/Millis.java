@@ -4,14 +4,18 @@ import java.time.Duration;
 import java.util.Objects;
 import java.util.concurrent.ThreadLocalRandom;
 
-/** Spans of time in milliseconds. */
+/** Helpers for spans of time, which the client keeps as milliseconds in a {@code long}. */
 final class Millis {
-  /** A century stands for no limit, and sums of it do not overflow. */
+  /** Stands for "no limit". It is a century, so that adding it to a time cannot overflow. */
   static final long FOR_EVER = Duration.ofDays(36_500).toMillis();
 
   private Millis() {}
 
-  /** Checks and converts the value of an option. */
+  /**
+   * Converts the value of the named option, and caps it at {@link #FOR_EVER}.
+   *
+   * @throws IllegalArgumentException if the value is below {@code least} milliseconds
+   */
   static long of(String option, Duration time, long least) {
     Objects.requireNonNull(time, option);
     if (time.compareTo(Duration.ofMillis(FOR_EVER)) > 0) {
@@ -24,6 +28,7 @@ final class Millis {
     return time.toMillis();
   }
 
+  /** A random time from 0 to {@code most} inclusive, for the jitter of a retry. */
   static long random(long most) {
     return ThreadLocalRandom.current().nextLong(most + 1);
   }

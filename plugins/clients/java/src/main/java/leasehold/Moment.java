@@ -7,14 +7,24 @@ import java.io.IOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
 
-/** A reading of the clocks that validity is counted on, in milliseconds. */
+/**
+ * One reading of the three clocks on which a lock's validity is counted, in milliseconds.
+ *
+ * <p>No single clock is safe. The steady clock stands still while the machine is suspended, and the
+ * wall clock can be set back. So the time between two readings is that of the clock which has run
+ * furthest. A lock may then be given up too early, but a clock that stands still cannot prolong it.
+ *
+ * @param steady the monotonic clock, {@link System#nanoTime}
+ * @param boot the time since the machine started, suspends included, or 0 if it cannot be read
+ * @param wall the time since 1970
+ */
 record Moment(long steady, long boot, long wall) {
-  /** It runs through a suspend, which nanoTime does not. */
+  /** The boot clock on Linux. Unlike nanoTime, it keeps running during a suspend. */
   private static final Path UPTIME = Path.of("/proc/uptime");
 
   private static final boolean HAS_UPTIME = Files.isReadable(UPTIME);
 
-  /** The file has steps of 10 ms and is slow to read, so a reading serves for a moment. */
+  /** The last reading. Reading the file is slow, so this is reused within the same millisecond. */
   private static volatile Moment last = new Moment(Long.MIN_VALUE, 0, 0);
 
   static Moment now() {
@@ -33,7 +43,10 @@ record Moment(long steady, long boot, long wall) {
     return Math.floorDiv(System.nanoTime(), 1_000_000);
   }
 
-  /** A step of the wall clock may be the only trace of a paused machine, so it counts. */
+  /**
+   * The time since an earlier reading, on the clock that has run furthest. A forward jump of the
+   * wall clock counts too, because it may be the only sign that a virtual machine was paused.
+   */
   long since(Moment earlier) {
     return Math.max(sinceWithoutWall(earlier), wall - earlier.wall);
   }
@@ -44,7 +57,7 @@ record Moment(long steady, long boot, long wall) {
   }
 
   private static long bootMs() {
-    // A channel would fail on an interrupted thread.
+    // Not Files.readString: its channel would fail if the calling thread has been interrupted.
     try (var file = new FileInputStream(UPTIME.toFile())) {
       String text = new String(file.readAllBytes(), US_ASCII);
       return Math.round(Double.parseDouble(text.substring(0, text.indexOf(' '))) * 1000);

@@ -7,7 +7,9 @@ import java.util.concurrent.Executor;
 import java.util.stream.Stream;
 
 /**
- * One call for several locks, on the event loop. It takes them in turn, and frees all if it fails.
+ * One call for several locks, on the event loop. It takes the locks one after another, in the given
+ * order, each with an {@link Acquisition} of its own. They share one wait. If an acquire fails, or
+ * a lock is lost before the last is granted, the call releases all that it has taken.
  */
 final class MultiAcquisition extends Call<MultiGuard> {
   private final List<String> resources;
@@ -16,8 +18,8 @@ final class MultiAcquisition extends Call<MultiGuard> {
   private final List<Guard> taken = new ArrayList<>();
 
   /**
-   * The call for the latest lock. The loop completes it too, so no guard arrives after a failure.
-   * It is null until the call has begun.
+   * The acquire of the latest lock, or null until the call has begun. Its result is delivered on
+   * the event loop, where {@link #fail} also runs, so no guard can arrive after a failure.
    */
   private Acquisition step;
 
@@ -40,7 +42,7 @@ final class MultiAcquisition extends Call<MultiGuard> {
     List<Guard> held = Stream.concat(taken.stream(), options.holding().stream()).toList();
     step = new Acquisition(session, options.forLock(resource, waitLeftMs, held), Runnable::run);
     Futures.step(outcome, step.result, this::onGuard);
-    // The caller may have given up a moment ago, with the abort still on its way to the loop.
+    // The caller may have cancelled a moment ago, and the event loop may not have handled that yet.
     if (result.isDone()) {
       step.result.cancel(false);
     }
@@ -49,7 +51,8 @@ final class MultiAcquisition extends Call<MultiGuard> {
 
   private void onGuard(Guard guard) {
     taken.add(guard);
-    // The service lets a grant that has ended pass in `holding`.
+    // The service grants a lock even if a grant in the request's `holding` has ended. So the client
+    // must check that it still has the earlier locks.
     taken.forEach(Guard::check);
     if (taken.size() == resources.size()) {
       outcome.complete(new MultiGuard(session, taken));
@@ -65,7 +68,8 @@ final class MultiAcquisition extends Call<MultiGuard> {
   }
 
   /**
-   * The caller hears of it after the releases, so that its next try does not meet its own locks.
+   * Releases the locks, and only then tells the caller. Otherwise an immediate retry could find the
+   * locks still held by this call.
    */
   @Override
   void fail(Throwable error) {
@@ -80,7 +84,10 @@ final class MultiAcquisition extends Call<MultiGuard> {
     finishAfter(closed);
   }
 
-  /** A shutdown learns of a failed release from the keeper, so only the step's clean-up counts. */
+  /**
+   * Finishes after the releases, with the outcome of the last acquire's clean-up. A failed release
+   * need not be reported here, because a shutdown learns of it from the keeper.
+   */
   private void finishAfter(CompletableFuture<Void> closed) {
     Futures.always(closed, () -> Futures.step(finished, step.finished, finished::complete));
   }

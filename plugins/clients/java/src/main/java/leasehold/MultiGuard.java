@@ -10,7 +10,10 @@ import java.util.concurrent.Executor;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Consumer;
 
-/** Several locks that are held together, and are lost as soon as one is. Any thread may use it. */
+/**
+ * Several locks that are held together, from {@link Client#lockAll}. Each has its own {@link Guard}
+ * and token. The set counts as lost as soon as any of its locks is lost. Any thread may use it.
+ */
 public final class MultiGuard implements AutoCloseable {
   private record Release(Guard guard, CompletableFuture<Void> done) {}
 
@@ -22,15 +25,18 @@ public final class MultiGuard implements AutoCloseable {
     this.guards = List.copyOf(guards);
   }
 
-  /** The guards in the order in which they were taken. Fence them in that order too. */
+  /**
+   * The guards in the order in which the locks were taken. Show their tokens to storage in this
+   * order too.
+   */
   public List<Guard> guards() {
     return guards;
   }
 
   /**
-   * The guard of one lock, which has its token.
+   * The guard of one lock, from which you get that lock's token.
    *
-   * @throws IllegalArgumentException if the request did not name it
+   * @throws IllegalArgumentException if the request did not name the lock
    */
   public Guard get(String resource) {
     for (Guard guard : guards) {
@@ -62,7 +68,8 @@ public final class MultiGuard implements AutoCloseable {
   }
 
   /**
-   * Calls back once, on another thread, at the first loss. The other locks stay until the close.
+   * Calls the callback once, on another thread, when the first lock is lost. The other locks stay
+   * held until this guard is closed.
    */
   public void onLost(Consumer<? super LockLostException> callback) {
     Objects.requireNonNull(callback, "callback");
@@ -81,7 +88,7 @@ public final class MultiGuard implements AutoCloseable {
     guards.forEach(Guard::interruptOnLoss);
   }
 
-  /** Frees every lock as {@link Guard#close} does, and then throws if one was lost. */
+  /** Releases every lock as {@link Guard#close} does, and then throws if any of them was lost. */
   @Override
   public void close() {
     List<Release> releases = beginClose(session.releasingCaller());
@@ -94,6 +101,7 @@ public final class MultiGuard implements AutoCloseable {
     return closeOn(session.workers.completions(), session.releasingCaller());
   }
 
+  /** Releases every lock without blocking. {@code delivery} completes the returned future. */
   CompletableFuture<Void> closeOn(Executor delivery, Caller caller) {
     List<Release> releases = beginClose(caller);
     return endOf(releases).thenRunAsync(() -> finishClose(releases), delivery);

@@ -10,25 +10,25 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executor;
 
 /**
- * The request for several locks, all or none. The clients of all languages take them in the same
- * order, so such requests do not deadlock with each other. Each setter changes the request, and
- * returns it.
+ * The request for several locks, all or none. The client takes them one after another, sorted by
+ * name. The clients of all languages use the same order, so such requests do not deadlock with each
+ * other. Each setter changes this request, and returns it.
  */
 public final class MultiLockRequest {
   /** Work under several locks. */
   @FunctionalInterface
   public interface Task<E extends Exception> {
-    /** Does the work. */
+    /** Does the work while the locks are held. The client releases them afterwards. */
     void run(MultiGuard guards) throws E;
   }
 
-  /** The earlier locks are idle while a later one is awaited, so the list stays short. */
+  /** The limit is low, because the locks already taken block others while the next is awaited. */
   private static final int RESOURCES_MAX = 16;
 
   private final Session session;
   private final List<String> resources;
 
-  /** Checks and keeps the options. */
+  /** Validates and stores the options that all locks share. This request itself is never sent. */
   private final LockRequest each;
 
   MultiLockRequest(Session session, Collection<String> names) {
@@ -51,7 +51,10 @@ public final class MultiLockRequest {
     return this;
   }
 
-  /** How long to wait for all locks together. After that, each remaining one is tried once. */
+  /**
+   * Sets how long to wait for all locks together. When that time is over, each remaining lock is
+   * still tried once, without a wait.
+   */
   public MultiLockRequest waitUpTo(Duration wait) {
     each.waitUpTo(wait);
     return this;
@@ -88,9 +91,10 @@ public final class MultiLockRequest {
   }
 
   /**
-   * Takes each lock as {@link LockRequest#acquire()} does. A failure or an interrupt frees all.
+   * Takes each lock as {@link LockRequest#acquire()} does. After a failure or an interrupt, the
+   * locks that were already taken are released.
    *
-   * @throws LockLostException if one is lost before the last is granted
+   * @throws LockLostException if a lock is lost before the last one is granted
    */
   public MultiGuard acquire() throws InterruptedException {
     Acquisition.Options options = each.blockingOptions();

@@ -4,10 +4,11 @@ import java.util.Map;
 import javax.net.ssl.SSLContext;
 
 /**
- * What the connections of a client share.
+ * The threads and the settings that all HTTP requests of one client share.
  *
+ * @param silentSockets watches the sockets of requests that bypass the JDK's HttpClient
  * @param proxy null for direct connections
- * @param headers the application's own, for every request
+ * @param headers the headers that the application adds to every request
  */
 record Network(
     EventLoop loop,

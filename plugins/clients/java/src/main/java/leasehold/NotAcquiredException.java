@@ -3,16 +3,19 @@ package leasehold;
 import java.time.Duration;
 import java.util.List;
 
-/** The lock is held, the wait is over or would deadlock, or the service shed the request. */
+/**
+ * The lock was not granted: it is held, the wait has timed out or would deadlock, or the service
+ * has shed the request because of load. {@link #code} tells these cases apart.
+ */
 public final class NotAcquiredException extends LeaseholdException {
   private static final long serialVersionUID = 1;
 
-  /** An error with the code {@code held}. */
+  /** Makes an exception with the code {@code held}. */
   public NotAcquiredException(String message) {
     this(message, Problem.of(Problem.HELD));
   }
 
-  /** An error with all that the service can say about it. */
+  /** Makes an exception with the given {@link #code}, {@link #holders} and {@link #retryAfter}. */
   public NotAcquiredException(
       String message, String code, List<String> holders, Duration retryAfter) {
     this(message, Problem.of(code, holders, Millis.of("retryAfter", retryAfter, 0)));
@@ -22,7 +25,9 @@ public final class NotAcquiredException extends LeaseholdException {
     super(message, problem, null);
   }
 
-  /** The client ids of the first holders. */
+  /**
+   * The client ids of the lock's holders. Of many holders, the service names only the first few.
+   */
   public List<String> holders() {
     return problem().holders();
   }

@@ -4,7 +4,10 @@ import java.util.List;
 import java.util.Locale;
 import java.util.Map;
 
-/** A renewal or a release that the keeper sends. */
+/**
+ * A renewal or a release of one grant. The {@link Keeper} sends it alone or in a batch with others,
+ * and gets an {@link Outcome} for it.
+ */
 record Operation(Kind kind, Grant grant) {
   enum Kind {
     RENEW,
@@ -13,20 +16,30 @@ record Operation(Kind kind, Grant grant) {
 
   sealed interface Outcome {}
 
+  /** The lock is valid for this long, counted from when the request was sent. */
   record Renewed(long validForMs) implements Outcome {}
 
   record Released() implements Outcome {}
 
-  /** The operation was in a refused batch, which says nothing about its grant. */
+  /** A gateway or a node refused the whole batch, which says nothing about this grant. */
   record Refused() implements Outcome {}
 
+  /**
+   * The operation has failed.
+   *
+   * @param cause the error of the whole request, or null if the service refused just this operation
+   */
   record Failed(String message, Problem problem, Throwable cause) implements Outcome {
-    /** The failure of a whole request says nothing about a grant, so its code is dropped. */
+    /**
+     * The outcome for each operation of a request that failed as a whole. The error's code is
+     * dropped, because it is not about this grant, and must not end the lock.
+     */
     static Failed ofRequest(Throwable error) {
       long retryAfterMs = Problem.in(error).retryAfterMs();
       return new Failed(error.getMessage(), Problem.of("", List.of(), retryAfterMs), error);
     }
 
+    /** Whether Leasehold itself answered. It is false after a timeout or a gateway's error page. */
     boolean isFromLeasehold() {
       return cause == null || !Problem.in(cause).code().isEmpty();
     }
@@ -51,7 +64,8 @@ record Operation(Kind kind, Grant grant) {
 
   Outcome readSuccess(Json body) {
     if (kind == Kind.RENEW) {
-      // The answer to an acquire has a validity too, and must not pass for a renewal.
+      // A faulty proxy may deliver the answer to somebody's acquire, which has a validity too.
+      // Taking it for a renewal would keep the guard valid while the lock expires.
       if (body.get("token").value() instanceof Long token && token != grant.token()) {
         throw AttemptFailure.ofMismatch();
       }

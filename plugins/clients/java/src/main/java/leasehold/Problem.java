@@ -4,7 +4,18 @@ import java.util.List;
 import java.util.Objects;
 import java.util.Set;
 
-/** An error as the service describes it. A field that it has left out is empty or zero. */
+/**
+ * An error response of the service, and the rules for what it means to the client. A field that the
+ * service has left out is empty or zero. docs/api.md lists the codes.
+ *
+ * @param code the kind of error, such as {@code held}
+ * @param detail the message for people
+ * @param reason a finer cause within the code, such as {@code queue_full}
+ * @param how how a grant has ended, such as {@code expired}
+ * @param policy the policy that caused the error
+ * @param holders the client ids of the lock's holders
+ * @param retryAfterMs how long the service asks the client to wait before a retry
+ */
 record Problem(
     String code,
     String detail,
@@ -15,7 +26,7 @@ record Problem(
     long retryAfterMs) {
   static final Problem NONE = of("");
 
-  // Codes are no enum, because a newer service may add some.
+  // The codes are strings and not an enum, because a newer service may add codes.
   static final String HELD = "held";
   static final String WAIT_TIMEOUT = "wait_timeout";
   static final String WOULD_DEADLOCK = "would_deadlock";
@@ -25,14 +36,24 @@ record Problem(
   static final String NOT_FOUND = "not_found";
   static final String SHED = "shed";
 
-  // NOT_FOUND ends no grant, because a renewal or a release gets it only at a wrong route.
+  /**
+   * The codes which say that a grant is gone. {@code not_found} is not among them, because a
+   * renewal or a release gets it only from a wrong route, while the grant may still exist.
+   */
   private static final Set<String> ENDED = Set.of(GRANT_ENDED, "lease_ended", NOT_HOLDER);
+
+  /** The codes with which a node says that it cannot serve, although another node may. */
   private static final Set<String> OTHER_SERVER =
       Set.of("no_leader", "outcome_unknown", "shutting_down", "not_ready", "storage_full");
+
+  /** The reasons which say that a policy crashed or hit a limit, or has blocked this caller. */
   private static final Set<String> POLICY_FAILURES =
       Set.of("trap", "cpu", "memory", "stack", "bad_value", "held_back");
 
-  /** The advice for a full queue is a prediction, and far too long once a slow holder has left. */
+  /**
+   * Caps the pause after a refusal because the lock's queue is full. The service's advice is only a
+   * prediction, and the waiter would sleep on while the lock is free if a slow holder leaves.
+   */
   private static final long QUEUE_FULL_PAUSE_MAX_MS = 5_000;
 
   static Problem of(String code) {
@@ -64,7 +85,7 @@ record Problem(
         retryAfterMs);
   }
 
-  /** How long a waiter that was shed stays away. */
+  /** How long to pause before a retry, after the service has shed the request because of load. */
   long shedPauseMs() {
     return reason.equals("queue_full")
         ? Math.min(retryAfterMs, QUEUE_FULL_PAUSE_MAX_MS)
@@ -75,7 +96,9 @@ record Problem(
     return code.equals(HELD) || code.equals(WAIT_TIMEOUT);
   }
 
-  /** A call that only tries answers "not free" for it, and throws nothing. */
+  /**
+   * Whether {@code tryAcquire} and {@code runIfFree} report this as "not free" instead of throwing.
+   */
   boolean endsTry() {
     return meansNotFree() || code.equals(WOULD_DEADLOCK);
   }
@@ -84,7 +107,9 @@ record Problem(
     return ENDED.contains(code);
   }
 
-  /** Whether a request that went alone shows its grant's end. */
+  /**
+   * Whether the error of a request for one lock says that its grant has ended or is about to end.
+   */
   boolean isAboutGrant() {
     return isDraining() || endsGrant();
   }
@@ -102,7 +127,10 @@ record Problem(
     return OTHER_SERVER.contains(code);
   }
 
-  /** A policy has failed on this very request. Repeats would get the caller held back. */
+  /**
+   * Whether a policy has failed on this request. The client must not retry, because the service
+   * blocks a caller whose requests keep making a policy fail.
+   */
   boolean isPolicyFailure() {
     return POLICY_FAILURES.contains(reason);
   }

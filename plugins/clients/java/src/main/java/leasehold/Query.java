@@ -3,7 +3,10 @@ package leasehold;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executor;
 
-/** A call that leaves nothing to clean up if it fails: a read, or a release by token. */
+/**
+ * A call that sends one request, with the transport's retries, and returns its answer: a read, or a
+ * release by token. Unlike an acquire, it leaves nothing to clean up if it fails.
+ */
 final class Query<T> extends Call<T> {
   private final Service.Source<T> source;
 

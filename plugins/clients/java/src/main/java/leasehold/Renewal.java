@@ -3,32 +3,44 @@ package leasehold;
 import java.util.Optional;
 
 /**
- * The state machine of one grant. It reads no clock and sends nothing: the {@link Keeper} passes
- * the time in, and asks what is due. docs/client-design.md has the rules.
+ * The state machine of one grant: how long it is valid, and when it must be renewed or released. It
+ * reads no clock and sends nothing: the {@link Keeper} passes the time in, and asks what is due.
+ * docs/client-design.md has the rules, which all clients share.
  *
  * <p>{@link State} says how the renewals are going, and {@link Phase} says why the client still
- * keeps the grant. The work may rely on the lock only in the phase {@code HELD}.
+ * keeps the grant. The work, which is the application's code under the lock, may rely on the lock
+ * only in the phase {@code HELD}. A grant can have a maximum hold time, after which it is lost, and
+ * an at-least time, before which it is not released. Both count from the arrival of the grant.
  *
- * <p>A validity counts from when its request was sent, on the clock that has run furthest. So it
- * ends before the service can give the lock to somebody else, however late the answer came. Each
- * question of the guard first calls {@link #advance}, so no loss depends on a timer. No step leads
- * back to {@code HELD}, because the work may already have been told to stop.
+ * <p>The validity is the time for which the service has promised the lock. It counts from when the
+ * request was sent, on the clock that has run furthest. So it ends before the service can give the
+ * lock to somebody else, however late the answer came. Whenever the guard asks for the state,
+ * {@link #advance} runs first, so noticing a loss does not depend on a timer. No step leads back to
+ * {@code HELD}, because the work may already have been told to stop.
  */
 final class Renewal {
-  /** The validity ends this much early, so that the report of a loss is not late. */
+  /** The client ends a validity this much early, so that its report of a loss is not late. */
   static final long LEAD_MS = 50;
 
-  /** The time that work gets to stop after the longest hold, before its grant is released. */
+  /** After the maximum hold time, the work gets this long to stop before its grant is released. */
   static final long GRACE_MS = 1_000;
 
-  // Each share is a part of the TTL.
+  /** A renewal is due when the validity that is left has fallen to this share of the TTL. */
   private static final double RENEW_AT_SHARE = 2.0 / 3;
+
+  /** After a long wait, a new grant with less than this share of the TTL left is renewed first. */
   private static final double BEGIN_WITH_SHARE = 3.0 / 5;
+
+  /** A renewal may be sent this share of the TTL early, if it can join another lock's request. */
   private static final double EARLY_SHARE = 1.0 / 10;
+
+  /** With less than this share of the TTL left, an unanswered renewal is retried by itself. */
   private static final double ALONE_BELOW_SHARE = 1.0 / 2;
+
+  /** The longest backoff after a failed renewal, as a share of the TTL. */
   private static final double BACKOFF_SHARE = 1.0 / 20;
 
-  /** Several retries fit into an election, whatever the TTL. */
+  /** Caps the backoff for long TTLs, so that several retries fit into the election of a leader. */
   private static final long BACKOFF_MAX_MS = 300;
 
   enum State {
@@ -51,13 +63,13 @@ final class Renewal {
     HELD,
     /** The client is closing. The work was told to stop, and the grant is renewed until it has. */
     STOPPING,
-    /** The longest hold is over. The grant is released soon, even if the work hangs. */
+    /** The maximum hold time is over. The grant is released soon, even if the work hangs. */
     HELD_TOO_LONG,
     /** The work has ended, and the grant is kept until its at-least time. */
     LINGERING,
     /** The release is under way. */
     RELEASING,
-    /** The keeper lets go of the grant. Unless it has ended, the end of the work releases it. */
+    /** The keeper forgets the grant. If the grant has not ended, closing the guard releases it. */
     DROPPED
   }
 
@@ -74,10 +86,13 @@ final class Renewal {
   private Operation.Failed lastFailure;
   private Loss loss;
   private Moment heldTooLongSince;
+
+  /** When the newest renewal was sent. The outcomes of older attempts count only in some cases. */
   private Moment lastAttempt;
+
   private long earlyMs;
 
-  // Both spans count from the sending of the last request that was confirmed.
+  // `sent` is when the last confirmed request was sent. The two spans below it count from then.
   private Moment sent;
   private long validForMs;
   private long nextAttemptAfterMs;
@@ -130,7 +145,9 @@ final class Renewal {
     return phase != Phase.RELEASING && phase != Phase.DROPPED;
   }
 
-  /** Whether only its at-least time keeps the grant. After that time its release is due. */
+  /**
+   * Whether the work has ended, and the grant is kept only because its at-least time is not over.
+   */
   boolean isKeptForAtLeast(Moment now) {
     return phase == Phase.LINGERING && untilReleaseMs(now) > 0;
   }
@@ -139,7 +156,10 @@ final class Renewal {
     this.atLeastMs = atLeastMs;
   }
 
-  /** Lets time pass. A loss is final, whatever the clocks and the answers say later. */
+  /**
+   * Loses the lock if its maximum hold time or its validity has ended. A loss is final, whatever
+   * the clocks and the answers say later.
+   */
   void advance(Moment now) {
     if (isRenewedForWork() && holdLeftMs(now) <= 0) {
       heldTooLongSince = now;
@@ -155,7 +175,8 @@ final class Renewal {
   }
 
   private String whyExpired(Moment now) {
-    // The clocks differ by a few milliseconds even without a jump.
+    // Blame the wall clock only if the other clocks leave clearly more time, because the clocks
+    // differ by a few milliseconds even without a jump.
     if (validForMs - now.sinceWithoutWall(sent) > LEAD_MS) {
       return "the wall clock has jumped past the end of its validity, as it does when a test moves"
           + " the clock or the machine was suspended";
@@ -180,7 +201,10 @@ final class Renewal {
     return isRenewedForWork() ? Math.min(validityLeftMs(now), holdLeftMs(now)) : Millis.FOR_EVER;
   }
 
-  /** The time until an operation is due. */
+  /**
+   * The time until a renewal or the release is due. If the grant only waits for its release, it is
+   * renewed only if it would otherwise expire before that.
+   */
   long untilOperationMs(Moment now) {
     if (!needsTimer()) {
       return Millis.FOR_EVER;
@@ -197,18 +221,23 @@ final class Renewal {
     return lastsUntilRelease ? untilReleaseMs : Math.min(untilRenewalMs, untilReleaseMs);
   }
 
-  /** How much too early a renewal may join a request, so that many locks come to share few. */
+  /** How long before it is due the renewal may join a request that is sent for other locks. */
   long earlyMs() {
     return isRenewedForWork() && state == State.CONFIRMED ? earlyMs : 0;
   }
 
-  /** The time until a retry goes alone, because a gateway may be failing every batch. */
+  /**
+   * The time until retries are sent outside a batch, because a gateway may be failing every batch.
+   * It is endless unless the last attempt got no answer from Leasehold.
+   */
   long untilAloneMs(Moment now) {
     boolean isUnanswered = isFailing() && !lastFailure.isFromLeasehold();
     return isUnanswered ? validityLeftMs(now) - ofTtl(ALONE_BELOW_SHARE) : Millis.FOR_EVER;
   }
 
-  /** Whether the answer to a renewal that was asked for then could still extend the validity. */
+  /**
+   * Whether the answer to a renewal that was sent at {@code asked} could still extend the validity.
+   */
   boolean canGainFrom(Moment asked) {
     return needsTimer() && asked.steady() > sent.steady();
   }
@@ -221,14 +250,15 @@ final class Renewal {
     }
     state = State.SENDING;
     lastAttempt = now;
-    // The attempt ends or is overdue sooner, unless an OutOfMemoryError swallows that news.
+    // The attempt's outcome or timeout comes sooner, and replaces this time. This is the fallback
+    // for an OutOfMemoryError that drops the callback, after which nothing would renew the lock.
     nextAttemptAfterMs = now.since(sent) + Math.max(1, ttlMs / 4);
     return Operation.Kind.RENEW;
   }
 
   /**
-   * Takes the outcome of a renewal. Attempts overlap, so outcomes come in any order. The jitter,
-   * from 0 to 1, spreads the retries of clients.
+   * Applies the outcome of a renewal that was sent at {@code asked}. Attempts overlap, so outcomes
+   * come in any order. The jitter, from 0 to 1, spreads the retries of different clients.
    */
   void onOutcome(Operation.Outcome outcome, Moment asked, Moment now, double jitter) {
     advance(now);
@@ -242,7 +272,7 @@ final class Renewal {
     } else if (outcome instanceof Operation.Failed failed) {
       onFailed(failed, now, jitter);
     } else {
-      // The batch was refused, and a smaller request may pass at once.
+      // The request for several locks was refused, and a smaller request may pass at once.
       nextAttemptAfterMs = now.since(sent);
     }
     if (isRenewable() && (isNewest || state == State.BACKOFF)) {
@@ -250,7 +280,9 @@ final class Renewal {
     }
   }
 
-  /** If this leads to {@link Phase#RELEASING}, the caller must release the grant. */
+  /**
+   * Notes that the work has ended. If the phase is then {@code RELEASING}, the keeper must release.
+   */
   void endWork(Moment now) {
     advance(now);
     hasWorkEnded = true;
@@ -270,17 +302,22 @@ final class Renewal {
     phase = hasWorkEnded ? Phase.LINGERING : Phase.HELD_TOO_LONG;
   }
 
-  /** The refusal of a release may be the first news that the work ran without the lock. */
+  /**
+   * Applies a failed release. If the service says that the grant had already ended, this may be the
+   * first sign that the work ran without the lock, so it is recorded as a loss.
+   */
   void onReleaseFailed(Problem problem, Moment now) {
     state = problem.endsGrant() ? State.ENDED : State.EXPIRED;
     phase = Phase.DROPPED;
-    // An expiry after the validity has come after the work too.
+    // The work ended within the validity, or a loss is recorded already. So if the validity is over
+    // by now, an expiry may have happened while the release was on its way, and is no loss.
     boolean cameAfterWork = problem.isExpiry() && validityLeftMs(now) <= 0;
     if (problem.endsGrant() && !cameAfterWork && loss == null) {
       loss = new Loss(problem.detail(), problem, null);
     }
   }
 
+  /** Reports the lock as lost because the client is closing. Renewals go on until the work ends. */
   void stopWork() {
     if (phase == Phase.HELD) {
       lose(Phase.STOPPING, new Loss("the client is closed", Problem.NONE, null));
@@ -294,7 +331,11 @@ final class Renewal {
     }
   }
 
-  /** Whether an older attempt's outcome matters. A passing failure does not: its retry has left. */
+  /**
+   * Whether the outcome of an attempt still matters although a newer attempt has been sent. The end
+   * of the grant does, and so does a longer validity. A temporary failure does not, because the
+   * newer attempt is its retry.
+   */
   private boolean isStillNews(Operation.Outcome outcome, Moment asked) {
     return outcome instanceof Operation.Failed failed
         ? failed.problem().endsGrant() || failed.problem().isDraining()
@@ -326,7 +367,7 @@ final class Renewal {
     } else {
       long longestMs = Math.min(ofTtl(BACKOFF_SHARE), BACKOFF_MAX_MS);
       long backoffMs = Math.round(longestMs * (1 + jitter) / 2);
-      // Longer advice would use up the validity.
+      // The service may ask for a pause. Obeying a longer one would leave no time for the retry.
       long advisedMs = Math.min(problem.retryAfterMs(), validityLeftMs(now) / 2);
       nextAttemptAfterMs = now.since(sent) + backoffMs + advisedMs;
     }
@@ -356,9 +397,12 @@ final class Renewal {
   }
 
   /**
-   * No work relies on a lingering grant, so it needs no margin for clock drift. A renewal for the
-   * margin's sake would do harm: if the process then ended, the grant would stay well beyond its
-   * at-least time, and a ShedLock job would miss its next tick.
+   * How long the service will keep the grant, with its margin for clock drift added back. That
+   * margin is about a tenth of the TTL, and so a ninth of the validity.
+   *
+   * <p>No work relies on a lingering grant, so it needs no margin. A renewal for the margin's sake
+   * would do harm: if the process then ended, the grant would stay well beyond its at-least time,
+   * and a scheduled job would miss its next run.
    */
   private long leftWithoutMarginMs(Moment now) {
     long withoutMarginMs = Math.min(validForMs + validForMs / 9, ttlMs);
@@ -374,7 +418,8 @@ final class Renewal {
     if (phase != Phase.HELD_TOO_LONG) {
       return atLeastLeftMs;
     }
-    // The work can stop only once it is told, and a step of the wall clock gives it no time.
+    // The grace time counts from the report of the loss, because only then can the work stop. It
+    // uses the steady clock, because a jump of the wall clock gives the work no time to run.
     return Math.max(atLeastLeftMs, heldTooLongSince.steady() + GRACE_MS - now.steady());
   }
 }

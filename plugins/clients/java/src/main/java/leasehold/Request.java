@@ -9,22 +9,29 @@ import java.util.OptionalInt;
 import java.util.TreeMap;
 import java.util.stream.IntStream;
 
-/** A call of the HTTP API, and the check of its answer. */
+/**
+ * A request of the service's HTTP API. Each record below is one kind of request: it gives the path
+ * and the JSON body, and reads the response into a {@code T}. {@link Attempt} does the sending.
+ * docs/api.md describes the routes.
+ *
+ * <p>Reading also checks that the response fits the request, for example that a grant names the
+ * lock that was asked for. Otherwise a faulty proxy or cache could hand one caller another's grant.
+ */
 sealed interface Request<T> {
   String BATCH_PATH = "/v1/batch";
 
   String path();
 
-  /** A request without a body is a GET. */
+  /** The fields of the JSON body. A request without fields is a GET, and any other is a POST. */
   default Map<String, Object> body() {
     return Map.of();
   }
 
   /**
-   * Reads an answer with the status 200.
+   * Reads the body of a response with the status 200.
    *
-   * @throws Json.Malformed if it lacks the fields of the route
-   * @throws AttemptFailure if it answers another request
+   * @throws Json.Malformed if the body lacks the fields of this route
+   * @throws AttemptFailure if the body answers another request
    */
   T read(Json answer);
 
@@ -33,25 +40,44 @@ sealed interface Request<T> {
     return "";
   }
 
-  /** How long the service may keep silent on purpose. */
+  /** How long the request may wait for a lock. The server stays silent for that time. */
   default long waitMs() {
     return 0;
   }
 
-  /** The answer to give if the route is refused. If it is empty, such a refusal is a failure. */
+  /**
+   * The answer to use if a gateway does not pass this route, so that the sender can fall back on
+   * other routes. If it is empty, there is no fallback, and the attempt fails.
+   */
   default Optional<T> withoutRoute() {
     return Optional.empty();
   }
 
-  /** What every repeat of an acquire has in common, and so have the acquires of several locks. */
+  /**
+   * The settings of an acquire that stay the same in every repeat, and for each lock of a call for
+   * several locks. {@code permits} is empty unless the lock is a semaphore.
+   */
   record Terms(
       String clientId, Mode mode, long ttlMs, Map<String, String> metadata, OptionalInt permits) {}
 
-  /** One part of a wait. */
+  /**
+   * The wait of one request. A long wait is sent in parts, because proxies cut silent requests.
+   *
+   * @param keepsPlace whether another part follows, so that the service keeps the waiter's place in
+   *     the queue when this part times out
+   * @param shedsEarly whether the service should refuse at once if it expects the wait to time out
+   */
   record Wait(long ms, boolean keepsPlace, boolean shedsEarly) {
     static final Wait NONE = new Wait(0, false, false);
   }
 
+  /**
+   * Asks for a lock.
+   *
+   * @param requestId lets the service recognise a repeat, which then gets the same grant or the
+   *     same place in the queue
+   * @param holding the locks that the caller keeps while it waits, for the detection of deadlocks
+   */
   record Acquire(String resource, Terms terms, String requestId, Wait part, List<Grant> holding)
       implements Request<Grant> {
     @Override
@@ -106,7 +132,10 @@ sealed interface Request<T> {
           resource, clientId, terms.mode(), token, ttlMs, validForMs, readSlot(answer));
     }
 
-    /** A grant without a slot would be a shared lock that has no limit. */
+    /**
+     * Reads the number of a semaphore's permit. A grant without a valid number is rejected, because
+     * it would be an ordinary shared lock, with no limit on the holders.
+     */
     private OptionalInt readSlot(Json answer) {
       if (terms.permits().isEmpty()) {
         return OptionalInt.empty();
@@ -120,6 +149,7 @@ sealed interface Request<T> {
     }
   }
 
+  /** Reads a lock's live grants, and then the newest grants that have ended. */
   record ReadRecent(String resource) implements Request<List<RecentGrant>> {
     @Override
     public String path() {
@@ -138,6 +168,7 @@ sealed interface Request<T> {
     }
   }
 
+  /** The items of a response from {@code /v1/grants}, which must all be grants of this lock. */
   private static List<Json> grantsOf(String resource, Json page) {
     page.required("items", List.class);
     List<Json> items = page.list("items");
@@ -149,6 +180,7 @@ sealed interface Request<T> {
     return items;
   }
 
+  /** Reads a lock's exclusive holder, which is the leader if the lock is used for an election. */
   record ReadLeader(String resource) implements Request<Optional<Leader>> {
     @Override
     public String path() {
@@ -173,8 +205,10 @@ sealed interface Request<T> {
   }
 
   /**
-   * Its answer is the time in milliseconds between a grant and the one before, by the service's
-   * clock. It is endless for the first grant, and 0 if somebody else has had the lock since.
+   * Reads how many milliseconds before this grant the lock's previous grant was made, by the
+   * service's clock. {@code runIfFree} uses that gap to see whether another machine has just run
+   * the job. The answer is {@code Long.MAX_VALUE} if there is no previous grant. It is 0 if this
+   * grant is not the newest, because somebody else has then had the lock since.
    */
   record ReadGap(Grant grant) implements Request<Long> {
     @Override
@@ -195,7 +229,10 @@ sealed interface Request<T> {
     }
   }
 
-  /** Its answer is false if a gateway lacks the route. */
+  /**
+   * Gives up an acquire whose outcome is unknown: the service ends the wait or the grant that has
+   * this request id. The answer is true, or false if a gateway does not pass the route.
+   */
   record Withdraw(String resource, String clientId, String requestId) implements Request<Boolean> {
     @Override
     public String path() {
@@ -212,7 +249,7 @@ sealed interface Request<T> {
       if (!answer.required("request_id", String.class).equals(requestId)) {
         throw AttemptFailure.ofMismatch();
       }
-      // A gateway that mirrors the request has the id, but not this.
+      // A gateway that echoes the request's body would pass the check above, but lacks this field.
       answer.required("was", String.class);
       return true;
     }
@@ -223,7 +260,7 @@ sealed interface Request<T> {
     }
   }
 
-  /** Its answer says whether the request was still in line. */
+  /** Takes an acquire out of its lock's queue. The answer says whether it was still queued. */
   record CancelWait(String clientId, String requestId) implements Request<Boolean> {
     @Override
     public String path() {
@@ -241,7 +278,7 @@ sealed interface Request<T> {
     }
   }
 
-  /** Its answer is false for a repeat. */
+  /** Releases the grant with this token. The answer is false if it had been released before. */
   record Release(String resource, long token) implements Request<Boolean> {
     Release(Grant grant) {
       this(grant.resource(), grant.token());
@@ -258,7 +295,7 @@ sealed interface Request<T> {
 
     @Override
     public Map<String, Object> body() {
-      // With a client id, the service would refuse the grant of another process.
+      // The client id is left out, or the service would refuse to release another process's grant.
       return Map.of("resource", resource, "token", token);
     }
 
@@ -268,7 +305,11 @@ sealed interface Request<T> {
     }
   }
 
-  /** The calls that {@link Combiner} sends together. Its answer is empty if it is refused. */
+  /**
+   * A batch of the {@link Combiner}: acquires and releases of different callers, each of which
+   * succeeds or fails by itself. The answer has one result for each operation, or is empty if a
+   * gateway or a node has refused the batch.
+   */
   record Independent(List<Map<String, Object>> operations) implements Request<List<Json>> {
     @Override
     public String path() {
@@ -277,7 +318,7 @@ sealed interface Request<T> {
 
     @Override
     public Map<String, Object> body() {
-      // The map is sorted, because the service reads the kind of a batch before its operations.
+      // The service must read "independent" before "operations", and sorting puts it first.
       return new TreeMap<>(Map.of("independent", true, "operations", operations));
     }
 
@@ -293,7 +334,11 @@ sealed interface Request<T> {
     }
   }
 
-  /** The renewals and releases that {@link Keeper} sends together. A single one goes alone. */
+  /**
+   * The renewals and releases that the {@link Keeper} sends together. Several go as a batch. A
+   * single operation "goes alone", to its own route, which works even if a gateway refuses batches.
+   * The answer has one outcome for each operation.
+   */
   record Upkeep(List<Operation> operations) implements Request<List<Operation.Outcome>> {
     boolean goesAlone() {
       return operations.size() == 1;

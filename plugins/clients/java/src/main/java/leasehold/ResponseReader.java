@@ -14,7 +14,11 @@ import java.util.TreeMap;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
-/** Reads the one response of a {@link SocketTransfer}. */
+/**
+ * Parses one HTTP/1.1 response from a blocking stream, for a {@link SocketTransfer}, which bypasses
+ * the JDK's HttpClient. It skips interim (1xx) responses, and reads a body that is chunked, has a
+ * length, or ends with the connection. Malformed or oversized input causes a ProtocolException.
+ */
 final class ResponseReader {
   private static final Pattern STATUS_LINE = Pattern.compile("(?s)HTTP/1\\.[01] (\\d{3})( .*)?");
 
@@ -33,7 +37,10 @@ final class ResponseReader {
     return new Response(head.status(), head.headers(), readBody(head));
   }
 
-  /** Reads no byte beyond the headers. */
+  /**
+   * Reads the status line and the headers, and no further byte. After a proxy's answer to CONNECT,
+   * the following bytes belong to TLS.
+   */
   Response readHead() throws IOException {
     Matcher status = STATUS_LINE.matcher(readLine());
     require(status.matches(), "the response is not HTTP");
@@ -90,6 +97,7 @@ final class ResponseReader {
     return bytes;
   }
 
+  /** Counts bytes against the size limit, which covers the headers and the body together. */
   private void spend(int count) throws ProtocolException {
     require(count >= 0 && count <= bytesLeft, Response.TOO_LARGE);
     bytesLeft -= count;

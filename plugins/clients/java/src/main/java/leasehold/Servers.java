@@ -11,7 +11,26 @@ import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 
-/** Chooses the server to ask: the leader if it is known, and none that has just failed. */
+/**
+ * Chooses the server for the next request. The client stays with the {@code current} server until
+ * that fails, or forwards a request and so shows that it is not the cluster's leader. It then takes
+ * the next server that has not failed recently. So it tends towards the leader. Only the event loop
+ * uses this class.
+ *
+ * <p>A frozen server sends nothing, and neither does a healthy server while a request waits for a
+ * lock. So a client with several servers tells the two apart, by the rules of "A frozen leader" in
+ * docs/client-design.md:
+ *
+ * <ul>
+ *   <li>A server is quiet if it has open attempts and has answered nothing for
+ *       {@link #QUIET_AFTER_MS}. The client then probes it with a request for {@code /livez}.
+ *   <li>If the probe times out, the waits at that server are ended, and the transport repeats them
+ *       at another server.
+ *   <li>While the probe is unanswered, the client asks the other servers how long ago the leader
+ *       changed. If it changed during the silence, all attempts at the quiet server are ended and
+ *       repeated. A cluster replaces a frozen leader sooner than those attempts would time out.
+ * </ul>
+ */
 final class Servers {
   /** How long the search for the leader passes over a server that has failed. */
   private static final long AVOID_FOR_MS = 30_000;
@@ -19,10 +38,14 @@ final class Servers {
   /** A server is probed after this silence, which is shorter than the election of a new leader. */
   private static final long QUIET_AFTER_MS = 350;
 
-  /** A probe's time-out. It and the silence fit into the 3 s that a place outlives its node. */
+  /**
+   * A probe's timeout. It is short, so that a waiter moves before it loses its place in the queue.
+   */
   private static final long PROBE_MS = 1_000;
 
-  /** While a probe is unanswered, another server is asked this often who leads. */
+  /**
+   * While a probe is unanswered, one other server is asked this often whether the leader changed.
+   */
   private static final long ASK_EVERY_MS = 100;
 
   private static final long NEVER = Long.MIN_VALUE;
@@ -38,9 +61,16 @@ final class Servers {
     private long failedAtMs = Moment.steadyMs() - AVOID_FOR_MS;
     private boolean isFailing;
     private long heardAtMs = NEVER;
+
+    /**
+     * When the silence began: at the last response, when the first open attempt began, or when a
+     * probe last failed other than by a timeout, whichever is latest.
+     */
     private long silentSinceMs;
 
-    /** The last question that this server was asked while another one was quiet. */
+    /**
+     * The last {@code /livez} request to this server while another was quiet. One is open at most.
+     */
     private CompletableFuture<Response> question = CompletableFuture.completedFuture(null);
 
     private Server(Endpoint endpoint) {
@@ -56,7 +86,9 @@ final class Servers {
       moveOnFrom(this);
     }
 
-    /** A server that has forwarded the request does not lead. */
+    /**
+     * Notes an answer. If the server forwarded the request, it is not the leader, so try another.
+     */
     void onAnswer(boolean wasForwarded) {
       if (isFailing) {
         network.loop().log().info(route.server + " is back");
@@ -68,7 +100,10 @@ final class Servers {
       }
     }
 
-    /** Has the server probed if it stays quiet during this attempt. One alarm serves all. */
+    /**
+     * Tracks an open attempt, so that the server is probed if it becomes quiet. One timer serves
+     * all attempts. A client with one server has nowhere else to go, and does not probe.
+     */
     void watch(Exchange attempt, CompletableFuture<Response> end) {
       if (count() == 1) {
         return;
@@ -97,14 +132,18 @@ final class Servers {
       return !attempts.isEmpty() && untilQuietMs() <= 0;
     }
 
-    /** See "A frozen leader" in docs/client-design.md. */
+    /**
+     * Probes the server if it is quiet, and otherwise sets the timer for when it could become
+     * quiet.
+     */
     private void probeIfQuiet() {
       if (attempts.isEmpty()) {
         nextProbe.clear();
       } else if (!isQuiet()) {
         nextProbe.set(untilQuietMs(), this::probeIfQuiet);
       } else {
-        // The time-out and the pause, in case a full heap swallows the outcome.
+        // `onProbed` replaces this timer. It keeps the probes going if an OutOfMemoryError drops
+        // that callback.
         nextProbe.set(probeMs + quietAfterMs, this::probeIfQuiet);
         CompletableFuture<Response> probe = getLivez();
         probe.whenComplete((response, error) -> onProbed(error));
@@ -118,19 +157,29 @@ final class Servers {
       return response;
     }
 
-    /** A wait is silent, and so is a frozen server. Other attempts have their own time-outs. */
+    /**
+     * Plans the next probe, and ends the open waits if the server is frozen or down. Other attempts
+     * are left to their own timeouts, which are short.
+     */
     private void onProbed(Throwable error) {
       if (!(error instanceof SocketTimeoutException)) {
-        // Any other failure comes at once, so the next probe must wait.
+        // Only a timeout is followed by the next probe at once. Any other outcome can come
+        // immediately, and the probes would run in a tight loop.
         silentSinceMs = Moment.steadyMs();
       }
       nextProbe.set(Math.max(untilQuietMs(), 0), this::probeIfQuiet);
-      // While the common pool is full, a wait may not learn by itself that its server has died.
+      // A refused connection counts too. HttpClient may report a wait's broken connection through
+      // the common ForkJoinPool, so the wait would not notice while the application keeps that
+      // busy.
       if (error instanceof SocketTimeoutException || error instanceof ConnectException) {
         List.copyOf(attempts).stream().filter(Exchange::isWait).forEach(Exchange::hangUp);
       }
     }
 
+    /**
+     * Asks the other servers for {@code /livez} in turn, until the probe has ended. One round is
+     * not enough, because they report the old leader until the election is over.
+     */
     private void askOthersDuring(CompletableFuture<?> probe, int turn) {
       Runnable askNext =
           () -> {
@@ -144,6 +193,10 @@ final class Servers {
       network.loop().unlessDone(probe, ASK_EVERY_MS, askNext);
     }
 
+    /**
+     * Moves this server's attempts to {@code other}, if its answer says that the leader changed
+     * during this server's silence. The frozen server was then most likely the old leader.
+     */
     private void leaveIfLeaderChanged(Server other, Response answer) {
       String ageMs = answer.header("Leasehold-Leader-Age-Ms").orElse("");
       long silenceMs = Moment.steadyMs() - (heardAtMs == NEVER ? silentSinceMs : heardAtMs);
@@ -161,7 +214,7 @@ final class Servers {
   private Server current;
   private boolean isAddressPlausible;
 
-  /** Tests change these two. */
+  // Tests change `probeMs` and `quietAfterMs`.
   long probeMs = PROBE_MS;
 
   long quietAfterMs = QUIET_AFTER_MS;
@@ -183,8 +236,9 @@ final class Servers {
   }
 
   /**
-   * Whether any attempt has ended otherwise than by a lasting failure. A wait is silent, so a
-   * standby may have reached Leasehold without an answer.
+   * Whether the configured addresses may lead to Leasehold: some attempt was answered, or failed in
+   * a way that can pass. It is false if the client has met only failures such as a bad certificate.
+   * A timeout counts as plausible, because a request that waits for a lock gets no answer either.
    */
   boolean isAddressPlausible() {
     return isAddressPlausible;

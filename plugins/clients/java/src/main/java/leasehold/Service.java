@@ -3,21 +3,39 @@ package leasehold;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Consumer;
 
-/** The lock service, real or fake. It is called on the event loop, and answers there. */
+/**
+ * The lock service as the rest of the client sees it. {@link Transport} implements it over HTTP,
+ * and {@link MemoryService} in memory for tests. It is called on the event loop, and completes its
+ * futures there.
+ *
+ * <p>A call, such as one acquire, consists of attempts. Each attempt is one HTTP request, or one
+ * operation in a batch, which is a request that carries several calls.
+ */
 interface Service {
-  /** A healthy service answers much sooner, also during an election. */
+  /**
+   * The longest timeout of an attempt. A healthy service answers sooner, even during an election.
+   */
   long ATTEMPT_MAX_MS = 5_000;
 
-  /** Bounds the open batches of the combiner, and the open requests of the keeper. */
+  /** Limits the batches in flight of the {@link Combiner}, and the {@link Keeper}'s requests. */
   int CONNECTIONS_MAX = 64;
 
-  /** How long the combiner and the keeper remember that a batch was refused. */
+  /**
+   * After a refused batch, the combiner sends none and the keeper only smaller ones for this long.
+   */
   long PAUSE_MAX_MS = 600_000;
 
-  /** A checked answer, and a moment before its request left. */
+  /**
+   * The value of a response that has passed its checks.
+   *
+   * @param sent a moment just before the request was sent, from which a lock's validity counts
+   */
   record Answer<T>(T value, Moment sent) {}
 
-  /** Carries an error that goes to the caller as it is, even if its code would allow a retry. */
+  /**
+   * Wraps an error that must reach the application unchanged, even if its code would allow a retry.
+   * The fake uses it for the errors that a test injects.
+   */
   final class FinalRefusal extends RuntimeException {
     private static final long serialVersionUID = 1;
 
@@ -26,21 +44,25 @@ interface Service {
     }
   }
 
-  /** Makes the request for each attempt, because the rest of a wait shrinks. */
+  /**
+   * Supplies the request for each attempt of a call, and learns which attempts may have taken
+   * effect. An acquire needs both: its remaining wait shrinks from attempt to attempt, and after a
+   * failure it must know whether there is anything to withdraw.
+   */
   interface Source<T> {
     Request<T> next();
 
     Caller caller();
 
     /**
-     * Returns whether the request is still wanted. If so, it may take effect from now on. Any
-     * thread may call it.
+     * Is called just before a request is sent, on any thread, and returns whether the request is
+     * still wanted. After true, the request must be assumed to take effect.
      */
     default boolean beginSending() {
       return true;
     }
 
-    /** The request that was sent last has had no effect, as when a proxy has turned it away. */
+    /** Reports that the last request had no effect after all, as when a proxy has refused it. */
     default void onNotForwarded() {}
 
     /** Whether the first attempt may be part of a batch. */
@@ -48,11 +70,14 @@ interface Service {
       return false;
     }
 
-    /** The request may take effect until its batch has ended, even if the call is cancelled. */
+    /**
+     * Reports that the attempt is in a batch. It may take effect until that batch has ended, even
+     * if the call is cancelled.
+     */
     default void onJoinedBatch(CompletableFuture<?> batch) {}
   }
 
-  /** The same request for each attempt. */
+  /** A source that supplies the same request for each attempt. */
   record Fixed<T>(Request<T> next, Caller caller, boolean mayBeBatched) implements Source<T> {
     Fixed(Request<T> next, Caller caller) {
       this(next, caller, false);
@@ -60,15 +85,17 @@ interface Service {
   }
 
   /**
-   * Repeats a request until it is answered, the steady clock is at the deadline, or it is
-   * cancelled. An attempt fails if it has no answer {@code timeoutMs} after the end of its wait.
+   * Repeats a request until it is answered, the steady clock reaches {@code deadlineMs}, or the
+   * future is cancelled. An attempt fails if it has no answer {@code timeoutMs} after the end of
+   * its wait for the lock, or sooner.
    */
   <T> CompletableFuture<Answer<T>> call(Source<T> source, long deadlineMs, long timeoutMs);
 
   /**
-   * Makes one attempt, which has no caller and waits for no other call. It ends at the limit, or if
-   * it is cancelled. At an earlier time-out it calls {@code onOverdue} once, and further requests
-   * avoid its server.
+   * Makes a single attempt for background work such as a renewal. It has no caller's headers, and
+   * never queues behind other calls. It stays open for up to {@code limitMs}, unless it is
+   * cancelled. If it has no answer after {@code timeoutMs}, it calls {@code onOverdue} once, and
+   * further requests avoid its server.
    */
   <T> CompletableFuture<Answer<T>> attempt(
       Request<T> request, long timeoutMs, long limitMs, Consumer<Throwable> onOverdue);
@@ -76,6 +103,6 @@ interface Service {
   /** Reads the clocks that this service's validities are counted on. Any thread may call it. */
   Moment now();
 
-  /** Keeps no connection open from now on. Calls still work. */
+  /** Closes the idle connections. Calls still work, but their connections are not kept. */
   default void close() {}
 }

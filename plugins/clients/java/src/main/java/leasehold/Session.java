@@ -13,9 +13,19 @@ import java.util.function.Consumer;
 import java.util.function.Function;
 import java.util.function.Supplier;
 
-/** The inside of a {@link Client}: its parts, the calls that are under way, and its shutdown. */
+/**
+ * The state behind a {@link Client}, which its requests and guards share: the threads, the service,
+ * the keeper that renews the locks, and the calls that are under way.
+ *
+ * <p>The session also runs the shutdown. That aborts the calls, tells all work to stop, and waits
+ * for the releases and the clean-ups. A clean-up withdraws an acquire that has failed or was
+ * cancelled, so that it leaves neither a place in a queue nor a grant.
+ */
 final class Session {
-  /** Each needs a connection. What goes beyond waits among the leftovers. */
+  /**
+   * This many clean-ups may run at once, because each needs a connection. Further clean-ups are
+   * queued in {@link Leftovers}, which sends one at a time.
+   */
   private static final int CLEAN_UPS_MAX = 1_024;
 
   final EventLoop loop;
@@ -32,7 +42,7 @@ final class Session {
   private final CountDownLatch closing = new CountDownLatch(1);
   private final Thread exitHook = Workers.daemons("leasehold-exit").newThread(this::awaitCleanUps);
 
-  // The monitor guards these.
+  // The monitor guards these two fields. `shutdown` is null until the shutdown begins.
   private final Set<Call<?>> calls = new HashSet<>();
   private CompletableFuture<Boolean> shutdown;
 
@@ -53,12 +63,17 @@ final class Session {
     keeper = new Keeper(loop, service, leftovers);
   }
 
-  /** It runs code of the application, so the event loop never calls it. */
+  /**
+   * Captures the headers and the trace context for a call from this thread. It runs the
+   * application's supplier of headers, so the event loop must never call it.
+   */
   Caller caller() {
     return Caller.ofThisThread(callHeaders.get());
   }
 
-  /** Headers that fail must not keep a lock held. */
+  /**
+   * Like {@link #caller}, but never throws, because a faulty supplier must not keep a lock held.
+   */
   Caller releasingCaller() {
     try {
       return caller();
@@ -77,17 +92,24 @@ final class Session {
     return call.result;
   }
 
-  /** A call has a shorter limit of its own. This one holds even if the heap has run out. */
+  /**
+   * How long a blocked thread waits for a call, beyond the wait for the lock. The call's own
+   * deadline is earlier, but an OutOfMemoryError can drop the callback that reports it.
+   */
   long callMaxMs() {
     return timeoutMs + Service.ATTEMPT_MAX_MS;
   }
 
-  /** Returns whether the shutdown has begun, at the latest after the limit. */
+  /** Waits up to the limit for the shutdown to begin, and returns whether it has. */
   boolean awaitShutdown(long limitMs) throws InterruptedException {
     return closing.await(limitMs, TimeUnit.MILLISECONDS);
   }
 
-  /** Makes the first attempt at a clean-up. The future says false if it is left to a TTL. */
+  /**
+   * Makes the first try at a clean-up, and queues it for repeats if that meets an outage. The
+   * future is true if the acquire is gone or the repeats are queued, and false if a grant may be
+   * left to expire after its TTL.
+   */
   CompletableFuture<Boolean> cleanUp(
       String resource, Caller caller, Function<Caller, CompletableFuture<?>> withdraw) {
     Supplier<CompletableFuture<?>> repeat = () -> withdraw.apply(Caller.NOBODY);
@@ -105,7 +127,8 @@ final class Session {
               }
               String message = "withdrawing an abandoned acquire of %s failed: %s";
               loop.log().warn(message.formatted(Json.write(resource), cause.getMessage()));
-              // Leasehold has never been at this address, and a shutdown would wait in vain.
+              // If no attempt has ever reached Leasehold, the address is probably wrong. Repeats
+              // could not succeed, and would only hold up the shutdown.
               boolean isMisdirected = cause instanceof UnavailableException it && it.isLasting();
               return !isMisdirected
                   && Leftovers.needsRepeat(cause)
@@ -113,6 +136,9 @@ final class Session {
             });
   }
 
+  /**
+   * Shuts down, waits up to the limit, and returns whether everything was released in that time.
+   */
   boolean close(long limitMs) {
     CompletableFuture<Boolean> freed = beginShutdown();
     boolean isInTime = Futures.awaitUninterruptibly(freed, limitMs);
@@ -155,7 +181,10 @@ final class Session {
     }
   }
 
-  /** The hook is set only during calls, because it keeps the client from being collected. */
+  /**
+   * Adds or removes the JVM's shutdown hook. The hook is registered only while calls are under way,
+   * because it keeps the client from being garbage-collected.
+   */
   private void changeExitHook(Consumer<Thread> change) {
     try {
       change.accept(exitHook);
@@ -164,7 +193,10 @@ final class Session {
     }
   }
 
-  /** A program that ends right after a cancellation leaves neither a place in line nor a grant. */
+  /**
+   * The shutdown hook: waits briefly for the clean-ups of calls that have failed or were cancelled.
+   * A program that exits right after a cancellation could otherwise leave a waiter or a grant.
+   */
   private void awaitCleanUps() {
     List<CompletableFuture<Boolean>> pending;
     synchronized (this) {

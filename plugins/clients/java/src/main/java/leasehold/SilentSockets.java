@@ -8,19 +8,22 @@ import java.util.ArrayList;
 import java.util.List;
 
 /**
- * Watches the sockets of every {@link SocketTransfer} on one worker, so a waiter takes no thread.
+ * Watches the sockets on which a {@link SocketTransfer} is waiting for the response to begin. A
+ * request that waits for a lock can be silent for many seconds, and a blocking read would take one
+ * thread for each waiter. Here one worker thread watches all such sockets with a selector. That
+ * worker starts on demand, and ends when no socket is left.
  */
 final class SilentSockets {
   private final Workers workers;
 
-  /** It is null while there is nothing to watch. */
+  /** Null while there is no socket to watch. */
   private Selector selector;
 
   SilentSockets(Workers workers) {
     this.workers = workers;
   }
 
-  /** Calls back once when the socket can be read. */
+  /** Makes the channel non-blocking, and calls {@code onReadable} once when it can be read. */
   synchronized void watch(SocketChannel channel, Runnable onReadable) throws IOException {
     if (selector == null) {
       Selector opened = Selector.open();
@@ -34,7 +37,10 @@ final class SilentSockets {
     }
   }
 
-  /** A socket that is watched stays open until the selector has noticed. */
+  /**
+   * Closes the channel, and wakes the selector. The JDK keeps the socket of a registered channel
+   * open until the selector's next selection.
+   */
   synchronized void close(SocketChannel channel) throws IOException {
     channel.close();
     if (selector != null) {
@@ -48,7 +54,8 @@ final class SilentSockets {
         List<SelectionKey> ready = new ArrayList<>();
         opened.select(ready::add);
         ready.forEach(SelectionKey::cancel);
-        // Only a selection removes cancelled keys, which lets their sockets be watched again.
+        // Only a selection removes cancelled keys. Until then their channels cannot be watched
+        // again.
         opened.selectNow(key -> {});
         ready.forEach(key -> ((Runnable) key.attachment()).run());
       } while (!stopIfIdle());
@@ -65,7 +72,10 @@ final class SilentSockets {
     return selector == null;
   }
 
-  /** After a fault the watched requests time out, and their retries get a new selector. */
+  /**
+   * Drops a selector whose worker has ended. If an error ended it, the requests that it watched
+   * time out, and their retries get a new selector.
+   */
   private synchronized void forget(Selector closed) {
     if (selector == closed) {
       selector = null;

@@ -15,17 +15,21 @@ import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 
 /**
- * One request on a socket of its own, only where HttpClient cannot serve.
+ * Sends one HTTP/1.1 request on a new socket, which is closed afterwards. It is the fallback for
+ * the cases that the JDK's HttpClient cannot handle:
  *
  * <ul>
- *   <li>It refuses the name in a_host_may_have_an_underscore.
- *   <li>It cannot be told the address for a name, as
- *       the_last_known_address_is_used_under_the_name_with_tls and the other scenarios of dns.py
- *       need.
- *   <li>It drops the proxy's password in tls_goes_through_a_forward_proxy_by_connect, unless a
+ *   <li>The server's name has an underscore, or ends in a dot and is used with TLS.
+ *   <li>The request must go to a chosen IP address, because the DNS is failing or the host's first
+ *       address is dead. HttpClient cannot be told the address for a name.
+ *   <li>TLS goes through a proxy that needs a password. HttpClient drops that password, unless a
  *       setting of the whole JVM is changed.
- *   <li>It gives a new connection only with a new thread, and {@link Route} bounds those.
+ *   <li>{@link Route} has reached its limit of HttpClients. Only a new HttpClient guarantees a new
+ *       connection, and each costs a thread.
  * </ul>
+ *
+ * <p>The blocking steps run on worker threads. While the server is silent, as during a wait for a
+ * lock, {@link SilentSockets} watches the socket, and the request needs no thread.
  */
 final class SocketTransfer {
   private interface Step {
@@ -40,7 +44,10 @@ final class SocketTransfer {
   private Socket socket;
   private InputStream input;
 
-  /** It completes the response on any thread, and hangs up when anybody does. */
+  /**
+   * The transfer completes {@code response} on any thread. The socket is closed as soon as
+   * {@code response} is done, so a cancellation or a timeout also ends a blocked step.
+   */
   SocketTransfer(
       Network network, Endpoint server, Message message, CompletableFuture<Response> response) {
     this.network = network;
@@ -112,7 +119,10 @@ final class SocketTransfer {
     }
   }
 
-  /** What makes a socket readable may also be a record of TLS itself. */
+  /**
+   * Whether a byte of the response can be read within a millisecond. That the socket is readable
+   * does not tell, because the data may be one of TLS's own messages.
+   */
   private boolean hasAnswerBegun() throws IOException {
     socket.setSoTimeout(1);
     try {

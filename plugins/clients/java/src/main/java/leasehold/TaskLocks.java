@@ -5,10 +5,15 @@ import java.util.Objects;
 import java.util.stream.Stream;
 
 /**
- * The locks whose tasks are on the stack of the current thread. A guard from {@code acquire} is not
- * among them, because it may have been handed to another thread.
+ * Tracks, for each thread, the locks under which that thread is running a task, such as the task of
+ * {@link LockRequest#run}. A blocking acquire inside the task names these locks to the service, so
+ * that a wait which would deadlock fails at once.
+ *
+ * <p>A guard from {@code acquire} is not tracked, because the application may have handed it to
+ * another thread.
  */
 final class TaskLocks {
+  /** An action for the end of a try-with-resources block that throws no checked exception. */
   interface Ending extends AutoCloseable {
     @Override
     void close();
@@ -16,11 +21,12 @@ final class TaskLocks {
 
   private final ThreadLocal<List<Guard>> enclosing = new ThreadLocal<>();
 
+  /** The guards of all tasks on this thread's stack, the innermost first. */
   List<Guard> enclosing() {
     return Objects.requireNonNullElse(enclosing.get(), List.of());
   }
 
-  /** Runs the task, and closes the guard. */
+  /** Runs the task under the guard, and then closes the guard, even if the task throws. */
   <E extends Exception> void run(Guard guard, LockRequest.Task<E> task) throws E {
     Ending ending = guard::endTask;
     try (ending) {
@@ -31,7 +37,7 @@ final class TaskLocks {
     }
   }
 
-  /** Counts the guards among the enclosing ones until the result is closed. */
+  /** Adds the guards to this thread's {@link #enclosing()} guards, until the result is closed. */
   Ending enter(List<Guard> guards) {
     List<Guard> outer = enclosing.get();
     enclosing.set(Stream.concat(guards.stream(), enclosing().stream()).toList());

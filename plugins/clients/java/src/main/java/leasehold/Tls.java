@@ -28,17 +28,24 @@ import javax.net.ssl.SSLSocket;
 import javax.net.ssl.TrustManager;
 import javax.net.ssl.TrustManagerFactory;
 
-/** Whom the client trusts: the CA, and the check of a server's name. */
+/**
+ * The client's TLS: which certificate authorities it trusts, the handshake on its own sockets with
+ * the check of the server's name, and the recognition of TLS errors that a retry cannot mend.
+ */
 final class Tls {
   /** The tag of a DNS name among a certificate's alternative names (RFC 5280). */
   private static final Integer DNS_NAME = 2;
 
-  /** The JDK tells the alerts for a refused client certificate apart only in its message. */
+  /**
+   * Matches the alerts with which a server refuses the client's certificate. The JDK reports the
+   * kind of an alert only in the text of its exception.
+   */
   private static final Pattern REFUSAL =
       Pattern.compile("fatal alert: (\\w*certificate|unknown_ca)");
 
   private Tls() {}
 
+  /** A context that trusts only the certificates in this PEM file. */
   static SSLContext trusting(Path caFile) throws IOException, GeneralSecurityException {
     byte[] pem = Files.readString(caFile).replace("\ufeff", "").getBytes(UTF_8);
     KeyStore store = KeyStore.getInstance(KeyStore.getDefaultType());
@@ -57,7 +64,10 @@ final class Tls {
     return context;
   }
 
-  /** For a client without TLS. HttpClient would load the JVM's certificates instead. */
+  /**
+   * A context for a client whose servers all use plain HTTP. Without a context, HttpClient would
+   * load the JVM's trusted certificates for nothing.
+   */
   static SSLContext trustingNobody() throws GeneralSecurityException {
     SSLContext context = SSLContext.getInstance("TLS");
     context.init(null, new TrustManager[0], null);
@@ -69,7 +79,8 @@ final class Tls {
     String name = server.certifiedName();
     var socket =
         (SSLSocket) context.getSocketFactory().createSocket(plain, name, server.port(), true);
-    // The JDK refuses a name with an underscore whatever the certificate says.
+    // The JDK refuses a name with an underscore whatever the certificate says. So the handshake
+    // checks only the certificate's chain, and the name is compared afterwards.
     if (name.contains("_")) {
       socket.startHandshake();
       verifyExactName(socket.getSession(), server);
@@ -85,7 +96,7 @@ final class Tls {
     return socket;
   }
 
-  /** A name that the JDK cannot verify must be in the certificate exactly, with no wildcard. */
+  /** Checks a name that the JDK cannot verify. The certificate must list it without a wildcard. */
   private static void verifyExactName(SSLSession session, Endpoint server) throws SSLException {
     var certificate = (X509Certificate) session.getPeerCertificates()[0];
     if (dnsNames(certificate).noneMatch(server.certifiedName()::equalsIgnoreCase)) {
@@ -103,7 +114,10 @@ final class Tls {
         || REFUSAL.matcher(String.valueOf(error.getMessage())).find();
   }
 
-  /** The JDK tells of an answer in plain text only in its message. */
+  /**
+   * Whether the server answered the handshake without TLS. The JDK says so only in the exception's
+   * text. The pattern lacks the first letter of "unrecognized", so that it matches either case.
+   */
   static boolean isPlainAnswer(Throwable error) {
     return error instanceof SSLException
         && String.valueOf(error.getMessage()).contains("nrecognized SSL message");

@@ -12,49 +12,72 @@ import java.util.concurrent.CompletableFuture;
 import java.util.function.Consumer;
 
 /**
- * Takes each call to a server that can answer it. docs/client-design.md has the rules.
+ * Takes each call, such as an acquire or a release, to a server that can answer it. It runs on the
+ * event loop. docs/client-design.md has the rules, which all clients share.
  *
- * <p>A call is a series of {@link Attempt}s. The first attempt of an acquire or a release may
- * travel in a batch of the {@link Combiner}, and all others go alone. After a failure the call
- * moves on to an untried server at once, and backs off only between rounds over the servers. The
- * repeats are safe, because an acquire has a request id, and a release has a token.
+ * <p><b>Retries.</b> A call is a series of {@link Attempt}s. The first attempt of an acquire or a
+ * release may travel in a batch of the {@link Combiner}. Every other attempt "goes alone", as an
+ * HTTP request of its own. After a failure the call moves on to an untried server at once, and
+ * backs off only between rounds over the servers. Repeats are safe, because the service recognises
+ * an acquire by its request id, and a release by its token.
  *
- * <p>An acquire that goes alone needs one of {@link #TURNS_MAX} turns, so a burst cannot use up the
- * application's file descriptors. A waiter needs no turn, because it could keep the turn for as
- * long as its lock is held. An acquire that may yet have to wait keeps its wait only while half of
- * the turns stay free. So waits never block the acquires of free locks.
+ * <p><b>Turns.</b> A burst of acquires must not use up the application's file descriptors. So an
+ * acquire that goes alone first takes one of {@link #TURNS_MAX} turns, which are like the permits
+ * of a semaphore, and gives the turn back when its attempt ends.
+ *
+ * <p><b>Waiters.</b> An acquire that waits for a held lock could keep its turn for as long as the
+ * lock is held, and so block the acquires of free locks. Therefore a waiter takes none of those
+ * turns. An acquire with a wait is a waiter once its lock was found held (the service has just
+ * refused an acquire of it), or once it has been sent with its wait. Before that it takes a turn.
+ * If more than {@link #WAITING_TURNS_MAX} turns are then taken, it is first sent without its wait.
+ * If that attempt is refused, the acquire is sent again at once, as a waiter.
  */
 final class Transport implements Service {
-  /** The first time-out with several servers. A frozen server must leave time for the others. */
+  /**
+   * The timeout of an attempt in the first round over several servers. It doubles with each round.
+   * It starts short so that a frozen server leaves time to try the others.
+   */
   private static final long ATTEMPT_FIRST_MS = 1_000;
 
-  /** The time-out until one attempt has ended. Before that, the JVM is loading its HTTP and TLS. */
+  /**
+   * The timeout until the client's first attempt has ended. It is longer, because the JVM is still
+   * loading its classes for HTTP and TLS.
+   */
   private static final long ATTEMPT_COLD_MS = 3_000;
 
-  /** An attempt just before the deadline still gets a chance. */
+  /** The shortest timeout, so that an attempt just before the call's deadline can still succeed. */
   private static final long ATTEMPT_MIN_MS = 50;
 
-  /** The backoff doubles with each round through the servers, up to about half a second. */
+  /** The longest backoff after the first round over the servers. It doubles with each round. */
   private static final long FIRST_BACKOFF_MS = 30;
 
+  /** The backoff and the timeout double this often at most, so the backoff stays below 0.5 s. */
   private static final int DOUBLINGS_MAX = 4;
 
   /**
-   * An OutOfMemoryError can swallow the callback that reports an attempt's outcome. So an attempt
-   * counts as failed if no outcome has come this long after the end of its wait. A normal attempt
-   * needs two time-outs at most, because it is sent again if its pooled connection was closed.
+   * An OutOfMemoryError can drop the callback that reports an attempt's outcome, and the call would
+   * then sit idle until its deadline. So the call goes on if no outcome has come this long after
+   * the end of the attempt's wait. A normal attempt needs two timeouts at most, because it is sent
+   * a second time if its pooled connection was closed.
    */
   private static final long NO_OUTCOME_MS = 3 * ATTEMPT_MAX_MS;
 
+  /** How many acquires that are not waiters may have a request of their own open at once. */
   static final int TURNS_MAX = 64;
+
+  /** An acquire keeps its wait only if at most this many turns are taken, its own included. */
   static final int WAITING_TURNS_MAX = 32;
 
-  /** More TLS handshakes at once, as from a burst of waiters, would delay a renewal's handshake. */
+  /**
+   * How many calls of one kind may dial (open a connection) at once. More TLS handshakes, as from a
+   * burst of waiters, would delay the handshake of a renewal until it timed out.
+   */
   static final int DIALS_MAX = 32;
 
   /** For this long after a lock was found held, an acquire of that lock is expected to wait. */
   static final long HELD_FOR_MS = 1_000;
 
+  /** Bounds the memory for the locks that were found held. At this size, all are forgotten. */
   private static final int HELD_LOCKS_MAX = 1_024;
 
   final Servers servers;
@@ -67,16 +90,18 @@ final class Transport implements Service {
 
   private final Turns turns = new Turns(TURNS_MAX);
 
-  // All other calls queue only while too many of their kind are opening a connection. Each kind has
-  // its own queue, so that a burst of waiters or of withdrawals does not hold up a release.
+  // Calls that take none of `turns` are limited only while they open a connection. Each kind has
+  // its own limit and queue, so that a burst of waiters or withdrawals cannot hold up a release.
   private final Turns waiterDials = new Turns(DIALS_MAX);
   private final Turns releaseDials = new Turns(DIALS_MAX);
   private final Turns otherDials = new Turns(DIALS_MAX);
 
+  /** For each lock that was found held, until when its acquires are expected to wait. */
   private final Map<String, Long> heldUntilMs = new HashMap<>();
+
   private boolean isCold = true;
 
-  /** Tests change it. */
+  /** A field, so that tests can replace {@link #HELD_FOR_MS}. */
   long heldForMs = HELD_FOR_MS;
 
   /** If the limits for combining are null, every call goes alone. */
@@ -125,8 +150,9 @@ final class Transport implements Service {
     return new Attempt<>(network, servers.current(), source, timeoutMs);
   }
 
+  /** Notes that the lock was found held, so that its acquires count as waiters for a while. */
   void markHeld(String lock) {
-    // A forgotten mark costs only a round trip.
+    // Forgetting is cheap: an acquire of a forgotten lock needs one more round trip at most.
     if (heldUntilMs.size() >= HELD_LOCKS_MAX) {
       heldUntilMs.clear();
     }
@@ -155,13 +181,14 @@ final class Transport implements Service {
       admitNext();
     }
 
-    /** Any thread may call this method, also for a call that has no turn. */
+    /** Passes the call's turn on, if the call has one. Any thread may call this method. */
     synchronized void giveBack(Retries<?> call) {
       if (taken.remove(call) && !queued.isEmpty()) {
         loop.execute(this::admitNext);
       }
     }
 
+    /** Takes the call out of the queue, or gives its turn back. */
     synchronized void leave(Retries<?> call) {
       queued.remove(call);
       giveBack(call);
@@ -188,17 +215,22 @@ final class Transport implements Service {
     }
   }
 
-  /** The attempts of one call. */
+  /** Makes the attempts of one call, until one is answered or the call's deadline has come. */
   private final class Retries<T> {
     private final Source<T> source;
     private final long deadlineMs;
     private final long timeoutMaxMs;
     private final Request<T> first;
     private final CompletableFuture<Answer<T>> result = new CompletableFuture<>();
+
+    /**
+     * The servers whose last failure a retry cannot mend. The call ends once all servers are here.
+     */
     private final Set<Servers.Server> failedForGood = new HashSet<>();
+
     private final Alarm nextStep = new Alarm(loop);
 
-    /** The turns that the call has asked for last. */
+    /** The turns that the call holds or queues for, or did so for its last attempt. */
     private Turns lastTurns = otherDials;
 
     private Runnable cancelAttempt = () -> {};
@@ -213,7 +245,8 @@ final class Transport implements Service {
     }
 
     CompletableFuture<Answer<T>> start() {
-      // The margin lets the last attempt time out first, so that its server counts as failed.
+      // Give up a little after the deadline. The last attempt then times out first, so its server
+      // is marked as failed, and the next call avoids that server.
       loop.unlessDone(result, Math.max(leftMs(), 0) + 2 * ATTEMPT_MIN_MS, this::giveUp);
       Futures.always(result, this::end);
       boolean isForLock = first instanceof Request.Acquire || first instanceof Request.Release;
@@ -225,15 +258,21 @@ final class Transport implements Service {
       return result;
     }
 
+    /**
+     * Lets the combiner make the first attempt. If that attempt succeeds, the combiner completes
+     * the call. It completes {@code resumed} if the call must go alone, and fails it after a
+     * failure.
+     */
     private void offerToCombiner() {
       Servers.Server server = servers.current();
       CompletableFuture<Void> resumed = new CompletableFuture<>();
-      // An OutOfMemoryError could swallow the end of the batch.
+      // If an OutOfMemoryError drops the batch's outcome, the call goes alone after this time.
       nextStep.set(NO_OUTCOME_MS, () -> resumed.complete(null));
       Futures.step(result, resumed, alone -> goAlone(), error -> onFailure(server, error));
       combiner.enter(source, first, timeoutMs(), result, resumed);
     }
 
+    /** Queues the call for a turn of its kind. {@link #attempt()} runs when it has that turn. */
     private void goAlone() {
       if (source instanceof Acquisition acquire) {
         lastTurns = isWaiter(acquire) ? waiterDials : turns;
@@ -251,13 +290,15 @@ final class Transport implements Service {
     private void attempt() {
       if (first.waitMs() > 0 && source instanceof Acquisition acquire) {
         if (lastTurns == turns && isWaiter(acquire)) {
-          // The lock was found held meanwhile, so an attempt without the wait would be refused.
+          // The lock was found held while this call queued for its turn. So the call is a waiter
+          // after all, and an attempt without the wait would only be refused.
           turns.giveBack(this);
           goAlone();
           return;
         }
         acquire.omitsWait = lastTurns == turns && turns.countTaken() > WAITING_TURNS_MAX;
-        // A request with a wait may get a place in the queue, which no retry must give up.
+        // A request with a wait may get a place in the lock's queue. A retry without the wait would
+        // give that place up, so from here on the acquire is a waiter.
         acquire.isWaiter = !acquire.omitsWait;
       }
       send();
@@ -267,6 +308,7 @@ final class Transport implements Service {
       Servers.Server server = servers.current();
       Attempt<T> attempt = new Attempt<>(network, server, source, timeoutMs());
       if (lastTurns != turns) {
+        // A turn for dialling is needed only until the attempt has its connection.
         attempt.sending().thenRun(() -> lastTurns.giveBack(this));
       }
       CompletableFuture<Answer<T>> answer = attempt.start();
@@ -276,7 +318,10 @@ final class Transport implements Service {
       Futures.step(result, answer, result::complete, error -> onFailure(server, error));
     }
 
-    /** Without this, an OutOfMemoryError could leave a waiter idle for the rest of its wait. */
+    /**
+     * Fails an attempt whose outcome never came, so that a waiter does not sit idle for the rest of
+     * its wait. If the attempt has in fact ended, the dropped callback was this call's own.
+     */
     private void onNoOutcome(Servers.Server server, CompletableFuture<?> answer) {
       var failure =
           new AttemptFailure(
@@ -286,18 +331,24 @@ final class Transport implements Service {
       }
     }
 
+    /**
+     * Handles an error that no other server would change. It ends the call, unless the attempt was
+     * an acquire that had been sent without its wait.
+     */
     private void onRefusal(Throwable error) {
       if (Problem.in(error).meansNotFree()) {
         markHeld(first.resource());
       }
-      // A cancelled attempt was never counted as sent, and an earlier one may have been granted.
+      // A cancelled attempt was not counted as sent. Treating it as a refusal would take an earlier
+      // attempt off the count, and a grant for that attempt would never be withdrawn.
       boolean isAnswer =
           error instanceof RuntimeException && !(error instanceof CancellationException);
       if (isAnswer && source instanceof Acquisition acquire && acquire.omitsWait) {
-        // The caller gets the answer to its own request, which has the wait.
+        // The caller asked to wait, so this refusal is not its answer. Send the acquire with the
+        // wait.
         acquire.isWaiter = true;
         if (!(error instanceof UnavailableException)) {
-          // If the refused attempt counted as sent, a failed wait would be withdrawn needlessly.
+          // The refused attempt left nothing. Counting it would cause a needless withdrawal later.
           acquire.onNotForwarded();
         }
         nextStep.set(0, this::goAlone);

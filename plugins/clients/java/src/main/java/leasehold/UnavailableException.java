@@ -5,12 +5,12 @@ public final class UnavailableException extends LeaseholdException {
   private static final long serialVersionUID = 1;
   private final boolean isLasting;
 
-  /** An error without a code. */
+  /** Makes an exception whose {@link #code} is "". */
   public UnavailableException(String message) {
     this(message, Problem.NONE, null);
   }
 
-  /** An error with the service's code. The cause may be null. */
+  /** Makes an exception with one of the service's error codes. The cause may be null. */
   public UnavailableException(String message, String code, Throwable cause) {
     this(message, Problem.of(code), cause);
   }
@@ -24,7 +24,10 @@ public final class UnavailableException extends LeaseholdException {
     this.isLasting = isLasting;
   }
 
-  /** Whether the client has met nothing but lasting failures, such as a bad certificate. */
+  /**
+   * Whether the client has met only failures that a retry cannot mend, such as a bad certificate or
+   * a server that is not Leasehold. The client's settings are then probably wrong.
+   */
   boolean isLasting() {
     return isLasting;
   }

@@ -14,16 +14,26 @@ import java.util.function.Function;
 import java.util.function.UnaryOperator;
 
 /**
- * The future of a wait for a lock, or a stage derived from it.
+ * The future that the application gets for a wait for a lock, and every stage derived from it.
  *
- * <p>A plain stage that is cancelled or times out skips its function, and does not tell its source.
- * The lock would then be renewed for ever, with nobody to close its guard. So here a stage that
- * ends during the wait cancels the wait, and after the grant no function of a guard is skipped.
+ * <p>With a plain CompletableFuture, a derived stage that is cancelled or times out skips its
+ * function, and does not tell its source. The lock would still be granted, and then be renewed for
+ * ever, because the function that closes its guard never runs. This class prevents that in two
+ * ways:
+ *
+ * <ul>
+ *   <li>If any stage ends during the wait, the wait is cancelled, so no lock is granted.
+ *   <li>After the grant, a function that receives the guard runs even if its stage is cancelled.
+ *       Each overridden method does this through {@link #attach}.
+ * </ul>
  */
 final class WaitFuture<T> extends CompletableFuture<T> {
+  /**
+   * The future of the wait itself, from which all stages derive. In that future it is {@code this}.
+   */
   private final WaitFuture<?> wait;
 
-  /** All stages that were derived during the wait. They share this queue with the wait. */
+  /** The stages that were derived during the wait. The wait and all its stages share this queue. */
   private final Queue<CompletableFuture<?>> stages;
 
   WaitFuture() {
@@ -41,13 +51,17 @@ final class WaitFuture<T> extends CompletableFuture<T> {
     var stage = new WaitFuture<U>(wait);
     if (!wait.isDone()) {
       stages.add(stage);
-      // allOf returns a plain future. Watching the stage directly would call this method again.
+      // allOf returns a plain future. A callback on the stage itself would derive another stage,
+      // and so call this method again without end.
       Futures.always(allOf(stage), this::endWait);
     }
     return stage;
   }
 
-  /** The application's handlers of a time-out run before ours, and a grant can come meanwhile. */
+  /**
+   * Refuses the grant if a stage has already ended. The callback that cancels the wait may not have
+   * run yet, because the application's own handlers of a timeout run before it.
+   */
   @Override
   public boolean complete(T value) {
     if (this == wait && stages.stream().anyMatch(CompletableFuture::isDone)) {
@@ -63,11 +77,13 @@ final class WaitFuture<T> extends CompletableFuture<T> {
   }
 
   /**
-   * Attaches a function, and returns a copy of its stage, so that a cancellation does not skip it.
-   * The function must take its argument through the given check, which skips it after all if the
-   * copy has ended and the argument is no guard.
+   * Derives a stage, and returns a copy of it. The application can cancel only the copy, so the
+   * stage's function still runs. {@code derive} must pass the function's argument through the check
+   * that it is given. If the copy has ended and the argument is not a guard, that check skips the
+   * function, as a plain future would.
    *
-   * <p>Closing the guard instead would be unsafe, because other code may be working under it.
+   * <p>Closing the guard of a cancelled stage instead would be unsafe, because other code may be
+   * working under that guard.
    */
   private <U> CompletableFuture<U> attach(Function<UnaryOperator<T>, CompletableFuture<U>> derive) {
     var copy = new AtomicReference<CompletableFuture<U>>();

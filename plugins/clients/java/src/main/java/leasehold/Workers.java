@@ -12,23 +12,38 @@ import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicLong;
 
-/** The threads of a client for all that may block. They start on demand, and end when idle. */
+/**
+ * The client's thread pools, for all work that may block and so must not run on the event loop: DNS
+ * lookups, file reads, HTTP requests and the application's callbacks. Threads start on demand, and
+ * end when they are idle.
+ */
 final class Workers {
-  /** Longer than the pause between two readings of a credential file, so one thread does them. */
+  /**
+   * An idle thread ends after this time. It is longer than the interval between two reads of a
+   * credential file, so those reads reuse one thread.
+   */
   private static final long IDLE_SECONDS = 30;
 
-  /** A queue that has not moved for this long is behind a task that blocks. */
+  /** If a task stays first in a pool's queue for this long, the pool's threads count as blocked. */
   private static final long STALL_MS = 250;
 
-  /** A look at the queue that is this late was swallowed by a full heap. */
+  /**
+   * If a planned check of a queue has not run after this time, an OutOfMemoryError has dropped it,
+   * and the next task plans a new check.
+   */
   private static final long CHECK_MISSED_MS = 4 * STALL_MS;
 
-  /** The bound of a pool in which every task blocks. */
+  /** A {@link GrowingPool} stops growing at this size, even if all its tasks block. */
   private static final int THREADS_MAX = 256;
 
-  /** A blocking call on a worker. Its result completes on the event loop. */
+  /**
+   * A blocking call that runs on a worker thread.
+   *
+   * @param result the call's value or error, which is completed on the event loop
+   * @param work the task on the worker thread
+   */
   record BlockingTask<T>(CompletableFuture<T> result, Future<?> work) {
-    /** The result alone would not tell, because a full heap can swallow it. */
+    /** Whether the call has ended. After an OutOfMemoryError, {@code result} may never complete. */
     boolean isOver() {
       return result.isDone() || work.isDone();
     }
@@ -52,28 +67,30 @@ final class Workers {
 
   static ThreadFactory daemons(String name) {
     return work -> {
-      // It outlives the caller that happens to start it, and must not inherit its thread locals.
+      // The thread outlives whichever caller happens to start it, so it must not inherit that
+      // caller's thread locals.
       Thread thread = new Thread(null, work, name, 0, false);
       thread.setDaemon(true);
       return thread;
     };
   }
 
-  /** Completes the application's futures, and so runs their stages. */
+  /** The pool that completes the application's futures, and so runs their dependent stages. */
   Executor completions() {
     return completions;
   }
 
-  /** Does the work of HttpClient for waits, such as their TLS handshakes. */
+  /** The pool for HttpClient's tasks, such as TLS handshakes, of requests that wait for a lock. */
   Executor waits() {
     return waits;
   }
 
-  /** Runs what must not wait for another task, such as the report of a loss. */
+  /** A pool without a queue, for tasks that must not wait for others, such as reporting a loss. */
   Executor immediate() {
     return immediate;
   }
 
+  /** Runs a blocking call on a worker thread, and delivers its outcome on the event loop. */
   <T> BlockingTask<T> offload(Callable<T> call) {
     CompletableFuture<T> result = new CompletableFuture<>();
     Runnable reporting =
@@ -88,14 +105,20 @@ final class Workers {
     return new BlockingTask<>(result, immediate.submit(reporting));
   }
 
-  /** Ends idle threads from now on. The pools stay usable for a guard that is closed late. */
+  /**
+   * Makes idle threads end at once. The pools stay usable, because the application may still close
+   * a guard after it has closed the client.
+   */
   void retire() {
     for (ThreadPoolExecutor pool : List.of(completions.pool, waits.pool, immediate)) {
       pool.setKeepAliveTime(1, TimeUnit.MILLISECONDS);
     }
   }
 
-  /** One thread for any number of short tasks, and a further one whenever all are blocked. */
+  /**
+   * A pool that uses one thread for any number of short tasks, so that a burst starts no threads.
+   * It adds a thread whenever its queue stalls, so that a blocking task does not stop the others.
+   */
   private final class GrowingPool implements Executor {
     private final ThreadPoolExecutor pool;
     private final AtomicLong watchedUntilMs = new AtomicLong(Long.MIN_VALUE);
@@ -118,6 +141,9 @@ final class Workers {
       watch();
     }
 
+    /**
+     * If tasks are queued, plans a check of whether the queue has moved, unless a check is pending.
+     */
     private void watch() {
       Runnable first = pool.getQueue().peek();
       long nowMs = Moment.steadyMs();

@@ -3,7 +3,10 @@ package leasehold.spring;
 import org.springframework.boot.actuate.health.Health;
 import org.springframework.boot.actuate.health.HealthIndicator;
 
-/** The health indicator for the classes of Boot 3. */
+/**
+ * Reports the result of a {@link Probe} to the health endpoint of Spring Boot 3. Boot 4 has its
+ * health classes in another package, so {@link Boot4Indicator} is a separate class.
+ */
 record Boot3Indicator(Probe probe) implements HealthIndicator {
   @Override
   public Health health() {

@@ -8,23 +8,30 @@ import org.apache.commons.logging.Log;
 import org.apache.commons.logging.LogFactory;
 
 /**
- * Takes the logger {@code leasehold} to the application's log while the JVM exits.
+ * Keeps the lines of the logger {@code leasehold} flowing to the application's log while the JVM
+ * exits.
  *
- * <p>Its lines go through {@code java.util.logging}, whose shutdown hook removes all handlers, and
- * so Boot's bridge, while Spring's hook is still waiting for jobs and closing the client.
+ * <p>Those lines normally pass through {@code java.util.logging}, where a root handler of Spring
+ * Boot forwards them. At exit, the shutdown hook of {@code java.util.logging} removes all handlers,
+ * while Spring's own hook may still be waiting for jobs and closing the client. Warnings about
+ * locks that stay held would then be lost. This handler puts itself back after that removal, and
+ * forwards lines to Spring's logging whenever the root logger has no handler.
  */
 final class ExitLog extends Handler {
-  /** A logger that nobody refers to is collected with its handlers. */
+  /** A strong reference, because an unreferenced logger is garbage-collected with its handlers. */
   private static final Logger SOURCE = Logger.getLogger("leasehold");
 
   private static final ExitLog INSTANCE = new ExitLog();
 
-  /** A line comes back here if the application's log is {@code java.util.logging} itself. */
+  /**
+   * Stops an endless recursion if the application's log is {@code java.util.logging} itself, which
+   * hands a forwarded line back to this handler.
+   */
   private final ThreadLocal<Boolean> isForwarding = ThreadLocal.withInitial(() -> false);
 
   private ExitLog() {}
 
-  /** It may be called again. */
+  /** Adds the handler to the logger. A second call does not add it twice. */
   static synchronized void install() {
     SOURCE.removeHandler(INSTANCE);
     SOURCE.addHandler(INSTANCE);
@@ -56,7 +63,7 @@ final class ExitLog extends Handler {
   @Override
   public void flush() {}
 
-  /** The reset calls this after it has removed the handler. */
+  /** Adds the handler again. {@code java.util.logging} calls this just after it has removed it. */
   @Override
   public void close() {
     SOURCE.addHandler(this);

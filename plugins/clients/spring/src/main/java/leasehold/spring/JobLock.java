@@ -14,13 +14,18 @@ import leasehold.Guard;
 import leasehold.LockLostException;
 
 /**
- * The lock of a running ShedLock job. It is lost with its grant, or when {@code lockAtMostFor} has
- * passed. The job may hand it to other threads.
+ * The lock of a running ShedLock job, which the job gets from {@link #current}. It gives the job
+ * its fencing token, and tells the job if the lock is lost. That happens when the service no longer
+ * confirms the lock, or when the job's {@code lockAtMostFor} has passed. The job may hand this
+ * object to other threads.
  */
 public final class JobLock {
   private static final System.Logger LOG = System.getLogger("leasehold");
 
-  /** Jobs can nest, and another thread may unlock one. */
+  /**
+   * The jobs that run on each thread, the innermost last, because one job can call another. The
+   * deque is concurrent, because another thread may unlock a job.
+   */
   private static final ThreadLocal<Deque<JobLock>> RUNNING =
       ThreadLocal.withInitial(ConcurrentLinkedDeque::new);
 
@@ -56,12 +61,15 @@ public final class JobLock {
     return guard.resource();
   }
 
-  /** Give it to the storage before the first read and with every write. An extension keeps it. */
+  /**
+   * The fencing token. Give it to the storage before the first read and with every write, so that
+   * the storage can refuse an earlier holder. Extending the lock does not change the token.
+   */
   public long token() {
     return guard.token();
   }
 
-  /** The headers for HTTP storage behind a fence. */
+  /** The headers that carry the lock's name, token and mode to HTTP storage that checks tokens. */
   public Map<String, String> headers() {
     return guard.headers();
   }
@@ -77,7 +85,10 @@ public final class JobLock {
     guard.check();
   }
 
-  /** Calls back once, on another thread, if the lock is lost before the job ends. It may block. */
+  /**
+   * Calls the callback once, on another thread, if the lock is lost before the job ends. The
+   * callback may block.
+   */
   public void onLost(Consumer<? super LockLostException> callback) {
     Objects.requireNonNull(callback, "callback");
     lost.thenAccept(loss -> new Thread(() -> callback.accept(loss), "leasehold-job-lost").start());
@@ -98,12 +109,12 @@ public final class JobLock {
     return job;
   }
 
-  /** Unlike the callback of {@link #onLost}, the action must not block. */
+  /** Runs the action on the thread that notices a loss, so the action must not block. */
   void whenLost(Runnable action) {
     lost.thenRun(action);
   }
 
-  /** Moves the deadline, unless the lock is lost. */
+  /** Starts {@code lockAtMostFor} again with this length. Returns false if the lock is lost. */
   synchronized boolean extend(Duration atMost) {
     if (isOverdue() || guard.state() == Guard.State.LOST) {
       return false;
@@ -117,14 +128,18 @@ public final class JobLock {
     return Duration.ofNanos(System.nanoTime() - startNanos);
   }
 
-  /** The caller releases the grant. */
+  /** Notes that the job has ended, so that no loss is reported any more. It releases nothing. */
   synchronized void end() {
     hasEnded = true;
     timer.cancel(false);
     leaveThread();
   }
 
-  /** The thread goes on to other jobs, which this one's loss must not interrupt later. */
+  /**
+   * Detaches the job from its thread after a failed extension, when ShedLock will never unlock it.
+   * The loss is reported right now, because a later report could interrupt the thread while it runs
+   * another job.
+   */
   synchronized void abandon() {
     try {
       check();
@@ -138,7 +153,10 @@ public final class JobLock {
     jobsOfThread.remove(this);
   }
 
-  /** The client's own longest hold would not do, because it cannot be extended. */
+  /**
+   * Starts the timer for {@code lockAtMostFor}. The client's {@code maxHold} cannot do this job,
+   * because ShedLock can extend the time, and {@code maxHold} is fixed at the acquire.
+   */
   private synchronized void setDeadline(Duration atMost) {
     this.atMost = atMost;
     startNanos = System.nanoTime();

@@ -12,9 +12,16 @@ import java.util.Set;
 import java.util.concurrent.CopyOnWriteArrayList;
 import leasehold.Client;
 
-/** The meters of the ShedLock jobs of some clients. */
+/**
+ * Records Micrometer meters for the ShedLock jobs that use the given clients: their requests for
+ * the lock, their runs and their lost locks. Each meter has the lock's name in the tag
+ * {@code lock}.
+ */
 final class JobMeters implements MeterBinder, Jobs.Observer, AutoCloseable {
-  /** More than an application has jobs, unless it makes their names from data. */
+  /**
+   * Further lock names share the tag value {@code other}. An application that builds job names from
+   * data would otherwise create meters without end.
+   */
   static final int NAMES_MAX = 200;
 
   private final List<Jobs> sources;
@@ -39,7 +46,8 @@ final class JobMeters implements MeterBinder, Jobs.Observer, AutoCloseable {
             .tag("lock", tagFor(resource))
             .tag("outcome", outcome.name().toLowerCase(Locale.ROOT));
     registries.forEach(registry -> attempts.register(registry).record(time));
-    // An alert on an increase misses the first loss unless the counter was there before.
+    // Create the counter of losses at zero. An alert on its increase would miss the first loss if
+    // the counter only appeared with that loss.
     registries.forEach(losses(resource)::register);
   }
 

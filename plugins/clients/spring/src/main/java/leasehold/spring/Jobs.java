@@ -13,8 +13,12 @@ import java.util.function.Consumer;
 import leasehold.Client;
 
 /**
- * What the providers of one client share with the starter's beans. Those find it by the client,
- * because the application makes its provider itself, and may wrap it in another.
+ * The shared state of all ShedLock jobs that use one client: the runs that hold a lock, the
+ * observers for meters, and whether the application is shutting down.
+ *
+ * <p>A {@link LeaseholdLockProvider} writes this state, and the starter's beans for shutdown,
+ * health and meters use it. Those beans look it up by the client. They cannot inject the provider,
+ * because the application makes that itself, and may wrap it in another provider.
  */
 final class Jobs {
   /** How a request for a job's lock has ended. */
@@ -24,7 +28,7 @@ final class Jobs {
     FAILED
   }
 
-  /** Its methods must not block. */
+  /** Is told of each request for a job's lock, each ended run and each loss. It must not block. */
   interface Observer {
     void onAttempt(String resource, Outcome outcome, Duration time);
 
@@ -48,12 +52,15 @@ final class Jobs {
     return BY_CLIENT.computeIfAbsent(client, key -> new Jobs());
   }
 
-  /** That of the latest provider, or "" if there is none. */
+  /** The prefix of lock names in the client's latest provider, or "" if it has no provider. */
   String prefix() {
     return prefix;
   }
 
-  /** A client that Spring does not close can outlive a context, and serve the next one. */
+  /**
+   * Notes a new provider, and clears the flag of an earlier shutdown. A client that Spring does not
+   * close can outlive one application context, and serve the next.
+   */
   void onNewProvider(String prefix) {
     this.prefix = prefix;
     isClosing = false;
@@ -71,7 +78,7 @@ final class Jobs {
     return isClosing;
   }
 
-  /** Returns the runs that still have their lock. */
+  /** Notes that the shutdown has begun, and returns the runs that still hold their lock. */
   List<Run> beginClosing() {
     isClosing = true;
     return List.copyOf(runs);
@@ -97,7 +104,10 @@ final class Jobs {
     report(observer -> observer.onLoss(resource));
   }
 
-  /** A registry can refuse a meter, which must not leave a lock behind. */
+  /**
+   * Tells the observers, and only logs their errors. A meter registry can throw, and that must not
+   * keep a job from releasing its lock.
+   */
   private void report(Consumer<Observer> event) {
     try {
       observers.forEach(event);

@@ -9,7 +9,10 @@ import org.springframework.boot.context.properties.EnableConfigurationProperties
 import org.springframework.context.annotation.Bean;
 import org.springframework.core.env.Environment;
 
-/** Makes a {@link Client} from the properties, unless the application has its own. */
+/**
+ * Makes a {@link Client} bean from the properties under {@code leasehold.}, unless the application
+ * has its own. It also registers the bean that prepares running jobs for the shutdown.
+ */
 @AutoConfiguration
 @EnableConfigurationProperties(LeaseholdProperties.class)
 public class LeaseholdAutoConfiguration {
@@ -21,7 +24,10 @@ public class LeaseholdAutoConfiguration {
     return new Shutdown();
   }
 
-  /** {@link Shutdown} closes it after the beans that depend on it, which can so release locks. */
+  /**
+   * The bean has no destroy method, because {@link Shutdown} closes the client. That happens after
+   * the beans that depend on the client are destroyed, so those can still release their locks.
+   */
   @Bean(name = CLIENT_BEAN, destroyMethod = "")
   @ConditionalOnMissingBean
   Client leaseholdClient(LeaseholdProperties properties, Environment environment) {

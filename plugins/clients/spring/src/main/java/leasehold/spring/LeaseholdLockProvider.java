@@ -17,21 +17,34 @@ import net.javacrumbs.shedlock.core.SimpleLock;
 import net.javacrumbs.shedlock.support.LockException;
 
 /**
- * Keeps ShedLock's locks in Leasehold. A job finds its token in {@link JobLock#current}.
+ * Keeps ShedLock's locks in Leasehold, so that a scheduled job runs on one instance at a time. A
+ * job finds its fencing token in {@link JobLock#current}.
  *
- * <p>A job runs under a lock whose TTL is {@code lockAtMostFor}, so an outage cannot give it to
- * another instance earlier than ShedLock promises. A TTL cannot be shortened, so a second lock, the
- * marker, covers what is left of {@code lockAtLeastFor} after the job. The marker is set and
- * checked under the job's lock.
+ * <p>A job runs under a lock whose TTL is {@code lockAtMostFor} (but from 10 s to 24 h), so an
+ * outage cannot give the lock to another instance earlier than ShedLock promises. A TTL cannot be
+ * shortened. If the process ended while it kept that lock for {@code lockAtLeastFor}, the job would
+ * stay locked for too long. So a second lock, the marker {@code NAME#at-least}, covers what is left
+ * of {@code lockAtLeastFor} after the job. The marker is set and checked under the job's lock.
+ *
+ * <p>A tick is one scheduled occasion to run the job. {@code Admission} decides whether the job may
+ * run for a tick, and {@code Run} sets the marker and releases the lock afterwards.
  */
 public final class LeaseholdLockProvider implements ExtensibleLockProvider {
-  /** Twice the time within which a client repeats a release that has failed. */
+  /**
+   * How long a delayed tick keeps trying while the job is still locked. It is twice the time within
+   * which a client repeats a failed release.
+   */
   private static final Duration RELEASE_WAIT = Duration.ofSeconds(2);
 
-  /** Each try takes several calls, to a service that has only just recovered. */
+  /**
+   * The pause between those tries. Each makes several calls to a service that has just recovered.
+   */
   private static final Duration RETRY_PAUSE = Duration.ofMillis(400);
 
-  /** An application may make up a name for each run. Further names get no warning. */
+  /**
+   * Bounds {@link #warnedJobs}, because an application may make up a name for each run. Further
+   * names get no warning.
+   */
   private static final int WARNED_JOBS_MAX = 200;
 
   private static final System.Logger LOG = System.getLogger("leasehold");
@@ -55,9 +68,10 @@ public final class LeaseholdLockProvider implements ExtensibleLockProvider {
   }
 
   /**
-   * Is empty only if the service says that the lock is held, or that the job has just run.
+   * Takes the job's lock. The result is empty, so that ShedLock skips the run, only if the service
+   * says that the lock is held or that the job has just run.
    *
-   * @throws LockException after any other failure, which is its cause
+   * @throws LockException after any other failure, with that failure as its cause
    */
   @Override
   public Optional<SimpleLock> lock(LockConfiguration configuration) {
@@ -84,7 +98,8 @@ public final class LeaseholdLockProvider implements ExtensibleLockProvider {
     warnOnceOfLongAtLeast(resource, configuration.getLockAtLeastFor());
     var admission = new Admission(markers, resource, configuration.getLockAtLeastFor(), tick);
     Optional<Run> run = tryBegin(resource, configuration, admission);
-    // A stall also holds up the releases of the last run, and this request can overtake them.
+    // A stall of the service also delays the release of the previous run's lock, and this request
+    // can overtake that release. So a delayed tick that nobody has run yet tries again for a while.
     Duration delayMax = tick.delay().plus(RELEASE_WAIT);
     while (run.isEmpty() && tick.delay().compareTo(delayMax) < 0 && admission.isOverdue()) {
       Thread.sleep(RETRY_PAUSE.toMillis());
@@ -102,7 +117,7 @@ public final class LeaseholdLockProvider implements ExtensibleLockProvider {
     Optional<Run> run = Optional.empty();
     try {
       if (guard.isPresent() && admission.admit()) {
-        // The calls for the markers may have outlasted the job's lock.
+        // The calls for the markers can be slow, and the job's lock may have been lost meanwhile.
         guard.get().check();
         run = Optional.of(Run.begin(jobs, markers, guard.get(), configuration));
       }
@@ -123,7 +138,10 @@ public final class LeaseholdLockProvider implements ExtensibleLockProvider {
     }
   }
 
-  /** A marker lasts for one TTL, and only a running process can set its successor. */
+  /**
+   * Warns if {@code lockAtLeastFor} is above the longest TTL. Such a marker must be replaced before
+   * it expires, which happens only while this process runs.
+   */
   private void warnOnceOfLongAtLeast(String resource, Duration atLeast) {
     boolean outlastsATtl = atLeast.compareTo(Markers.TTL_MAX) > 0;
     if (outlastsATtl && warnedJobs.size() < WARNED_JOBS_MAX && warnedJobs.add(resource)) {
@@ -134,7 +152,7 @@ public final class LeaseholdLockProvider implements ExtensibleLockProvider {
     }
   }
 
-  /** Renewals cover a job that outlasts the longest TTL. */
+  /** {@code lockAtMostFor}, within the bounds for a TTL. Renewals keep the lock of a longer job. */
   private static Duration ttlFor(Duration atMost) {
     if (atMost.compareTo(Markers.TTL_USUAL) < 0) {
       return Markers.TTL_USUAL;
@@ -142,7 +160,10 @@ public final class LeaseholdLockProvider implements ExtensibleLockProvider {
     return atMost.compareTo(Markers.TTL_MAX) > 0 ? Markers.TTL_MAX : atMost;
   }
 
-  /** ShedLock wants a new object for each extension. They share one run. */
+  /**
+   * ShedLock's view of a run. ShedLock needs a new object after each extension, and all of them
+   * share one run.
+   */
   private final class Handle extends AbstractSimpleLock {
     private final Run run;
 
@@ -163,11 +184,12 @@ public final class LeaseholdLockProvider implements ExtensibleLockProvider {
         return Optional.of(new Handle(next, run));
       }
       if (jobs.isClosing()) {
-        // After an error ShedLock still unlocks, and the closing client is waiting for that.
+        // Throw instead of returning empty, because only then does ShedLock still unlock the job.
+        // The closing client is waiting for that release.
         throw new LockException("cannot extend \"" + run.resource() + "\": the client is closed");
       }
       // ShedLock refuses to unlock after a failed extension. The job may still be running, so the
-      // grant is left to its deadline.
+      // lock is not released here, and ends with `lockAtMostFor` at the latest.
       run.abandon();
       return Optional.empty();
     }

@@ -13,13 +13,19 @@ import org.springframework.context.annotation.Configuration;
 /** Adds a health indicator if the application has Actuator, and meters if it has Micrometer. */
 @AutoConfiguration(after = LeaseholdAutoConfiguration.class)
 public class LeaseholdMonitoringAutoConfiguration {
-  /** Boot takes the indicator's name from that of the bean. */
+  /** The bean's name, from which Boot derives the name of the health component, "leasehold". */
   private static final String INDICATOR = "leaseholdHealthIndicator";
 
-  /** An application may have a check of the same name under this one. */
+  /**
+   * Boot gives a bean of this name the same component name. If the application has such a bean, the
+   * starter adds no indicator, because the two would clash.
+   */
   private static final String CONTRIBUTOR = "leaseholdHealthContributor";
 
-  /** Boot's own annotation for this has another package in each version. */
+  /**
+   * Does what Boot's {@code ConditionalOnEnabledHealthIndicator} does. That annotation cannot be
+   * used, because Boot 3 and Boot 4 have it in different packages.
+   */
   private static final String IS_ENABLED =
       "'${management.health.leasehold.enabled:${management.health.defaults.enabled:true}}'"
           + ".equalsIgnoreCase('true')";

@@ -18,9 +18,17 @@ import leasehold.NotAcquiredException;
 import leasehold.RecentGrant;
 
 /**
- * Locks that nobody works under, and that only show for some time that a job has run. A marker
- * stays for its time even if the process ends. It is shared, so that it can have a successor
- * without a gap.
+ * Sets and checks markers. A marker is a lock that nobody works under, and that only shows other
+ * instances for some time that a scheduled job has run. Its name is the name of the job's lock,
+ * followed by {@link #AT_LEAST} or {@link #JUST_RAN}.
+ *
+ * <p>Setting a marker takes a shared lock with a TTL that covers the marker's time, so the marker
+ * stays even if the process ends. Checking a marker tries to take the same lock exclusively, which
+ * fails while any shared grant exists. Because the grants are shared, a marker can be prolonged
+ * without a gap, by a second grant (its successor) that overlaps the first.
+ *
+ * <p>A marker can carry a date in its metadata: that of the tick, the scheduled occasion for which
+ * the job ran.
  */
 final class Markers {
   /** Runs a task later, on a thread that may block. */
@@ -28,28 +36,33 @@ final class Markers {
     void schedule(Duration delay, Runnable task);
   }
 
-  /** Covers what is left of {@code lockAtLeastFor} after the job. */
+  /** The suffix of the marker that covers what is left of {@code lockAtLeastFor} after the job. */
   static final String AT_LEAST = "#at-least";
 
-  /** Tells an instance whose request was delayed for which tick the job ran last. */
+  /** The suffix of the marker that tells a delayed instance for which tick the job ran last. */
   static final String JUST_RAN = "#just-ran";
 
-  /** The service's default bound. */
+  /** The longest TTL that the service accepts by default. */
   static final Duration TTL_MAX = Duration.ofHours(24);
 
-  /** The client's default, which outlasts a failover. No job runs on a service that refuses it. */
+  /** The client's default TTL, which outlasts a failover. It is also a job's shortest TTL. */
   static final Duration TTL_USUAL = Duration.ofSeconds(10);
 
-  /** A shorter TTL could end before a slow answer has arrived. */
+  /** The shortest TTL of a marker. A shorter TTL could end before a slow answer has arrived. */
   private static final Duration TTL_MIN = Duration.ofSeconds(2);
 
-  /** Up to this time, the twenty-fifth that the client adds to the TTL is at most 3 s. */
+  /**
+   * A marker of up to this time is a single grant. The client makes its TTL 4 % longer than the
+   * time, so it stays at most 3 s too long if the process ends. A longer marker has successors.
+   */
   private static final Duration SINGLE_MAX = Duration.ofSeconds(75);
 
-  /** A marker that stays less than this beyond its time is not worth two more calls. */
+  /** A marker that was granted less than this late is not replaced, which would cost two calls. */
   private static final Duration EXCESS_MAX = Duration.ofMillis(500);
 
-  /** Other instances read this key of the metadata, also those of other releases. */
+  /**
+   * The metadata key of the date. It must not change, because instances of other releases read it.
+   */
   private static final String DATE_KEY = "tick";
 
   private static final System.Logger LOG = System.getLogger("leasehold");
@@ -66,7 +79,9 @@ final class Markers {
     this.scheduler = scheduler;
   }
 
-  /** The thread is a daemon, so it never keeps the process from exiting. */
+  /**
+   * Runs the task after the delay on a daemon thread, which never keeps the process from exiting.
+   */
   static void onNewThread(Duration delay, Runnable task) {
     Thread thread = new Thread(null, task, "leasehold-marker", 0, false);
     thread.setDaemon(true);
@@ -74,12 +89,14 @@ final class Markers {
         .execute(thread::start);
   }
 
+  /** Whether the marker is held. If it is free, the check takes it and releases it at once. */
   boolean isSet(String marker) throws InterruptedException {
     return !client.lock(marker).runIfFree(Duration.ZERO, guard -> {});
   }
 
   /**
-   * Dates the grant that the check leaves, unless a policy or a quota refuses metadata.
+   * Like {@link #isSet(String)}, but puts the date on the check's own grant, unless a policy or a
+   * quota refuses metadata.
    *
    * <p>This starter never reads that date, but instances of 0.6.0 and 0.7.0 may run beside it. They
    * take a check without a date for a run that left no record, and then skip delayed ticks.
@@ -119,9 +136,10 @@ final class Markers {
   /**
    * Keeps the marker for this time.
    *
-   * <p>The client makes the TTL longer than the time for which it keeps a lock, and the TTL is what
-   * counts once the process has ended. So a long marker gets its exact time as the TTL, is released
-   * a little before that, and has a successor for the rest.
+   * <p>The client makes the TTL 4 % longer than the time for which it keeps a lock, and the TTL is
+   * what counts once the process has ended. For a long marker, that excess could make the job miss
+   * its next tick. So a long marker gets its exact time as the TTL, and is released a little before
+   * that. Halfway through, a successor is set for the rest of the time.
    */
   void set(String marker, Duration time) throws InterruptedException {
     long askedNanos = System.nanoTime();
@@ -130,7 +148,7 @@ final class Markers {
       return;
     }
     Duration ttl = time.compareTo(TTL_MAX) > 0 ? TTL_MAX : time;
-    // With a twentieth to spare, the client neither raises the TTL nor renews it.
+    // The grant is kept for 95 % of the TTL, so the client neither raises the TTL nor renews it.
     take(marker, ttl, ttl.minus(ttl.dividedBy(20)), Map.of(), guard -> {});
     scheduler.schedule(ttl.dividedBy(2), () -> setSuccessor(marker, time, askedNanos));
   }
@@ -144,7 +162,10 @@ final class Markers {
     }
   }
 
-  /** The client counts from the answer, so after a stall the marker could reach the next tick. */
+  /**
+   * Replaces a marker that was granted late with one for only the rest of its time. The client
+   * counts the time from the grant, so after a stall the marker could last into the next tick.
+   */
   private void replaceIfLate(Guard late, Duration time, long askedNanos)
       throws InterruptedException {
     Duration excess = Duration.ofNanos(System.nanoTime() - askedNanos);
@@ -171,12 +192,17 @@ final class Markers {
       set(marker, rest);
     } catch (InterruptedException | RuntimeException error) {
       LOG.log(Level.DEBUG, "retrying the successor of \"" + marker + "\": " + error);
-      // These pauses leave many attempts in time, and few in all if the client is closed.
+      // The pause shrinks with the time that is left. That allows many retries before the marker
+      // ends, and yet few in total if they all fail because the client is closed.
       Duration pause = rest.dividedBy(20).plusSeconds(1);
       scheduler.schedule(pause, () -> setSuccessor(marker, time, askedNanos));
     }
   }
 
+  /**
+   * Takes the marker as a shared lock, which the client keeps for {@code time} and then releases.
+   * The client raises {@code ttl} if that is too short for the time.
+   */
   private void take(
       String marker,
       Duration ttl,

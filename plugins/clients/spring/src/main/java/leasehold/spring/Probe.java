@@ -10,9 +10,13 @@ import java.util.concurrent.TimeoutException;
 import leasehold.Client;
 import leasehold.DeniedException;
 
-/** Asks whether the service can serve, by a read that only a leader with a quorum answers. */
+/**
+ * The health check of the lock service, for Spring Boot's health endpoint. It reads the holder of
+ * an arbitrary lock. Only a cluster whose leader has a quorum answers such a read, so an answer
+ * shows that the service is working, and that it accepts the client's credential.
+ */
 final class Probe {
-  /** A healthy service answers much sooner, also on a new connection. */
+  /** How long a check waits. A healthy service answers much sooner, even on a new connection. */
   private static final Duration LIMIT = Duration.ofSeconds(1);
 
   private final Client client;
@@ -41,18 +45,22 @@ final class Probe {
   }
 
   /**
-   * A slow read is not cancelled, so that the client gets to pass over a frozen server. Checks
-   * share it, so that they do not pile up in an outage.
+   * The read that is under way, or a new read. A slow read is not cancelled, so that the client's
+   * own timeout can move it from a frozen server to another. Checks share the read, so that reads
+   * do not pile up in an outage.
    */
   private synchronized CompletableFuture<?> currentRead() {
     if (read.isDone()) {
-      // The prefix of the jobs is within the credential's scope, so the service logs no denial.
+      // The credential may use names with the jobs' prefix, so the service logs no denial for this.
       read = client.leaderAsync(Jobs.of(client).prefix() + "health");
     }
     return read;
   }
 
-  /** The service has answered and knows the credential. */
+  /**
+   * Whether the credential merely may not read this lock. That counts as healthy, because the
+   * service has answered and has recognised the credential.
+   */
   private static boolean isOutOfScope(Throwable error) {
     return error instanceof DeniedException denial && denial.code().equals("forbidden");
   }

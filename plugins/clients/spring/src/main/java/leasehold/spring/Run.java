@@ -13,16 +13,23 @@ import leasehold.LockLostException;
 import net.javacrumbs.shedlock.core.LockConfiguration;
 
 /**
- * One run of a job, from its grant to its release. The job's lock is released only when a marker
- * covers the rest of {@code lockAtLeastFor}, or nothing is left of that.
+ * One run of a ShedLock job, from the grant of the job's lock to its release.
+ *
+ * <p>If the job ends before its {@code lockAtLeastFor} is over, the run first sets a marker for the
+ * remaining time: a second lock, which makes other instances skip the job (see {@link Markers}).
+ * The job's lock is released only once the marker is set, or no time remains. Otherwise another
+ * instance could run the job again too early. If the marker cannot be set, the run keeps the job's
+ * lock, and retries in the background.
  */
 final class Run {
   private static final System.Logger LOG = System.getLogger("leasehold");
 
-  /** Adds little to an outage, since the client has retried within the call already. */
+  /**
+   * The pause before the next try to set the marker. The client has already retried in the call.
+   */
   private static final Duration PAUSE = Duration.ofSeconds(1);
 
-  /** The service logs each denial, and only an operator can end them. */
+  /** The pause after a denial. The service logs each denial, and only an operator can end them. */
   private static final Duration PAUSE_AFTER_DENIAL = Duration.ofMinutes(1);
 
   private final Jobs jobs;
@@ -31,7 +38,11 @@ final class Run {
   private final JobLock job;
   private final long startNanos = System.nanoTime();
 
-  /** A monitor would pin the carrier of a virtual thread for as long as an outage lasts. */
+  /**
+   * Keeps the job's thread and the shutdown from both setting the marker. It is held during a call
+   * to the service, so a monitor would pin a virtual thread's carrier for as long as an outage
+   * lasts.
+   */
   private final Lock markerMutex = new ReentrantLock();
 
   private volatile Duration atLeast;
@@ -46,7 +57,7 @@ final class Run {
     job = JobLock.begin(guard, configuration.getLockAtMostFor());
   }
 
-  /** The job runs on the calling thread. */
+  /** Begins a run for a job that is about to execute on the calling thread. */
   static Run begin(Jobs jobs, Markers markers, Guard guard, LockConfiguration configuration) {
     Run run = new Run(jobs, markers, guard, configuration);
     jobs.add(run);
@@ -58,7 +69,10 @@ final class Run {
     return run;
   }
 
-  /** Never throws: ShedLock unlocks in a finally block, where that would hide the job's error. */
+  /**
+   * Closes the guard, and only logs a lost lock. ShedLock unlocks in a finally block, where an
+   * exception would hide the job's own error.
+   */
   static void release(Guard guard) {
     try {
       guard.close();
@@ -75,7 +89,7 @@ final class Run {
     return hasEnded;
   }
 
-  /** Begins both times again, unless the lock is lost. */
+  /** Starts {@code lockAtMostFor} and {@code lockAtLeastFor} again. Returns false after a loss. */
   boolean extend(LockConfiguration next) {
     if (!job.extend(next.getLockAtMostFor())) {
       return false;
@@ -85,17 +99,20 @@ final class Run {
     return true;
   }
 
-  /** Leaves the grant to its deadline. */
+  /** Gives up a run that ShedLock will never unlock. Its lock ends with {@code lockAtMostFor}. */
   void abandon() {
     job.abandon();
   }
 
-  /** Makes one attempt to release the lock. Any further ones are made in the background. */
+  /**
+   * Notes the job's end, and tries once to set the marker and release the lock. After a failure,
+   * further tries are made in the background.
+   */
   void end() {
     job.end();
     hasEnded = true;
     jobs.reportEnd(resource(), Duration.ofNanos(System.nanoTime() - startNanos));
-    // A job that was interrupted needs its marker too.
+    // A job that was interrupted needs its marker too, and the flag would abort the acquire.
     boolean wasInterrupted = Thread.interrupted();
     try {
       settle();
@@ -117,7 +134,7 @@ final class Run {
     }
   }
 
-  /** Sets the marker now, since a client that is closing would refuse it at the job's end. */
+  /** Sets the marker now, on another thread, because a closed client would refuse to acquire it. */
   CompletableFuture<Void> prepareForShutdown() {
     return CompletableFuture.runAsync(
         this::settleOrWarn, task -> Markers.onNewThread(Duration.ZERO, task));
@@ -169,14 +186,15 @@ final class Run {
   }
 
   /**
-   * ShedLock counts from before the request. An outage could use that time up, and another instance
-   * that has waited for the service too would run the same tick.
+   * What is left of {@code lockAtLeastFor}, counted from the grant or the last extension. ShedLock
+   * itself counts from before the request. An outage could use that time up, so that no marker is
+   * set, and another instance that also waited for the service would run the job a second time.
    */
   private Duration rest() {
     return atLeast.minus(job.elapsed());
   }
 
-  /** ShedLock may never unlock this run. */
+  /** Forgets the run when its lock is lost, because ShedLock may never unlock it. */
   private void onLost() {
     jobs.remove(this);
     jobs.reportLoss(resource());

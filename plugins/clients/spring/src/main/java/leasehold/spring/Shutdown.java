@@ -10,18 +10,26 @@ import leasehold.Client;
 import org.springframework.beans.factory.config.DestructionAwareBeanPostProcessor;
 
 /**
- * Prepares the jobs of each client bean for its end, and closes the starter's own client.
+ * Acts when Spring destroys a {@link Client} bean: it prepares that client's running ShedLock jobs
+ * for the shutdown, and then closes the client if the starter has made it.
  *
- * <p>A closing client refuses new locks. So the jobs that still run get their markers just before,
- * and then need nothing but a release.
+ * <p>A job that ends early needs a marker, which is a second lock that enforces the rest of its
+ * {@code lockAtLeastFor}. A closing client refuses new locks, so the job would get no marker, and
+ * its own lock would stay held for {@code lockAtMostFor}. Therefore the running jobs get their
+ * markers just before the client closes, and then need nothing but a release.
  */
 final class Shutdown implements DestructionAwareBeanPostProcessor {
   private static final System.Logger LOG = System.getLogger("leasehold");
 
-  /** The client's default time-out. Only an outage uses it up, and no lock could be freed then. */
+  /**
+   * How long the shutdown waits for the markers. It is the client's default timeout, which only an
+   * outage uses up, and during an outage no lock could be released anyway.
+   */
   private static final Duration MARKERS_LIMIT = Duration.ofSeconds(15);
 
-  /** Fits into the 10 s that Docker leaves between SIGTERM and SIGKILL. */
+  /**
+   * How long jobs get to end. It fits into the 10 s that Docker leaves between SIGTERM and SIGKILL.
+   */
   private static final Duration CLOSE_LIMIT = Duration.ofSeconds(5);
 
   @Override

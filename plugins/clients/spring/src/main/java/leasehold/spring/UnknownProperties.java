@@ -13,8 +13,9 @@ import org.springframework.core.env.SystemEnvironmentPropertySource;
 /**
  * Reports misspelt properties under {@code leasehold.}, which Spring would ignore in silence.
  *
- * <p>Variables are not checked. Spring also maps LEASEHOLD_SERVER, which the client reads itself,
- * to such a property, and likewise the variables that {@code leasehold exec} or Kubernetes set.
+ * <p>Environment variables are not checked, because Spring maps valid variables to unknown
+ * properties under this prefix. Examples are LEASEHOLD_SERVER, which the client reads itself, and
+ * the variables that {@code leasehold exec} or Kubernetes set.
  */
 final class UnknownProperties {
   private static final System.Logger LOG = System.getLogger("leasehold");
@@ -22,14 +23,17 @@ final class UnknownProperties {
 
   private UnknownProperties() {}
 
-  /** Most names get only a warning, because the application may have its own under this prefix. */
+  /**
+   * Logs a warning for each unknown name, and throws only for {@code leasehold.server}. Other names
+   * do not stop the start, because the application may have its own under this prefix.
+   */
   static void report(Environment environment, LeaseholdProperties properties) {
     for (var source : ConfigurationPropertySources.get(environment)) {
       if (source instanceof IterableConfigurationPropertySource names
           && !(source.getUnderlyingSource() instanceof SystemEnvironmentPropertySource)) {
         List<String> unknown =
             names.stream().filter(UnknownProperties::isUnknown).map(Object::toString).toList();
-        // The client would take its locks at the default address, which could be another service.
+        // With this typo the client would use the default address, which could be another service.
         if (properties.servers() == null && unknown.contains("leasehold.server")) {
           throw new IllegalArgumentException("rename leasehold.server to leasehold.servers");
         }
