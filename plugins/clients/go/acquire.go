@@ -1,3 +1,15 @@
+// One call for a lock, from its first request until it has a guard or has failed.
+//
+// The transport retries single requests across the servers. This file decides what follows an
+// answer from the service. It asks again if a long wait goes on, if the service has shed the
+// request (refused it because of load), or if a grant has arrived with too little validity left.
+// The repeats have the same request id, so the service keeps the caller's place in the lock's
+// queue, or returns the same grant. A long wait is sent as several requests, called parts.
+//
+// If the call fails although the service may have queued or granted the request, the client
+// withdraws the request in the background. Otherwise the lock could be held by nobody until its TTL
+// ends.
+
 package leasehold
 
 import (
@@ -15,11 +27,14 @@ import (
 )
 
 const (
-	// A long wait is sent in parts, because proxies cut a request that is silent for 30 s or more.
+	// partMax is the longest wait of one request, because proxies cut a request that is silent for
+	// 30 s or more.
 	partMax = 25 * time.Second
-	// It keeps callers that were shed together from coming back together.
+	// shedJitter is the most that is added at random to the pause after a shed request, so that
+	// callers that were shed together do not all retry together.
 	shedJitter = 100 * time.Millisecond
-	// The advice for a full queue rests on the last holds, and one long hold makes it far too long.
+	// shedPauseMax caps the pause that the service advises. For a full queue, the service predicts
+	// that pause from recent hold times, and one long hold makes the prediction far too long.
 	shedPauseMax = 5 * time.Second
 )
 
@@ -27,21 +42,26 @@ const (
 type acquisition struct {
 	client  *Client
 	options Options
+	// atLeast is how long [Client.RunIfFree] keeps the lock after the grant, or zero.
 	atLeast time.Duration
-	// request has no wait. Each part adds its own.
+	// request has no wait. nextPart adds the wait of each part to a copy.
 	request  api.Acquire
 	waitEnds time.Time
-	// deadline ends the retries.
+	// deadline ends the retries. It is [Config.Timeout] after the end of the wait that was asked for.
 	deadline time.Time
 	// endsWithContext is set if the caller's deadline has shortened the wait.
 	endsWithContext bool
-	isLastPart      bool
-	// needsCleanUp is set once the service may have a grant or a place in line for the request.
+	// isLastPart is set if the latest request has asked for all of the wait that was left.
+	isLastPart bool
+	// needsCleanUp is set while the service may have a grant or a place in the queue for the request.
 	needsCleanUp bool
-	// batchEnded is nil unless the request was abandoned in a batch.
+	// batchEnded is nil unless the caller gave up while its request was in flight in a batch with
+	// other calls. The channel is closed when that batch has ended.
 	batchEnded <-chan struct{}
 }
 
+// acquire is the common path of all calls that take a lock. It refuses a wait for a lock that the
+// caller is known to hold (a re-entry) without asking the service.
 func (c *Client) acquire(
 	ctx context.Context, resource string, options Options, atLeast time.Duration,
 ) (*Guard, error) {
@@ -65,7 +85,7 @@ func (c *Client) acquire(
 			TTL:          api.ToMillis(options.ttl(atLeast)),
 			Holding:      holding,
 			MayBeBatched: len(holding) == 0 && options.Permits == nil,
-			// A clean-up reads it after the call has returned.
+			// The map is copied because a withdrawal may read it after the call has returned.
 			Metadata: maps.Clone(options.Metadata),
 		},
 	}
@@ -103,9 +123,11 @@ func (a *acquisition) setDeadlines(ctx context.Context) {
 	}
 }
 
-// run gets the lock, or sees to it that the request leaves nothing in the service.
+// run gets the lock, or else starts a withdrawal if the request may have left something in the
+// service. [Client.Close] cancels it.
 func (a *acquisition) run(ctx context.Context) (*Guard, error) {
-	// It is counted before the check, so either Close waits for it or it sees the client closed.
+	// The call is counted before the check. So either Close waits for the call, or the call sees that
+	// the client is closed.
 	a.client.activity.begin()
 	defer a.client.activity.end()
 	if a.client.activity.isClosed() {
@@ -162,13 +184,16 @@ func (a *acquisition) obtain(ctx context.Context) (*Guard, error) {
 			origin := context.WithoutCancel(ctx)
 			return &Guard{client: a.client, grant: grant, origin: origin, renewal: r}, nil
 		}
-		// The wait or the network has used up the validity. A repeat renews the grant.
+		// The wait or the network has used up the grant's validity. Repeating the request with the same
+		// id renews the grant.
 		a.needsCleanUp = true
 	}
 	return nil, NewError(ErrUnavailable, "",
 		"no grant arrived before its validity or the call's time had run out")
 }
 
+// nextPart returns the request for the next attempt, with as much of the remaining wait as fits
+// into one part. Every part but the last asks the service to keep the place in the queue.
 func (a *acquisition) nextPart() api.Acquire {
 	left := time.Until(a.waitEnds)
 	a.isLastPart = left <= partMax
@@ -176,6 +201,7 @@ func (a *acquisition) nextPart() api.Acquire {
 	if a.options.Wait > 0 {
 		part.Wait = max(api.ToMillis(min(left, partMax)), 1)
 		part.KeepPlace = !a.isLastPart
+		// The service would take the wait of an earlier part for the whole wait.
 		part.ShedEarly = a.options.ShedEarly && a.isLastPart
 	}
 	return part
@@ -189,7 +215,8 @@ func (a *acquisition) prepareRetry(ctx context.Context, err error) bool {
 	}
 	switch problem.Code {
 	case api.CodeGrantEnded:
-		// An earlier attempt got a grant that has ended since, which uses the id up.
+		// An earlier attempt got a grant that has ended since. The service would give the same answer
+		// to every repeat with this id.
 		a.request.RequestID = api.NewID()
 		return true
 	case api.CodeShed:
@@ -200,7 +227,9 @@ func (a *acquisition) prepareRetry(ctx context.Context, err error) bool {
 	return false
 }
 
-// pauseAfterShed follows the service's advice, but leaves a last try at the end of the wait.
+// pauseAfterShed reports whether to repeat a shed request, and first sleeps for as long as the
+// service advises. The pause ends with the wait at the latest, which leaves one last try, unless it
+// is the context's deadline that ends the wait.
 func (a *acquisition) pauseAfterShed(ctx context.Context, advice time.Duration) bool {
 	left := time.Until(a.waitEnds)
 	if a.options.ShedEarly || advice == 0 || left <= 0 {
@@ -215,15 +244,17 @@ func (a *acquisition) pauseAfterShed(ctx context.Context, advice time.Duration) 
 	return clock.Sleep(ctx, pause) == nil
 }
 
+// continuesWaiting reports whether another part follows a part that has ended with wait_timeout.
 func (a *acquisition) continuesWaiting(ctx context.Context, timeout *api.Problem) bool {
-	// After any part but the last, the service keeps the place in line.
+	// After any part but the last, the service keeps the place in the queue.
 	a.needsCleanUp = !a.isLastPart
 	if timeout.Policy != "" {
-		// A policy has shortened the wait.
+		// A policy has shortened the wait, and further parts would get around its limit.
 		return false
 	}
 	if a.isLastPart && a.endsWithContext {
-		// The service's timer has won by a hair. The caller gets the context's error either way.
+		// The service's timer has fired just before the context's deadline. Waiting for that deadline
+		// gives the caller the context's error, whichever of the two timers is first.
 		<-ctx.Done()
 	}
 	return !a.isLastPart

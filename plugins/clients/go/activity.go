@@ -1,3 +1,7 @@
+// Tracks what a client has in progress, so that [Client.Close] can cancel it and wait for its end.
+//
+// A clean-up is the background work that withdraws a failed or cancelled acquire from the service.
+
 package leasehold
 
 import (
@@ -7,15 +11,19 @@ import (
 )
 
 const (
-	// Each clean-up takes a connection for a few seconds at most. This bounds them in an outage.
+	// maxCleanUps bounds the connections that clean-ups use during an outage. Each clean-up takes a
+	// connection for a few seconds at most.
 	maxCleanUps = 1024
-	// Go runs nothing at exit, so a program that ends after Ctrl-C without Close would cut a
-	// clean-up short. A healthy service needs less than this for it.
+	// cleanUpGrace is how long a cancelled call waits for its clean-up or release before it returns.
+	// Go runs nothing at exit, so a program that ends after Ctrl-C without Close would otherwise cut
+	// that request short. A healthy service answers within this time.
 	cleanUpGrace = 50 * time.Millisecond
 )
 
-// activity counts what [Client.Close] waits for: acquisitions, grants and clean-ups.
+// activity counts what [Client.Close] waits for: acquires in progress, the locks that the keeper
+// renews, and background work. Each of them calls begin and end.
 type activity struct {
+	// cleanUps is a semaphore, with one element for each running clean-up.
 	cleanUps chan struct{}
 	// closed ends when the client begins to close.
 	closed context.Context
@@ -63,7 +71,8 @@ func (a *activity) goCleanUp(cleanUp func()) (done <-chan struct{}, ok bool) {
 	}), true
 }
 
-// goTracked runs work in the background, and closes the channel when it has ended.
+// goTracked runs work on a new goroutine that Close waits for. The channel that it returns is
+// closed when the work has ended.
 func (a *activity) goTracked(work func()) <-chan struct{} {
 	done := make(chan struct{})
 	a.begin()
@@ -75,7 +84,7 @@ func (a *activity) goTracked(work func()) <-chan struct{} {
 	return done
 }
 
-// wait returns once nothing is going on, or with the context's error.
+// wait returns nil once the count is zero, or the context's error if the context ends first.
 func (a *activity) wait(ctx context.Context) error {
 	a.mu.Lock()
 	if a.count == 0 {

@@ -1,3 +1,5 @@
+// The Client, its calls for a single lock, and its shutdown.
+
 // Package leasehold takes locks with fencing tokens from a Leasehold service.
 //
 // Make one [Client] for a process, run work under a lock with [Client.Do], and call [Client.Close]
@@ -16,27 +18,34 @@ import (
 	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/api"
 )
 
-// Task is the work under a lock. Its context ends as that of [Guard.Context] does.
+// Task is the work under a lock. Its context ends when the lock is lost or released, like that of
+// [Guard.Context].
 //
-// A request that the task makes with this context, on its own goroutine and to the same client, has
-// the guard added to [Options.Holding]. A request on another goroutine has not, because nothing
-// shows that the task waits for it.
+// If the task asks the same client for another lock, with this context and on its own goroutine,
+// the guard is added to [Options.Holding] of that request, so that a deadlock is detected. The
+// guard is not added on another goroutine, because nothing shows that the task waits for that
+// goroutine.
 type Task func(ctx context.Context, guard *Guard) error
 
 // Client takes locks. Make one for a process, with [New]. Any goroutine may use it.
 type Client struct {
-	id        string
-	timeout   time.Duration
-	log       func() *slog.Logger
-	service   api.Service
-	activity  *activity
-	keeper    *keeper
+	id      string
+	timeout time.Duration
+	log     func() *slog.Logger
+	// service is the HTTP transport, or the fake of package leaseholdtest.
+	service api.Service
+	// activity counts what Close waits for.
+	activity *activity
+	// keeper renews the locks that the client holds.
+	keeper *keeper
+	// leftovers retries the releases and withdrawals that have failed.
 	leftovers *leftovers
-	// onGuard shows each new guard to the fake. It is nil in a real client.
+	// onGuard is called with each new guard, so that the fake can make it lose its lock. It is nil in
+	// a real client.
 	onGuard func(*Guard)
 }
 
-// New reads the files of the configuration. It does not call the service.
+// New checks the configuration and reads the files that it names. It does not call the service.
 func New(config Config) (*Client, error) {
 	service, err := config.transport()
 	if err != nil {
@@ -58,14 +67,16 @@ func newClient(service api.Service, config Config) *Client {
 	}
 }
 
-// Acquire takes the lock, which the caller must release. The context ends only the wait.
+// Acquire takes the lock, which the caller must release. The end of the context cancels the
+// acquire, but has no effect on a lock that has been returned.
 func (c *Client) Acquire(ctx context.Context, resource string, options Options) (*Guard, error) {
 	return c.acquire(ctx, resource, options, 0)
 }
 
-// Do runs the task under the lock. It returns [ErrNotAcquired], [ErrDenied] or [ErrUnavailable]
-// without running it. After a loss it returns [ErrLost], joined with the error of the task.
-// If the context has ended, a slow release is finished in the background.
+// Do takes the lock, runs the task, and releases the lock. If it cannot get the lock, it returns an
+// error such as [ErrNotAcquired], [ErrDenied] or [ErrUnavailable] without running the task. If the
+// lock is lost during the task, it returns [ErrLost], joined with the error of the task. If the
+// context has ended, a slow release is finished in the background.
 func (c *Client) Do(ctx context.Context, resource string, options Options, task Task) error {
 	guard, err := c.Acquire(ctx, resource, options)
 	if err != nil {
@@ -74,12 +85,15 @@ func (c *Client) Do(ctx context.Context, resource string, options Options, task 
 	return run(ctx, guard, task)
 }
 
-// RunIfFree runs the task unless the lock is held, and returns whether it did. A wait that would
-// deadlock counts as held, and any other refusal is an error. Nobody gets the lock until atLeast
-// after its start, even if the task fails or this process dies: the TTL is raised to that.
+// RunIfFree runs the task unless the lock is held, and returns whether it did. It is meant for a
+// scheduled job that several machines start. A wait that would deadlock counts as held, and any
+// other refusal is an error. Nobody else gets the lock until atLeast after the task's start, even
+// if the task fails or this process dies, because the TTL is raised to cover atLeast.
 //
-// An exclusive try that an outage has delayed reads the lock's history. It returns false if the
-// atLeast of another run has reached into the delay, and an error if the read fails.
+// An outage can delay the acquire until another machine has run the job and freed the lock. So if
+// an exclusive acquire without a wait has taken a second or more, RunIfFree reads the lock's
+// history. It returns false if the previous grant began during the acquire or less than atLeast
+// before it, and an error if the history cannot be read.
 func (c *Client) RunIfFree(
 	ctx context.Context, resource string, atLeast time.Duration, options Options, task Task,
 ) (bool, error) {
@@ -99,7 +113,7 @@ func (c *Client) RunIfFree(
 	return true, run(ctx, guard, task)
 }
 
-// run releases the lock even if the task panics.
+// run calls the task and then releases the lock, even if the task panics.
 func run(ctx context.Context, guard *Guard, task Task) (err error) {
 	defer func() { err = withLoss(err, guard.endTask(ctx)) }()
 	return task(guard.newContext(withScope(ctx, guard)), guard)
@@ -114,13 +128,13 @@ func withLoss(err, loss error) error {
 }
 
 // Close shuts the client down. Waits and new requests fail with [ErrUnavailable], and every guard
-// is lost. Close then waits until the work under each lock has ended and released it, and until
-// cancelled calls have cleaned up and failed releases have got through. It renews the locks
-// meanwhile.
+// reports its lock as lost. Close then waits until the work under each lock has ended and released
+// the lock, and until the service has answered the withdrawals of cancelled acquires and the
+// retries of failed releases. It renews the locks meanwhile.
 //
-// It waits until the context ends, or for [Config.Timeout] if that has no deadline. A lock whose
-// work goes on is not released, and ends with its TTL. The result is nil if all locks were freed,
-// apart from those that [Client.RunIfFree] keeps on purpose.
+// Close waits until the context ends, or for [Config.Timeout] if the context has no deadline. A
+// lock whose work is still running then is not released, and expires after its TTL. The result is
+// nil if all locks were freed, apart from those that [Client.RunIfFree] keeps on purpose.
 func (c *Client) Close(ctx context.Context) error {
 	if c.service == nil {
 		return nil

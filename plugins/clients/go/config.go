@@ -1,3 +1,6 @@
+// A client's settings: their defaults, the LEASEHOLD_* environment variables that stand in for
+// them, and their checks.
+
 package leasehold
 
 import (
@@ -21,16 +24,19 @@ import (
 
 const (
 	defaultServer = "http://127.0.0.1:7070"
-	// It outlasts a failover with room to spare.
+	// defaultTimeout lets a call outlast the election of a new leader, with room to spare.
 	defaultTimeout = 15 * time.Second
 )
 
-// dashboardPage matches an address from the browser's address bar. Behind a gateway, /ui/prod may
-// be the prefix of a node, so a page below /ui counts only if it has a query or a fragment.
+// dashboardPage matches the URL of a page of a node's dashboard, as a user copies it from the
+// browser. Its first group is the node's base URL. Behind a gateway, a path like /ui/prod may
+// itself be the base of a node, so a path below /ui counts as a page only if it has a query or a
+// fragment.
 var dashboardPage = regexp.MustCompile(`^(\w+://[^?#]+)/ui(/|(/[^/?#]*)?[?#].*)?$`)
 
-// Config describes a [Client]. What is left out comes from the LEASEHOLD_* variables. A blank
-// string counts as left out, except among the Servers.
+// Config describes a [Client]. Servers, the credential and CAFile come from the LEASEHOLD_*
+// environment variables if they are left out. A blank string counts as left out, except that
+// Servers with only blank strings are an error.
 type Config struct {
 	// Servers are the URLs of all nodes, or of one address in front of them.
 	Servers []string
@@ -38,7 +44,7 @@ type Config struct {
 	ClientID string
 	// Credential is a secret or a JSON web token.
 	Credential string
-	// CredentialFile has the credential, and is read again every few seconds.
+	// CredentialFile names a file with the credential. The file is read again every few seconds.
 	CredentialFile string
 	// CAFile has the CA certificates to trust in place of the machine's.
 	CAFile string
@@ -46,14 +52,14 @@ type Config struct {
 	TLS *tls.Config
 	// Timeout limits a call with its retries, beyond its wait for the lock. It is 15 s by default.
 	Timeout time.Duration
-	// Proxy is a URL like http://user:password@host:3128. HTTP_PROXY and its kin are ignored.
+	// Proxy is a URL like http://user:password@host:3128. Variables such as HTTP_PROXY are ignored.
 	Proxy string
 	// Logger is [slog.Default] by default.
 	Logger *slog.Logger
-	// WrapTransport is called for each server with its RoundTripper, and returns the one to use.
-	// The context of a request has the values of its caller's, and that of a renewal has none.
-	// A RoundTripper that does not call base must see to TLS, the proxy and DNS itself, and should
-	// have the method CloseIdleConnections, which the client calls after a failure.
+	// WrapTransport is called for each server with its RoundTripper, and returns the one to use. The
+	// context of a request has the values of the caller's context, and the context of a renewal has
+	// no values. A RoundTripper that does not call base must handle TLS, the proxy and DNS itself,
+	// and should have the method CloseIdleConnections, which the client calls after a failure.
 	WrapTransport func(base http.RoundTripper) http.RoundTripper
 	// Headers go with every request to the servers, such as the key for an identity proxy.
 	Headers http.Header
@@ -67,13 +73,14 @@ type Combining int
 const (
 	// CombineAuto combines calls unless WrapTransport is set, which may trace each of them.
 	CombineAuto Combining = iota
-	// CombineAlways also combines under WrapTransport. A shared request has no caller's values.
+	// CombineAlways combines calls even if WrapTransport is set. The context of a combined request
+	// has none of its callers' values.
 	CombineAlways
 	// CombineNever gives each call a request of its own.
 	CombineNever
 )
 
-// logger is asked for each line, so that a later slog.SetDefault takes effect.
+// logger is called for each line of the log, so that a later slog.SetDefault takes effect.
 func (c Config) logger() *slog.Logger { return cmp.Or(c.Logger, slog.Default()) }
 
 // given returns "" for a blank setting, such as a variable that a template has left unfilled.
@@ -87,7 +94,8 @@ func given(setting string) string {
 func (c Config) clientID() string {
 	host, _ := os.Hostname() // The id is only a label, and the process id alone will do.
 	id := cmp.Or(given(c.ClientID), fmt.Sprintf("%s/%d", host, os.Getpid()))
-	// JSON would replace such bytes too, and the grant would then seem to be another client's.
+	// The JSON encoder would replace invalid bytes too. The id in the grant would then differ from
+	// this one, and the client would reject the grant as another client's.
 	return strings.ToValidUTF8(id, "\ufffd")
 }
 
@@ -117,11 +125,13 @@ func (c Config) transport() (*transport.Transport, error) {
 
 func (c Config) servers() ([]*url.URL, error) {
 	list := strings.Join(c.Servers, ",")
-	// Only the variable may be blank. For blank Servers, the default could be another service.
+	// A blank variable means the default server, but blank Servers are an error. The caller meant to
+	// name a service, and the default could be a different one.
 	if len(c.Servers) == 0 {
 		list = cmp.Or(strings.Trim(os.Getenv("LEASEHOLD_SERVER"), ", \t\r\n"), defaultServer)
 	}
-	// This comes before the split, because a password may have a comma.
+	// This check comes before the split. A password may contain a comma, and the error for a part of
+	// the address would then show a part of the password.
 	if strings.Contains(list, "@") {
 		return nil, fmt.Errorf("the server %q must be a URL without a password", redact(list))
 	}
@@ -143,9 +153,11 @@ func (c Config) servers() ([]*url.URL, error) {
 	return servers, nil
 }
 
-// serverURL also reads the address that a node prints, and the address of a page of its dashboard.
+// serverURL turns two other forms of an address into a base URL: HOST:PORT, as a node prints it,
+// and the URL of a page of the dashboard.
 func serverURL(text string) string {
-	// To another machine, plain HTTP could give the credential away.
+	// Only a loopback address gets http:// added. Plain HTTP to another machine could give the
+	// credential away.
 	address, _ := netip.ParseAddrPort(strings.Replace(text, "localhost:", "127.0.0.1:", 1))
 	if address.Addr().IsLoopback() {
 		return "http://" + text
@@ -153,7 +165,8 @@ func serverURL(text string) string {
 	return dashboardPage.ReplaceAllString(text, "$1")
 }
 
-// parseBaseURL leaves the parser's error out, because that would repeat a password.
+// parseBaseURL accepts an http or https URL without a query or a fragment. It does not return the
+// parser's error, because that error quotes the URL with any password in it.
 func parseBaseURL(text string) (*url.URL, bool) {
 	parsed, err := url.Parse(strings.TrimRight(text, "/"))
 	if err != nil || parsed.Hostname() == "" || strings.ContainsAny(text, "?# ") {
@@ -163,7 +176,7 @@ func parseBaseURL(text string) (*url.URL, bool) {
 	return parsed, err == nil && port != 0 && (parsed.Scheme == "http" || parsed.Scheme == "https")
 }
 
-// proxy returns nil if there is none.
+// proxy returns nil if no proxy is configured.
 func (c Config) proxy() (*url.URL, error) {
 	if given(c.Proxy) == "" {
 		return nil, nil
@@ -197,6 +210,7 @@ func (c Config) credential() (*transport.Credential, error) {
 	return &transport.Credential{}, nil
 }
 
+// tlsConfig returns a copy of [Config.TLS], and adds the CA file unless the copy has RootCAs.
 func (c Config) tlsConfig() (*tls.Config, error) {
 	config := cmp.Or(c.TLS.Clone(), &tls.Config{MinVersion: tls.VersionTLS12})
 	file := cmp.Or(given(c.CAFile), given(os.Getenv("LEASEHOLD_SERVER_CA")))

@@ -1,15 +1,26 @@
+// Contexts that end when a lock is lost or released.
+//
+// A guard keeps a set of its contexts, and cancels them when its lock ends. That alone would be too
+// late after a pause of the process, because the work may run again before the timer that notices
+// the loss. So such a context also checks its lock against the clock whenever it is asked.
+
 package leasehold
 
 import "context"
 
-// Context ends with its parent, and with the cause [ErrLost] when the lock is lost or released.
-// The guard refers to it until it ends. Its Done and Err, and [context.Cause], read the clock.
+// Context returns a context that ends with its parent, and with the cause [ErrLost] when the lock
+// is lost or released. The guard keeps a reference to the context until the context ends.
+//
+// Done, Err and [context.Cause] read the clock, so they report a loss even straight after a pause
+// of the process.
 func (g *Guard) Context(parent context.Context) context.Context {
 	ctx := g.newContext(parent)
 	g.detachAtEnd(ctx)
 	return ctx
 }
 
+// detachAtEnd makes the guard forget the context once the context ends. Otherwise a lock that is
+// held for long would keep every context that was ever made for it.
 func (g *Guard) detachAtEnd(ctx *guardContext) {
 	context.AfterFunc(ctx.Context, func() {
 		g.mu.Lock()
@@ -25,14 +36,15 @@ func (g *Guard) newContext(parent context.Context) *guardContext {
 	return ctx
 }
 
-// attach ends the context when the lock is lost or released.
+// attach makes the context end when the lock is lost or released, which may be at once.
 func (g *Guard) attach(ctx *guardContext) {
 	if err := g.register(ctx); err != nil {
 		ctx.cancel(err)
 	}
 }
 
-// register returns the guard's error if it is too late for that.
+// register adds the context to the guard's set. If the lock is already lost or released, it returns
+// the guard's error instead.
 func (g *Guard) register(ctx *guardContext) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -46,8 +58,7 @@ func (g *Guard) register(ctx *guardContext) error {
 	return nil
 }
 
-// guardContext checks the lock when it is asked, because after a pause of the process the work may
-// run before the timer that reports the loss.
+// guardContext is a cancellable context that checks its lock before it says whether it has ended.
 type guardContext struct {
 	context.Context
 	cancel context.CancelCauseFunc
@@ -72,8 +83,8 @@ func (c *guardContext) Err() error {
 	return c.Context.Err()
 }
 
-// Value takes no lock for the application's keys. Only context.Cause needs a check, and it asks
-// for the inner context itself.
+// Value checks the lock only for context.Cause, which calls Value with a private key to find the
+// inner context. A lookup of the application's own keys does not take the guard's mutex.
 func (c *guardContext) Value(key any) any {
 	value := c.Context.Value(key)
 	if value == c.Context {

@@ -1,3 +1,8 @@
+// Leader election among the instances of an application.
+//
+// The leader is the exclusive holder of a lock, and the other candidates wait in that lock's queue.
+// A term is the time for which one grant is held, and the grant's fencing token numbers the term.
+
 package leasehold
 
 import (
@@ -14,9 +19,11 @@ import (
 )
 
 const (
-	// By this key in the metadata the service knows a standby, and raises no alert for its wait.
+	// electionKey in an acquire's metadata tells the service that the waiter is a standby in an
+	// election, so that its long wait raises no alert.
 	electionKey = "leasehold.election"
-	// A candidate that was refused is not in the queue, so the pauses stay short.
+	// These bound the pause after a failed acquire. It stays short, because a candidate is not in the
+	// queue meanwhile and so cannot take over.
 	firstElectionBackoff = 100 * time.Millisecond
 	maxElectionBackoff   = 5 * time.Second
 )
@@ -39,18 +46,19 @@ func (o LeadOptions) lockOptions() Options {
 // Leader is the exclusive holder of a lock.
 type Leader struct {
 	ClientID string
-	// Token is the leader's term.
+	// Token is the fencing token of the leader's grant. It rises with each change of leader.
 	Token    int64
 	Metadata map[string]string
 }
 
-// Lead waits for the lock without a time limit, and runs the task while it holds it. At a loss it
-// ends the task's context, waits until the task has returned, and joins the queue again. It
-// outlasts outages, and fails only with an error that no retry mends, such as [ErrDenied]. A
-// policy's denial is one only before the first term, and within [Config.Timeout] from the call.
+// Lead waits for the lock without a time limit, and runs the task while it holds the lock. If the
+// lock is lost, Lead ends the task's context, waits until the task has returned, and joins the
+// queue again. It keeps trying through outages, and fails only with an error that a retry cannot
+// fix, such as [ErrDenied]. A policy's denial is such an error only before Lead has first got the
+// lock, and within [Config.Timeout] from the call. Later denials are retried.
 //
 // If the task returns while it leads, Lead releases the lock and returns the task's error. The end
-// of the context and [Client.Close] stop the task, and release the lock once it has returned.
+// of the context and [Client.Close] stop the task, and release the lock once the task has returned.
 // After Close the result is nil.
 func (c *Client) Lead(ctx context.Context, resource string, options LeadOptions, task Task) error {
 	if task == nil {
@@ -81,8 +89,11 @@ func (c *Client) Lead(ctx context.Context, resource string, options LeadOptions,
 	}
 }
 
-// campaign asks for the lock until it is granted, or asking again is of no use. A policy that
-// denies after startEnds is a freeze or a quota, and no mistake of the caller.
+// campaign asks for the lock until it is granted, or asking again is of no use.
+//
+// A policy's denial before startEnds is returned, because it probably shows a mistake of the
+// caller. A later denial is taken for a passing rule, such as a change freeze or a quota, and is
+// retried.
 func (c *Client) campaign(
 	ctx context.Context, resource string, options Options, startEnds time.Time,
 ) (*Guard, error) {
@@ -94,7 +105,8 @@ func (c *Client) campaign(
 		}
 		pause := backoff/2 + rand.N(backoff/2)
 		level := slog.LevelDebug
-		// The warning about the server names only the first failure of an outage.
+		// The transport warns only of a server's first failure in an outage. Without this warning, the
+		// log would not show that the candidate is still out of the queue.
 		if errors.Is(err, ErrUnavailable) || isDeniedForNow {
 			level = slog.LevelWarn
 		}
@@ -105,6 +117,8 @@ func (c *Client) campaign(
 	}
 }
 
+// isTemporary reports whether a later acquire may succeed. An unavailable service counts only if
+// the client's address for it may be right, so that a wrong setting is not retried for ever.
 func (c *Client) isTemporary(err error) bool {
 	if c.activity.isClosed() || codeOf(err) == api.CodeWouldDeadlock {
 		return false
@@ -113,11 +127,13 @@ func (c *Client) isTemporary(err error) bool {
 	return isOutage || errors.Is(err, ErrNotAcquired)
 }
 
-// runTerm finishes the release even if the context has ended, because the process may exit next.
+// runTerm runs the task and releases the lock. It waits for the release even if the context has
+// ended, because the process may exit next.
 func runTerm(ctx context.Context, guard *Guard, task Task) (wasLost bool, err error) {
 	defer func() {
 		loss := guard.Release()
-		// Release reports nothing if the task has called it too.
+		// If the task has called Release itself, the call above reports no loss, so the state is read
+		// too.
 		state := guard.snapshot()
 		wasLost = loss != nil || state.loss() != nil
 	}()
@@ -125,7 +141,7 @@ func runTerm(ctx context.Context, guard *Guard, task Task) (wasLost bool, err er
 }
 
 // Leader returns the exclusive holder of the lock, or nil if there is none. A leader that has died
-// is named until its TTL ends.
+// is still returned until its TTL ends.
 func (c *Client) Leader(ctx context.Context, resource string) (*Leader, error) {
 	if err := cmp.Or(c.validate(resource, 0), ctx.Err()); err != nil {
 		return nil, err

@@ -1,3 +1,6 @@
+// The errors that an application sees, and the translation of the service's refusals (an
+// api.Problem) and of network failures into them.
+
 package leasehold
 
 import (
@@ -11,15 +14,15 @@ import (
 
 // The ways in which a lock fails. Test for them with [errors.Is].
 var (
-	// ErrNotAcquired means that the lock is held, the wait is over or would deadlock, or the
-	// service shed the request.
+	// ErrNotAcquired means that the lock is held, the wait is over or would deadlock, or the service
+	// has shed the request (refused it because of load).
 	ErrNotAcquired = errors.New("the lock was not acquired")
-	// ErrDenied means that a policy, a role or a missing credential refuses it. A retry does not
-	// help.
+	// ErrDenied means that the request was refused by a policy, or for want of a role or a
+	// credential. A retry does not help.
 	ErrDenied = errors.New("the lock is denied")
 	// ErrUnavailable means that no server could serve the call in time, or the client is closed.
 	ErrUnavailable = errors.New("the lock service is unavailable")
-	// ErrLost means that the lock may be somebody else's. Work under it may be half done.
+	// ErrLost means that another client may hold the lock by now. Work under it may be half done.
 	ErrLost = errors.New("the lock is lost")
 	// ErrInvalid means that an argument is wrong.
 	ErrInvalid = errors.New("the request is invalid")
@@ -34,13 +37,13 @@ type Holder = struct {
 type Error struct {
 	// Code is stable, such as "held", "wait_timeout" or "would_deadlock".
 	Code string `json:"code"`
-	// Detail is for people.
+	// Detail explains the failure to a person. Programs should not depend on its wording.
 	Detail string `json:"detail"`
-	// Reason narrows some codes down.
+	// Reason is a more specific cause that some codes have, such as "queue_full" for "shed".
 	Reason string `json:"reason"`
 	// How says how a grant has ended, such as "expired".
 	How string `json:"how"`
-	// Policy names the policy that has decided.
+	// Policy names the policy that has caused the refusal, if any.
 	Policy string `json:"policy"`
 	// RetryAfterMs is the pause that the server advises.
 	RetryAfterMs int64 `json:"retry_after_ms"`
@@ -50,6 +53,7 @@ type Error struct {
 	// [errors.As] look into it.
 	Cause error `json:"-"`
 
+	// kind is one of the Err variables of this package.
 	kind error
 }
 
@@ -100,8 +104,11 @@ func publicError(err error) error {
 	return err
 }
 
+// lostError returns the ErrLost for a lock. It has the service's code only if the cause is the
+// service's own statement that the grant has ended.
 func lostError(resource string, cause error) error {
-	// A problem that is further down the chain has only failed a renewal, and not ended the grant.
+	// This does not use errors.As. A problem that the cause merely wraps is the failure of the last
+	// renewal before the validity ran out, and has not ended the grant.
 	if problem, ok := cause.(*api.Problem); ok {
 		return problemError(ErrLost, problem, fmt.Sprintf("%q: %s", resource, problem.Detail))
 	}

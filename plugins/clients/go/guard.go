@@ -1,3 +1,10 @@
+// The guard, which is the application's handle on a lock that it holds.
+//
+// A guard wraps a [renewal.Renewal], the state machine that knows how long the lock is valid. The
+// client's keeper renews the lock in the background, and reports each outcome to that state
+// machine. The guard's methods for contexts are in context.go, and those for the release are in
+// release.go.
+
 package leasehold
 
 import (
@@ -31,10 +38,12 @@ type Guard struct {
 	client *Client
 	grant  api.Grant
 	// origin has the values of the acquire's context, for a release that is given no context.
-	origin       context.Context
-	isReleased   atomic.Bool
+	origin     context.Context
+	isReleased atomic.Bool
+	// isLossLogged keeps the keeper and the holder from both logging the same loss.
 	isLossLogged atomic.Bool
-	isLeftover   atomic.Bool
+	// isLeftover is set once a failed release has been queued for retries in the background.
+	isLeftover atomic.Bool
 
 	// timer and due are the guard's entries in the keeper's heaps. The keeper's mutex protects them.
 	timer, due heapEntry
@@ -49,7 +58,8 @@ type Guard struct {
 // Resource is the name of the lock.
 func (g *Guard) Resource() string { return g.grant.Resource }
 
-// Token goes to the storage before the first read and with every write.
+// Token is the fencing token, which is higher than that of every earlier grant. Give it to the
+// storage before the first read and with every write, so that the storage can refuse older holders.
 func (g *Guard) Token() int64 { return g.grant.Token }
 
 // Slot is the number of a semaphore's permit, from 0 and below [Options.Permits].
@@ -61,10 +71,11 @@ func (g *Guard) Slot() int {
 	return *g.grant.Slot
 }
 
-// queryToPath turns the escapes of a query into those that a fence expects.
+// queryToPath turns the output of url.QueryEscape into the encoding that a fence expects, in which
+// a slash stays as it is and a space is %20.
 var queryToPath = strings.NewReplacer("%2F", "/", "+", "%20")
 
-// Header has the headers for HTTP storage behind a fence.
+// Header returns the headers for a request to HTTP storage behind a fence, which checks the token.
 func (g *Guard) Header() http.Header {
 	return http.Header{
 		"Fencing-Resource": {queryToPath.Replace(url.QueryEscape(g.grant.Resource))},
@@ -79,7 +90,8 @@ func (g *Guard) Remaining() time.Duration {
 	return s.renewal.Remaining(s.now)
 }
 
-// State reads the clock, so it is right even straight after a pause of the process.
+// State returns whether the lock is held, uncertain or lost. It reads the clock, so it is right
+// even straight after a pause of the process.
 func (g *Guard) State() State {
 	switch s := g.snapshot(); {
 	case s.err != nil:
@@ -112,8 +124,8 @@ func (g *Guard) snapshot() snapshot {
 	return g.update(func(*renewal.Renewal, clock.Instant) {})
 }
 
-// update is the only way to the renewal. It applies the passing of time and then the event, and
-// ends the guard's contexts if the lock is no longer held.
+// update is the only function that may touch g.renewal. It applies the passing of time and then the
+// event, and ends the guard's contexts if the lock is no longer held.
 //
 // So every question to a guard reads the clocks. If the guard relied on the keeper's timer, the
 // application could run before that timer after a pause of the process, and see a lost lock as
@@ -132,19 +144,21 @@ func (g *Guard) update(event func(r *renewal.Renewal, now clock.Instant)) snapsh
 	s := snapshot{now: now, renewal: g.renewal, err: g.err}
 	g.mu.Unlock()
 
-	// Cancelling a context calls its parent, which may check this very guard.
+	// This is done outside the mutex. Cancelling a context calls methods of its parent, which may be
+	// a context of this same guard and would take the mutex again.
 	for ctx := range ended {
 		ctx.cancel(s.err)
 	}
 	return s
 }
 
-// lose has the effect of a renewal that is answered with the problem.
+// lose ends the lock at once, as if the service had refused a renewal with the problem.
 func (g *Guard) lose(problem *api.Problem) {
 	g.update(func(r *renewal.Renewal, now clock.Instant) { r.Refused(now, problem, 0) })
 	g.client.keeper.replan(g)
 }
 
+// endError returns the error of a guard whose lock is no longer held.
 func (g *Guard) endError() error {
 	if g.client == nil {
 		return neverAcquiredError()

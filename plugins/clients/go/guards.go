@@ -1,3 +1,5 @@
+// The handle on several locks that [Client.AcquireAll] has taken together.
+
 package leasehold
 
 import (
@@ -7,16 +9,17 @@ import (
 	"sync"
 )
 
-// Guards are several locks that were taken together. They are lost as soon as one is.
-// Any goroutine may use them. The zero value is lost.
+// Guards are several locks that were taken together. They count as lost as soon as one lock is
+// lost. Any goroutine may use them. The zero value is lost.
 type Guards struct {
 	sorted []*Guard
 }
 
-// All returns the guards, sorted by resource. Show their tokens to the storage in this order.
+// All returns the guards, sorted by resource. Give their fencing tokens to the storage in this
+// order.
 func (g *Guards) All() []*Guard { return slices.Clone(g.sorted) }
 
-// Guard returns the guard of one resource, or [ErrInvalid] if that was not asked for.
+// Guard returns the guard of one resource, or [ErrInvalid] if the resource is not among the locks.
 func (g *Guards) Guard(resource string) (*Guard, error) {
 	var names []string
 	for _, guard := range g.sorted {
@@ -58,7 +61,7 @@ func (g *Guards) endTask(ctx context.Context) (loss error) {
 	return g.releaseEach(func(guard *Guard) error { return guard.endTask(ctx) })
 }
 
-// releaseEach runs the releases concurrently, so that their time-outs do not add up in an outage.
+// releaseEach runs the releases concurrently, so that their timeouts do not add up in an outage.
 func (g *Guards) releaseEach(release func(*Guard) error) error {
 	losses := make([]error, len(g.sorted))
 	var releases sync.WaitGroup

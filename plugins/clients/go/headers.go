@@ -1,3 +1,5 @@
+// Checks the custom HTTP headers in [Config.Headers], which go with every request to the servers.
+
 package leasehold
 
 import (
@@ -9,7 +11,7 @@ import (
 	"strings"
 )
 
-// Gateways commonly refuse more.
+// maxHeaderBytes limits the names and values together, because gateways commonly refuse more.
 const maxHeaderBytes = 16 << 10
 
 var (
@@ -24,8 +26,8 @@ var (
 	}
 )
 
-// headers returns a copy with canonical names, and without blank values. No error shows a value,
-// which may be a secret.
+// headers checks the custom headers, and returns a copy with canonical names and without blank
+// values. No error shows a value, because a value may be a secret.
 func (c Config) headers(hasCredential, hasProxy bool) (http.Header, error) {
 	checked := http.Header{}
 	size := 0
@@ -57,7 +59,8 @@ func (c Config) headers(hasCredential, hasProxy bool) (http.Header, error) {
 }
 
 func validateHeaderName(name string) error {
-	// A whole line may have been given as the name.
+	// The caller may have given a whole line "Name: secret" as the name. The error must not show the
+	// secret.
 	if before, value, _ := strings.Cut(name, ":"); value != "" {
 		name = before + ":..."
 	}

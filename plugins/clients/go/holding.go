@@ -1,3 +1,9 @@
+// Finds the locks that a caller holds while it asks for another lock.
+//
+// An acquire lists these locks in its field "holding", so that the service can refuse a wait that
+// would deadlock. They are the guards in [Options.Holding], and the guards of the running tasks
+// from within which the call is made.
+
 package leasehold
 
 import (
@@ -8,11 +14,11 @@ import (
 	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/goroutine"
 )
 
-// scope is a running [Task], as its context records it.
+// scope records a running [Task] in the task's context. Nested tasks form a list through outer.
 //
-// A context alone does not prove that the task waits for a request, since it is also passed to
-// goroutines that outlive the task. But a request on the task's own goroutine, while the guard is
-// held, is further up the same stack: the task cannot return before it does.
+// A context alone does not prove that the task waits for a request, since a context is also passed
+// to goroutines that outlive the task. But a request on the task's own goroutine, while the guard
+// is held, is a call from within the task: the task cannot return before the request does.
 type scope struct {
 	guard     *Guard
 	goroutine goroutine.ID
@@ -47,8 +53,9 @@ func (c *Client) enclosing(ctx context.Context) []*Guard {
 	return guards
 }
 
-// holding returns the grants that stay held while the caller waits for a resource, and whether one
-// of them is itself in the way.
+// holding returns the grants that stay held while the caller waits for a resource. isReentry is set
+// if one of them is this client's grant of that same resource, in a mode that excludes the request.
+// Such a wait could never succeed.
 func (c *Client) holding(
 	ctx context.Context, resource string, options Options,
 ) (grants []api.GrantID, isReentry bool) {

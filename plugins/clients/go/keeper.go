@@ -1,3 +1,11 @@
+// The keeper, which renews all locks of a client in the background. This file decides when a
+// request is sent, and for which locks. keeper_request.go sends the request and applies its
+// outcome.
+//
+// A batch is one request for several locks. A request is overdue once its timeout has passed. It
+// has then counted as a failure, but stays open, because on a slow network its answer may still
+// renew the locks.
+
 package leasehold
 
 import (
@@ -13,28 +21,30 @@ import (
 )
 
 const (
-	// The service accepts no larger batch.
+	// batchMax is the most operations that the service accepts in one batch.
 	batchMax = 256
-	// So many locks are renewed in one round trip.
+	// renewalsOpenMax limits the open requests to as many as can carry this number of locks.
 	renewalsOpenMax = 1024
-	// Each overdue request keeps a connection. With so many, a full batch stays open for three more
-	// time-outs at least.
+	// overdueMax bounds the connections that overdue requests keep open. Four full batches can be
+	// open at once, so with 12 a full batch stays open for at least three more timeouts.
 	overdueMax = 12
-	// Locks whose moments are this close share one wake-up.
+	// sleepMin is the shortest time for which the alarm is set, so that locks which need attention at
+	// nearly the same moment share one wake-up.
 	sleepMin = 5 * time.Millisecond
 )
 
 // keeper renews the locks of a client, and reports their loss. It also sends the releases that are
-// due at the end of atLeast or MaxHold. docs/client-design.md has its rules and their reasons.
+// due at the end of the atLeast of [Client.RunIfFree], or after [Options.MaxHold].
+// docs/client-design.md has its rules and their reasons.
 //
 // Every change to a lock is followed by plan, which puts the lock into the heap timers at the next
 // moment at which it needs attention, and into the heap due if it needs a request now. wake plans
-// the locks whose moment has come, and sends requests for the due locks while there is room. settle
-// applies an answer, and plans the locks of that request. No step looks at any other lock, so a
-// lock costs the same however many others there are.
+// the locks whose moment has come, and sends requests for the due locks while the limits on open
+// requests allow. settle applies an answer, and plans the locks of that request. No step looks at
+// any other lock, so a lock costs the same however many others there are.
 //
 // The keeper never waits for the network or the log under its mutex, so it reports a loss on time.
-// That mutex is taken before a guard's.
+// The keeper's mutex is taken before a guard's.
 type keeper struct {
 	service  api.Service
 	activity *activity
@@ -43,25 +53,28 @@ type keeper struct {
 	mu sync.Mutex
 	// timers has every lock of the keeper, including the locks in due and in open requests.
 	timers timeHeap
-	// due is ordered by the end of the validity.
+	// due has the locks that wait for a request. The lock whose validity ends first is on top.
 	due     timeHeap
 	byGrant map[api.GrantID]*Guard
-	// now is the time of both heaps, as of the reading readAt. See advance.
+	// now is the keeper's own time, in which the keys of both heaps are given. It was last advanced
+	// at the clock reading readAt.
 	now    time.Duration
 	readAt clock.Instant
 	alarm  clock.Alarm
 
+	// batchSize is the most locks in one request. It shrinks when a gateway refuses a batch.
 	batchSize int
 	// fullSizeAt is when batchSize returns to batchMax after a refusal.
 	fullSizeAt time.Duration
-	// These count the open requests that are not overdue. A fallback is a renewal that goes alone
-	// because its batch has got no answer. Fallbacks have room of their own, beside the batches.
+	// These count the open requests that are not overdue. A fallback is a renewal that is sent as a
+	// request of its own, because its last attempt got no answer from Leasehold and its validity is
+	// running out. Fallbacks have a limit of their own, so that stuck batches cannot hold them up.
 	open, openFallbacks int
-	// overdue has the requests that stay open after their time-out, the oldest first.
+	// overdue has the requests that stay open after their timeout, the oldest first.
 	overdue []*renewalRequest
 	// lost has the losses that update logs once it has given up the mutex.
 	lost tally
-	// closing has the guards that were there at the shutdown.
+	// closing has the guards that the keeper had when the shutdown began.
 	closing    []*Guard
 	isShutDown bool
 }
@@ -90,12 +103,13 @@ func (k *keeper) update(change func()) {
 	lost.log(k.log(), slog.LevelWarn, messageLost)
 }
 
-// add looks after a guard, unless the client has shut down.
+// add starts to renew a guard's lock. It returns false if the client has shut down.
 func (k *keeper) add(g *Guard) (isAdded bool) {
 	k.update(func() {
 		isAdded = !k.isShutDown
 		if len(k.timers) == 0 {
-			// Most locks are released before this, and are spared the system's timer of a longer sleep.
+			// A longer sleep needs a timer of the operating system, which costs system calls. Most locks
+			// are released before this short sleep ends, and so never need that timer.
 			k.alarm.RingWithin(clock.ShortSleep)
 		}
 		if isAdded && !k.timers.has(&g.timer) {
@@ -116,18 +130,19 @@ func (k *keeper) find(grant api.GrantID) *Guard {
 	return k.byGrant[grant]
 }
 
-// replan takes note that the holder has changed the guard's renewal.
+// replan must be called after code outside the keeper has changed the guard's renewal.
 func (k *keeper) replan(g *Guard) { k.update(func() { k.plan(g) }) }
 
-// advance moves the heaps' time on by the most that any clock has counted. So that time includes a
-// suspend and a jump of the wall clock, and no lock comes up later than its guard would say. A lock
-// that comes up early is merely planned again.
+// advance moves k.now on by the most that any clock has counted. So the keeper's time includes a
+// suspend and a jump of the wall clock, and the keeper never attends to a lock later than the
+// lock's guard would expect. If it attends to a lock too early, it merely plans the lock again.
 func (k *keeper) advance(reading clock.Instant) {
 	k.now += max(reading.Since(k.readAt), 0)
 	k.readAt = reading
 }
 
-// plan puts a lock where its renewal says, or forgets the lock if it needs nothing more.
+// plan puts a lock into the heaps according to the state of its renewal, or forgets the lock if it
+// needs nothing more.
 func (k *keeper) plan(g *Guard) {
 	if !k.timers.has(&g.timer) {
 		return
@@ -148,7 +163,8 @@ func (k *keeper) plan(g *Guard) {
 	} else if ok {
 		k.due.put(&g.due, k.now+s.renewal.Validity(s.now))
 	}
-	// A lock that stayed at the present moment would keep wake in its loop.
+	// Without the least millisecond, the lock could stay at the present moment, and wake would plan
+	// it again and again.
 	k.timers.put(&g.timer, k.now+max(sleep, time.Millisecond))
 }
 
@@ -165,7 +181,8 @@ func (k *keeper) wake() {
 		go k.send(r)
 	}
 	k.pruneOverdue()
-	// A lock that only waits for an answer is planned for never, which needs no alarm.
+	// A lock that only waits for the answer to a request is planned for api.Forever, and needs no
+	// alarm.
 	if len(k.timers) == 0 || k.timers[0].at >= api.Forever {
 		k.alarm.Stop()
 	} else {
@@ -173,7 +190,8 @@ func (k *keeper) wake() {
 	}
 }
 
-// nextRequest returns nil if no lock is due, or if there is no room for another request.
+// nextRequest takes due locks for one request: either a single fallback, or up to batchSize other
+// locks. It returns nil if no lock is due, or if too many requests are open.
 func (k *keeper) nextRequest() *renewalRequest {
 	var jobs []job
 	hasRoom := k.open*k.batchSize < renewalsOpenMax && k.open < transport.ConnectionsMax
@@ -191,7 +209,8 @@ func (k *keeper) nextRequest() *renewalRequest {
 	if len(jobs) == 0 {
 		return nil
 	}
-	// Locks that are due soon join in, so that they come to share their renewals.
+	// Locks that will soon be due join the request. So locks that were taken at different times come
+	// to share their renewals.
 	for len(jobs) < k.batchSize && len(k.timers) > 0 {
 		if !k.take(k.timers[0].guard, &jobs) {
 			break
@@ -214,7 +233,8 @@ func (k *keeper) take(g *Guard, jobs *[]job) (isTaken bool) {
 	return isTaken
 }
 
-// pruneOverdue hangs up on the requests that can help no lock, and on the oldest of too many.
+// pruneOverdue cancels the overdue requests whose answer could not lengthen any lock's validity,
+// and the oldest requests beyond overdueMax.
 func (k *keeper) pruneOverdue() {
 	for i := len(k.overdue) - 1; i >= 0; i-- {
 		if r := k.overdue[i]; len(k.overdue)-i > overdueMax || !r.canHelp() {
@@ -224,7 +244,8 @@ func (k *keeper) pruneOverdue() {
 	}
 }
 
-// shutDown tells every guard that it is lost, and refuses new guards.
+// shutDown tells every guard that it is lost, and refuses new guards. The locks are still renewed
+// until their work has ended, or until abandon.
 func (k *keeper) shutDown() {
 	k.update(func() {
 		if k.isShutDown {

@@ -1,3 +1,11 @@
+// One request of the keeper, which renews a client's locks: how the request is sent, and how its
+// outcome is applied to those locks.
+//
+// The request is not retried here. A failure puts each lock into a backoff, after which the keeper
+// (keeper.go) takes the lock into a new request. A request whose timeout has passed is overdue. It
+// counts as failed, but stays open, because on a slow network its late answer may still renew the
+// locks.
+
 package leasehold
 
 import (
@@ -13,7 +21,8 @@ import (
 	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/transport"
 )
 
-// Three attempts fit between the moment at which a renewal is due and the loss.
+// timeoutShare is the timeout of a request, as a share of the shortest TTL in it. A renewal is due
+// with two thirds of the TTL left, so three attempts fit in before the lock is lost.
 const timeoutShare = 1.0 / 5
 
 // job is the renewal or the release of one lock.
@@ -22,18 +31,19 @@ type job struct {
 	verb  api.Verb
 }
 
-// renewalRequest is one attempt of the keeper at some jobs.
+// renewalRequest is one HTTP request of the keeper. It is a batch if it has several jobs.
 type renewalRequest struct {
 	jobs []job
-	// counter is the keeper's count of open requests in which this request takes up room.
+	// counter points to the keeper's count that includes this request: open or openFallbacks.
 	counter *int
 	began   clock.Instant
 	hangUp  context.CancelFunc
-	// isOverdue is set once the time-out has been settled as a failure.
+	// isOverdue is set once the timeout has been applied to the locks as a failure.
 	isOverdue bool
 }
 
-// send makes the attempt. An overdue request is settled twice: at its time-out, and at its end.
+// send makes the request and waits for its end. For an overdue request, settle is called twice: at
+// the timeout, and at the end.
 func (k *keeper) send(r *renewalRequest) {
 	ctx, hangUp := context.WithCancel(context.Background())
 	defer hangUp()
@@ -51,7 +61,11 @@ func (k *keeper) send(r *renewalRequest) {
 	k.settle(r, results, err, false)
 }
 
-// settle applies the results or the failure of a request to its locks, and plans them.
+// settle applies the results or the failure of a request to its locks, and plans their next steps.
+// staysOpen is set for the call at the timeout.
+//
+// If a gateway has refused a batch as a whole, the locks are due again at once, in batches of a
+// quarter of the size. So the keeper soon finds a size that passes, or sends each lock alone.
 func (k *keeper) settle(r *renewalRequest, results []api.Result, failure error, staysOpen bool) {
 	o := outcome{results: results, failure: failure, isLate: r.isOverdue, jitter: rand.Float64()}
 	isRefused := errors.Is(failure, api.ErrRouteRefused)
@@ -61,8 +75,8 @@ func (k *keeper) settle(r *renewalRequest, results []api.Result, failure error, 
 			o.applyRelease(job.guard, i)
 		}
 	}
-	// The renewals are applied under the mutex, so that locks which are lost together make one line
-	// in the log, before each of their holders logs its own.
+	// The renewals are applied under the keeper's mutex. So locks that are lost together make one
+	// line in the log, before each of their holders can log a line of its own.
 	k.update(func() {
 		if o.isLate {
 			k.overdue = slices.DeleteFunc(k.overdue, func(other *renewalRequest) bool { return other == r })
@@ -75,6 +89,7 @@ func (k *keeper) settle(r *renewalRequest, results []api.Result, failure error, 
 		}
 		for i, job := range r.jobs {
 			switch {
+			// The timeout has already counted as this request's failure.
 			case o.isLate && failure != nil:
 			case isRefused:
 				job.guard.update((*renewal.Renewal).Resend)
@@ -92,7 +107,7 @@ func (k *keeper) settle(r *renewalRequest, results []api.Result, failure error, 
 	o.log(k.log())
 }
 
-// canHelp reports whether an answer can still lengthen a validity.
+// canHelp reports whether the answer to the request can still lengthen the validity of any lock.
 func (r *renewalRequest) canHelp() bool {
 	return slices.ContainsFunc(r.jobs, func(j job) bool {
 		s := j.guard.snapshot()
@@ -100,20 +115,23 @@ func (r *renewalRequest) canHelp() bool {
 	})
 }
 
-// outcome is how a request has ended, and what that has to tell the log.
+// outcome is how a request has ended. It also collects the lines that are logged afterwards.
 type outcome struct {
 	// results is nil if there is a failure.
 	results []api.Result
 	failure error
-	// isLate is set if the request's time-out has already been applied as a failure.
+	// isLate is set if the request's timeout has already been applied as a failure.
 	isLate bool
-	// With the same jitter for all locks, their retries stay in one batch.
+	// jitter scales the backoff. All locks of the request get the same value, so that their retries
+	// are due together and share a batch again.
 	jitter float64
 
 	uncertain, unreleased, failedAgain, heldAgain tally
 }
 
-// applyRelease has even a refusal repeated in the background, where a new credential may mend it.
+// applyRelease applies the outcome of job i, a release. A failed release is retried in the
+// background. That includes one that the service has refused, because a rotated credential may get
+// it accepted.
 func (o *outcome) applyRelease(g *Guard, i int) {
 	failure := o.failure
 	if failure == nil && o.results[i].Problem != nil && !o.results[i].Problem.EndsGrant() {
@@ -128,12 +146,14 @@ func (o *outcome) applyRelease(g *Guard, i int) {
 	g.update(func(r *renewal.Renewal, _ clock.Instant) { r.Abandon() })
 }
 
+// applyRenewal applies the outcome of job i, a renewal, and notes any change for the log.
 func (o *outcome) applyRenewal(g *Guard, i int) {
 	wasFailing := false
 	s := g.update(func(r *renewal.Renewal, now clock.Instant) {
 		wasFailing = r.Failure() != nil
 		if o.failure != nil {
-			// Even Leasehold's refusal of a whole batch says nothing about this grant.
+			// The request has failed as a whole. Even if the failure is Leasehold's own answer, it says
+			// nothing about this grant, and must not end the lock.
 			r.Failed(now, o.failure, o.jitter)
 			return
 		}

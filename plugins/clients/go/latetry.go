@@ -1,3 +1,10 @@
+// Keeps a scheduled job from running twice because its acquire was delayed.
+//
+// Several machines call [Client.RunIfFree] at about the same time. The winner keeps the lock for
+// the time atLeast, so that the others find it held. But an outage can delay one machine's acquire
+// until that time is over. The acquire then succeeds, and only the lock's history shows that the
+// job has already run.
+
 package leasehold
 
 import (
@@ -8,12 +15,12 @@ import (
 	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/api"
 )
 
-// A try that took less has met no outage, and is spared the read of the history.
+// An acquire that took less than lateAfter has met no outage, so the history is not read for it.
 const lateAfter = time.Second
 
-// hasRunMeanwhile reports whether the holder before this one was within its atLeast when this
-// client began to ask, delay ago. An outage can hold up a try until another machine has run the job
-// and released the lock, so only the history can tell.
+// hasRunMeanwhile reports whether the previous grant of the lock began during this acquire, which
+// has taken the time delay, or less than atLeast before it. It checks only an exclusive acquire
+// without a wait.
 func (c *Client) hasRunMeanwhile(
 	ctx context.Context, guard *Guard, options Options, atLeast, delay time.Duration,
 ) (bool, error) {
@@ -21,7 +28,8 @@ func (c *Client) hasRunMeanwhile(
 	if !isExclusiveTry || atLeast == 0 || delay < lateAfter {
 		return false, nil
 	}
-	// A shutdown ends the read, because it waits for this lock.
+	// With the guard's context, [Client.Close] cancels the read. Close waits for this lock's release,
+	// and would otherwise have to wait for the read too.
 	whileHeld := guard.newContext(ctx)
 	gap, err := c.service.GapBefore(whileHeld, guard.grant.GrantID, time.Now().Add(c.timeout))
 	if err != nil {

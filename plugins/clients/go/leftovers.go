@@ -1,3 +1,6 @@
+// Retries the releases and withdrawals that have failed, so that their locks are freed soon after
+// an outage. A withdrawal takes back an acquire whose caller has given up.
+
 package leasehold
 
 import (
@@ -14,31 +17,33 @@ import (
 )
 
 const (
-	// It bounds the memory that a long outage takes.
+	// maxLeftovers bounds the memory that a long outage takes. Further locks are left to expire.
 	maxLeftovers = 10_000
-	// With jitter, the pause after a failure is up to twice this. So a lock is free soon after an
-	// outage, and clients that have failed together do not come back together.
+	// The pause after a failure is chosen at random between leftoverPause and twice that. So a lock
+	// is free soon after an outage, and clients that have failed together do not retry together.
 	leftoverPause = 500 * time.Millisecond
 )
 
-// leftover is a grant that may still exist, because Leasehold has not answered its release.
+// leftover is a grant that may still exist, because its release or withdrawal has failed.
 type leftover struct {
 	resource string
-	// free asks for the end of the grant, with retries until the time-out.
+	// free asks the service to end the grant, with retries until the timeout.
 	free func(ctx context.Context, timeout time.Duration) error
 }
 
-// leftovers repeats failed releases, one at a time, until Leasehold answers or the client has
-// closed. No clock ends an entry, because a restart or failover gives a grant its whole TTL again.
+// leftovers retries its entries one at a time, until Leasehold gives a final answer or the client
+// has closed. An entry is not dropped when its TTL has passed, because a restart or failover of the
+// service gives every grant its whole TTL again.
 type leftovers struct {
 	activity *activity
 	log      func() *slog.Logger
-	// ctx ends when the client has closed. It has no values, so a repeat is part of no trace.
+	// ctx ends when the client has closed. It has no values, so a retry is part of no caller's trace.
 	ctx    context.Context
 	cancel context.CancelFunc
 
 	mu sync.Mutex
-	// The loop runs while the queue has entries, and works on the first.
+	// One goroutine runs retryAll for as long as the queue has entries. The entry that it is trying
+	// stays at the front.
 	queue []leftover
 }
 
@@ -47,7 +52,7 @@ func newLeftovers(activity *activity, log func() *slog.Logger) *leftovers {
 	return &leftovers{activity: activity, log: log, ctx: ctx, cancel: cancel}
 }
 
-// add does nothing once the client has closed.
+// add queues the entry for retries. It does nothing once the client has closed.
 func (l *leftovers) add(entry leftover) {
 	if l.ctx.Err() == nil && !l.enqueue(entry) {
 		l.log().Warn("leasehold: too many failed releases are waiting for a repeat, "+
@@ -81,7 +86,8 @@ func (l *leftovers) retryAll(entry leftover) {
 	}
 }
 
-// advance drops the first entry, or moves it to the back if it is not settled. It returns the next.
+// advance drops the first entry if it is settled, which means that it has got a final answer.
+// Otherwise it moves the entry to the back. It returns the new first entry.
 func (l *leftovers) advance(isSettled bool) (next leftover, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -96,7 +102,7 @@ func (l *leftovers) advance(isSettled bool) (next leftover, ok bool) {
 	return l.queue[0], true
 }
 
-// abandon ends the repeats for good, and returns the resources that remain.
+// abandon ends the retries for good, and returns the resources that were not freed.
 func (l *leftovers) abandon() []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()

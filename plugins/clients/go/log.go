@@ -1,3 +1,6 @@
+// The log lines about the state of locks. An outage affects all locks of a client at once, so the
+// locks that one event concerns share a line.
+
 package leasehold
 
 import (
@@ -14,8 +17,8 @@ const (
 		"so the lock may stay held until a repeat succeeds or its TTL expires"
 )
 
-// tally sums up the locks that one event concerns, so that a thousand make one line in the log.
-// The line names the first.
+// tally counts the locks that one event concerns, so that a thousand locks make one line in the
+// log. The line has the count, and the name and error of the first lock.
 type tally struct {
 	count    int
 	resource string
@@ -48,12 +51,14 @@ func (t *tally) log(logger *slog.Logger, level slog.Level, message string) {
 	logger.LogAttrs(context.Background(), level, message, attrs...)
 }
 
+// logLoss logs the loss of the guard's lock, unless loss is nil or has been logged already.
 func (g *Guard) logLoss(loss error) {
 	if loss == nil || g.isLossLogged.Load() {
 		return
 	}
-	// The keeper logs all locks that were lost together in one line. It misses only a loss that the
-	// answer to the release has shown, or that of a guard which the keeper has forgotten.
+	// The keeper, which renews the locks, gets the first chance, because it logs all locks that were
+	// lost together in one line. The code below logs only what the keeper misses: a loss that the
+	// answer to the release has shown, or the loss of a guard that the keeper no longer tracks.
 	g.client.keeper.replan(g)
 	var lost tally
 	lost.addLoss(g, loss)

@@ -1,3 +1,5 @@
+// The options of one request for a lock, with their defaults and checks.
+
 package leasehold
 
 import (
@@ -9,34 +11,36 @@ import (
 	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/api"
 )
 
-// Two thirds of it, the time for a renewal's retries, outlast a failover.
+// A renewal is due with two thirds of the TTL left. With defaultTTL, that leaves time to retry
+// through the election of a new leader.
 const defaultTTL = 10 * time.Second
 
 // Options describe a request for a lock.
 type Options struct {
 	// TTL is how long after the death of this process others get the lock. It is 10 s by default.
 	TTL time.Duration
-	// Wait is how long to stand in line. The deadline of the context ends the wait too.
+	// Wait is how long to wait in the lock's queue. The deadline of the context ends the wait too.
 	Wait time.Duration
-	// Shared admits other readers. Its token does not fence writes.
+	// Shared lets other shared holders have the lock at the same time. The token of a shared lock
+	// cannot be used to fence writes.
 	Shared bool
 	// MaxHold, unless it is 0, is the time after which the lock is lost. If the work has not
 	// released it one second later, the client does.
 	MaxHold time.Duration
-	// ShedEarly refuses a wait at once that the service expects to be in vain.
+	// ShedEarly makes the request fail at once if the service predicts that its wait would time out.
 	ShedEarly bool
 	// Metadata is shown to policies and to readers of the lock.
 	Metadata map[string]string
 	// Holding lists the locks that stay held until this request ends, so that a wait that would
-	// deadlock is refused at once. See [Task] for the locks that are added by themselves.
+	// deadlock is refused at once. See [Task] for the locks that are added automatically.
 	Holding []*Guard
 	// Permits, unless it is nil, makes the lock a semaphore for 1 to 1024 holders, and implies
 	// Shared. Set it with [Permits]. Each holder has a [Guard.Slot].
 	Permits *int
 }
 
-// Permits returns a value for [Options.Permits]. That is a pointer so that a limit of 0, as from a
-// missing setting, is an error.
+// Permits returns a value for [Options.Permits]. The field is a pointer so that a limit of 0, as
+// from a missing setting, is an error instead of meaning that the lock is no semaphore.
 func Permits(n int) *int { return &n }
 
 func (o Options) validate() error {
@@ -56,7 +60,8 @@ func (o Options) validate() error {
 	)
 }
 
-// validateDuration also catches a number without a unit, which Go takes for nanoseconds.
+// validateDuration refuses a negative duration, and one below a millisecond. The latter is most
+// likely a number without a unit, which Go takes for nanoseconds.
 func validateDuration(name string, span time.Duration) error {
 	if span != 0 && span < time.Millisecond {
 		return invalidf("%s is %v, and must be 0 or at least 1ms", name, span)
@@ -78,13 +83,15 @@ func (o Options) permits() int {
 	return *o.Permits
 }
 
-// ttl covers atLeast, and 4% more to leave time for the release.
+// ttl returns the TTL to ask for. [Client.RunIfFree] keeps its lock for atLeast even if the process
+// dies, so the TTL covers atLeast, and 4% more to leave time for the release.
 func (o Options) ttl(atLeast time.Duration) time.Duration {
 	atLeast = min(atLeast, api.Forever)
 	return max(cmp.Or(o.TTL, defaultTTL), atLeast+atLeast/25)
 }
 
-// explainTTL puts the service's refusal of the TTL into the terms of the caller's arguments.
+// explainTTL words the service's refusal of the TTL in terms of the caller's arguments. If atLeast
+// has raised the TTL, the service's own text would name a number that the caller never gave.
 func (o Options) explainTTL(atLeast time.Duration, refusal *api.Problem) string {
 	var least, most api.Millis
 	if _, err := fmt.Sscanf(refusal.Allowed, "%d to %d", &least, &most); err != nil {

@@ -1,3 +1,14 @@
+// Releasing a lock, either through its guard or by its name and token.
+//
+// A guard's release first marks the work as ended, so that the guard stops reporting the lock as
+// held before anybody else can get it. The caller's goroutine then sends the request. If the
+// caller's context ends, the request is finished in the background. If the request gets no final
+// answer, it becomes a leftover, which the client retries until the service answers.
+//
+// There is one exception. [Client.RunIfFree] keeps its lock for the time atLeast, even if the task
+// ends sooner. The keeper, which renews the client's locks, then sends the release when that time
+// is over.
+
 package leasehold
 
 import (
@@ -12,12 +23,14 @@ import (
 	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/transport"
 )
 
-// Release frees a lock by its name and token, also if another process has taken it. It reports
+// Release frees a lock by its name and token, even if another process has taken it. It reports
 // false if the grant was released before, perhaps by a retry within this call. It returns [ErrLost]
-// if the grant has ended in another way, or the token is not that of this lock and principal.
-// Nothing is repeated in the background, so call again after [ErrUnavailable].
+// if the grant has ended in another way, or if the token belongs to another lock or another
+// principal (authenticated identity). Nothing is retried in the background, so call again after
+// [ErrUnavailable].
 //
-// A guard of the grant is lost: at once in this client, and elsewhere at its next renewal.
+// The guard of the grant reports a loss: at once if it belongs to this client, and otherwise at its
+// next renewal.
 func (c *Client) Release(ctx context.Context, resource string, token int64) (bool, error) {
 	if token < 1 {
 		return false, invalidf("the token is %d, and must be at least 1", token)
@@ -30,10 +43,12 @@ func (c *Client) Release(ctx context.Context, resource string, token int64) (boo
 	}
 	grant := api.GrantID{Resource: resource, Token: token}
 	if own := c.keeper.find(grant); own != nil {
-		// The guard is lost first, so that it is never valid beside a successor.
+		// The guard is lost before the request is sent, so that it never reports the lock as held while
+		// the next holder has it.
 		own.lose(api.ReleasedByToken())
 		if errors.Is(context.Cause(ctx), own.Check()) {
-			// The context is that guard's own, and its end must not stop the release.
+			// The caller has passed that guard's own context, which the loss has just cancelled. That
+			// must not stop the release.
 			var cancel context.CancelFunc
 			ctx, cancel = withDeadlineOnly(ctx)
 			defer cancel()
@@ -58,15 +73,19 @@ func releaseError(resource string, err error) error {
 }
 
 // Release frees the lock, and returns [ErrLost] if it was lost first. A second call does nothing.
-// If the service cannot be reached within 5 s, that is logged, and the release is repeated in the
-// background until the service answers or the client has closed.
-// In a task of [Client.RunIfFree], it frees the lock without waiting for atLeast.
-// The request has the values of the context with which the lock was acquired, such as its trace.
+// If the service cannot be reached within 5 s, or within the TTL if that is shorter, the failure is
+// logged, and the release is retried in the background until the service answers or the client has
+// closed.
+//
+// In a task of [Client.RunIfFree], Release frees the lock without waiting for atLeast. The request
+// has the values of the context with which the lock was acquired, such as its trace.
 func (g *Guard) Release() error { return g.ReleaseContext(cmp.Or(g.origin, context.Background())) }
 
-// ReleaseContext is like [Guard.Release], but returns the context's error as soon as that ends.
-// The release is then finished in the background, and [Client.Close] waits for it.
-// The guard's own context ends with the release, so only its deadline counts.
+// ReleaseContext is like [Guard.Release], but returns the context's error as soon as the context
+// ends. The release is then finished in the background, and [Client.Close] waits for it.
+//
+// The release itself cancels the guard's own contexts. If ctx is one of them, only its deadline
+// counts.
 func (g *Guard) ReleaseContext(ctx context.Context) error {
 	if g.isReleased.Swap(true) {
 		return nil
@@ -87,6 +106,8 @@ func (g *Guard) ReleaseContext(ctx context.Context) error {
 	return loss
 }
 
+// withDeadlineOnly returns a context with the values and the deadline of ctx, but not its
+// cancellation.
 func withDeadlineOnly(ctx context.Context) (context.Context, context.CancelFunc) {
 	if deadline, ok := ctx.Deadline(); ok {
 		return context.WithDeadline(context.WithoutCancel(ctx), deadline)
@@ -94,7 +115,8 @@ func withDeadlineOnly(ctx context.Context) (context.Context, context.CancelFunc)
 	return context.WithCancel(context.WithoutCancel(ctx))
 }
 
-// endTask releases the lock or keeps it for atLeast, unless the task has released it.
+// endTask is called when a task has returned. Unless the task has released the lock itself, endTask
+// releases it, or has it kept until atLeast is over.
 func (g *Guard) endTask(ctx context.Context) (loss error) {
 	if g.isReleased.Swap(true) {
 		return nil
@@ -112,8 +134,9 @@ func (g *Guard) releaseUnused(ctx context.Context) {
 	_ = g.endTask(ctx) // Without work, a loss does no harm.
 }
 
-// release follows the end of the work. If the context leaves the release to the background,
-// pending is a channel that is closed at its end.
+// release does what the snapshot s, taken at the end of the work, calls for: it sends the release,
+// or leaves the lock to the keeper, or does nothing if the grant has already ended. If the context
+// has ended, the release goes on in the background, and pending is closed when it is over.
 func (g *Guard) release(ctx context.Context, s snapshot) (pending <-chan struct{}, loss error) {
 	if g.client == nil {
 		return nil, s.err
@@ -121,7 +144,8 @@ func (g *Guard) release(ctx context.Context, s snapshot) (pending <-chan struct{
 	loss = s.loss()
 	g.logLoss(loss)
 	if s.renewal.Phase() == renewal.Kept {
-		// The keeper has forgotten a lock that was lost for want of renewals.
+		// If the lock's validity ran out during the work, the keeper has dropped the lock. The keeper
+		// needs it again, to send the release at the end of atLeast.
 		g.client.keeper.add(g)
 	}
 	if s.renewal.Phase() != renewal.Releasing {
@@ -141,17 +165,19 @@ func (g *Guard) release(ctx context.Context, s snapshot) (pending <-chan struct{
 func (g *Guard) releaseInBackground(ctx context.Context) <-chan struct{} {
 	return g.client.activity.goTracked(func() {
 		err := g.sendRelease(context.WithoutCancel(ctx))
-		_ = g.recordRelease(err) // Only the log is left to hear of a loss.
+		_ = g.recordRelease(err) // It logs a loss, and no caller is left to tell.
 	})
 }
 
 func (g *Guard) sendRelease(ctx context.Context) error {
-	// The caller is not kept for longer than the lock would last by itself.
+	// The caller does not wait for longer than the lock would take to expire.
 	timeout := min(g.grant.TTL.Duration(), transport.AttemptMax)
 	return releaseFailure(g.client.service.Release(ctx, g.grant.GrantID, time.Now().Add(timeout)))
 }
 
-// releaseFailure counts not_found as no answer, because a release gets that only at a wrong route.
+// releaseFailure turns the code not_found into a plain error, which counts as no answer. A release
+// gets that code only if it was sent to a wrong route, so the code must not pass for the end of the
+// grant.
 func releaseFailure(err error) error {
 	if problem, ok := api.AsProblem(err); ok && problem.Code == "not_found" {
 		return errors.New(problem.Error())
@@ -172,7 +198,8 @@ func (g *Guard) recordRelease(err error) error {
 	}
 	s := g.update(func(r *renewal.Renewal, _ clock.Instant) { r.Released() })
 	problem, hadEnded := api.AsProblem(err)
-	// An expiry after the validity has come after the work too.
+	// If the grant has expired and the validity is over too, the expiry is no loss. The work had
+	// ended while the lock was valid, or else the guard has already reported the loss.
 	if !hadEnded || (problem.How == "expired" && s.renewal.Validity(s.now) == 0) {
 		return nil
 	}
@@ -181,15 +208,17 @@ func (g *Guard) recordRelease(err error) error {
 	return loss
 }
 
-// repeatRelease leaves a failed release to the client's queue. Call it before the grant is
-// abandoned, so that [Client.Close] always has something to wait for.
+// repeatRelease queues a failed release for retries in the background. Call it before
+// Renewal.Abandon, which makes the keeper drop the lock. Otherwise [Client.Close] could find
+// nothing to wait for in between.
 func (g *Guard) repeatRelease() {
-	// The work may release a lock whose longest hold has failed to.
+	// A release can fail twice: first the keeper's after MaxHold, and then the holder's own.
 	if !g.isLeftover.Swap(true) {
 		g.client.leftovers.add(leftover{g.Resource(), g.free})
 	}
 }
 
+// free is one background retry of the release.
 func (g *Guard) free(ctx context.Context, timeout time.Duration) error {
 	_, err := g.client.service.ReleaseByToken(ctx, g.grant.GrantID, time.Now().Add(timeout))
 	if err = releaseFailure(err); err == nil || endsGrant(err) {

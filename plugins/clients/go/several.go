@@ -1,3 +1,9 @@
+// Taking several locks in one call, all or none.
+//
+// The client acquires the locks one after another, in the order of their names, and releases them
+// again if one acquire fails. Every client uses the same order, so two such calls cannot each hold
+// a lock that the other waits for.
+
 package leasehold
 
 import (
@@ -9,7 +15,8 @@ import (
 	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/api"
 )
 
-// Each lock is idle while the later ones are awaited, so all clients keep the list short.
+// maxResources is the limit in all client libraries. It is low because each lock is held, and of no
+// use to anybody, while the call waits for the later locks.
 const maxResources = 16
 
 // DoAll is like [Client.Do] for the locks that [Client.AcquireAll] takes.
@@ -45,7 +52,7 @@ func (c *Client) AcquireAll(
 	held := &Guards{}
 	for _, name := range names {
 		if options.Wait > 0 {
-			// A lock is still tried once when the wait is used up.
+			// Even if the wait is used up, each remaining lock is tried once.
 			options.Wait = max(time.Until(waitEnds), time.Millisecond)
 		}
 		guard, err := c.acquireNext(ctx, held, name, options)
@@ -84,7 +91,8 @@ func (c *Client) validateAll(names []string, options Options) error {
 	return nil
 }
 
-// acquireNext stops waiting when one of the earlier locks is lost.
+// acquireNext takes one more lock, and names the earlier locks as held so that the service can
+// detect a deadlock. It stops waiting when one of the earlier locks is lost.
 func (c *Client) acquireNext(
 	ctx context.Context, earlier *Guards, name string, options Options,
 ) (*Guard, error) {
@@ -104,7 +112,8 @@ func (c *Client) acquireNext(
 // rollBack releases what a failed call has taken, and returns the error for its caller.
 func (c *Client) rollBack(ctx context.Context, held *Guards, failure error) error {
 	if c.activity.isClosed() {
-		// A shutdown also loses the earlier locks, but it ends every wait with the same error.
+		// Close also makes the earlier locks lost, so the failure may be ErrLost. But a wait that Close
+		// has ended must always return the same error.
 		failure = closedError()
 	}
 	_ = held.endTask(ctx) // No work has run, so a loss that shows only now does no harm.

@@ -1,13 +1,18 @@
+// Recognises the error with which a database refuses a stale fencing token, without importing any
+// database driver. A token is stale if the storage has already seen a higher one.
+
 package leasehold
 
 import "strings"
 
 const (
+	// These are the SQLSTATE that Leasehold's fence for PostgreSQL raises, and the start of the error
+	// of its fence for Redis.
 	staleSQLState    = "LH001"
 	staleRedisPrefix = `STALETOKEN {"code":"stale_token"`
 	// The field of a PostgreSQL error message that has the SQLSTATE.
 	sqlStateField = 'C'
-	// No real chain of causes is this long, but one may be a cycle.
+	// maxCauses ends the search if the wrapped errors form a cycle. No real chain is this long.
 	maxCauses = 64
 )
 

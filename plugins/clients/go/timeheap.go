@@ -1,3 +1,5 @@
+// The priority queue in which the keeper, which renews a client's locks, orders them by time.
+
 package leasehold
 
 import (
@@ -6,8 +8,9 @@ import (
 	"time"
 )
 
-// timeHeap orders guards by a time, the earliest first. Each guard brings its own entry, so a quick
-// cycle of acquire and release leaves nothing behind in the heap.
+// timeHeap is a min-heap of guards, with the earliest time on top. Each guard contains its own
+// entry, and the entry knows its index. So a released lock is removed at once, and quick cycles of
+// acquire and release leave no outdated entries behind.
 type timeHeap []*heapEntry
 
 type heapEntry struct {
@@ -47,7 +50,7 @@ func (h *timeHeap) Push(e any) {
 	*h = append(*h, e.(*heapEntry))
 }
 
-// Pop returns nothing, because remove knows its entry.
+// Pop returns nil, because it is reached only through remove, which already has the entry.
 func (h *timeHeap) Pop() any {
 	*h = slices.Delete(*h, len(*h)-1, len(*h))
 	return nil

@@ -11,15 +11,15 @@ import (
 	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/testhook"
 )
 
-// Fake is a lock service with rising tokens, shared and exclusive locks, semaphores and queues.
-// It opens no socket, and works under testing/synctest. Its locks never expire, and it finds no
-// deadlock but a lock that is taken inside itself.
+// Fake is a lock service with rising tokens, shared and exclusive locks, semaphores and queues. It
+// opens no socket, and works under testing/synctest. Its locks never expire. The only deadlock that
+// it detects is a wait for a lock that the caller holds itself.
 //
 // The zero value is ready for use. Any goroutine may use it.
 type Fake struct {
 	// ClockTokens takes each token from the clock, in microseconds since 1970, instead of counting
-	// from 1. Such tokens rise from one Fake to the next, so they pass a real fence in test after
-	// test. Set it before the first use.
+	// from 1. Such tokens rise from one Fake to the next, so real storage that refuses stale tokens
+	// accepts them in test after test. Set it before the first use.
 	ClockTokens bool
 
 	mu        sync.Mutex
@@ -64,7 +64,7 @@ func (f *Fake) RefuseWith(resource string, err error) {
 	f.refusals[resource] = err
 }
 
-// Allow ends a refusal.
+// Allow undoes [Fake.Refuse] or [Fake.RefuseWith] for the lock.
 func (f *Fake) Allow(resource string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -79,7 +79,7 @@ func (f *Fake) Lose(resource string) bool {
 	f.mu.Unlock()
 
 	for _, c := range lost {
-		// A waiter that has only just been granted the lock has no guard yet.
+		// A waiter that has only just been granted the lock has no guard yet, so wait for the guard.
 		<-c.hasGuard
 		c.lose(&api.Problem{
 			Status: http.StatusGone,
@@ -108,7 +108,7 @@ func (f *Fake) Held() []Grant {
 	return grants
 }
 
-// Waiting counts the requests that stand in line for the lock.
+// Waiting counts the requests that wait in the lock's queue.
 func (f *Fake) Waiting(resource string) int {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -1,3 +1,9 @@
+// The lock table of the fake.
+//
+// All holders and waiters of all locks are in one list, Fake.claims, in their order of arrival.
+// After every change, grantLocked goes through the list and grants what it can. A method whose name
+// ends in Locked needs the caller to hold Fake.mu.
+
 package leaseholdtest
 
 import (
@@ -11,10 +17,12 @@ import (
 	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/testhook"
 )
 
-// Like the service, the fake forgets old grants.
+// maxReleased is how many released grants the fake remembers, in order to tell a repeated release
+// from a wrong token. The real service forgets old grants too.
 const maxReleased = 10_000
 
-// All fakes with clock tokens share it, since several grants fit into one step of the clock.
+// clockTokens has the last token that any fake has taken from the clock. Several grants can fall
+// into one tick of the clock, so without it two fakes could give out the same token.
 var clockTokens struct {
 	mu   sync.Mutex
 	last int64
@@ -27,11 +35,12 @@ type claim struct {
 	slot    *int
 	token   int64
 	granted chan struct{}
-	// lose is set before hasGuard is closed.
+	// lose tells the claim's guard that its lock is lost. It is set before hasGuard is closed.
 	lose     testhook.Lose
 	hasGuard chan struct{}
 }
 
+// enqueue adds a claim for the request, which is granted at once if the lock admits it.
 func (f *Fake) enqueue(request api.Acquire) (*claim, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -66,6 +75,7 @@ func (f *Fake) giveUp(c *claim) error {
 	return notFree(api.CodeHeld, c.Resource, holders)
 }
 
+// attachGuard is called by a client when it has made the guard for a grant.
 func (f *Fake) attachGuard(token int64, lose testhook.Lose) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -91,7 +101,7 @@ func (f *Fake) holderOf(grant api.GrantID) *claim {
 	return nil
 }
 
-// release reports whether the grant was held.
+// release ends the grant and remembers it as released. It reports whether the grant was held.
 func (f *Fake) release(grant api.GrantID) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -111,7 +121,7 @@ func (f *Fake) wasReleased(grant api.GrantID) bool {
 	return slices.Contains(f.released, grant)
 }
 
-// endLocked reports whether the grant was held.
+// endLocked ends the grant and passes the lock on. It reports whether the grant was held.
 func (f *Fake) endLocked(grant api.GrantID) bool {
 	before := len(f.claims)
 	f.claims = slices.DeleteFunc(f.claims, func(c *claim) bool { return c.grant() == grant })
@@ -119,7 +129,8 @@ func (f *Fake) endLocked(grant api.GrantID) bool {
 	return len(f.claims) < before
 }
 
-// grantLocked grants in order of arrival, so nobody overtakes a waiter.
+// grantLocked grants the waiting claims that fit beside the holders. For each lock it stops at the
+// first claim that does not fit, so nobody overtakes a waiter.
 func (f *Fake) grantLocked() {
 	hasWaiter := map[string]bool{}
 	for _, c := range f.claims {
@@ -176,6 +187,8 @@ func lowestFreeSlot(holders []*claim) *int {
 	return &slot
 }
 
+// waitsForOwnPermit reports whether the caller would wait for a semaphore whose permits it all
+// holds.
 func waitsForOwnPermit(request api.Acquire) bool {
 	own := 0
 	for _, grant := range request.Holding {

@@ -1,3 +1,6 @@
+// Connects a real leasehold.Client to the fake. The client calls these methods where it would
+// otherwise send HTTP requests. [api.Service] documents them.
+
 package leaseholdtest
 
 import (
@@ -11,10 +14,12 @@ import (
 	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/clock"
 )
 
-// With this validity, neither a breakpoint nor a test's clock loses a lock.
+// validity is that of every grant of the fake. It is so long that neither a stop at a breakpoint
+// nor a test's fake clock loses a lock, and no renewal is ever due.
 var validity = api.ToMillis(api.Forever)
 
-// service implements [api.Service] apart from [Fake], to keep the methods out of its interface.
+// service implements [api.Service]. It is a type of its own, so that these methods do not become a
+// part of the public API of [Fake].
 type service struct {
 	fake *Fake
 }
@@ -40,7 +45,8 @@ func (s service) Acquire(
 	return grant, api.Delivery{SentAt: clock.Now()}, nil
 }
 
-// await returns at the grant, or when the context or the last part of the wait has ended.
+// await returns when the claim is granted, the context ends or the wait is over. The client splits
+// a long wait into parts, and sets KeepPlace on all but the last.
 func (c *claim) await(ctx context.Context, nextPart func() api.Acquire) {
 	for part := c.Acquire; part.Wait > 0; part = nextPart() {
 		select {
@@ -56,7 +62,7 @@ func (c *claim) await(ctx context.Context, nextPart func() api.Acquire) {
 	}
 }
 
-// Withdraw has nothing to do, because a wait leaves the queue as it returns.
+// Withdraw has nothing to do, because Acquire takes a failed request out of the queue itself.
 func (service) Withdraw(context.Context, api.Acquire, time.Time) error { return nil }
 
 func (service) CancelWait(context.Context, api.Acquire, time.Time) (bool, error) {
@@ -68,7 +74,8 @@ func (s service) Release(_ context.Context, grant api.GrantID, _ time.Time) erro
 	return nil
 }
 
-// ReleaseByToken tells the holder at once, because the fake has no renewals that would.
+// ReleaseByToken tells the holder of its loss at once. A real holder would learn of it at its next
+// renewal, but the fake's locks are never renewed.
 func (s service) ReleaseByToken(_ context.Context, grant api.GrantID, _ time.Time) (bool, error) {
 	if holder := s.fake.holderOf(grant); holder != nil {
 		<-holder.hasGuard
@@ -97,7 +104,8 @@ func (s service) Holders(
 	return holders, nil
 }
 
-// GapBefore lets every job run, because the fake keeps no history.
+// GapBefore says that there was no earlier grant, because the fake keeps no history. So
+// Client.RunIfFree never skips a job as having run already.
 func (service) GapBefore(context.Context, api.GrantID, time.Time) (time.Duration, error) {
 	return api.NoEarlierGrant, nil
 }

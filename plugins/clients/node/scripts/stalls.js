@@ -1,5 +1,9 @@
-// Measures which stalls of the event loop a lock survives: node scripts/stalls.js
-// It needs the build and a node at LEASEHOLD_SERVER, and takes half a minute.
+// Measures how long the event loop may be blocked (a stall) before a lock is lost, for the table in
+// the README: node scripts/stalls.js
+//
+// A case is a pattern of stalls with a length. It has several runs, each of which holds one lock
+// while it stalls. The script needs `npm run build` and a Leasehold node at LEASEHOLD_SERVER, and
+// takes half a minute.
 
 import { randomUUID } from "node:crypto";
 import { once } from "node:events";
@@ -8,12 +12,12 @@ import { isMainThread, parentPort, Worker, workerData } from "node:worker_thread
 import { Client, LockLost } from "leasehold-client";
 
 const TTL_MS = 4000;
-/** The locks of a case start their stalls at even steps between two renewals. */
+/** The runs of each case. Their first stalls begin at even steps between two renewals. */
 const LOCKS = 6;
 /** The lengths of the stalls, in percent of the TTL. */
 const PATTERNS = { once: [50, 60, 70, 80], "back to back": [10, 20, 25, 30, 40, 50] };
 
-/** Unlike a loop, this blocks without taking the CPU from the other runs. */
+/** Blocks the thread. Unlike a busy loop, it leaves the CPU to the other runs. */
 function stall(ms) {
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
 }
@@ -38,7 +42,7 @@ async function survives(run) {
   }
 }
 
-/** Each run has a thread, and so an event loop, of its own. */
+/** Starts a worker thread for each run, so that each has an event loop of its own. */
 async function startCase(pattern, percent) {
   const workers = [];
   for (let lock = 1; lock <= LOCKS; lock++) {

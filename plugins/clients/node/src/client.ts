@@ -1,4 +1,8 @@
-// The client: the ways to take a lock, and the shutdown.
+// The `Client`: the public calls that take and release locks, and the shutdown.
+//
+// The client checks the arguments and ties three parts together. The `Service` sends the requests,
+// over HTTP or to the fake. The `Keeper` renews the locks in the background, and has a `Hold` with
+// the state of each. A `Guard` is the application's handle on one such lock.
 
 import { steadyNow } from "./clock.js";
 import { Candidate, electionRequest, type Leader, leaderAmong } from "./election.js";
@@ -43,25 +47,27 @@ const RELEASED_BY_TOKEN = {
   detail: "the grant was released by its token",
 };
 
-/** It bounds the memory that a burst of acquires leaves behind. */
+/** Bounds the memory that `#spareControllers` keeps after a burst of acquires. */
 const SPARE_CONTROLLERS_MAX = 256;
 
-/** Make one for a process. */
+/** Takes locks from a Leasehold service. Make one for a process, and share it. */
 export class Client implements AsyncDisposable {
   readonly #keeper: Keeper;
   readonly #service: Service;
-  /** A shutdown aborts all calls, and waits for the acquires among them. */
+  /** The controllers of all calls in progress, which `close` aborts. */
   readonly #calls = new Set<AbortController>();
+  /** The acquires in progress, whose end `close` waits for. */
   readonly #acquires = new Set<Promise<Grant>>();
   /**
-   * Those of granted acquires, for the next ones. Node.js is slow to make a signal and to collect
-   * it. So a service must have removed its listeners when it returns a grant.
+   * The controllers of acquires that have succeeded, which later acquires use again. Node.js is
+   * slow to create an AbortSignal and to collect it. For the reuse to be safe, a `Service` must
+   * have removed its listeners from the signal when it returns a grant.
    */
   readonly #spareControllers: AbortController[] = [];
   #closing: Promise<boolean> | undefined;
 
   constructor(options?: ClientOptions);
-  /** @internal The fake brings its own service. */
+  /** @internal For `FakeClient`, which passes a keeper with an in-memory service. */
   constructor(keeper: Keeper);
   constructor(source: ClientOptions | Keeper = {}) {
     this.#keeper = source instanceof Keeper ? source : httpKeeper(source);
@@ -71,8 +77,9 @@ export class Client implements AsyncDisposable {
   /** Runs the task under a permit of the semaphore. */
   request<T>(resource: string, options: PermitOptions, task: Task<T, Permit>): Promise<T>;
   /**
-   * Runs the task under the lock. Throws NotAcquired, Denied or Unavailable without running it, and
-   * LockLost after it unless the task has thrown.
+   * Takes the lock, runs the task, and releases the lock. If it cannot get the lock, it throws
+   * NotAcquired, Denied or Unavailable without running the task. If the lock was lost during the
+   * task, it throws LockLost afterwards, unless the task has thrown an error of its own.
    */
   request<T>(resource: string, options: LockOptions, task: Task<T>): Promise<T>;
   async request<T>(resource: string, options: LockOptions, task: Task<T, Permit>): Promise<T> {
@@ -87,12 +94,15 @@ export class Client implements AsyncDisposable {
     task: Task<unknown, Permit>,
   ): Promise<boolean>;
   /**
-   * Runs the task unless the lock is held, and returns whether it did. Nobody gets the lock until
-   * `atLeastMs` after its start, even if the task fails or this process dies: the TTL is raised to
-   * that.
+   * Runs the task unless the lock is held, and returns whether it did. It is meant for a scheduled
+   * job that several machines start. Nobody else gets the lock until `atLeastMs` after the task's
+   * start, even if the task fails or this process dies, because the TTL is raised to cover that
+   * time.
    *
-   * An exclusive try that took a second or more reads the lock's history, and returns false if
-   * another run's `atLeastMs` reached into that time. If that read fails, it throws the error.
+   * An outage can delay the acquire until another machine has run the job and freed the lock. So if
+   * an exclusive acquire without a wait has taken a second or more, this reads the lock's history.
+   * It returns false if the previous grant began during the acquire or less than `atLeastMs` before
+   * it, and throws if the history cannot be read.
    */
   runIfFree(
     resource: string,
@@ -114,7 +124,7 @@ export class Client implements AsyncDisposable {
     } catch (error) {
       if (error instanceof TtlRefused) throw explainJobTtl(error, lockOptions.ttlMs, atLeastMs);
       if (!(error instanceof NotAcquired)) throw error;
-      // A job that would wait for its own caller is not free either.
+      // A wait that would deadlock also means that the lock is held, so it is no error.
       if (saysNotFree(error.problem) || error.code === "would_deadlock") return false;
       throw error;
     }
@@ -166,13 +176,15 @@ export class Client implements AsyncDisposable {
   }
 
   /**
-   * Waits for the lock without a time limit, and runs the task while it holds it. At a loss it
-   * aborts the guard's signal, waits until the task has ended, and joins the queue again. It
-   * outlasts outages, and fails only with an error that no retry mends, such as Denied. A policy's
-   * denial ends it only before its first term, and within the client's `timeoutMs`.
+   * Waits for the lock without a time limit, and runs the task while it holds the lock. If the lock
+   * is lost, it aborts the guard's signal, waits until the task has ended, and joins the queue
+   * again. It keeps trying through outages, and fails only with an error that a retry cannot fix,
+   * such as Denied. A policy's denial is such an error only before the call has first got the lock,
+   * and within the client's `timeoutMs`. Later denials are retried.
    *
    * If the task ends while it leads, the call ends with its result. The option `signal` and `close`
-   * stop the task, and free the lock once it has ended. After `close` the result is undefined.
+   * stop the task, and free the lock once the task has ended. After `close` the result is
+   * undefined.
    */
   async lead<T>(resource: string, options: LeadOptions, task: Task<T>): Promise<T | undefined> {
     checkTask(task, "lead(resource, options, task)");
@@ -187,7 +199,10 @@ export class Client implements AsyncDisposable {
     });
   }
 
-  /** The exclusive holder of the lock, if any. One that has died is named until its TTL ends. */
+  /**
+   * The exclusive holder of the lock, if any. A holder that has died is still returned until its
+   * TTL ends.
+   */
   async leader(
     resource: string,
     options: { signal?: AbortSignal } = {},
@@ -199,12 +214,14 @@ export class Client implements AsyncDisposable {
   }
 
   /**
-   * Frees a lock by its name and token, also if another process has taken it. Returns false if it
-   * was released before, perhaps by a retry within this call. Throws LockLost if the grant has
-   * ended in another way, or the token is not that of this lock and principal. Nothing is repeated
-   * in the background, so call again after Unavailable.
+   * Frees a lock by its name and token, even if another process has taken it. Returns false if the
+   * grant was released before, perhaps by a retry within this call. Throws LockLost if the grant
+   * has ended in another way, or if the token belongs to another lock or another principal
+   * (authenticated identity). Nothing is retried in the background, so call again after
+   * Unavailable.
    *
-   * A guard of the grant is lost: at once in this client, and elsewhere at its next renewal.
+   * The guard of the grant reports a loss: at once if it belongs to this client, and otherwise at
+   * its next renewal.
    */
   async release(
     resource: string,
@@ -216,10 +233,12 @@ export class Client implements AsyncDisposable {
     refuseUnknown(options, ["signal"]);
     options.signal?.throwIfAborted();
     if (this.#closing) throw closedError();
-    // The guard is lost first, so that it is never valid beside a successor.
+    // The guard is lost before the request is sent, so that it never reports the lock as held while
+    // the next holder has it.
     const own = this.#keeper.find({ resource, token });
     if (own) this.#keeper.revoke(own, RELEASED_BY_TOKEN);
-    // A signal that this loss has aborted is the guard's own, and must not stop the release.
+    // If the signal has aborted since the check above, the caller has passed that guard's own
+    // signal. That must not stop the release.
     const callerSignal = options.signal?.aborted ? undefined : options.signal;
     const send = (signal: AbortSignal) => this.#service.releaseByToken({ resource, token }, signal);
     try {
@@ -230,15 +249,16 @@ export class Client implements AsyncDisposable {
   }
 
   /**
-   * Shuts the client down: acquires fail as Unavailable, every guard is lost, and each lock is
-   * freed once its work has ended. Returns whether that was done in time. A lock whose work goes
-   * on, or whose release still fails, ends with its TTL. So does one that is kept for `atLeastMs`,
-   * which counts as done. A second call has the result of the first.
+   * Shuts the client down: acquires fail as Unavailable, every guard reports a loss, and each lock
+   * is freed once its work has ended. Returns whether that was done in time. A lock whose work goes
+   * on, or whose release still fails, expires after its TTL. A lock that is being kept for
+   * `atLeastMs` is left to expire too, but does not make the result false. A second call has the
+   * result of the first.
    */
   async close(options: CloseOptions = {}): Promise<boolean> {
     const timeoutMs = closeTimeoutMs(options);
     if (!this.#closing) {
-      // This comes first, because the abort listeners of the guards may call the client.
+      // `#closing` is set first, because the abort listeners that run next may call the client.
       this.#closing = this.#awaitShutdown(timeoutMs);
       for (const cancel of this.#calls) cancel.abort(closedError());
       this.#keeper.beginShutdown();
@@ -250,7 +270,7 @@ export class Client implements AsyncDisposable {
     await this.close();
   }
 
-  /** Gives the call a signal that aborts with the caller's, and at a shutdown. */
+  /** Runs the call with a signal that aborts when the caller's signal does, and at `close`. */
   async #untilClosed<T>(
     signal: AbortSignal | undefined,
     call: (signal: AbortSignal) => Promise<T>,
@@ -269,7 +289,10 @@ export class Client implements AsyncDisposable {
     }
   }
 
-  /** The signal must come from `#untilClosed`. */
+  /**
+   * Acquires the lock and has the keeper renew it. The signal must come from `#untilClosed`, so
+   * that `close` ends the acquire. A grant that arrives after an abort is released again.
+   */
   async #take(request: LockRequest, signal: AbortSignal): Promise<Hold> {
     this.#refuseReentry(request);
     const granting = this.#service.acquire(request, signal);
@@ -289,8 +312,12 @@ export class Client implements AsyncDisposable {
   }
 
   /**
-   * Only the caller's own list counts. AsyncLocalStorage would also reach the promises and timers
-   * that a task starts without awaiting them, and those may well wait for its lock.
+   * Throws if the caller asks for a lock that its own option `holding` lists, unless both are
+   * shared.
+   *
+   * The client does not try to find the caller's locks by itself. AsyncLocalStorage would also
+   * reach the promises and timers that a task starts without awaiting them, and those may rightly
+   * wait for the task's lock.
    */
   #refuseReentry({ resource, mode, waitMs, holding }: LockRequest): void {
     const admitsRequest = (guard: Guard) =>
@@ -302,6 +329,7 @@ export class Client implements AsyncDisposable {
     throw new NotAcquired(detail, { code, detail, holders });
   }
 
+  /** If the lock is held by this same client, adds that to the error as the likely cause. */
   #withReentryHint(error: unknown, { resource, permits }: LockRequest): unknown {
     const isOwn =
       permits === undefined &&
@@ -315,7 +343,8 @@ export class Client implements AsyncDisposable {
   }
 
   #run<T>(guard: Guard, task: Task<T>, atLeastMs: number): Promise<T> {
-    // An override of `acquire` may have wrapped the guard, or made one up.
+    // The hold is looked up by resource and token, and may be missing, because a subclass or a mock
+    // of `acquire` may have wrapped the guard or made one up.
     const hold = this.#keeper.find(guard);
     if (hold) hold.atLeastMs = atLeastMs;
     const release = async () =>
@@ -324,7 +353,7 @@ export class Client implements AsyncDisposable {
   }
 
   async #awaitShutdown(timeoutMs: number): Promise<boolean> {
-    // Once these have ended, each has started its clean-up.
+    // An aborted acquire starts its withdrawal as it ends, so the acquires are awaited first.
     const drained = Promise.allSettled(this.#acquires).then(() => this.#drain());
     let stopTimer!: () => void;
     const timedOut = new Promise<boolean>((resolve) => {
@@ -354,7 +383,7 @@ function releaseError(resource: string, error: unknown): unknown {
   if (error instanceof LeaseholdError && saysGrantHasEnded(error.problem)) {
     return new LockLost(`the lock ${quote(resource)} is lost: ${error.message}`, error.problem);
   }
-  // The service has shed the request.
+  // For a release, NotAcquired means that the service has refused the request because of load.
   return error instanceof NotAcquired ? new Unavailable(error.message, error.problem) : error;
 }
 

@@ -1,4 +1,8 @@
-// The clocks that validity is counted on. Times are in milliseconds.
+// The clocks that measure how much of a lock's validity has passed. Times are in milliseconds.
+//
+// No single clock is safe for that. The steady (monotonic) clock may stand still while the machine
+// is suspended, and the wall clock can be set back. So an `Instant` has a reading of each clock,
+// and the clock that has run furthest decides.
 
 import { uptime } from "node:os";
 import { performance } from "node:perf_hooks";
@@ -6,32 +10,39 @@ import { runInNewContext } from "node:vm";
 
 export interface Instant {
   readonly steady: number;
-  /** It runs through a suspend, but in steps of 10 ms on Linux. */
+  /**
+   * The machine's uptime, which runs through a suspend. It has steps of 10 ms, and is 0 except on
+   * Linux.
+   */
   readonly boot: number;
-  /** A step of it may be the only trace of a paused machine. */
+  /** A step forward of the wall clock may be the only sign that a virtual machine was paused. */
   readonly wall: number;
 }
 
-// A test may have faked the clocks before this module loads. A clock that stands still would keep
-// an expired lock valid, and one that jumps would lose a valid lock. The tools replace the global
-// `Date` and the object `performance`, but not that object's class or the `Date` of a new context.
+// An application's test may have faked the clocks before this module loads. A clock that stands
+// still would keep an expired lock valid, and one that jumps would lose a valid lock. Fake-timer
+// libraries replace the global `Date` and the object `performance`, but not that object's class or
+// the `Date` of a new context, so the clocks are taken from there.
 export const steadyNow: () => number = Object.getPrototypeOf(performance).now.bind(performance);
 const wallNow: () => number = runInNewContext("Date.now");
 
-/** Elsewhere the uptime may have steps of a second. */
+/** The uptime is used only on Linux, because on other systems it may have steps of a second. */
 const bootNow = process.platform === "linux" ? () => uptime() * 1000 : () => 0;
 
-/** The clocks' steps make them differ by less. A larger difference is a jump or a suspend. */
+/**
+ * If two clocks disagree about a span by more than this, the wall clock has jumped or the machine
+ * was suspended. Their coarse steps alone cause smaller differences.
+ */
 export const JUMP_MIN_MS = 20;
 
-/** Reading the uptime opens a file. A reading serves for this long, a tenth of its own step. */
+/** Reading the uptime opens a file, so a reading is reused for this long, a tenth of its step. */
 const BOOT_REUSE_MS = 1;
 let lastReading: Instant | undefined;
 
 export function now(): Instant {
   const steady = steadyNow();
   const wall = wallNow();
-  // A suspend moves the wall clock, and so forces a new reading.
+  // A suspend moves the wall clock, so a reading from before a suspend is never reused.
   if (lastReading?.wall === wall && steady - lastReading.steady < BOOT_REUSE_MS) {
     return { steady, boot: lastReading.boot, wall };
   }
@@ -39,7 +50,7 @@ export function now(): Instant {
   return lastReading;
 }
 
-/** The clock that has run furthest counts, so none of them can lengthen a validity. */
+/** The most time that any clock has counted, so that no faulty clock can lengthen a validity. */
 export function since(earlier: Instant, at: Instant): number {
   return Math.max(at.steady - earlier.steady, at.boot - earlier.boot, at.wall - earlier.wall);
 }

@@ -1,8 +1,12 @@
-// Keeps the work that callers share out of the trace of any one of them.
+// Runs background work outside the async context of the caller that happens to start it.
+//
+// Timers and promises inherit the AsyncLocalStorage of the code that creates them, and tracers keep
+// the current trace there. Renewals and batches serve many callers, and must not appear in the
+// trace of one of them.
 
 import { AsyncResource } from "node:async_hooks";
 
-/** Node.js cannot make an empty context, and that in which modules load comes closest. */
+/** The context in which this module was loaded. Node.js cannot make an empty one. */
 const nobody = new AsyncResource("LeaseholdBackground");
 
 /** The timers and promises that the function starts inherit no caller's AsyncLocalStorage. */

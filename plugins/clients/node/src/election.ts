@@ -1,4 +1,7 @@
-// Leader election: the leader is the exclusive holder of a lock, and its token is the term.
+// Leader election among the instances of an application.
+//
+// The leader is the exclusive holder of a lock, and the other candidates wait in that lock's queue.
+// A term is the time for which one grant is held, and the grant's fencing token numbers the term.
 
 import { inspect } from "node:util";
 import { steadyNow } from "./clock.js";
@@ -11,15 +14,21 @@ import { type LeadOptions, lockRequest, refuseUnknown } from "./options.js";
 import { type Holder, lastingErrors, type LockRequest } from "./service.js";
 import { sleep } from "./timers.js";
 
-/** By this key in the metadata the service knows a standby, and raises no alert for its wait. */
+/**
+ * This key in an acquire's metadata tells the service that the waiter is a standby in an election,
+ * so that its long wait raises no alert.
+ */
 const ELECTION_KEY = "leasehold.election";
-/** A candidate that was refused is not in the queue, so the pauses stay short. */
+/**
+ * The pause after a failed acquire stays short, because a candidate is not in the queue meanwhile
+ * and so cannot take over.
+ */
 const BACKOFF_FIRST_MS = 100;
 const BACKOFF_MAX_MS = 5000;
 
 export interface Leader {
   readonly clientId: string;
-  /** The leader's term. */
+  /** The fencing token of the leader's grant. It rises with each change of leader. */
   readonly token: number;
   readonly metadata: Readonly<Record<string, string>>;
 }
@@ -44,12 +53,19 @@ export function leaderAmong(holders: readonly Holder[]): Leader | undefined {
   return { clientId: holder.clientId, token: holder.token, metadata };
 }
 
-/** @internal One call of `lead`. */
+/**
+ * @internal One call of `Client.lead`. It waits for the lock, runs the task, and starts again if
+ * the lock is lost.
+ */
 export class Candidate {
   readonly #keeper: Keeper;
   readonly #take: () => Promise<Hold>;
   readonly #signal: AbortSignal;
-  /** A policy that denies after this is a freeze or a quota, and no mistake of the caller. */
+  /**
+   * A policy's denial before this time ends the call, because it probably shows a mistake of the
+   * caller. A later denial is taken for a passing rule, such as a change freeze or a quota, and is
+   * retried.
+   */
   #startEnds: number;
 
   constructor(keeper: Keeper, take: () => Promise<Hold>, signal: AbortSignal) {
@@ -83,7 +99,8 @@ export class Candidate {
         if (this.#signal.aborted || !this.#isTemporary(error)) throw error;
         const pauseMs = Math.round((backoffMs * (1 + Math.random())) / 2);
         const message = `standing for election again in ${pauseMs} ms: ${messageOf(error)}`;
-        // The warning about the server names only the first failure of an outage.
+        // The transport warns only of a server's first failure in an outage. Without this warning,
+        // the log would not show that the candidate is still out of the queue.
         const needsWarning = error instanceof Unavailable || error instanceof Denied;
         if (needsWarning) this.#keeper.log.warn(message);
         else this.#keeper.log.debug(message);
@@ -92,6 +109,10 @@ export class Candidate {
     }
   }
 
+  /**
+   * Whether a later acquire may succeed. `lastingErrors` has the errors that point to a wrong
+   * setting, which must not be retried for ever.
+   */
   #isTemporary(error: unknown): boolean {
     if (error instanceof Denied) {
       return error.code === "policy_denied" && steadyNow() >= this.#startEnds;
@@ -100,12 +121,13 @@ export class Candidate {
     return error instanceof Unavailable && !lastingErrors.has(error);
   }
 
-  /** Returns undefined if the term has ended before the task. */
+  /** Runs the task and releases the lock. Returns undefined if the lock was lost first. */
   async #runTerm<T>(hold: Hold, task: Task<T>): Promise<PromiseSettledResult<T> | undefined> {
     const guard = new LockGuard(hold, this.#keeper);
     const stop = () => hold.lose(messageOf(this.#signal.reason));
     const work = async () => {
-      // A task that starts with an aborted signal would never get its event.
+      // If the call is already aborted, the task must not start. It would get a signal that has
+      // aborted, and would wait in vain for the abort event.
       if (this.#signal.aborted) stop();
       guard.check();
       return await task(guard);
@@ -114,7 +136,8 @@ export class Candidate {
     const [outcome] = await Promise.allSettled([work()]);
     this.#signal.removeEventListener("abort", stop);
     const [release] = await Promise.allSettled([guard.release()]);
-    // The release reports nothing if the task has called it too.
+    // If the task has released the lock itself, the release above reports no loss, so `hold.loss`
+    // is checked too.
     if (release.status === "fulfilled" && !hold.loss) return outcome;
     if (outcome.status === "rejected") this.#logLateFailure(hold, outcome.reason);
     return undefined;

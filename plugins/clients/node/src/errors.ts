@@ -1,4 +1,5 @@
-// The four ways in which a lock fails.
+// The errors that an application sees. A lock fails in one of four ways, each with a subclass of
+// `LeaseholdError`: NotAcquired, Denied, Unavailable and LockLost.
 
 /** The service's answer to a request that it refuses. */
 export interface Problem {
@@ -13,7 +14,7 @@ export interface Problem {
   readonly holders?: readonly { readonly client_id: string }[];
 }
 
-/** A minifier renames classes, so each states its name as text. */
+/** Sets the `name` of an error class from a literal, because a minifier renames classes. */
 function setName(kind: { prototype: Error }, value: string): void {
   Object.defineProperty(kind.prototype, "name", { value, writable: true, configurable: true });
 }
@@ -41,7 +42,10 @@ export class LeaseholdError extends Error {
   }
 }
 
-/** The lock is held, the wait is over or would deadlock, or the service shed the request. */
+/**
+ * The lock is held, the wait is over or would deadlock, or the service has shed the request
+ * (refused it because of load).
+ */
 export class NotAcquired extends LeaseholdError {
   static {
     setName(this, "NotAcquired");
@@ -51,7 +55,10 @@ export class NotAcquired extends LeaseholdError {
   readonly holders: string[] = (this.problem.holders ?? []).map((holder) => holder.client_id);
 }
 
-/** A policy, a role or a missing credential refuses it. A retry does not help. */
+/**
+ * The request was refused by a policy, or for want of a role or a credential. A retry does not
+ * help.
+ */
 export class Denied extends LeaseholdError {
   static {
     setName(this, "Denied");
@@ -69,7 +76,7 @@ export class Unavailable extends LeaseholdError {
   declare readonly name: "Unavailable";
 }
 
-/** The lock may be somebody else's. Work under it may be half done. */
+/** Another client may hold the lock by now. Work under it may be half done. */
 export class LockLost extends LeaseholdError {
   static {
     setName(this, "LockLost");
@@ -78,17 +85,23 @@ export class LockLost extends LeaseholdError {
   declare readonly name: "LockLost";
 }
 
-/** The errors of Node.js fail `instanceof Error` inside Jest, so this goes by their shape. */
+/**
+ * A text for anything that was thrown. It goes by the value's fields, because inside Jest the
+ * errors of Node.js fail `instanceof Error`.
+ */
 export function messageOf(error: unknown): string {
   const { message, code } = Object(error) as Partial<NodeJS.ErrnoException>;
   return message || code || String(error);
 }
 
-/** The functions of Node.js wrap the reason of a signal in an AbortError. */
+/** Whether the error is the AbortError in which Node.js wraps this reason of an aborted signal. */
 export function isAbortBy(reason: unknown, error: unknown): boolean {
   const { name, cause } = Object(error) as Partial<Error>;
   return name === "AbortError" && cause === reason;
 }
 
-/** The caller gets another error, and the log has the loss. */
+/**
+ * Catches the LockLost of a release whose caller gets another result anyway. The loss has already
+ * been logged.
+ */
 export function ignoreLoss(): void {}

@@ -1,4 +1,8 @@
-// The application's view of a held lock. renewal.ts explains how its validity is counted.
+// The guard, which is the application's handle on a lock that it holds.
+//
+// A guard has no state of its own. It reads the lock's `Hold`, which knows how long the lock is
+// valid, and leaves the renewals and the release to the client's `Keeper`. renewal.ts explains how
+// the validity is counted.
 
 import { ignoreLoss, isAbortBy, LockLost } from "./errors.js";
 import type { Hold } from "./hold.js";
@@ -8,15 +12,18 @@ import { quote } from "./log.js";
 /** A lock that is renewed until it is released or lost. */
 export interface Guard extends AsyncDisposable {
   readonly resource: string;
-  /** Give it to the storage before the first read and with every write. */
+  /**
+   * The fencing token, which is higher than that of every earlier grant. Give it to the storage
+   * before the first read and with every write, so that the storage can refuse older holders.
+   */
   readonly token: number;
   /** The number of a semaphore's permit, from 0 and below `permits`. Other locks have none. */
   readonly slot?: number;
-  /** The headers for HTTP storage behind a fence. */
+  /** The headers for a request to HTTP storage behind a fence, which checks the token. */
   readonly headers: Readonly<Record<string, string>>;
   /** How long the lock is certain to last from now; 0 once it is lost or released. */
   readonly remainingMs: number;
-  /** It is uncertain while it is valid and its last renewal has failed. Lost is final. */
+  /** A lock is uncertain while it is valid and its last renewal has failed. Lost is final. */
   readonly state: "held" | "uncertain" | "lost";
   /** Aborts with a LockLost if the lock is lost before its release. */
   readonly signal: AbortSignal;
@@ -37,7 +44,11 @@ export interface Permit extends Guard {
 
 export type Task<T, G = Guard> = (guard: G) => T | Promise<T>;
 
-/** @internal Each look reads the clock, because no timer fires while the event loop is blocked. */
+/**
+ * @internal Every getter and `check` read the clock, and do not rely on the keeper's timer. No
+ * timer fires while the event loop is blocked, so the work could otherwise see an expired lock as
+ * held.
+ */
 export class LockGuard implements Guard {
   readonly resource: string;
   readonly token: number;
@@ -90,7 +101,11 @@ export class LockGuard implements Guard {
   }
 }
 
-/** @internal If a loss has aborted the task, this throws that loss instead of the AbortError. */
+/**
+ * @internal Runs the task and then releases its locks. If the task throws, its error wins over an
+ * error of the release. But if that error is the AbortError that a lost lock has caused, this
+ * throws the LockLost instead.
+ */
 export async function runAndRelease<T, G>(
   held: G,
   task: Task<T, G>,
@@ -108,7 +123,7 @@ export async function runAndRelease<T, G>(
   return result;
 }
 
-/** Leaves only slashes and the unreserved characters of RFC 3986, as all clients do. */
+/** Escapes all but slashes and the unreserved characters of RFC 3986, as all clients do. */
 function percentEncode(resource: string): string {
   return encodeURIComponent(resource)
     .replaceAll("%2F", "/")

@@ -1,4 +1,5 @@
-// A binary heap whose items can be moved and deleted, so that it keeps no outdated entries.
+// A binary min-heap whose items can be given a new key or be deleted. The keeper orders a client's
+// locks by time in it, and a released lock leaves no outdated entry behind.
 
 interface Entry<T> {
   readonly item: T;

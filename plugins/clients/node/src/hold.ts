@@ -1,5 +1,10 @@
-// A grant and the work under it: when the work has lost the lock, and what to send next. It reads
-// no clock.
+// A `Hold` is the client's record of one grant and of the application's work under it.
+//
+// Its `Renewal` knows how long the grant is valid. The hold adds what depends on the work: whether
+// the work is still running, its maximum hold time, and how long the lock is kept after the work.
+// From these it decides when the work has lost the lock, and whether a renewal or a release comes
+// next. It reads no clock and sends nothing: the keeper, which renews the client's locks, and the
+// guard pass the time in.
 
 import { type Instant, since } from "./clock.js";
 import { LockLost } from "./errors.js";
@@ -7,11 +12,12 @@ import { quote } from "./log.js";
 import { type Failure, Renewal } from "./renewal.js";
 import { detailOf, type Grant, type Operation } from "./service.js";
 
-/** After the longest hold, the work has this long to stop before its lock is freed. */
+/** After `maxHoldMs`, the work has this long to stop before its lock is released. */
 const MAX_HOLD_GRACE_MS = 1000;
 const STALLED = "the event loop was blocked, or the process paused";
 const JUMPED = "the wall clock has jumped forward: it was set, or the machine was suspended";
 
+/** The next request that a lock needs. */
 export interface Step {
   readonly op: Operation["op"];
   readonly dueInMs: number;
@@ -20,13 +26,14 @@ export interface Step {
 export class Hold {
   readonly grant: Grant;
   readonly renewal: Renewal;
-  /** A job's lock is kept for so long after its grant, even if the work ends sooner. */
+  /** `runIfFree` keeps its lock for this long after the grant, even if the work ends sooner. */
   atLeastMs = 0;
   readonly #maxHoldMs: number;
   readonly #began: Instant;
   readonly #onLoss: (loss: LockLost) => void;
   readonly #abort = new AbortController();
   #isWorking = true;
+  /** When `advance` first found that the maximum hold time has passed. */
   #maxHoldNoticedAt: Instant | undefined;
   #loss: LockLost | undefined;
 
@@ -58,7 +65,8 @@ export class Hold {
 
   /** The time until `advance` has something to do. */
   changesInMs(at: Instant): number {
-    // The maximum hold time counts until the work has been told of it, also once it has passed.
+    // A maximum hold time that has passed stays due until `advance` has told the work. After that
+    // it must not count, or the keeper would wake for it again and again.
     const isWatchingMaxHold = this.#isWorking && !this.#maxHoldNoticedAt;
     const maxHoldLeftMs = isWatchingMaxHold ? this.#maxHoldLeftMs(at) : Infinity;
     return Math.min(this.renewal.remainingMs(at), maxHoldLeftMs);
@@ -68,15 +76,20 @@ export class Hold {
     return this.atLeastMs - since(this.#began, at);
   }
 
+  /** Whether the work is running and within its maximum hold time. */
   isInUse(at: Instant): boolean {
     return this.#isWorking && this.#maxHoldLeftMs(at) > 0;
   }
 
-  /** For a lock that is no longer in use. */
+  /** The time until a lock that is no longer in use may be released. */
   releaseDueInMs(at: Instant): number {
     return Math.max(this.#isWorking ? this.#graceLeftMs(at) : 0, this.atLeastLeftMs(at));
   }
 
+  /**
+   * A lock is renewed while it is in use, and afterwards if its validity would end before
+   * `atLeastMs`. Otherwise its next request is the release.
+   */
   nextStep(at: Instant): Step {
     if (this.isInUse(at) || this.renewal.remainingMs(at) <= this.atLeastLeftMs(at)) {
       return { op: "renew", dueInMs: this.renewal.renewalDueInMs(at) };
@@ -85,6 +98,7 @@ export class Hold {
     return { op: "release", dueInMs };
   }
 
+  /** Applies the passing of time, and tells the work if its lock is lost. */
   advance(at: Instant): void {
     this.renewal.advance(at);
     const { state, failure } = this.renewal;
@@ -100,7 +114,7 @@ export class Hold {
     }
   }
 
-  /** Tells the work to stop. That alone does not end the renewals. */
+  /** Tells the work to stop, by aborting its signal. That alone does not end the renewals. */
   lose(why: string, { problem, cause }: Partial<Failure> = {}): void {
     if (!this.#isWorking || this.#loss) return;
     const message = `the lock ${quote(this.grant.resource)} is lost: ${why}`;
@@ -113,7 +127,11 @@ export class Hold {
     this.#isWorking = false;
   }
 
-  /** The work can stop only once it is told, and a step of the wall clock gives it no time. */
+  /**
+   * The grace counts from when the work was told of its loss, and only on the steady clock.
+   * Otherwise a stall or a step of the wall clock could use it up before the work has had time to
+   * stop.
+   */
   #graceLeftMs(at: Instant): number {
     return (this.#maxHoldNoticedAt ?? at).steady + MAX_HOLD_GRACE_MS - at.steady;
   }

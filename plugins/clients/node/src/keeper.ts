@@ -1,15 +1,22 @@
-// Renews all locks of a client, and releases those whose time is over.
+// The keeper renews all locks of a client in the background. It also sends the releases that are
+// due after `atLeastMs` or `maxHoldMs`. It has a `Hold` for each lock, which says what that lock
+// needs next. A lock's validity is the time for which the service has promised to keep it.
 //
 // Every lock is in the heap `timers`, under the next moment at which it needs attention. One alarm
 // wakes the keeper for the first of those moments. A lock whose renewal or release is due then
-// waits in `due` until a request is free, and the lock whose validity ends first goes first. A
-// request takes up to `batchSize` locks. Its outcome is applied to just those locks, which are then
-// planned anew. So a lock costs the same, however many others there are.
+// waits in the heap `due` until another request may be opened, and the lock whose validity ends
+// first goes first. A request for several locks is a batch, and takes up to `batchSize`. Its
+// outcome is applied to just those locks, which are then planned anew. So a lock costs the same,
+// however many others there are.
 //
-// A lock stays in `timers` also while it is due or being renewed, so its loss is reported on time
-// whatever the network does. A renewal gets through any gateway that passes the single routes: a
-// refused batch shrinks `batchSize`, down to single requests, and a renewal that is running out of
-// time without an answer from Leasehold goes alone, beside the other requests.
+// A lock stays in `timers` even while it is due or being renewed, so its loss is reported on time
+// whatever the network does. A request that has passed its timeout is overdue. It counts as failed,
+// but stays open, because on a slow network its answer may still renew the locks.
+//
+// Renewals must get through a gateway that passes single requests but not batches. So a refused
+// batch shrinks `batchSize`, down to single requests. And if a renewal has got no answer from
+// Leasehold while its validity is running out, it is sent as a request of its own, called a
+// fallback.
 //
 // See docs/client-design.md#the-keeper.
 
@@ -33,21 +40,33 @@ import {
 } from "./service.js";
 import { startTimer } from "./timers.js";
 
-/** Timers stand still in a suspend, so only a look at the clocks shows one. */
+/**
+ * The keeper wakes at least this often. Timers stand still while the machine is suspended, so only
+ * a look at the clocks shows that locks have expired meanwhile.
+ */
 const SLEEP_MAX_MS = 1000;
-/** The service's limit. */
+/** The most operations that the service accepts in one batch. */
 const BATCH_MAX = 256;
-/** So many requests may be open that they can carry this many locks. */
+/** Limits the open requests to as many as can carry this number of locks. */
 const RENEWALS_OPEN_MAX = 1024;
-/** With this share of the TTL for each, three attempts fit into what is left of a validity. */
+/**
+ * The timeout of a request, as a share of the shortest TTL in it. A renewal is due with two thirds
+ * of the TTL left, so three attempts fit in before the lock is lost.
+ */
 const TIMEOUT_SHARE = 1 / 5;
-/** Each overdue request takes a connection. This lets full batches run three more time-outs. */
+/**
+ * Bounds the connections that overdue requests keep open. Four full batches can be open at once, so
+ * with 12 a full batch stays open for at least three more timeouts.
+ */
 const OVERDUE_MAX = 12;
 
-/** Renewals that go alone as a last resort have their own bound, so stuck batches stop none. */
+/**
+ * Which limit on open requests a request counts against. Fallbacks have a limit of their own, so
+ * that stuck batches cannot hold them up.
+ */
 type Lane = "usual" | "fallback";
 
-/** A request that has had its time-out, and whose answer still counts. */
+/** A request that has passed its timeout, and whose answer still counts. */
 interface OverdueRequest {
   readonly holds: readonly Hold[];
   readonly sent: Instant;
@@ -60,19 +79,27 @@ export class Keeper {
   readonly #holds = new Set<Hold>();
   /** The same locks, by resource and token. */
   readonly #byResource = new Map<string, Map<number, Hold>>();
-  /** Only a lock whose work depends on the alarm keeps the process alive. */
+  /**
+   * The locks for which the alarm keeps the process alive: those whose work is running and that can
+   * be lost by the passing of time. A lock that is only kept for `atLeastMs` does not delay an
+   * exit.
+   */
   readonly #keepingAlive = new Set<Hold>();
   /** The keys of both heaps are times on the steady clock, plus `#skippedMs`. */
   readonly #timers = new Heap<Hold>();
   readonly #due = new Heap<Hold>();
-  /** The suspends and the jumps of the wall clock, which the steady clock has missed. */
+  /**
+   * The total of the suspends and forward jumps of the wall clock, which the steady clock has
+   * missed. Adding it to the present time makes all locks come due that much sooner.
+   */
   #skippedMs = 0;
   #lastWake: Instant;
   #alarm: { at: number; isBackground: boolean; stop(): void } | undefined;
   #batchSize = BATCH_MAX;
+  /** When a batch was last refused. `PAUSE_MAX_MS` later, the keeper tries full batches again. */
   #refusedAt = 0;
   readonly #openRequests: Record<Lane, number> = { usual: 0, fallback: 0 };
-  /** The oldest comes first. They do not count as open. */
+  /** The oldest request comes first. Overdue requests do not count in `#openRequests`. */
   readonly #overdue = new Set<OverdueRequest>();
   #releasesUnderWay = 0;
   readonly #unloggedLosses: string[] = [];
@@ -87,6 +114,7 @@ export class Keeper {
     this.#lastWake = service.now();
   }
 
+  /** Starts to renew a new grant. */
   keep(grant: Grant, maxHoldMs: number): Hold {
     const at = this.service.now();
     const hold = new Hold(grant, maxHoldMs, at, (loss) => this.#logLoss(loss));
@@ -103,7 +131,7 @@ export class Keeper {
     return [...(this.#byResource.get(resource)?.values() ?? [])];
   }
 
-  /** Takes the news that the grant has ended. */
+  /** Ends the lock at once, as if the service had refused a renewal with the problem. */
   revoke(hold: Hold, problem: Problem): void {
     const at = this.service.now();
     hold.renewal.apply({ kind: "failed", problem }, at, 0);
@@ -119,7 +147,8 @@ export class Keeper {
     hold.endWork();
     if (when === "afterAtLeast" && hold.atLeastLeftMs(at) > 0) {
       this.#keepingAlive.delete(hold);
-      // A lock that has expired under its work was forgotten, and needs its release all the same.
+      // The keeper has dropped the lock if its validity ran out during the work. It needs the lock
+      // again, to send the release at the end of `atLeastMs`.
       this.#add(hold, at);
     } else if (hold.renewal.state === "ended") {
       this.#remove(hold);
@@ -129,7 +158,7 @@ export class Keeper {
     if (hold.loss) throw hold.loss;
   }
 
-  /** Tells all work to stop. Its locks are renewed until it has, or until `stop`. */
+  /** Tells all work to stop. Each lock is renewed until its work has ended, or until `stop`. */
   beginShutdown(): void {
     this.#isClosing = true;
     this.#areAllFreed = true;
@@ -170,14 +199,18 @@ export class Keeper {
     }
   }
 
-  /** Throws if the failure shows a loss that the work has not been told of. */
+  /**
+   * Handles the error of a release. It throws a LockLost if the service says that the grant had
+   * already ended, and the work has not been told of a loss.
+   */
   #judgeFailedRelease(hold: Hold, error: unknown): void {
     const name = quote(hold.grant.resource);
     if (!(error instanceof LeaseholdError && saysGrantHasEnded(error.problem))) {
       this.log.warn(this.#passOnRelease(hold, messageOf(error), !isDefinite(error)));
       return;
     }
-    // An expiry after the validity has come after the work too.
+    // If the grant has expired and the validity is over too, the expiry is no loss. The work had
+    // ended while the lock was valid, or else `hold.loss` is set.
     const isValid = hold.renewal.remainingMs(this.service.now()) > 0;
     if (hold.loss || (error.problem.how === "expired" && !isValid)) return;
     const loss = new LockLost(`the lock ${name} is lost: ${error.message}`, error.problem, {
@@ -187,7 +220,10 @@ export class Keeper {
     throw loss;
   }
 
-  /** Repeats a release in the background, or leaves the lock to its TTL. Returns the warning. */
+  /**
+   * Drops a lock whose release has failed. The release is retried in the background if possible,
+   * and otherwise the lock is left to its TTL. Returns the warning for the log.
+   */
   #passOnRelease(hold: Hold, why: string, mayRepeat = true): string {
     const isRepeated = mayRepeat && this.service.repeatRelease?.(hold.grant);
     if (isRepeated) hold.renewal.handOver();
@@ -207,6 +243,7 @@ export class Keeper {
     this.#timers.set(hold, this.#timeOf(at) + inMs);
   }
 
+  /** Attends to the locks whose moment has come, starts requests, and sets the alarm again. */
   #wake(): void {
     this.#stopAlarm();
     const at = this.service.now();
@@ -214,7 +251,8 @@ export class Keeper {
     if (skippedMs > JUMP_MIN_MS) this.#skippedMs += skippedMs;
     this.#lastWake = at;
     if (at.steady >= this.#refusedAt + PAUSE_MAX_MS) this.#batchSize = BATCH_MAX;
-    // All are taken out first, because a lock may be planned again for this very moment.
+    // All these locks are taken out of the heap first. A lock may be planned again for this very
+    // moment, and a loop over the heap would then never end.
     const woken = this.#timers.takeUpTo(this.#timeOf(at));
     this.#warnOnce(woken.flatMap((hold) => this.#attend(hold, at) ?? []));
     this.#pruneOverdue();
@@ -228,7 +266,7 @@ export class Keeper {
   /** Deals with a lock whose moment has come. It may return a warning. */
   #attend(hold: Hold, at: Instant): string | undefined {
     hold.advance(at);
-    // The application's abort listeners have run, and may have released any lock.
+    // `advance` may have run the application's abort listeners, which may have released any lock.
     if (!this.#holds.has(hold)) return;
     const { state, failure } = hold.renewal;
     if (state === "ended" || this.#isLeftForAtLeast(hold, at)) {
@@ -239,7 +277,8 @@ export class Keeper {
     } else if (state === "expired" && hold.releaseDueInMs(at) > 0) {
       this.#timers.set(hold, this.#timeOf(at) + hold.releaseDueInMs(at));
     } else if (state === "expired") {
-      // The end of the validity does not spare the release, since a restart renews the grant.
+      // The lock needs its release even though its validity is over, because a restart of the
+      // service gives every grant its whole TTL again.
       const warning = this.#passOnRelease(hold, detailOf(failure?.problem ?? {}));
       return failure && warning;
     } else if (hold.nextStep(at).dueInMs <= 0) {
@@ -250,7 +289,7 @@ export class Keeper {
     }
   }
 
-  /** The lane in which the first due lock can leave now, if any. */
+  /** The lane in which a request for the first due lock may be opened now, if any. */
   #freeLane(at: Instant): Lane | undefined {
     const hold = this.#due.first?.item;
     if (!hold) return undefined;
@@ -263,7 +302,10 @@ export class Keeper {
     return this.#openRequests.fallback < CONNECTIONS_MAX && renewal.shouldGoAlone(at);
   }
 
-  /** Takes the due locks, and after them the locks that will soon be due. */
+  /**
+   * Takes the locks for one request: the due locks, and after them locks that will soon be due. So
+   * locks that were taken at different times come to share their renewals.
+   */
   #nextRequest(size: number, at: Instant): Hold[] {
     const holds: Hold[] = [];
     while (holds.length < size) {
@@ -280,6 +322,7 @@ export class Keeper {
     return holds;
   }
 
+  /** Makes one attempt. An overdue request is settled twice: at its timeout, and at its end. */
   async #send(holds: Hold[], lane: Lane, at: Instant): Promise<void> {
     const operations = holds.map((hold): Operation => {
       const { resource, token } = hold.grant;
@@ -304,7 +347,7 @@ export class Keeper {
     });
     if (hangUp.signal.aborted) return;
     if (outcomes[0]!.kind === "refused") {
-      // The late refusal of a large batch must not undo that of a smaller batch.
+      // The refusal of an older, larger batch must not raise the size again.
       this.#batchSize = Math.min(this.#batchSize, Math.max(Math.floor(holds.length / 4), 1));
       this.#refusedAt = steadyNow();
     }
@@ -313,13 +356,15 @@ export class Keeper {
     else settle(outcomes);
   }
 
+  /** Applies the outcomes of a request, or its timeout, to its locks. */
   #settle(holds: Hold[], operations: Operation[], outcomes: Outcome[]): void {
     const at = this.service.now();
-    // With the same jitter, the locks of a batch are retried in one batch too.
+    // All locks get the same jitter, so that their retries are due together and share a batch
+    // again.
     const jitter = Math.random();
     const warnings: string[] = [];
     for (const [index, hold] of holds.entries()) {
-      // A release has overtaken this renewal.
+      // The lock was released or dropped while this request was in flight.
       if (!this.#holds.has(hold)) continue;
       const { renewal, grant } = hold;
       const outcome = outcomes[index]!;
@@ -341,6 +386,7 @@ export class Keeper {
     this.#wake();
   }
 
+  /** Applies the outcomes of an overdue request, whose timeout has already counted as a failure. */
   #settleLate(holds: Hold[], outcomes: Outcome[]): void {
     const at = this.service.now();
     for (const [index, hold] of holds.entries()) {
@@ -351,7 +397,10 @@ export class Keeper {
     this.#wake();
   }
 
-  /** Hangs up on the requests that can help no lock, and on the oldest of too many. */
+  /**
+   * Aborts the overdue requests whose answer could not lengthen any lock's validity, and the oldest
+   * requests beyond `OVERDUE_MAX`.
+   */
   #pruneOverdue(): void {
     const canHelp = ({ holds, sent }: OverdueRequest) =>
       holds.some((hold) => this.#holds.has(hold) && hold.renewal.canGainFrom(sent));
@@ -372,7 +421,11 @@ export class Keeper {
     return this.#isClosing && !hold.isWorking && hold.atLeastLeftMs(at) > 0;
   }
 
-  /** It never postpones the alarm, or a stream of new locks could hide a suspend for ever. */
+  /**
+   * Sets the alarm for the first lock in `timers`, and within `SLEEP_MAX_MS`. It never postpones an
+   * alarm that is set. Otherwise a stream of new locks could keep the keeper from ever waking, and
+   * from noticing a suspend.
+   */
   #setAlarm(): void {
     if (!this.#timers.first) return;
     const firstAt = this.#timers.first.key - this.#skippedMs;
@@ -406,6 +459,7 @@ export class Keeper {
     this.#setAlarm();
   }
 
+  /** If no lock is left, stops the alarm and the overdue requests, and lets `drain` finish. */
   #restIfIdle(): void {
     if (this.#holds.size > 0) return;
     this.#stopAlarm();
@@ -413,18 +467,20 @@ export class Keeper {
     if (this.#releasesUnderWay === 0) this.#onIdle?.();
   }
 
-  /** Locks that are lost together share a line. */
+  /** Logs in a microtask, so that locks which are lost together share one line. */
   #logLoss(loss: LockLost): void {
     this.#unloggedLosses.push(loss.message);
     void Promise.resolve().then(() => this.#warnOnce(this.#unloggedLosses.splice(0)));
   }
 
+  /** Logs the first of the warnings, with the number of the others. */
   #warnOnce([first, ...others]: string[]): void {
     if (first === undefined) return;
     this.log.warn(others.length > 0 ? `${first} (and ${others.length} more locks)` : first);
   }
 }
 
+/** Whether the lock's next request is due, or is a renewal that may be sent a little early. */
 function mayJoinRequest(hold: Hold, at: Instant): boolean {
   const { op, dueInMs } = hold.nextStep(at);
   return dueInMs <= (op === "renew" ? hold.renewal.earlyMs : 0);

@@ -1,18 +1,22 @@
-// Keeps a scheduled job from running again because its try was delayed.
+// Keeps a scheduled job from running twice because its acquire (its "try") was delayed.
 //
-// An outage on one machine can hold up a try until another machine has run the job, and has kept
-// the lock for its time. The lock is free then, so only the history can tell.
+// Several machines call `runIfFree` at about the same time. The winner keeps the lock for
+// `atLeastMs`, so that the others find it held. But an outage can delay one machine's acquire until
+// that time is over. The acquire then succeeds, and only the lock's history shows that the job has
+// already run.
 
 import { ignoreLoss } from "./errors.js";
 import type { Guard } from "./guard.js";
 import type { LockOptions } from "./options.js";
 
-/** @internal A try that took less has met no outage, and is spared the read. */
+/** @internal An acquire that took less has met no outage, so the history is not read for it. */
 export const LATE_AFTER_MS = 1000;
 
 /**
- * @internal Returns whether a job may run whose try has taken `delayMs`. If not, or if that is
- * unknown, it frees the lock.
+ * @internal Returns whether the job may run, after an acquire that has taken `delayMs`. It may not
+ * if the previous grant began during the acquire, or less than `atLeastMs` before it. `readGapMs`
+ * returns the time from the previous grant to this one. If the job may not run, or the read fails,
+ * this releases the lock.
  */
 export async function confirmTry(
   guard: Guard,
@@ -24,13 +28,14 @@ export async function confirmTry(
   if (delayMs < LATE_AFTER_MS || atLeastMs === 0 || !isExclusiveTry) return true;
   try {
     if ((await readGapMs()) >= atLeastMs + delayMs) {
-      // A task that starts with an aborted signal would never get its event.
+      // The lock may have been lost during the read. The task would then start with a signal that
+      // has aborted, and would wait in vain for the abort event.
       guard.check();
       return true;
     }
   } catch (error) {
     const releasing = guard.release().catch(ignoreLoss);
-    // An abort returns at once.
+    // A caller that has aborted does not wait for the release.
     if (!signal?.aborted) await releasing;
     throw error;
   }

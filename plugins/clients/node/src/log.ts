@@ -2,7 +2,7 @@
 
 import { debuglog } from "node:util";
 
-/** `console` has this shape. */
+/** Where the client writes its log. `console` can be used as it is. */
 export interface Logger {
   debug(message: string): void;
   info(message: string): void;
@@ -17,7 +17,8 @@ export function quote(text: string): string {
 
 export function createLog(logger?: Logger): Logger {
   const writer = (level: keyof Logger) => (message: string) => {
-    // A server's text must not be able to start a line of its own.
+    // A message may quote a server. With a line break in it, that text could forge a line of the
+    // log.
     const line = message.replace(/[\p{Cc}\u2028\u2029]/gu, " ");
     debug("%s: %s", level, line);
     try {

@@ -1,4 +1,7 @@
-// The lock service of the fake. Its grants never expire.
+// The in-memory lock service behind `FakeClient`, for the tests of applications.
+//
+// It has shared and exclusive locks, semaphores, rising tokens, and queues in the order of arrival.
+// Its grants never expire, so they are never renewed.
 
 import { type Instant, now, steadyNow } from "./clock.js";
 import { NotAcquired } from "./errors.js";
@@ -20,20 +23,27 @@ interface Waiter {
 }
 
 interface Lock {
-  /** The keys are their tokens. */
+  /** The holders, by their tokens. */
   readonly holders: Map<number, Holder & Pick<Grant, "slot">>;
   readonly queue: Set<Waiter>;
 }
 
-/** Like the service, the fake forgets old grants. */
+/**
+ * How many released grants the fake remembers, in order to tell a repeated release from a wrong
+ * token. The real service forgets old grants too.
+ */
 const RELEASES_REMEMBERED = 10_000;
 
-/** All fakes with clock tokens share it, since several grants fit into one step of the clock. */
+/**
+ * The last token that any fake has taken from the clock. Several grants can fall into one tick of
+ * the clock, so without this two fakes could give out the same token.
+ */
 let lastClockToken = 0;
 
 export class MemoryService implements Service {
   readonly clientId = "fake";
   readonly timeoutMs = callTimeoutMs({});
+  /** The locks that a test has told the fake to refuse, with the error to throw. */
   readonly refusals = new Map<string, Error | "held">();
   /** Only locks with a holder are here. */
   readonly #locks = new Map<string, Lock>();
@@ -50,7 +60,7 @@ export class MemoryService implements Service {
     return [...this.#locks.keys()].toSorted();
   }
 
-  /** Tests shift the wall clock, so it must not count. */
+  /** Leaves the wall clock out, so that a test which moves it does not affect any lock. */
   now(): Instant {
     return { steady: steadyNow(), boot: 0, wall: 0 };
   }
@@ -81,7 +91,7 @@ export class MemoryService implements Service {
     return [...(this.#locks.get(resource)?.holders.values() ?? [])];
   }
 
-  /** It keeps no history, so each grant looks like the first. */
+  /** The fake keeps no history, so each grant looks like the first grant of its lock. */
   async gapMs(): Promise<number> {
     return Infinity;
   }
@@ -129,7 +139,7 @@ export class MemoryService implements Service {
       };
       const giveUp = (error: unknown) => {
         leaveQueue();
-        // Readers may have stood behind this writer.
+        // If this waiter was exclusive, shared waiters behind it may fit beside the holders.
         admitWaiters(lock);
         reject(error);
       };

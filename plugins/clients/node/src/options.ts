@@ -1,6 +1,7 @@
-// The options, and their checks.
+// The options of the client and of its calls, with their defaults and checks.
 //
-// The guide promises a RangeError for every wrong name or duration, also one of the wrong type.
+// The README promises a RangeError for every wrong resource name or duration, even if the value has
+// the wrong type.
 
 import type { SecureContextOptions } from "node:tls";
 import { inspect } from "node:util";
@@ -8,48 +9,50 @@ import type { Guard } from "./guard.js";
 import { type Logger, quote } from "./log.js";
 import { type LockRequest, TtlRefused } from "./service.js";
 
-/** What is left out comes from the LEASEHOLD_* variables. */
+/** The servers, the credential and the CA file come from the LEASEHOLD_* variables if left out. */
 export interface ClientOptions {
+  /** The URLs of all nodes, or of one address in front of them. */
   servers?: string | readonly string[];
-  /** Others see it as the holder. HOST/PID by default. */
+  /** The name that others see as the holder of a lock. HOST/PID by default. */
   clientId?: string;
   credential?: string;
-  /** It is read again every few seconds. */
+  /** A file with the credential. It is read again every few seconds. */
   credentialFile?: string;
   caFile?: string;
-  /** For a client certificate. */
+  /** Further TLS settings, such as a client certificate. */
   tls?: SecureContextOptions;
   /** Limits a call with its retries, beyond its wait for the lock. 15 s by default. */
   timeoutMs?: number;
-  /** `http://[user:password@]host:port`. HTTP_PROXY and its kin are ignored. */
+  /** `http://[user:password@]host:port`. Variables such as HTTP_PROXY are ignored. */
   proxy?: string;
-  /** They go with every request to the servers, such as the key for an identity proxy. */
+  /** Headers for every request to the servers, such as the key for an identity proxy. */
   headers?: Readonly<Record<string, string>>;
   /**
    * Whether concurrent acquires and releases share requests. By default they do, unless a tracer
    * is active, because a shared request belongs to no caller's trace.
    */
   combine?: boolean;
-  /** Without one, the client logs only under NODE_DEBUG=leasehold. */
+  /** Without a logger, the client logs only under NODE_DEBUG=leasehold. */
   logger?: Logger;
 }
 
 export interface LockOptions {
   /** Others get the lock this long after this process has died. 10 s by default. */
   ttlMs?: number;
-  /** How long to stand in line. 0 by default. */
+  /** How long to wait in the lock's queue. 0 by default. */
   waitMs?: number;
+  /** Lets other shared holders have the lock too. Its token cannot be used to fence writes. */
   shared?: boolean;
   /** Makes the lock a semaphore for 1 to 1024 holders, each with a `slot`. It implies `shared`. */
   permits?: number;
   /** The lock is lost after this time, and freed a second later even if its work hangs. */
   maxHoldMs?: number;
-  /** Refuses a wait at once that the service expects to be in vain. */
+  /** Fails at once if the service predicts that the wait would time out. */
   shedEarly?: boolean;
   metadata?: Readonly<Record<string, string>>;
   /** Ends the wait. It has no effect on a held lock. */
   signal?: AbortSignal;
-  /** The locks that the caller keeps while it waits. With them a deadlock fails at once. */
+  /** The locks that the caller keeps while it waits, so that a deadlock fails at once. */
   holding?: readonly Guard[];
 }
 
@@ -100,12 +103,15 @@ const DEFAULT_TTL_MS = 10_000;
 const DEFAULT_TIMEOUT_MS = 15_000;
 /** Half of the time that Docker leaves between SIGTERM and SIGKILL. */
 const DEFAULT_CLOSE_MS = 5000;
-/** The service's limits. */
+/** The service's limits on `holding` and `permits`. */
 const HOLDING_MAX = 256;
 const PERMITS_MAX = 1024;
-/** Each lock is idle while the later ones are awaited, so all clients keep the list short. */
+/**
+ * The most locks of `acquireAll`, as in all client libraries. The limit is low because each lock is
+ * held, and of no use to anybody, while the call waits for the later locks.
+ */
 const RESOURCES_MAX = 16;
-/** The TTL covers `atLeastMs`, and leaves time for the release. */
+/** The TTL of `runIfFree` is at least `atLeastMs` times this, which leaves time for the release. */
 const AT_LEAST_MARGIN = 1.04;
 
 /** @internal */
@@ -155,7 +161,10 @@ export function lockRequest(resource: string, options: LockOptions): LockRequest
   };
 }
 
-/** @internal */
+/**
+ * @internal The options of `runIfFree`, with the TTL raised so that the lock stays held for
+ * `atLeastMs` even if the process dies.
+ */
 export function jobOptions(options: LockOptions & { atLeastMs: number }): typeof options {
   const { atLeastMs: askedAtLeastMs, ...lockOptions } = options;
   const atLeastMs = duration("atLeastMs", askedAtLeastMs);
@@ -163,7 +172,10 @@ export function jobOptions(options: LockOptions & { atLeastMs: number }): typeof
   return { ...lockOptions, ttlMs, atLeastMs };
 }
 
-/** @internal The caller of `runIfFree` has not given a TTL that `jobOptions` has raised. */
+/**
+ * @internal If the service has refused a TTL that `jobOptions` has raised, this returns an error
+ * that names `atLeastMs`. The original error would name a TTL that the caller never gave.
+ */
 export function explainJobTtl(refusal: TtlRefused, ttlMs: unknown, atLeastMs: number): TtlRefused {
   const neededMs = atLeastMs * AT_LEAST_MARGIN;
   if (ttlMs !== neededMs) return refusal;
@@ -214,7 +226,8 @@ export function sortedResources(resources: readonly string[], options: LockOptio
       `holding has ${holding.length} guards; with ${names.length} resources the limit is ${room}`,
     );
   }
-  // The default order is that of UTF-16, which could deadlock with clients in other languages.
+  // All clients must take locks in the same order, that of the UTF-8 bytes. JavaScript's default
+  // order is that of UTF-16, which could deadlock with clients in other languages.
   return names.toSorted((a, b) => Buffer.compare(Buffer.from(a), Buffer.from(b)));
 }
 
@@ -249,7 +262,10 @@ function duration(name: string, value: unknown, minMs = 0): number {
   throw new RangeError(`${name} is ${inspect(value)}, and must be a number of at least ${minMs}`);
 }
 
-/** @internal A misspelt `ttl` must not pass for the default. */
+/**
+ * @internal Throws for an unknown option. Otherwise `ttl` for `ttlMs` would silently give the
+ * default.
+ */
 export function refuseUnknown(options: object, known: readonly string[]): void {
   const unknown = Object.keys(options).find((key) => !known.includes(key));
   if (unknown) {

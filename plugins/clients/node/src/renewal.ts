@@ -1,9 +1,10 @@
-// The state machine behind a guard: how long a grant is valid, and when it is renewed.
+// The state machine behind a guard (the application's handle on a lock): how long a grant is valid,
+// and when it is renewed.
 //
-// The service's answer says for how long the lock is valid. We count that time from when the
-// attempt was sent, on the clock that has run furthest. The keeper reports each attempt and its
-// outcome, and the guard asks how much of the validity is left. Both pass the time in, so this file
-// reads no clock and sends nothing.
+// The service's answer says for how long the lock is valid. We count that time, the validity, from
+// when the attempt was sent, on the clock that has run furthest. The keeper, which sends the
+// renewals, reports each attempt and its outcome, and the guard asks how much of the validity is
+// left. Both pass the time in, so this file reads no clock and sends nothing.
 //
 // The service cannot have answered before we sent, so our validity ends before the service's lease,
 // however late the answer arrives. Neither a suspend nor a step of the wall clock can lengthen a
@@ -15,20 +16,26 @@ import { type Instant, JUMP_MIN_MS, since } from "./clock.js";
 import type { Problem } from "./errors.js";
 import { type Grant, type Outcome, saysGrantHasEnded, type Validity } from "./service.js";
 
-/** The validity ends this much early, so that the timer that reports it is not late. */
+/** The validity ends this much early, so that a timer that is late still reports a loss in time. */
 const LEAD_MS = 50;
-/** A renewal is due with this share of the TTL left, which is room for three time-outs. */
+/** A renewal is due with this share of the TTL left, which is room for three timeouts. */
 const RENEW_AT_SHARE = 2 / 3;
-/** After a long wait, the work begins with at least this share of the TTL. */
+/** After a long wait, a new grant needs this share of its TTL left. See `isShortAfterWait`. */
 const BEGIN_WITH_SHARE = 3 / 5;
 /** A renewal that is due within this share of its TTL joins a batch that is sent anyway. */
 const EARLY_SHARE = 1 / 10;
-/** Renewals are this share of the TTL apart at least, even if they gain little. */
+/**
+ * The least gap between a successful renewal and the next, as a share of the TTL. Without it,
+ * answers with little validity would cause a stream of renewals.
+ */
 const GAP_SHARE = 1 / 10;
-/** The backoff is short, so that a new leader is found soon after its election. */
+/**
+ * The backoff after a failure is at most this share of the TTL, and at most `BACKOFF_MAX_MS`. It is
+ * short, so that a retry follows soon after the service has elected a new leader.
+ */
 const BACKOFF_SHARE = 1 / 20;
 const BACKOFF_MAX_MS = 300;
-/** With less than this share of the TTL left, a renewal no longer relies on batches. */
+/** With less than this share of the TTL left, an unanswered renewal avoids batches. */
 const ALONE_BELOW_SHARE = 1 / 2;
 
 export type RenewalState =
@@ -38,11 +45,11 @@ export type RenewalState =
   | "sending"
   /** The last attempt has failed, and the next is scheduled. */
   | "backoff"
-  /** An operator is freeing the lock. It stays valid, but cannot be renewed. */
+  /** An operator is force-releasing the lock. It stays valid, but cannot be renewed. */
   | "draining"
   /** The validity is over, though the service may still have the grant. This is final. */
   | "expired"
-  /** The service no longer has the grant, or its release is handed over. This is final. */
+  /** The service no longer has the grant, or its release is retried elsewhere. This is final. */
   | "ended";
 
 export interface Failure {
@@ -50,17 +57,18 @@ export interface Failure {
   readonly cause?: unknown;
 }
 
-/** It is negative once the validity is over. */
+/** How much of the validity is left. The result is negative once the validity is over. */
 export function validityLeftMs(validity: Validity, at: Instant): number {
   return validity.ms - LEAD_MS - since(validity.from, at);
 }
 
 /**
- * Whether a long wait has left a new grant too little validity.
+ * Whether a long wait has left a new grant so little validity that the client should repeat the
+ * acquire, which renews the grant.
  *
- * The service's margin for clock drift grows with the wait. A repeat of the acquire does not wait,
- * so it brings the whole validity. If the request took less than a TTL, the cause is a slow
- * network, and a repeat would gain nothing.
+ * The service subtracts a margin for clock drift from the validity, and that margin grows with the
+ * wait. A repeat of the acquire does not wait, so it brings the whole validity. If the request took
+ * less than a TTL, the cause is a slow network, and a repeat would gain nothing.
  */
 export function isShortAfterWait({ ttlMs, validity }: Grant, at: Instant): boolean {
   const hasWaited = since(validity.from, at) > ttlMs;
@@ -74,7 +82,7 @@ export class Renewal {
   #failure: Failure | undefined;
   /** The next attempt is due when this much of the validity is left. */
   #dueAtLeftMs: number;
-  /** The gap after the last renewal ends when this much of the validity is left. */
+  /** The gap of `GAP_SHARE` after the last renewal ends when this much of the validity is left. */
   #leftAfterGapMs = Infinity;
 
   constructor(ttlMs: number, validity: Validity) {
@@ -96,7 +104,7 @@ export class Renewal {
     return this.#failure;
   }
 
-  /** How long before it is due a renewal may join a request. */
+  /** How much earlier than it is due the renewal may be sent, to join a request for other locks. */
   get earlyMs(): number {
     if (this.#state !== "confirmed") return 0;
     const afterGapMs = this.#leftAfterGapMs - this.#dueAtLeftMs;
@@ -112,7 +120,11 @@ export class Renewal {
     return isScheduled ? this.remainingMs(at) - this.#dueAtLeftMs : Infinity;
   }
 
-  /** A gateway may fail every batch in a way that looks like an outage, yet pass single calls. */
+  /**
+   * Whether the next renewal should be a request of its own, and not part of a batch. A gateway may
+   * fail every batch in a way that looks like an outage, and the lock would then be lost although a
+   * single renewal would get through.
+   */
   shouldGoAlone(at: Instant): boolean {
     const wasUnanswered = this.#failure !== undefined && !this.#failure.problem.code;
     return wasUnanswered && this.remainingMs(at) < this.#ttlMs * ALONE_BELOW_SHARE;
@@ -123,7 +135,10 @@ export class Renewal {
     return validityLeftMs(this.#validity, { ...at, wall: -Infinity }) > JUMP_MIN_MS;
   }
 
-  /** A release need not wait until a renewal is due, but keeps to the backoff. */
+  /**
+   * The time until a release may be sent. A release need not wait until a renewal is due, but it
+   * waits for the end of a backoff or of a request in flight.
+   */
   releaseAllowedInMs(at: Instant): number {
     return this.#state === "confirmed" ? 0 : this.renewalDueInMs(at);
   }
@@ -136,12 +151,12 @@ export class Renewal {
     if (!this.isOver) this.#state = "sending";
   }
 
-  /** Its release is repeated elsewhere from now on. */
+  /** Notes that a failed release is retried in the background, outside the keeper. */
   handOver(): void {
     this.#state = "ended";
   }
 
-  /** `jitter` is a random number from 0 to 1. */
+  /** Applies the outcome of an attempt. `jitter` is a random number from 0 to 1 for the backoff. */
   apply(outcome: Outcome, at: Instant, jitter: number): void {
     this.advance(at);
     if (this.isOver) return;
@@ -154,6 +169,8 @@ export class Renewal {
         this.#state = "ended";
         break;
       case "refused":
+        // A gateway has refused the batch. That is no failure of this lock, which is due again at
+        // once.
         this.#state = this.#failure ? "backoff" : "confirmed";
         this.#dueAtLeftMs = Infinity;
         break;
@@ -163,12 +180,15 @@ export class Renewal {
     }
   }
 
-  /** Whether the answer to a renewal that was sent then can still lengthen the validity. */
+  /** Whether the answer to a renewal that was sent at `sent` can still lengthen the validity. */
   canGainFrom(sent: Instant): boolean {
     return this.#isRenewable && sent.steady > this.#validity.from.steady;
   }
 
-  /** For an attempt whose time-out was applied as its failure. Another may be on its way. */
+  /**
+   * Applies the outcome of an attempt whose timeout has already counted as a failure. Only a
+   * success or the end of the grant matters then. A retry may be in flight meanwhile.
+   */
   applyLate(outcome: Outcome, at: Instant): void {
     this.advance(at);
     if (outcome.kind === "failed" && saysGrantHasEnded(outcome.problem)) {
@@ -183,7 +203,7 @@ export class Renewal {
     return !this.isOver && this.#state !== "draining";
   }
 
-  /** Takes the validity if it is the longer one, and returns whether it is. */
+  /** Adopts the validity if it ends later than the current one, and returns whether it did. */
   #extend(validity: Validity, at: Instant): boolean {
     if (validityLeftMs(validity, at) <= this.remainingMs(at)) return false;
     this.#validity = validity;
@@ -207,7 +227,7 @@ export class Renewal {
     } else {
       const leftMs = this.remainingMs(at);
       const backoffMs = Math.min(this.#ttlMs * BACKOFF_SHARE, BACKOFF_MAX_MS) * (0.5 + jitter / 2);
-      // No advice may put the next attempt behind the end of the validity.
+      // A server's advice is followed only as far as it leaves time for another attempt.
       const advisedMs = Math.min(problem.retry_after_ms ?? 0, leftMs / 2);
       this.#dueAtLeftMs = leftMs - backoffMs - advisedMs;
       this.#state = "backoff";

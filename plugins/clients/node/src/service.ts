@@ -1,14 +1,23 @@
-// What the client needs of the lock service. One implementation speaks HTTP, and one is the fake.
+// `Service` is what the client needs of the lock service. http/service.ts implements it over HTTP,
+// and memory.ts for the fake. This file also says what the service's error codes mean for a retry
+// and for a grant.
+//
+// A call is one thing that the client wants, such as an acquire, and consists of attempts. A batch
+// is one request that carries several operations. The keeper sends batches of renewals, and the
+// combiner sends batches of concurrent acquires and releases.
 
 import type { Instant } from "./clock.js";
 import { LeaseholdError, NotAcquired, type Problem, Unavailable } from "./errors.js";
 import type { Guard } from "./guard.js";
 
-/** A node that works answers sooner, even through an election. */
+/** The longest timeout of an attempt. A working node answers sooner, even during an election. */
 export const ATTEMPT_MAX_MS = 5000;
-/** The keeper and the combiner each keep at most so many requests open. */
+/** Bounds the open requests of the keeper, and separately those of the combiner. */
 export const CONNECTIONS_MAX = 64;
-/** So long after a refused batch, the keeper and the combiner try again. */
+/**
+ * After a gateway has refused a batch, the keeper keeps its batches small for this long, and the
+ * combiner sends none.
+ */
 export const PAUSE_MAX_MS = 600_000;
 
 export type Mode = "exclusive" | "shared";
@@ -30,6 +39,7 @@ export interface GrantId {
   readonly token: number;
 }
 
+/** The time for which the client may rely on a grant: `ms`, counted from `from`. */
 export interface Validity {
   /** A moment before the request was sent. */
   readonly from: Instant;
@@ -55,22 +65,26 @@ export interface Operation extends GrantId {
   readonly op: "renew" | "release";
 }
 
+/** How one operation of the keeper has ended. */
 export type Outcome =
   | { readonly kind: "renewed"; readonly validity: Validity }
   | { readonly kind: "released" }
-  /** Its batch was refused as a whole, which says nothing about the grant. */
+  /** The operation's batch was refused as a whole, which says nothing about the grant. */
   | { readonly kind: "refused" }
   /** The problem has a code only if it is Leasehold's answer. */
   | { readonly kind: "failed"; readonly problem: Problem; readonly cause?: unknown };
 
-/** The limits of an attempt that runs on after its time-out. */
+/**
+ * The limits of an attempt by the keeper. Such an attempt stays open after its timeout, because a
+ * late answer still renews the locks.
+ */
 export interface AttemptLimits<Failure> {
   readonly timeoutMs: number;
-  /** How long its answer can be of use at most. The service is told so. */
+  /** The time after which an answer is of no use. The service is told of this limit. */
   readonly usefulMs: number;
-  /** Only this ends an attempt that gets no answer. */
+  /** Aborts the attempt. The timeout does not. */
   readonly signal: AbortSignal;
-  /** Called at the time-out, at most once. */
+  /** Called at the timeout, at most once. */
   onOverdue(failure: Failure): void;
 }
 
@@ -78,11 +92,14 @@ export interface Service {
   readonly clientId: string;
   /** The limit of a call with its retries. */
   readonly timeoutMs: number;
-  /** The clock of its validities. */
+  /** Reads the clocks on which this service's validities are counted. */
   now(): Instant;
   acquire(request: LockRequest, signal: AbortSignal): Promise<Grant>;
   release(grant: Grant): Promise<void>;
-  /** Takes the time of a whole call, and returns false if the grant was released before. */
+  /**
+   * Releases a grant of any client, with retries for `timeoutMs`. Returns false if the grant was
+   * released before.
+   */
   releaseByToken(grant: GrantId, signal: AbortSignal): Promise<boolean>;
   holders(resource: string, signal: AbortSignal): Promise<Holder[]>;
   /**
@@ -90,20 +107,20 @@ export interface Service {
    * first grant, and 0 if somebody else has had the lock since.
    */
   gapMs(grant: GrantId, signal: AbortSignal): Promise<number>;
-  /** Makes one attempt, and returns an outcome for each operation. */
+  /** Makes one attempt for the keeper, and returns an outcome for each operation. */
   attempt(operations: readonly Operation[], limits: AttemptLimits<Outcome[]>): Promise<Outcome[]>;
-  /** Goes on with a failed release in the background. Returns false if it cannot take one more. */
+  /** Retries a failed release in the background. Returns false if it cannot take one more. */
   repeatRelease?(grant: GrantId): boolean;
   /**
-   * Waits for the clean-ups of failed acquires and for all repeats, and returns whether they have
-   * succeeded. Releases may add repeats until `releasing` is over.
+   * Waits for the withdrawals of failed acquires and for all background retries, and returns
+   * whether they have succeeded. Releases may add further retries until `releasing` has settled.
    */
   finishCleanUps?(releasing: Promise<unknown>): Promise<boolean>;
-  /** Ends the repeats, and closes the idle connections. */
+  /** Ends the background retries, and closes the idle connections. */
   close?(): void;
 }
 
-/** The service's bounds exclude the TTL. */
+/** The TTL is outside the range that the service allows. */
 export class TtlRefused extends RangeError {
   /** `given` names the option behind the TTL, and `allowed` is like "500 to 86400000". */
   constructor(
@@ -114,7 +131,11 @@ export class TtlRefused extends RangeError {
   }
 }
 
-/** The Unavailable errors of a client that has met nothing but lasting failures. */
+/**
+ * The Unavailable errors that were thrown while every attempt of the client had failed in a way
+ * that points to a wrong setting, such as a bad certificate. Elections and withdrawals do not retry
+ * after such an error.
+ */
 export const lastingErrors = new WeakSet<Error>();
 
 export function saysGrantHasEnded({ code = "" }: Problem): boolean {
@@ -125,12 +146,16 @@ export function saysNotFree({ code }: Problem): boolean {
   return code === "held" || code === "wait_timeout";
 }
 
-/** A policy has failed on this very request. Repeats would get the caller held back. */
+/**
+ * Whether a policy (a program that the service runs on requests) has crashed or exceeded a limit on
+ * this very request, or has blocked the caller for such failures. The request is not retried,
+ * because repeated failures would get the caller blocked.
+ */
 export function saysPolicyHasFailed({ reason = "" }: Problem): boolean {
   return ["trap", "cpu", "memory", "stack", "bad_value", "held_back"].includes(reason);
 }
 
-/** Whether it is Leasehold's last word on a request, so that a repeat would be in vain. */
+/** Whether the error is a final answer from Leasehold, which a retry would get too. */
 export function isDefinite(error: unknown): boolean {
   if (error instanceof Unavailable) {
     return saysGrantHasEnded(error.problem) || saysPolicyHasFailed(error.problem);
@@ -138,7 +163,10 @@ export function isDefinite(error: unknown): boolean {
   return !(error instanceof NotAcquired && error.code === "shed");
 }
 
-/** Whether the answer to a release, or to the repeat of an acquire, shows that all is freed. */
+/**
+ * Whether the error of a release, or of the repeated acquire in a withdrawal, shows that the client
+ * has no grant left to free.
+ */
 export function showsNoGrant(error: unknown): boolean {
   if (!(error instanceof LeaseholdError)) return false;
   return saysGrantHasEnded(error.problem) || saysNotFree(error.problem);

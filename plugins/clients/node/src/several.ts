@@ -1,4 +1,8 @@
 // Several locks that are taken, lost and released together.
+//
+// The client acquires the locks one after another, in the order of their names, and releases them
+// again if one acquire fails. Every client uses the same order, so two such calls cannot each hold
+// a lock that the other waits for.
 
 import { inspect } from "node:util";
 import type { Client } from "./client.js";
@@ -7,9 +11,9 @@ import { ignoreLoss } from "./errors.js";
 import type { Guard } from "./guard.js";
 import type { LockOptions } from "./options.js";
 
-/** Several locks, which are lost as soon as one is. */
+/** Several locks that were taken together. They count as lost as soon as one lock is lost. */
 export interface Guards extends AsyncDisposable {
-  /** Sorted by resource. Show their tokens to the storage in this order. */
+  /** The guards, sorted by resource. Give their fencing tokens to the storage in this order. */
   readonly all: readonly Guard[];
   /** Aborts with a LockLost if one lock is lost before its release. */
   readonly signal: AbortSignal;
@@ -31,7 +35,7 @@ class LockGuards implements Guards {
   }
 
   get signal(): AbortSignal {
-    // A look at a guard's signal reads the clock, and so finds a loss that no timer has reported.
+    // Getting a guard's signal reads the clock, and so finds a loss that no timer has reported yet.
     const lost = this.#guards.find((guard) => guard.signal.aborted);
     if (lost) this.#abort.abort(lost.signal.reason);
     return this.#abort.signal;
@@ -66,7 +70,10 @@ class LockGuards implements Guards {
   }
 }
 
-/** @internal The signal must be this call's own, since a listener stays on it. */
+/**
+ * @internal Takes all the locks or none. It stops waiting if one of the earlier locks is lost. The
+ * signal must have been made for this call alone, because a listener is left on it.
+ */
 export async function acquireInOrder(
   client: Pick<Client, "acquire">,
   names: readonly string[],
@@ -82,7 +89,7 @@ export async function acquireInOrder(
     for (const name of names) {
       const guard = await client.acquire(name, {
         ...options,
-        // A lock is still tried once when the wait is used up.
+        // Even if the wait is used up, each remaining lock is tried once.
         waitMs: waitMs === 0 ? 0 : Math.max(waitEnds - steadyNow(), 1),
         holding: [...holding, ...held.all],
         signal: endWait.signal,

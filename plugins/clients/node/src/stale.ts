@@ -1,14 +1,23 @@
-// Recognises a fence's refusal of a stale token, without depending on any driver.
+// Recognises the error with which a database refuses a stale fencing token, without depending on
+// any database driver. A token is stale if the storage has already seen a higher one.
 
+/** The SQLSTATE that Leasehold's fence for PostgreSQL raises. */
 const STALE_SQLSTATE = "LH001";
+/** The start of the error of Leasehold's fence for Redis. */
 const STALE_REDIS_PREFIX = 'STALETOKEN {"code":"stale_token"';
-/** Prisma's Rust engine throws this if a trigger refuses a model's write. It has no field for the SQLSTATE. */
+/**
+ * Prisma's Rust engine throws this error if a trigger refuses a model's write. The error has no
+ * field for the SQLSTATE, so its message is searched.
+ */
 const PRISMA_UNKNOWN_ERROR = "PrismaClientUnknownRequestError";
-/** The engine escapes the quotes in the database's text, so no value of a user can look like this. */
+/**
+ * Prisma's engine escapes the quotes in the database's text, so no user's value that the message
+ * quotes can contain this string.
+ */
 const STALE_IN_PRISMA_MESSAGE = `QueryError(PostgresError { code: "${STALE_SQLSTATE}"`;
-/** An AggregateError has a cause for each of its promises, and hardly any has this many. */
+/** Bounds the search. It is high because an AggregateError has a cause for each of its promises. */
 const CAUSES_MAX = 10_000;
-/** Where errors keep the errors behind them. */
+/** The fields in which errors keep the errors that caused them. */
 const CAUSE_FIELDS = [
   "cause",
   "errors", // AggregateError
@@ -29,7 +38,7 @@ type Fields = Readonly<Record<string, unknown>>;
  */
 export function isStaleToken(error: unknown): boolean {
   const causes = new Set([error].filter(isObject));
-  // The loop also visits what it adds.
+  // A loop over a Set also visits the elements that are added during the loop, each of them once.
   for (const cause of causes) {
     if (isStaleRefusal(cause)) return true;
     const inner = CAUSE_FIELDS.flatMap((field) => cause[field]).filter(isObject);

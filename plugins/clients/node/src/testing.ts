@@ -1,4 +1,5 @@
-// A client for the tests of an application.
+// `FakeClient`, with which an application tests its use of locks without a Leasehold service. It is
+// the real `Client` on top of an in-memory service.
 
 /// <reference lib="esnext.disposable" preserve="true" />
 
@@ -10,14 +11,16 @@ import { MemoryService } from "./memory.js";
 export interface FakeOptions {
   /**
    * Takes each token from the clock, in microseconds since 1970, instead of counting from 1. Such
-   * tokens rise from one fake to the next, so they pass a real fence in test after test.
+   * tokens rise from one fake to the next, so real storage that refuses stale tokens accepts them
+   * in test after test.
    */
   readonly clockTokens?: boolean;
 }
 
 /**
- * A Client with its locks in memory. They exclude, queue and have rising tokens, but never expire.
- * `waitMs`, `maxHoldMs` and `atLeastMs` run in real time, also under fake timers.
+ * A Client with its locks in memory. The locks exclude each other, have queues and give rising
+ * tokens, but never expire. `waitMs`, `maxHoldMs` and `atLeastMs` run in real time, even under fake
+ * timers.
  */
 export class FakeClient extends Client {
   readonly #service: MemoryService;

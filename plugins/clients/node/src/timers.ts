@@ -1,26 +1,32 @@
-// Timers that run in real time, also under a test's fake timers.
+// Timers that run in real time, even if an application's test has installed fake timers.
 //
 // A call that waited for a fake timer would never end, and a renewal would never come. Jest
 // replaces only the globals. Sinon, Vitest and node:test patch `node:timers` too, so we take its
-// functions at load. If those are fake even then, we use the methods of the scheduler's class in
-// `node:timers/promises`, which no tool replaces. They are slower, because each stop makes an
-// error.
+// functions when this module loads. If they are fake even then, we use the methods of the
+// scheduler's class in `node:timers/promises`, which no tool replaces. These are slower, because
+// stopping such a timer creates an error object.
 
 import timers from "node:timers";
 import { scheduler } from "node:timers/promises";
 
 const { setTimeout, clearTimeout } = timers;
 const unpatched: typeof scheduler = Object.getPrototypeOf(scheduler);
-/** Recognises Node's own functions by their source. A wrong "no" would cost only speed. */
+/**
+ * Recognises Node's own functions by their source code. If that ever fails for the real functions,
+ * the timers only become slower.
+ */
 const areTimersReal = /new Timeout\(/.test(`${setTimeout}`) && /unenroll/.test(`${clearTimeout}`);
 
-/** Node.js fires a longer timer at once. This is almost 25 days. */
+/** The longest delay, almost 25 days. Node.js would fire a longer timer at once. */
 const TIMER_MAX_MS = 2 ** 31 - 1;
-/** The turns of the event loop that a request can need: TCP, a proxy, two for TLS, the answer. */
+/**
+ * How many turns of the event loop a request can need: one for TCP, one for a proxy, two for TLS,
+ * and one for the answer. See `startIoTimeout`.
+ */
 const TIMEOUT_SLICES = 5;
 
 export interface Lifetime {
-  /** It does not keep the process alive. */
+  /** If set, the timer or socket does not keep the process alive. */
   readonly isBackground?: boolean;
 }
 
@@ -43,7 +49,7 @@ export function afterIo(callback: () => void): void {
   void unpatched.yield.call(scheduler).then(callback);
 }
 
-/** Rejects with the signal's own reason. */
+/** Resolves after `ms`. If the signal aborts first, it rejects with the signal's own reason. */
 export function sleep(ms: number, signal?: AbortSignal, lifetime?: Lifetime): Promise<void> {
   return new Promise((resolve, reject) => {
     signal?.throwIfAborted();
@@ -61,8 +67,12 @@ export function sleep(ms: number, signal?: AbortSignal, lifetime?: Lifetime): Pr
 }
 
 /**
- * Starts a time-out that does not blame the server for a blocked event loop, and returns the
- * function that stops it. After `delayMs` it runs in slices, and a stall uses up only one.
+ * Calls `expire` after `delayMs` plus `ms`, and returns the function that stops the timeout.
+ *
+ * A single timer would blame the server for a blocked event loop: it could fire before the request
+ * has even been sent. So `ms` is split into `TIMEOUT_SLICES` timers that run one after another.
+ * However long the loop is blocked, that uses up only one slice, and the request can make a step in
+ * each.
  */
 export function startIoTimeout(
   delayMs: number,
@@ -78,7 +88,7 @@ export function startIoTimeout(
   function endSlice(): void {
     slicesLeft -= 1;
     if (slicesLeft > 0) stopTimer = startTimer(sliceMs, endSlice, lifetime);
-    // An answer that has arrived during a stall is read first.
+    // An answer may have arrived while the loop was blocked, so the sockets are read first.
     else afterIo(() => isStopped || expire());
   }
 

@@ -1,7 +1,11 @@
 // Pay pays into an account in HTTP storage behind a fence: PAYMENT_ID=ID pay STORAGE_URL AMOUNT
 //
-// A lock can be lost after the write. So that write stores the payment's id below the balance, and
-// a second run adds nothing. A fence cannot stop a call to a provider: see docs/charge-once.md.
+// A fence is a check in front of the storage that refuses a token lower than the highest it has
+// seen.
+//
+// The lock can be lost after the write has succeeded, and the payment may then be run again. So the
+// write stores the payment's id in a line below the balance, and a second run adds nothing. A fence
+// cannot stop a call to an outside payment provider: see docs/charge-once.md.
 package main
 
 import (
@@ -43,7 +47,7 @@ func pay(ctx context.Context, guard *leasehold.Guard) error {
 	if err != nil {
 		return err
 	}
-	// The read carries the token too. From then on no older holder can write.
+	// The read carries the token too. From then on the fence lets no older holder write.
 	text, err := call(ctx, guard, "GET", "")
 	if err != nil {
 		return err
@@ -57,7 +61,8 @@ func pay(ctx context.Context, guard *leasehold.Guard) error {
 		balance += amount
 		lines[0] = strconv.Itoa(balance)
 		account := strings.Join(append(lines, payment), "\n")
-		// A loss ends the context. If the write is on its way already, the fence refuses it with 412.
+		// A loss of the lock ends the context. If the write is already on its way, and a newer holder
+		// has used the account, the fence refuses the write with 412.
 		if _, err := call(ctx, guard, "PUT", account); err != nil {
 			return err
 		}

@@ -1,3 +1,7 @@
+// The two ways in which a call fails: the service refuses it (Problem), or no answer from the
+// service arrives (NoAnswerError). The functions here say what a failure means for a retry and for
+// a grant.
+
 package api
 
 import (
@@ -6,7 +10,7 @@ import (
 	"time"
 )
 
-// The codes that decide how an acquisition goes on.
+// The codes of a [Problem] that decide how an acquire goes on.
 const (
 	CodeHeld          = "held"
 	CodeWaitTimeout   = "wait_timeout"
@@ -17,7 +21,7 @@ const (
 )
 
 // ErrRouteRefused means that a gateway or an older service does not accept a batch or a withdrawal.
-// The caller has another way, so the application never sees this error.
+// The client then falls back to other requests, so the application never sees this error.
 var ErrRouteRefused = errors.New("the server refuses the route")
 
 // Holder is a client that holds a lock.
@@ -51,8 +55,9 @@ func (p *Problem) EndsGrant() bool {
 	return false
 }
 
-// IsPolicyFailure reports whether a policy has failed on this very request. Repeats would get the
-// caller held back.
+// IsPolicyFailure reports whether a policy (a program that the service runs on requests) has
+// crashed or exceeded a limit on this very request, or has blocked the caller for such failures.
+// The request is not retried, because repeated failures would get the caller blocked.
 func (p *Problem) IsPolicyFailure() bool {
 	switch p.Reason {
 	case "trap", "cpu", "memory", "stack", "bad_value", "held_back":
@@ -61,8 +66,8 @@ func (p *Problem) IsPolicyFailure() bool {
 	return false
 }
 
-// IsDefinite reports whether a call has ended with Leasehold's last word: a success, or a refusal
-// that a repeat would get too.
+// IsDefinite reports whether a call has ended with a final answer from Leasehold: a success (err is
+// nil), or a refusal that a retry would get too.
 func IsDefinite(err error) bool {
 	problem, ok := AsProblem(err)
 	if !ok {
@@ -71,14 +76,15 @@ func IsDefinite(err error) bool {
 	return !IsTransientStatus(problem.Status) || problem.IsPolicyFailure()
 }
 
-// IsTransientStatus reports whether an HTTP status stands for a failure that may pass.
+// IsTransientStatus reports whether a later retry may succeed after this HTTP status.
 func IsTransientStatus(status int) bool {
 	return status >= http.StatusInternalServerError ||
 		status == http.StatusRequestTimeout ||
 		status == http.StatusTooManyRequests
 }
 
-// ReleasedByToken is what ends the guard of a grant that somebody else has released.
+// ReleasedByToken returns the problem with which a guard is told that its grant was released by
+// name and token, and not through the guard.
 func ReleasedByToken() *Problem {
 	return &Problem{
 		Status: http.StatusGone,
@@ -98,7 +104,8 @@ func AsProblem(err error) (*Problem, bool) {
 	return problem, ok
 }
 
-// NoAnswerError means that a server has not given Leasehold's answer to a request.
+// NoAnswerError means that a request got no answer from Leasehold: the connection failed or timed
+// out, or something else answered, such as a gateway.
 type NoAnswerError struct {
 	Server string
 	Cause  error

@@ -1,8 +1,10 @@
+// The bodies of the service's requests and answers. docs/api.md describes their JSON fields.
+
 package api
 
 import "leasehold.invalid/leasehold.git/plugins/clients/go/internal/clock"
 
-// The service's limits on one request.
+// The service's limits on the fields Holding and Permits of an [Acquire].
 const (
 	MaxHolding = 256
 	MaxPermits = 1024
@@ -11,7 +13,7 @@ const (
 // Mode says whether a grant admits other holders.
 type Mode string
 
-// The modes.
+// An exclusive lock has one holder. A shared lock may have several.
 const (
 	Exclusive Mode = "exclusive"
 	Shared    Mode = "shared"
@@ -39,20 +41,22 @@ type Acquire struct {
 	ShedEarly bool              `json:"shed_early,omitempty"`
 	Holding   []GrantID         `json:"holding,omitempty"`
 	Metadata  map[string]string `json:"metadata,omitempty"`
-	// MayBeBatched is set for the first use of a request id, without permits or holding. Only such a
-	// request may join a batch.
+	// MayBeBatched is set if the request may travel in a batch with other calls. That is so only for
+	// the first request of a call, and only without Permits and Holding.
 	MayBeBatched bool `json:"-"`
-	// IsWaiter is set if the request is sent without a turn.
+	// IsWaiter exempts the request from the transport's limit on concurrent acquires. It is set for a
+	// request that may wait in the lock's queue for long, and for a clean-up.
 	IsWaiter bool `json:"-"`
 }
 
 // Grant is the answer to an [Acquire].
 type Grant struct {
 	GrantID
-	Mode     Mode   `json:"mode"`
-	TTL      Millis `json:"ttl_ms"`
+	Mode Mode   `json:"mode"`
+	TTL  Millis `json:"ttl_ms"`
+	// ValidFor is how long the client may rely on the lock, counted from when it sent the request.
 	ValidFor Millis `json:"valid_for_ms"`
-	// Slot is nil unless the request had permits.
+	// Slot is the number of a semaphore's permit. It is nil unless the request had permits.
 	Slot *int `json:"slot"`
 }
 
@@ -67,7 +71,7 @@ type LockHolder struct {
 // Verb is what an [Operation] does.
 type Verb string
 
-// The verbs.
+// The verbs, as the service spells them in a batch. Take is the verb of an [Acquire].
 const (
 	Take    Verb = "acquire"
 	Renew   Verb = "renew"

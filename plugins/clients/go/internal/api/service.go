@@ -1,4 +1,9 @@
-// Package api describes the requests and answers of the service.
+// Package api describes the requests and answers of the service, and the interface [Service]
+// through which a client sends them.
+//
+// A call is one thing that the client wants from the service, such as an acquire. It consists of
+// attempts, each of which is one HTTP request, or one operation in a batch (a request that carries
+// several calls).
 package api
 
 import (
@@ -15,49 +20,58 @@ import (
 // A call with a deadline is retried until then. It fails with a [*Problem] if the service refuses
 // it, and with a [*NoAnswerError] if the service has not answered.
 type Service interface {
-	// Acquire calls request for each attempt, because the time left to wait shrinks.
+	// Acquire asks for a lock. It calls request for each attempt, because the time left to wait
+	// shrinks.
 	Acquire(ctx context.Context, request func() Acquire, deadline time.Time) (Grant, Delivery, error)
 	// Withdraw ends an acquire, whether it waits, holds or has not arrived yet. It can also fail
 	// with [ErrRouteRefused].
 	Withdraw(ctx context.Context, request Acquire, deadline time.Time) error
 	// CancelWait takes an acquire out of its queue, and reports whether it was there.
 	CancelWait(ctx context.Context, request Acquire, deadline time.Time) (bool, error)
-	// Release may share its request with other calls.
+	// Release ends a grant of this client. It may travel in a batch with other calls.
 	Release(ctx context.Context, grant GrantID, deadline time.Time) error
-	// ReleaseByToken is for a grant of any client. It reports false if that was released before.
-	// It has a request of its own, so the repeats of a failed release use it too.
+	// ReleaseByToken ends a grant of any client, and reports false if the grant was released before.
+	// It never travels in a batch, so the background retries of a failed Release use it too.
 	ReleaseByToken(ctx context.Context, grant GrantID, deadline time.Time) (bool, error)
+	// Holders returns the current holders of a lock.
 	Holders(ctx context.Context, resource string, deadline time.Time) ([]LockHolder, error)
-	// GapBefore returns the time between the grant and the one before it in its lock's history.
-	// That is [NoEarlierGrant] if there is none, and zero if the grant is not the newest.
+	// GapBefore returns the time from the start of the lock's previous grant to the start of this
+	// one. The result is [NoEarlierGrant] if there is no previous grant, and zero if this grant is
+	// not the newest.
 	GapBefore(ctx context.Context, grant GrantID, deadline time.Time) (time.Duration, error)
-	// Keep makes one attempt at some renewals and releases, and returns a result for each. A single
-	// operation goes to its own route. A batch can also fail with [ErrRouteRefused].
+	// Keep makes one attempt at some renewals and releases for the keeper, which renews a client's
+	// locks and times its own retries. It returns a result for each operation. Several operations are
+	// sent as a batch, which can also fail with [ErrRouteRefused].
 	Keep(ctx context.Context, operations []Operation, limits Limits) ([]Result, error)
-	// IsAddressPlausible reports whether any attempt has ended otherwise than by a lasting failure.
-	// A wait is silent, so a standby may have reached Leasehold without an answer.
+	// IsAddressPlausible reports whether the configured servers may be Leasehold. It is false until
+	// some attempt has ended in another way than with a sign of a wrong setting, such as a bad
+	// certificate. It does not require an answer, because a client that has only ever waited for a
+	// lock may have reached Leasehold without getting one.
 	IsAddressPlausible() bool
 	CloseIdleConnections()
 }
 
-// Limits are those of an attempt that stays open after its time-out.
+// Limits are the times for an attempt of [Service.Keep]. Such an attempt stays open after its
+// timeout, because a late answer still renews the locks.
 type Limits struct {
+	// Timeout is when the attempt is reported as failed, through OnOverdue.
 	Timeout time.Duration
-	// HangUpAfter ends the attempt. The service is told of this limit.
+	// HangUpAfter is when the attempt is cancelled. The service is told of this limit.
 	HangUpAfter time.Duration
-	// OnOverdue is called at the time-out, at most once, and returns before the attempt does.
+	// OnOverdue is called at the timeout, at most once. It has returned before Keep returns.
 	OnOverdue func(failure error)
 }
 
 // Delivery says how a request was sent. It is valid after an error too.
 type Delivery struct {
-	// SentAt is a time before the last attempt was sent. A validity counts from it.
+	// SentAt is a time just before the last attempt was sent. A grant's validity counts from it.
 	SentAt clock.Instant
 	// InDoubt is set if an attempt may have taken effect without an answer that says so.
 	InDoubt bool
-	// BatchEnded is nil unless the call has given up on a batch. It is closed when that has ended.
+	// BatchEnded is nil unless the caller gave up while its request was in flight in a batch. The
+	// channel is closed when that batch has ended.
 	BatchEnded <-chan struct{}
-	// IsWaiter is the value for [Acquire.IsWaiter] in the next request of the same acquisition.
+	// IsWaiter is the value for [Acquire.IsWaiter] if the caller repeats this acquire.
 	IsWaiter bool
 }
 
@@ -67,20 +81,22 @@ const Forever = 100 * 365 * 24 * time.Hour
 // NoEarlierGrant is longer than any gap between two grants.
 const NoEarlierGrant time.Duration = math.MaxInt64
 
-// Millis is a duration as the service spells it.
+// Millis is a duration in milliseconds, as in the service's JSON.
 type Millis int64
 
-// ToMillis rounds down.
+// ToMillis converts a duration, and rounds down.
 func ToMillis(span time.Duration) Millis { return Millis(span.Milliseconds()) }
 
-// Duration is between zero and [Forever], whatever an answer said.
+// Duration converts the value and clamps it between zero and [Forever], so that no number in an
+// answer can cause an overflow.
 func (m Millis) Duration() time.Duration {
 	return time.Duration(min(max(m, 0), ToMillis(Forever))) * time.Millisecond
 }
 
-// NewID returns 23 letters and digits, which a node stores without an allocation. The first four
-// are the time, so that consecutive ids lie together in the node's sorted map. The others are
-// random. An id that began with a hyphen would pass for a flag.
+// NewID returns a new request id. It has 23 characters, which a node can store without an
+// allocation. The first four are the time, so that consecutive ids lie together in the node's
+// sorted map, and the others are random. All are letters or digits, because an id that began with a
+// hyphen would pass for a flag on a command line.
 func NewID() string {
 	const length = 23
 	const alphabet = "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"

@@ -1,4 +1,9 @@
-// Package clock is the clock that validity is counted on.
+// Package clock measures how much of a lock's validity has passed.
+//
+// No single clock is safe for that. The monotonic clock may stand still while the machine is
+// suspended, and the wall clock can be set back. So an [Instant] has a reading of each clock, and
+// the clock that has run furthest decides. A faulty clock can then shorten a validity, but cannot
+// lengthen it.
 package clock
 
 import (
@@ -22,8 +27,8 @@ func Now() Instant {
 	return Instant{Boot: boot(), Monotonic: now.Sub(origin), Wall: time.Duration(now.UnixNano())}
 }
 
-// Since is the most time that any clock has counted. A step of the wall clock may be the only
-// trace of a paused machine.
+// Since is the most time that any clock has counted. The wall clock is included because its step
+// forward may be the only sign that a virtual machine was paused.
 func (at Instant) Since(earlier Instant) time.Duration {
 	return max(at.SteadySince(earlier), at.Wall-earlier.Wall)
 }
@@ -33,8 +38,8 @@ func (at Instant) SteadySince(earlier Instant) time.Duration {
 	return max(at.Boot-earlier.Boot, at.Monotonic-earlier.Monotonic)
 }
 
-// Await waits for the event until the limit has passed or the context has ended, and reports
-// whether the event has come.
+// Await waits until it can receive from event, the limit has passed or the context has ended. It
+// reports whether it has received.
 func Await(ctx context.Context, event <-chan struct{}, limit time.Duration) bool {
 	timer := time.NewTimer(limit)
 	defer timer.Stop()

@@ -9,8 +9,11 @@ import (
 	"unsafe"
 )
 
-// startWallTimer calls ring when the wall clock reaches a time, even through a suspend or a step.
-// It saves a tick, each of which would wake several threads of the runtime. See timerfd_create(2).
+// startWallTimer calls ring when the wall clock reaches a time, even if a suspend or a step of the
+// clock skips that time. Closing the result stops the timer. See timerfd_create(2).
+//
+// Go's own timers stand still during a suspend. Without this timer the client would have to wake
+// regularly to look at the clocks, and each wake-up involves several threads of the runtime.
 func startWallTimer(at time.Time, ring func()) (io.Closer, error) {
 	const (
 		clockRealtime = 0
@@ -22,7 +25,8 @@ func startWallTimer(at time.Time, ring func()) (io.Closer, error) {
 		return nil, os.NewSyscallError("timerfd_create", errno)
 	}
 	timer := os.NewFile(fd, "timerfd")
-	// The first is the interval, which a timer that rings once does not have.
+	// This is a struct itimerspec: the interval, which stays zero for a timer that fires once, and
+	// the time of the expiry.
 	setting := [2]syscall.Timespec{1: syscall.NsecToTimespec(at.UnixNano())}
 	_, _, errno = syscall.RawSyscall6(
 		syscall.SYS_TIMERFD_SETTIME, fd, absoluteTime, uintptr(unsafe.Pointer(&setting)), 0, 0, 0)

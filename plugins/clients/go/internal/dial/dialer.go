@@ -1,5 +1,9 @@
-// Package dial opens the connections of an [net/http.Transport] where [net.Dialer] would cost a
-// lock. Each part names the conformance scenario that fails without it.
+// Package dial opens the connections of an [net/http.Transport], in place of [net.Dialer].
+//
+// With net.Dialer, a dead address or a failing name server can delay a renewal until its lock is
+// lost. This dialer remembers the last good addresses of a name, tries them in quick succession,
+// and moves addresses that have failed to the back. The comments name the scenarios of the
+// conformance tests (plugins/clients/conformance) that fail without each measure.
 package dial
 
 import (
@@ -11,13 +15,15 @@ import (
 )
 
 const (
-	// It allows for one lost SYN, which is sent again after 1 s.
+	// connectTimeout allows for one lost SYN, which is sent again after 1 s.
 	connectTimeout = 2 * time.Second
-	// An address has this head start on the next. It fits into a renewal's attempt at a TTL of 1 s.
+	// headStart is how long an address may take before the next address is dialled too. It is half of
+	// a renewal's timeout at a TTL of 1 s, so the next address still has time.
 	headStart = 100 * time.Millisecond
 )
 
-// It replaces the error of package net, which passes for the caller's context.DeadlineExceeded.
+// errTimeout is used in place of the timeout of package net. That error matches
+// context.DeadlineExceeded, so a caller would take it for the end of its own context.
 var errTimeout = errors.New("no connection was made in time")
 
 // Dialer connects to whichever address of a name answers.
@@ -38,13 +44,17 @@ func New() *Dialer {
 
 type overtimeKey struct{}
 
+// overtime is the context value that [WithOvertime] sets.
 type overtime struct {
 	onTimeout func()
-	// Package http passes on the values of a request's context, but not its end.
+	// ended is the Done channel of the request's context. Package http passes the values of that
+	// context on to a dial, but not its cancellation.
 	ended <-chan struct{}
 }
 
-// WithOvertime lets a dial report its time-out, and go on until the context ends.
+// WithOvertime returns a context in which a dial does not fail at connectTimeout. It calls
+// onTimeout instead, and goes on until ctx ends. Renewals use it, because a late answer still helps
+// them.
 func WithOvertime(ctx context.Context, onTimeout func()) context.Context {
 	return context.WithValue(ctx, overtimeKey{}, overtime{onTimeout, ctx.Done()})
 }
@@ -68,9 +78,10 @@ type dialResult struct {
 	err     error
 }
 
-// race dials the next address whenever one has failed or had its head start. The first connection
-// wins. Package net gives a dead address 2 s or more, for each connection anew. This is for the
-// scenario a_dead_first_address_is_passed_over_and_a_new_one_is_found.
+// race dials the addresses in order, and starts the next whenever one has failed or has had its
+// head start. The first connection wins. Package net would instead wait 2 s or more for a dead
+// address, and would do so again for each connection. See the scenario
+// a_dead_first_address_is_passed_over_and_a_new_one_is_found.
 func (d *Dialer) race(
 	ctx context.Context, network string, addresses []string, port string,
 ) (net.Conn, error) {
@@ -123,9 +134,11 @@ func (d *Dialer) race(
 	return nil, errors.Join(failures...)
 }
 
-// Avoid makes new connections prefer the other addresses of a name, for the scenario
-// an_address_that_accepts_and_fails_is_passed_over. A request that has failed in the TLS handshake
-// has no peer, and was most likely on the newest connection.
+// Avoid makes new connections try the peer's address last, after a request to it has failed. See
+// the scenario an_address_that_accepts_and_fails_is_passed_over.
+//
+// The peer is nil if the request failed in the TLS handshake. Avoid then takes the address of the
+// newest connection, which the request most likely used.
 func (d *Dialer) Avoid(peer net.Addr) {
 	if tcp, ok := peer.(*net.TCPAddr); ok {
 		d.resolver.demote(tcp.IP.String())

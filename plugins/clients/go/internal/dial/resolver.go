@@ -1,3 +1,8 @@
+// A DNS cache that keeps slow or failing name servers from delaying the renewal of a lock.
+//
+// Every new connection starts a lookup. If the name has been resolved before, the connection waits
+// only briefly for that lookup, and otherwise uses the last good addresses.
+
 package dial
 
 import (
@@ -10,19 +15,22 @@ import (
 )
 
 const (
-	// A healthy name server answers this soon, so a name that has moved is followed at once.
-	// After that, the last good addresses are used.
+	// lookupGrace is how long a connection waits for a lookup if it has addresses to fall back on. A
+	// healthy name server answers this soon, so a name that has moved is followed at once.
 	lookupGrace = 20 * time.Millisecond
-	// It leaves the system's resolver time to turn to its second name server, which takes 5 s.
+	// firstLookupTimeout is the wait if no address is known yet. It leaves the system's resolver time
+	// to turn to its second name server, which it does after 5 s.
 	firstLookupTimeout = 7 * time.Second
-	// A lookup goes on so long for later connections, which covers three name servers.
+	// lookupTimeout is how long a lookup goes on in the background, for the benefit of later
+	// connections. It leaves time to try three name servers.
 	lookupTimeout = 30 * time.Second
 )
 
-// resolver remembers the addresses of names, which package net does not. That is for the scenario
-// a_lock_outlives_a_failing_and_a_silent_name_server.
+// resolver remembers the addresses of names, which package net does not. The conformance scenario
+// a_lock_outlives_a_failing_and_a_silent_name_server fails without it.
 type resolver struct {
-	// lookup joins a lookup of the same name that is under way.
+	// lookup is that of package net, except in tests. Package net merges concurrent lookups of one
+	// name, so a silent name server does not get a query for each connection.
 	lookup func(ctx context.Context, host string) ([]net.IPAddr, error)
 
 	mu sync.Mutex
@@ -62,6 +70,7 @@ func (r *resolver) addresses(host string) []string {
 	return slices.Clone(r.known[host])
 }
 
+// refresh looks the name up and stores its addresses. After a failure the old addresses stay.
 func (r *resolver) refresh(host string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
 	defer cancel()

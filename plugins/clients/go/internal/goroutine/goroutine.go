@@ -1,4 +1,5 @@
-// Package goroutine tells whether two calls run on the same goroutine.
+// Package goroutine tells whether two calls run on the same goroutine. The client uses that to see
+// whether a lock is requested from within the task of another lock, for deadlock detection.
 package goroutine
 
 import (

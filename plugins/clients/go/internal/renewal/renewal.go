@@ -1,12 +1,15 @@
 // Package renewal decides when a grant is renewed, lost and released. docs/client-design.md has the
 // rules and their reasons.
 //
-// A [Renewal] is the state machine behind a guard. Its state follows the service's answers, and its
-// [Phase] follows the holder's work. It reads no clock and sends nothing: the guard gives it the
-// time, and the keeper asks it for the next request.
+// A [Renewal] is the state machine behind a guard, the application's handle on a lock. Its state
+// follows the service's answers, and its [Phase] follows the work that the application does under
+// the lock. It reads no clock and sends nothing. The guard gives it the time, and the keeper, which
+// renews all locks of a client, asks it for the next request and reports the outcome.
 //
-// A guard never claims a lock for longer than the service keeps it. A validity counts from when its
-// request was sent, on the clock that has run furthest, and no event revives a lock that was lost.
+// The validity is the time for which the service has promised not to let the grant expire. It
+// counts from when the request was sent, on the clock that has run furthest. So a guard never
+// claims a lock for longer than the service keeps it. No event revives a lock that was lost,
+// because the work may already have been told to stop.
 package renewal
 
 import (
@@ -21,20 +24,26 @@ import (
 const (
 	// The validity ends this much early, so that a timer that is late still reports a loss in time.
 	margin = 50 * time.Millisecond
-	// Work that has passed its longest hold has this long to stop before the grant is released.
+	// stopGrace is how long work that has passed MaxHold gets to stop before its grant is released.
 	stopGrace = time.Second
-	// These are shares of the TTL. Two thirds leave time for retries and a failover.
-	renewAtShare    = 2.0 / 3
-	beginWithShare  = 3.0 / 5
-	earlyShare      = 1.0 / 10
+	// A renewal is due when this share of the TTL is left, which is time for retries and a failover.
+	renewAtShare = 2.0 / 3
+	// After a long wait, a new grant needs this share of its TTL left. See IsShortAfterWait.
+	beginWithShare = 3.0 / 5
+	// A renewal may be sent this share of the TTL early, to join a batch. It is also the least
+	// interval between two successful renewals.
+	earlyShare = 1.0 / 10
+	// With less than this share of the TTL left, an unanswered renewal avoids batches. See GoesAlone.
 	aloneBelowShare = 1.0 / 2
-	// A short TTL needs a short backoff, to leave room for a dozen attempts.
+	// The backoff after a failure is at most this share of the TTL, so that even a short TTL has room
+	// for a dozen attempts.
 	backoffShare = 1.0 / 20
-	// With a longer backoff, no retry would follow soon after an election.
+	// backoffMax caps the backoff of a long TTL, so that a retry follows soon after the service has
+	// elected a new leader.
 	backoffMax = 300 * time.Millisecond
 )
 
-// Share returns that share of a TTL.
+// Share returns a fraction of a TTL.
 func Share(ttl time.Duration, share float64) time.Duration {
 	return time.Duration(share * float64(ttl))
 }
@@ -42,7 +51,8 @@ func Share(ttl time.Duration, share float64) time.Duration {
 // The causes of a loss, besides an [*api.Problem].
 var (
 	ErrExpired = errors.New("no renewal was confirmed in time")
-	// ErrClockJumped keeps the author of a test that moves the clock from looking for a stall.
+	// ErrClockJumped replaces ErrExpired if only the wall clock says that the validity is over.
+	// Otherwise the author of a test that moves the clock would go looking for a stall.
 	ErrClockJumped = errors.New("the wall clock has jumped past the end of the lock's validity, " +
 		"because the clock was set or the machine was paused")
 	ErrMaxHold  = errors.New("the lock reached its maximum hold time (MaxHold)")
@@ -59,8 +69,9 @@ const (
 	sending
 	// The last renewal has failed.
 	backoff
-	// An operator is freeing the lock. It keeps its validity, and cannot be renewed. This state and
-	// those below never lead back to those above.
+	// An operator is force-releasing the lock. It keeps its validity, and cannot be renewed.
+	//
+	// The order of the states matters: from draining on, the state only moves down this list.
 	draining
 	// The validity has ended, although the service may still have the grant.
 	expired
@@ -78,7 +89,8 @@ const (
 	Active
 	// Stopping means that the client shuts down. The grant is renewed until its work ends.
 	Stopping
-	// PastMaxHold means that the work has passed its longest hold, and the grant is released soon.
+	// PastMaxHold means that the work has run for longer than MaxHold, and has been told that its
+	// lock is lost. The grant is released after stopGrace.
 	PastMaxHold
 	// Kept means that the work has ended, and the grant is released when AtLeast is over.
 	Kept
@@ -94,15 +106,19 @@ func (p Phase) IsOver() bool { return p == Over || p == Left }
 // isPlanned reports whether the keeper may send requests in this phase.
 func (p Phase) isPlanned() bool { return !p.IsOver() && p != Releasing }
 
-// isWorking reports whether the grant is renewed for its work. Only then is the end of the validity
-// a loss. In the other phases a release is still due, because a failover may prolong the grant.
+// isWorking reports whether the grant is renewed because work is running under it. Only in these
+// phases does the end of the validity end the phase. A grant that waits for its release still needs
+// it after the validity, because a failover gives every grant its whole TTL again.
 func (p Phase) isWorking() bool { return p == Active || p == Stopping }
 
 // Terms are fixed at the grant.
 type Terms struct {
 	TTL time.Duration
-	// MaxHold and AtLeast count from the arrival of the grant. Zero turns them off.
+	// MaxHold is the time after which the lock counts as lost, even if its work goes on. It counts
+	// from the arrival of the grant. Zero means no limit.
 	MaxHold time.Duration
+	// AtLeast is the time for which the grant is kept, even if its work ends sooner. It counts from
+	// the arrival of the grant.
 	AtLeast time.Duration
 }
 
@@ -123,7 +139,8 @@ type Renewal struct {
 	phase    Phase
 	validity deadline
 	nextTry  deadline
-	grace    deadline
+	// grace ends when the grant is released in the phase PastMaxHold.
+	grace deadline
 	// slack is how much earlier than nextTry a confirmed lock may be renewed.
 	slack time.Duration
 	// isReleaseSent is set while a release of the keeper is under way.
@@ -142,11 +159,12 @@ func New(now, sentAt clock.Instant, validFor time.Duration, terms Terms) Renewal
 	return r
 }
 
-// IsShortAfterWait reports whether a long wait has left a new grant too little validity.
+// IsShortAfterWait reports whether a long wait has left a new grant so little validity that the
+// client should repeat the acquire, which renews the grant.
 //
-// The service's margin for clock drift grows with the wait. A repeat of the acquire does not wait,
-// so it brings the whole validity. If the request took less than a TTL, the cause is a slow
-// network, and a repeat would gain nothing.
+// The service subtracts a margin for clock drift from the validity, and that margin grows with the
+// wait. A repeat of the acquire does not wait, so it brings the whole validity. If the request took
+// less than a TTL, the cause is a slow network, and a repeat would gain nothing.
 func (r *Renewal) IsShortAfterWait() bool {
 	return r.began.Since(r.validity.from) > r.terms.TTL &&
 		r.Validity(r.began) < Share(r.terms.TTL, beginWithShare)
@@ -186,7 +204,8 @@ func (r *Renewal) UntilChange(now clock.Instant) time.Duration {
 // Advance applies the passing of time.
 func (r *Renewal) Advance(now clock.Instant) {
 	if r.untilMaxHold(now) <= 0 {
-		// The grace counts from now, since a stall may have used up the time before the work was told.
+		// The grace counts from now, and not from the end of MaxHold. After a stall of the process it
+		// could otherwise be over before the work has been told to stop.
 		r.grace = deadline{now, stopGrace}
 		r.lose(PastMaxHold, ErrMaxHold)
 	}
@@ -197,7 +216,8 @@ func (r *Renewal) Advance(now clock.Instant) {
 	switch {
 	case !r.phase.isWorking():
 	case now.SteadySince(r.validity.from) < r.validity.span-margin:
-		// Without the margin, the moment between two readings could pass for a jump.
+		// By the other clocks the lock is still valid. The comparison leaves a margin because the
+		// clocks are not read at the same moment, and that small difference must not pass for a jump.
 		r.lose(Over, ErrClockJumped)
 	case r.failure != nil:
 		r.lose(Over, fmt.Errorf("%w (%w)", ErrExpired, r.failure))
@@ -215,7 +235,9 @@ type Step struct {
 	Slack time.Duration
 }
 
-// Next returns the next request, if there is one to plan.
+// Next returns the next request, if there is one to plan. A grant is renewed while its work runs,
+// and afterwards if its validity would end before AtLeast. Otherwise the next request is its
+// release.
 func (r *Renewal) Next(now clock.Instant) (Step, bool) {
 	if !r.phase.isPlanned() || r.state == sending || r.isReleaseSent {
 		return Step{}, false
@@ -237,8 +259,10 @@ func (r *Renewal) Next(now clock.Instant) (Step, bool) {
 	return release, true
 }
 
-// GoesAlone reports whether the next renewal should avoid a batch. A gateway may fail every batch
-// in a way that looks like an outage, and the lock would then be lost although its route works.
+// GoesAlone reports whether the next renewal should be a request of its own, and not part of a
+// batch. That is so if the last attempt got no answer from Leasehold, and the validity is running
+// out. A gateway may fail every batch in a way that looks like an outage, and the lock would then
+// be lost although a single renewal would get through.
 func (r *Renewal) GoesAlone(now clock.Instant) bool {
 	_, wasAnswered := api.AsProblem(r.failure)
 	return r.state == backoff && !wasAnswered && r.Validity(now) < Share(r.terms.TTL, aloneBelowShare)
@@ -253,7 +277,8 @@ func (r *Renewal) Send(verb api.Verb) {
 	}
 }
 
-// Resend makes the request of a refused batch due again at once. The refusal is no failure.
+// Resend makes the request due again at once, after a gateway has refused the batch that it was in.
+// That does not count as a failure, so the lock does not become uncertain.
 func (r *Renewal) Resend(now clock.Instant) {
 	r.isReleaseSent = false
 	r.nextTry = deadline{from: now}
@@ -264,7 +289,7 @@ func (r *Renewal) Resend(now clock.Instant) {
 	}
 }
 
-// Renewed applies a renewal. It neither revives a lock nor shortens its validity.
+// Renewed applies a successful renewal. It neither revives a lost lock nor shortens a validity.
 func (r *Renewal) Renewed(now, sentAt clock.Instant, validFor time.Duration) {
 	r.enter(confirmed)
 	if r.isRenewable() {
@@ -273,15 +298,16 @@ func (r *Renewal) Renewed(now, sentAt clock.Instant, validFor time.Duration) {
 	}
 }
 
-// RenewedLate applies a renewal whose time-out was applied as its failure. Another request may be
-// on its way.
+// RenewedLate applies a renewal that has succeeded after its timeout was applied as a failure.
+// Unlike Renewed it leaves the state sending as it is, because a retry may be in flight.
 func (r *Renewal) RenewedLate(now, sentAt clock.Instant, validFor time.Duration) {
 	if r.isRenewable() && r.extend(now, deadline{sentAt, validFor - margin}) {
 		r.confirm(now)
 	}
 }
 
-// CanGainFrom reports whether the answer to a renewal can still lengthen the validity.
+// CanGainFrom reports whether the answer to a renewal that was sent at sentAt can still lengthen
+// the validity. It cannot once a later renewal has succeeded.
 func (r *Renewal) CanGainFrom(now, sentAt clock.Instant) bool {
 	return r.isRenewable() && now.Since(sentAt) < now.Since(r.validity.from)
 }
@@ -348,6 +374,8 @@ func (r *Renewal) Abandon() {
 	}
 }
 
+// lose moves to the next phase. The cause counts as the loss only if the work still relied on the
+// lock.
 func (r *Renewal) lose(next Phase, cause error) {
 	if r.phase == Active {
 		r.loss = cause
@@ -364,7 +392,8 @@ func (r *Renewal) enter(next state) {
 
 func (r *Renewal) isRenewable() bool { return r.phase.isPlanned() && r.state < draining }
 
-// extend takes the validity if it is the longer one, and reports whether it is.
+// extend adopts the given validity if it ends later than the current one, and reports whether it
+// did.
 func (r *Renewal) extend(now clock.Instant, validity deadline) bool {
 	if validity.left(now) <= r.validity.left(now) {
 		return false

@@ -1,3 +1,12 @@
+// Decodes the bodies of answers, and checks that each is Leasehold's answer to this very request.
+//
+// A gateway or a proxy may answer with JSON of its own, or deliver the answer to another request.
+// If the client believed such an answer, the application could work under a lock that it does not
+// hold. So an answer that lacks the fields of its route is rejected as foreign, and one that names
+// another lock, client or token is rejected with errMismatch.
+//
+// In this file a field is a pointer where its absence must be told from its zero value.
+
 package transport
 
 import (
@@ -10,8 +19,7 @@ import (
 	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/api"
 )
 
-// In this file a field is a pointer where its absence must be told from its zero value.
-
+// errForeignOK is an answer with the status 200 that is not from Leasehold.
 var errForeignOK = &foreignError{status: http.StatusOK}
 
 // lockAnswer has the fields of the answers to an acquire, a renewal and a release. With one type
@@ -23,7 +31,8 @@ type lockAnswer struct {
 	Released *bool       `json:"released"`
 }
 
-// decodeLockAnswer is the decode of a call that has a check.
+// decodeLockAnswer is the decode function of an acquire, a renewal or a release that is sent as a
+// request of its own. It applies the same check as the call's result in a batch would get.
 func (c *call) decodeLockAnswer(data []byte) error {
 	var answer lockAnswer
 	if json.Unmarshal(data, &answer) != nil {
@@ -71,7 +80,8 @@ func decodeHolders(data []byte, resource string) ([]api.LockHolder, error) {
 	return answer.Holders, nil
 }
 
-// decodeGap reads a lock's history, which has the newest grant first.
+// decodeGap reads a lock's history, which has the newest grant first. It returns the time from the
+// previous grant to the grant own, or zero if own is not the newest.
 func decodeGap(data []byte, own api.GrantID) (time.Duration, error) {
 	var answer struct {
 		Items []struct {
@@ -100,7 +110,7 @@ func decodeGap(data []byte, own api.GrantID) (time.Duration, error) {
 func decodeWithdrawn(data []byte, requestID string) error {
 	var answer struct {
 		RequestID string `json:"request_id"`
-		// A gateway that mirrors the request has the id, but not this.
+		// A gateway that echoes the request's body would have the id, but not this field.
 		Was *string `json:"was"`
 	}
 	err := json.Unmarshal(data, &answer)
@@ -130,7 +140,8 @@ func readReleased(answer *lockAnswer) (bool, error) {
 	return *answer.Released, nil
 }
 
-// readKeeperAnswer reads the answer to a renewal or a release of the keeper.
+// readKeeperAnswer reads the answer to a renewal or a release by the keeper, which renews a
+// client's locks. It stores the validity of a renewal in result.
 func readKeeperAnswer(answer *lockAnswer, operation api.Operation, result *api.Result) error {
 	if operation.Verb == api.Release {
 		_, err := readReleased(answer)
@@ -139,7 +150,7 @@ func readKeeperAnswer(answer *lockAnswer, operation api.Operation, result *api.R
 	if answer.ValidFor == nil {
 		return errForeignOK
 	}
-	// The answer to an acquire has a validity too, and must not pass for a renewal.
+	// A misdelivered answer to an acquire has a validity too, and must not pass for this renewal.
 	if answer.Token != 0 && answer.Token != operation.Token {
 		return errMismatch
 	}
@@ -162,7 +173,9 @@ func decodeResults(data []byte, operations []api.Operation, results []api.Result
 	return err
 }
 
-// result is the service's answer to one operation. Only an independent batch gives it a Status.
+// result is the service's answer to one operation of a batch. Status and Held are set only in an
+// independent batch, which is the kind that the combiner sends for concurrent acquires and
+// releases.
 type result struct {
 	Status                   int
 	Held                     bool
@@ -170,7 +183,8 @@ type result struct {
 	Problem                  json.RawMessage
 }
 
-// decodeBatch takes an answer that lacks a result for some operation for a refusal of the batch.
+// decodeBatch returns a result for each operation. Any other answer counts as a refusal of the
+// batch route, so that the client falls back to smaller batches or single requests.
 func decodeBatch(data []byte, operations int) ([]result, error) {
 	var answer struct{ Results []result }
 	if json.Unmarshal(data, &answer) != nil || len(answer.Results) != operations {
@@ -179,7 +193,7 @@ func decodeBatch(data []byte, operations int) ([]result, error) {
 	return answer.Results, nil
 }
 
-// read treats the result like the answer to a request of its own.
+// read returns what the operation would have returned as a request of its own.
 func (r result) read(check func(*lockAnswer) error) error {
 	if r.Problem != nil {
 		return decodeFailure(r.Problem, r.Status)
@@ -187,7 +201,8 @@ func (r result) read(check func(*lockAnswer) error) error {
 	return check(cmp.Or(r.Grant, r.Renewed, r.Released, &lockAnswer{}))
 }
 
-// decodeFailure returns what an answer with another status than 200 stands for.
+// decodeFailure returns the error for an answer whose status is not 200: an [*api.Problem] if the
+// body is Leasehold's, and otherwise a foreignError.
 func decodeFailure(data []byte, status int) error {
 	var problem api.Problem
 	if err := json.Unmarshal(data, &problem); err != nil || !isOwn(&problem) {

@@ -1,3 +1,22 @@
+// The combiner, which sends concurrent acquires and releases as one request. A request costs the
+// client and the node more than the lock operation in it does. docs/client-design.md has the rules
+// and their reasons.
+//
+// A call is one acquire or release of the application. A batch is the one request that carries
+// several calls, and the service handles each of them independently. A call goes alone if it is
+// sent as a request of its own. A request from the combiner's queue is young until it is answered,
+// or until it has been in flight for the time linger.
+//
+// A call joins the queue only if other locks have calls under way too. The queue is flushed while
+// fewer than youngMax requests are young, so calls gather into batches while the node is busy, and
+// a stuck request delays them only briefly. Each batch is sent by a goroutine of its own, which
+// hands the results to the callers.
+//
+// Combining cannot change the outcome of a call, because only its first attempt goes through the
+// queue, and the combiner never retries or withdraws. If a batch leaves a call undecided, the call
+// is repeated alone with the same request id or token. If a gateway refuses batches, the combiner
+// pauses, which means that all calls go alone for a while.
+
 package transport
 
 import (
@@ -18,82 +37,91 @@ import (
 )
 
 const (
+	// A call is queued only if at least companyMin locks have calls under way, counting its own. With
+	// fewer there is nothing to combine it with.
 	companyMin = 2
 	// With two young requests, the node works on one while the client prepares the other.
 	youngMax = 2
-	// A stuck or distant request holds later calls back for no longer than this.
-	linger        = 3 * time.Millisecond
+	// linger is the longest that a stuck or distant request holds later calls back.
+	linger = 3 * time.Millisecond
+	// A request takes at most half of the calls that are queued or in batches. But it may always take
+	// operationsMin, and never takes more than operationsMax.
 	operationsMin = 4
 	operationsMax = 128
-	// A larger call goes alone, which keeps a full batch under 200 KiB.
+	// A call whose JSON is larger goes alone. That keeps a full batch under 200 KiB, for gateways
+	// that limit the size of a body.
 	operationBytesMax = 1536
-	pauseFirst        = 5 * time.Second
-	// PauseMax is how long a refused batch keeps the combiner paused, or the keeper's batches small.
+	// pauseFirst is the first pause after a failed batch, as long as no batch has ever succeeded.
+	// Each further failure doubles the pause.
+	pauseFirst = 5 * time.Second
+	// PauseMax is how long the combiner pauses after a refused batch. The keeper, which renews the
+	// locks, keeps its own batches small for the same time.
 	PauseMax = 10 * time.Minute
-	// ConnectionsMax bounds the open requests of the combiner, and those of the keeper.
+	// ConnectionsMax bounds the open requests of the combiner, and separately those of the keeper.
 	ConnectionsMax = 64
 )
 
-// combiner sends the first attempts of concurrent acquires and releases as one independent batch.
-// docs/client-design.md has its rules and their reasons.
-//
-// A call enters, and gets a seat in the queue unless it must go alone. While fewer than youngMax
-// requests are young, flush makes a request of the head of the queue. Each batch is sent by a
-// goroutine of its own, which delivers the results to the seats. Each caller then reads its result
-// as if it were the answer to a request of its own.
-//
-// Combining cannot change the outcome of a call, because the combiner never retries or withdraws.
-// Whatever a batch leaves undecided, the call repeats alone with the same request id or token.
+// combiner has the queue of calls, and tracks the requests that were made from it. The transport
+// calls enter, attemptQueued (if enter has queued the call) and leave for each call.
 type combiner struct {
 	*Transport
 	// linger is the constant of that name, except in tests.
 	linger time.Duration
 
 	mu sync.Mutex
-	// queue has the releases first, because others may be waiting for their locks.
+	// queue has the releases before the acquires, because other clients may be waiting for the locks
+	// that are to be released.
 	queue []*queuedCall
+	// young has the oldest request first.
 	young []*youngRequest
 	// timer flushes the queue when the oldest young request stops being young.
 	timer       *time.Timer
 	openBatches int
 	// callsInBatches counts the operations of the open batches.
-	callsInBatches    int
+	callsInBatches int
+	// busy has an entry for each lock with a call under way, whether queued or not.
 	busy              map[string]busyLock
 	pausedUntil       time.Time
 	lastPause         time.Duration
 	hasBatchSucceeded bool
 }
 
-// busyLock counts the calls under way for one lock. Only the first of them can have had a seat.
+// busyLock counts the calls under way for one lock. Only the first of them can be queued, so that
+// no batch reorders the calls for a lock. first is nil if that call went alone at once.
 type busyLock struct {
 	calls int
 	first *queuedCall
 }
 
-// youngRequest is a request from the queue.
+// youngRequest is a request that was made from the queue: a batch, or a single call that goes
+// alone.
 type youngRequest struct {
 	until time.Time
-	// unanswered counts the callers that have not picked up their answer. If the request ended with
-	// its response instead, the first caller to wake would find room and send its next call alone,
-	// just before all the others arrive.
+	// unanswered counts the callers that have not yet picked up their result, and the request is
+	// young until all have. If it stopped being young when its response arrives, the first caller to
+	// wake could send its next call alone, just before the next calls of all the others arrive.
 	unanswered int
 }
 
-// queuedCall is the place of a call's first attempt: in the queue, and then in a batch or alone.
+// queuedCall is the first attempt of a call. It waits in the queue, and is then either put into a
+// batch or told to go alone.
 type queuedCall struct {
 	call *call
 	// callerErr returns an error once the caller has given up.
 	callerErr func() error
+	// operation is the JSON of the call as an element of a batch.
 	operation []byte
 	timeout   time.Duration
 	// ready is closed when the call may go alone, or when its batch has ended.
 	ready chan struct{}
 	// ended is closed when the first attempt is over.
-	ended   chan struct{}
+	ended chan struct{}
+	// request is nil unless flush has made a request for the call.
 	request *youngRequest
-	// batch is nil unless the seat is in a batch.
+	// batch is nil unless the call was put into a batch.
 	batch *call
-	// failure is that of the whole batch. It counts only if the result's Status is 0.
+	// failure is the error of the whole batch. It counts only if the call has got no result, which
+	// leaves result.Status at 0.
 	failure error
 	result  result
 }
@@ -108,9 +136,11 @@ func newCombiner(t *Transport) *combiner {
 	return m
 }
 
-// newQueuedCall returns nil if the call itself or its lock rules a batch out.
+// newQueuedCall returns nil if the call cannot be batched, is traced or too large, or if its lock
+// was found held lately. No acquire waits inside a batch, and the release of a lock that others
+// want must not be delayed.
 func (m *combiner) newQueuedCall(ctx context.Context, c *call) *queuedCall {
-	// A caller's trace hooks would not see a batch.
+	// The hooks of a caller's httptrace would not be called for a batch.
 	if c.verb == "" || httptrace.ContextClientTrace(ctx) != nil || m.wasFoundHeld(c.lock) {
 		return nil
 	}
@@ -118,6 +148,7 @@ func (m *combiner) newQueuedCall(ctx context.Context, c *call) *queuedCall {
 	q.ready, q.ended = make(chan struct{}), make(chan struct{})
 	body, wait := c.body(false)
 	const format = `{"op":"%s","timeout_ms":%d,%s`
+	// The body is a JSON object. Without its opening brace, its fields follow the two of the batch.
 	q.operation = fmt.Appendf(nil, format, c.verb, announced(ctx, wait, q.timeout), body[1:])
 	if len(q.operation) > operationBytesMax {
 		return nil
@@ -125,7 +156,8 @@ func (m *combiner) newQueuedCall(ctx context.Context, c *call) *queuedCall {
 	return q
 }
 
-// enter counts a call as under way until leave. It returns nil if the call must go alone.
+// enter counts a call as under way until leave, and queues it if it may join a batch. It returns
+// nil if the call must go alone.
 func (m *combiner) enter(ctx context.Context, c *call) *queuedCall {
 	q := m.newQueuedCall(ctx, c)
 	m.mu.Lock()
@@ -157,7 +189,8 @@ func (m *combiner) leave(c *call) {
 	}
 }
 
-// follow keeps a call from overtaking the first call for its lock, if that has had a seat.
+// follow keeps the call c from overtaking first, an earlier call for the same lock. If first is
+// still in the queue, it is sent alone at once.
 func (m *combiner) follow(ctx context.Context, c *call, first *queuedCall) {
 	if first == nil {
 		return
@@ -173,10 +206,12 @@ func (m *combiner) follow(ctx context.Context, c *call, first *queuedCall) {
 	}
 }
 
-// attemptQueued makes the first attempt of a call that has a seat.
+// attemptQueued makes the first attempt of a queued call. It waits for the call's result from a
+// batch, or sends the call alone if the combiner or the result says so.
 func (m *combiner) attemptQueued(ctx context.Context, q *queuedCall) error {
 	defer close(q.ended)
-	// Only the call's deadline may end this wait early, so that no retry overtakes an open batch.
+	// The wait lasts until the call's deadline, and not just for the timeout of an attempt. Otherwise
+	// a retry could overtake the batch that still carries the first attempt.
 	limit := max(time.Until(q.call.deadline), minAttempt) + readGrace
 	if !clock.Await(ctx, q.ready, limit) || ctx.Err() != nil {
 		m.finish(q)
@@ -200,7 +235,8 @@ func (m *combiner) attemptQueued(ctx context.Context, q *queuedCall) error {
 	return m.attemptAlone(ctx, q.call, 0)
 }
 
-// finish gives a seat up, because its caller has its answer or no longer waits for one.
+// finish notes that the caller has its answer or no longer waits for one. That takes the call out
+// of the queue, or may let the next request be sent.
 func (m *combiner) finish(q *queuedCall) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -213,19 +249,22 @@ func (m *combiner) finish(q *queuedCall) {
 	}
 }
 
-// dequeue reports whether the seat was in the queue. The caller has the mutex.
+// dequeue removes the call from the queue, and reports whether it was there. The caller has the
+// mutex.
 func (m *combiner) dequeue(q *queuedCall) bool {
 	before := len(m.queue)
 	m.queue = slices.DeleteFunc(m.queue, func(other *queuedCall) bool { return other == q })
 	return len(m.queue) < before
 }
 
-// queuedReleases needs the mutex.
+// queuedReleases counts the releases, which are at the front of the queue. The caller has the
+// mutex.
 func (m *combiner) queuedReleases() int {
 	return sort.Search(len(m.queue), func(i int) bool { return m.queue[i].call.isAcquire })
 }
 
-// flush sends as much of the queue as there is room for. The caller has the mutex.
+// flush makes requests from the front of the queue while fewer than youngMax requests are young. A
+// full batch is sent regardless, because waiting would gain nothing. The caller has the mutex.
 func (m *combiner) flush() {
 	now := time.Now()
 	isOver := func(r *youngRequest) bool { return r.unanswered == 0 || !now.Before(r.until) }
@@ -235,10 +274,12 @@ func (m *combiner) flush() {
 			m.timer.Reset(m.young[0].until.Sub(now))
 			return
 		}
-		// With unequal halves, the client and the node would wait for each other.
+		// The node works on one half of the calls while the client works on the other. With unequal
+		// halves, each would wait for the other.
 		half := (len(m.queue) + m.callsInBatches + 1) / 2
 		count := min(len(m.queue), max(half, operationsMin), operationsMax)
 		if m.openBatches >= ConnectionsMax {
+			// Acquires stay queued, to bound the connections. Releases do not, because they free locks.
 			count = min(count, m.queuedReleases())
 		}
 		if count == 0 {
@@ -249,7 +290,7 @@ func (m *combiner) flush() {
 	}
 }
 
-// start makes one request of these seats. The caller has the mutex.
+// start makes one request of these calls. A single call goes alone. The caller has the mutex.
 func (m *combiner) start(calls []*queuedCall, now time.Time) {
 	request := &youngRequest{until: now.Add(m.linger), unanswered: len(calls)}
 	m.young = append(m.young, request)
@@ -267,10 +308,11 @@ func (m *combiner) start(calls []*queuedCall, now time.Time) {
 	go m.sendBatch(batch, calls)
 }
 
-// goAlone wakes the caller of a seat that has left the queue without a batch.
+// goAlone wakes the caller of a call that has left the queue without a batch. The caller then sends
+// the request itself.
 func (q *queuedCall) goAlone() { close(q.ready) }
 
-// sendBatch makes the one attempt of a batch, with the longest time-out of its seats. The batch has
+// sendBatch makes the one attempt of a batch, with the longest timeout of its calls. The batch has
 // no caller's context, so one caller's cancellation cannot end it for the others.
 func (m *combiner) sendBatch(batch *call, calls []*queuedCall) {
 	var timeout time.Duration
@@ -285,7 +327,8 @@ func (m *combiner) sendBatch(batch *call, calls []*queuedCall) {
 	m.deliver(calls, m.attempt(context.Background(), batch, timeout))
 }
 
-// deliver learns from the outcome of a batch, and wakes its callers.
+// deliver wakes the callers of a batch that has ended. It pauses the combiner if the outcome
+// suggests that batches do not get through.
 func (m *combiner) deliver(calls []*queuedCall, failure error) {
 	m.mu.Lock()
 	m.openBatches--
@@ -296,7 +339,8 @@ func (m *combiner) deliver(calls []*queuedCall, failure error) {
 	case errors.Is(failure, api.ErrRouteRefused):
 		m.pause(PauseMax)
 	case !m.hasBatchSucceeded && time.Now().After(m.pausedUntil):
-		// A gateway may fail every batch in a way that looks like an outage.
+		// No batch has ever succeeded, and a gateway may fail every batch in a way that looks like an
+		// outage.
 		m.pause(min(max(2*m.lastPause, pauseFirst), PauseMax))
 	}
 	m.flush()
@@ -307,7 +351,8 @@ func (m *combiner) deliver(calls []*queuedCall, failure error) {
 	}
 }
 
-// pause lets the queued calls and all later ones go alone. The caller has the mutex.
+// pause makes the queued calls go alone, and all calls that come within the span. The caller has
+// the mutex.
 func (m *combiner) pause(span time.Duration) {
 	m.pausedUntil, m.lastPause = time.Now().Add(span), span
 	for _, q := range m.queue {
@@ -316,8 +361,9 @@ func (m *combiner) pause(span time.Duration) {
 	m.queue = nil
 }
 
-// shareResults gives each seat its result. If a result shows that the server is failing, it returns
-// that failure, so that the transport judges the server once for the whole batch.
+// shareResults gives each call its result from the answer to a batch. If a result shows that the
+// server is failing, it returns that failure, so that the transport turns to another server once
+// for the whole batch.
 func shareResults(data []byte, calls []*queuedCall) (serverFailure error) {
 	results, err := decodeBatch(data, len(calls))
 	if err != nil || results[0].Status == 0 {
@@ -325,7 +371,8 @@ func shareResults(data []byte, calls []*queuedCall) (serverFailure error) {
 	}
 	for i, result := range results {
 		calls[i].result = result
-		// A caller's short deadline can cause outcome_unknown, which says nothing about the server.
+		// The result of a caller that has given up is ignored here. Its own short deadline can cause
+		// outcome_unknown, which says nothing about the server.
 		if result.Problem == nil || calls[i].callerErr() != nil {
 			continue
 		}
@@ -336,16 +383,20 @@ func shareResults(data []byte, calls []*queuedCall) (serverFailure error) {
 	return serverFailure
 }
 
-// readResult returns the outcome of the call's first attempt, unless the call must go alone.
+// readResult returns the outcome of the call's first attempt, after its batch has ended. If isFinal
+// is false, that attempt does not count, and must be made again alone.
 func (q *queuedCall) readResult() (isFinal bool, err error) {
 	c := q.call
 	c.server, c.credential, c.delivery = q.batch.server, q.batch.credential, q.batch.delivery
 	switch q.result.Status {
 	case 0:
-		// A node that is full or stopping refuses batches, and still serves single releases.
+		// The batch has failed as a whole. A release is tried alone, because a node that is full or
+		// stopping refuses batches and still serves single releases. An acquire is tried alone only if
+		// the route was refused, or the pooled connection was already closed.
 		mayPassAlone := !c.isAcquire || errors.Is(q.failure, api.ErrRouteRefused)
 		return q.failure != nil && !mayPassAlone && !errors.Is(q.failure, errStale), q.failure
 	case http.StatusTemporaryRedirect:
+		// The operation would have had to wait, so the node has done nothing for it.
 		c.delivery.InDoubt = false
 		return false, nil
 	}

@@ -1,3 +1,9 @@
+// The pool of HTTP/1.1 connections to one server.
+//
+// After a failure, all connections to that server may lead to the same dead machine, so the client
+// must be able to drop them all. An [http.Transport] cannot do that for connections that are in
+// use, so the whole Transport is replaced.
+
 package transport
 
 import (
@@ -11,12 +17,14 @@ import (
 )
 
 const (
-	// So many callers at once find an open connection. Connections in use have no limit, so
-	// waiters cannot keep a renewal from getting one.
+	// maxIdle limits only the idle connections. Connections in use have no limit, so that acquires
+	// which wait for a lock cannot keep a renewal from getting a connection.
 	maxIdle = 64
-	// Load balancers commonly forget a connection after 60 s of silence.
+	// idleTimeout closes a connection before a load balancer forgets it, which commonly happens after
+	// 60 s of silence.
 	idleTimeout = 30 * time.Second
-	// The largest real answer, a full batch of problems, is far smaller.
+	// maxAnswerBytes bounds the memory for the headers and for the body of an answer. The largest
+	// real answer, a full batch of refusals, is far smaller.
 	maxAnswerBytes = 4 << 20
 )
 
@@ -46,7 +54,8 @@ func newConnections(config Config) *connections {
 	return c
 }
 
-// checkTunnel keeps the status of a refusal, which package http drops.
+// checkTunnel turns a proxy's refusal of CONNECT into an error that has the HTTP status. The error
+// of package http lacks the status, which decides whether a retry can help.
 func checkTunnel(_ context.Context, _ *url.URL, _ *http.Request, answer *http.Response) error {
 	switch answer.StatusCode {
 	case http.StatusOK:
@@ -61,8 +70,9 @@ func (c *connections) RoundTrip(request *http.Request) (*http.Response, error) {
 	return c.current.Load().RoundTrip(request)
 }
 
-// CloseIdleConnections also has the connections in use closed, when their requests end. A Transport
-// does that only until its next request, so a new one takes its place.
+// CloseIdleConnections closes the idle connections now, and those in use when their requests end.
+// An http.Transport keeps closing connections that become idle only until it gets its next request,
+// so later requests go to a new Transport.
 func (c *connections) CloseIdleConnections() {
 	c.current.Swap(c.current.Load().Clone()).CloseIdleConnections()
 }

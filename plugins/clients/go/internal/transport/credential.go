@@ -1,3 +1,6 @@
+// The bearer credential that goes with each request. A credential from a file is read again every
+// few seconds and after a 401, so that it can be rotated while the client runs.
+
 package transport
 
 import (
@@ -9,10 +12,11 @@ import (
 	"time"
 )
 
-// A rotated secret is in use this soon, usually before the old one is revoked.
+// reloadInterval is short, so that a rotated secret is usually in use before the old one is
+// revoked.
 const reloadInterval = 5 * time.Second
 
-// Credential is a secret that may follow a file. The zero value sends none.
+// Credential is a secret that is either fixed or read from a file. The zero value has no secret.
 type Credential struct {
 	file string
 
@@ -42,7 +46,8 @@ func FileCredential(file string) (*Credential, error) {
 // IsSet reports whether there is a secret to send.
 func (c *Credential) IsSet() bool { return c.current() != "" }
 
-// current never waits for the disk.
+// current returns the secret. If the file is due to be read again, that happens in the background,
+// so that a slow disk never delays a renewal.
 func (c *Credential) current() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -53,9 +58,9 @@ func (c *Credential) current() string {
 	return c.secret
 }
 
-// reload leaves the last secret in use if the file cannot be read now.
+// reload reads the file again. If that fails, the last secret stays in use.
 func (c *Credential) reload() {
-	// A pipe can be read only once.
+	// Only a regular file is read again, because a pipe can be read only once.
 	if info, err := os.Stat(c.file); err != nil || !info.Mode().IsRegular() {
 		return
 	}

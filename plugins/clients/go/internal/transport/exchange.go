@@ -1,3 +1,9 @@
+// An exchange: one HTTP request to one server, and its answer, within a timeout.
+//
+// Nothing is retried here. The exchange reports what the transport needs in order to decide on a
+// retry: the outcome, what happened to the connection, and whether the request may have taken
+// effect although no answer says so (api.Delivery.InDoubt).
+
 package transport
 
 import (
@@ -20,17 +26,19 @@ import (
 )
 
 const (
+	// The service echoes this header. Each request has a new value, which shows whether a faulty
+	// proxy has delivered the answer to another request.
 	correlationHeader = "Leasehold-Correlation-Id"
-	// The service gets this long to answer a wait that has run out.
+	// waitMargin is how long the service gets to answer after an acquire's wait has run out.
 	waitMargin = 250 * time.Millisecond
-	// After a stall of the process, a time-out and its answer can be due together. The answer gets
-	// this long to be read.
+	// After a stall of the process, a timer can fire although the answer has already arrived. So each
+	// timeout takes effect readGrace late, which leaves time to read that answer.
 	readGrace = 20 * time.Millisecond
 	// The service refuses a longer Leasehold-Timeout-Ms.
 	maxAnnounced = 24 * time.Hour
 )
 
-// exchangeInfo is what an exchange shows about the way to the service.
+// exchangeInfo is what an exchange has shown about its connection and its server.
 type exchangeInfo struct {
 	// peer is nil if no connection was made.
 	peer net.Addr
@@ -40,13 +48,15 @@ type exchangeInfo struct {
 	wasReused bool
 	// wasStale is set if a connection from the pool turned out to be closed.
 	wasStale bool
-	// wasForwarded is set if the server does not lead.
+	// wasForwarded is set if the server is not the cluster's leader, and has forwarded the request.
 	wasForwarded bool
-	// leaderAge is the header in which the answer to a probe says when the leader last changed.
+	// leaderAge is the header in which an answer from /livez says how many milliseconds ago the
+	// leader last changed.
 	leaderAge string
 }
 
-// exchange sends the call once. It accepts only Leasehold's answer to this very request.
+// exchange sends the call once. It accepts only Leasehold's answer to this very request. The
+// timeout comes on top of the time for which the request may wait for a lock.
 func (s *server) exchange(
 	ctx context.Context, c *call, timeout time.Duration,
 ) (exchangeInfo, error) {
@@ -71,7 +81,8 @@ func (s *server) exchange(
 		return exchangeInfo{}, &api.NoAnswerError{Server: s.url, Cause: err}
 	}
 	request.Header.Set("Leasehold-Timeout-Ms", strconv.FormatInt(announced(ctx, wait, timeout), 10))
-	// An earlier start of the validity is safe, and a later one is not.
+	// A grant's validity counts from this time, so the clock is read before the request is sent. With
+	// a later reading, the client could rely on a lock that has expired in the service.
 	c.delivery.SentAt = clock.Now()
 	header, err := s.roundTrip(request, c)
 	result := connection.info()
@@ -116,13 +127,14 @@ func (s *server) newRequest(ctx context.Context, c *call, body []byte) (*http.Re
 	if c.credential != "" {
 		request.Header.Set("Authorization", "Bearer "+c.credential)
 	}
-	// The application's RoundTripper may change the values that it gets.
+	// The values are cloned because the application's RoundTripper may change them.
 	maps.Copy(request.Header, s.headers.Clone())
 	return request, nil
 }
 
-// announced returns the milliseconds after which an answer would come too late, so that the
-// service's gate can drop the request.
+// announced returns the value of the header Leasehold-Timeout-Ms: the time after which an answer
+// would come too late. An overloaded service uses it to refuse a request that it cannot serve in
+// time.
 func announced(ctx context.Context, wait, timeout time.Duration) int64 {
 	if deadline, ok := ctx.Deadline(); ok {
 		timeout = min(timeout, time.Until(deadline))
@@ -133,9 +145,9 @@ func announced(ctx context.Context, wait, timeout time.Duration) int64 {
 	return min(max(timeout, minAttempt), maxAnnounced).Milliseconds()
 }
 
-// roundTrip returns the header of the answer, if one came, and what the call makes of the answer.
-// It follows no redirect, so the credential and the application's headers go to the configured
-// servers alone.
+// roundTrip sends the request and decodes the answer. It returns the header of the answer, if one
+// came, even with an error. It follows no redirect, so the credential and the application's headers
+// go only to the configured servers.
 func (s *server) roundTrip(request *http.Request, c *call) (http.Header, error) {
 	response, err := s.roundTripper.RoundTrip(request)
 	if err != nil {
@@ -150,7 +162,8 @@ func (s *server) roundTrip(request *http.Request, c *call) (http.Header, error) 
 }
 
 func (c *call) readAnswer(request *http.Request, response *http.Response, data []byte) error {
-	// An answer without the echo is accepted, because a gateway may strip the header.
+	// The service echoes the request's correlation id. An answer without the echo is accepted,
+	// because a gateway may strip the header.
 	echo := response.Header.Get(correlationHeader)
 	if echo != "" && echo != request.Header.Get(correlationHeader) {
 		return errMismatch
@@ -182,7 +195,8 @@ func (t *connectionTrace) attach(ctx context.Context) context.Context {
 	})
 }
 
-// info assumes of an application's RoundTripper that reports nothing that it had a connection.
+// info returns what is known about the connection. An application's RoundTripper may call no trace
+// hooks at all. The request then counts as having had a connection, so it may have arrived.
 func (t *connectionTrace) info() exchangeInfo {
 	if info := t.got.Load(); info != nil {
 		return exchangeInfo{peer: info.Conn.RemoteAddr(), wasReused: info.Reused}

@@ -1,3 +1,6 @@
+// Classifies the failures of an attempt. The transport uses these functions to decide whether to
+// retry, to turn to another server, to fall back from a batch to single requests, or to give up.
+
 package transport
 
 import (
@@ -16,19 +19,21 @@ import (
 var (
 	errMismatch = errors.New("the answer belongs to another request: " +
 		"check any proxy or cache between the client and the server")
-	// It is not context.DeadlineExceeded, which callers take for their own deadline.
+	// errTimeout is not context.DeadlineExceeded, which a caller would take for its own deadline.
 	errTimeout = errors.New("no answer from the server in time")
-	// It ends an attempt before its time-out, and has the same effect.
+	// errLeaderChanged ends an attempt at a silent server before its timeout, because another server
+	// has reported a new leader. It is handled like a timeout.
 	errLeaderChanged = errors.New("no answer from the server, and the leader has changed")
-	// It stands for a 407, with which a proxy passes nothing on.
+	// errProxyLogin stands for HTTP 407. The proxy has then not passed the request on.
 	errProxyLogin = errors.New("the proxy refuses the login with HTTP 407")
 	errNoTLS      = errors.New("the port does not speak TLS, so use http:// in place of https://")
-	// Only a batch of the combiner fails with it, and its calls then go alone.
+	// errStale means that a batch of acquires and releases was sent on a pooled connection that had
+	// already been closed. Its calls are then repeated as single requests.
 	errStale = errors.New("the connection was closed")
 )
 
-// foreignError is the answer of something else than Leasehold, such as a gateway. It leaves the
-// body out, which may repeat the credential.
+// foreignError is an answer that is not from Leasehold, but for example from a gateway. It leaves
+// the body out, because the body may repeat the credential.
 type foreignError struct {
 	status int
 	// isToConnect is set for a proxy's refusal to open a tunnel.
@@ -43,7 +48,8 @@ func (e *foreignError) Error() string {
 	return fmt.Sprintf("the answer (HTTP %d) is not from Leasehold", e.status)
 }
 
-// isLasting reports whether a failure points to a wrong configuration, which no retry mends.
+// isLasting reports whether a failure points to a wrong setting, which no retry at that server can
+// fix.
 func isLasting(err error) bool {
 	if errors.Is(err, errProxyLogin) || errors.Is(err, errNoTLS) {
 		return true
@@ -66,9 +72,10 @@ func saysRouteIsUnknown(failure error, status int) bool {
 		status == http.StatusMethodNotAllowed
 }
 
-// isRefused reports whether single requests may succeed where a batch has got this answer. It
-// serves the keeper and the combiner. A gateway's own 401 or redirect counts, because a call would
-// not be retried after it.
+// isRefused reports whether a batch was refused as such, so that single requests may succeed where
+// the batch has got this answer. A gateway answers so if it does not know the route, or limits the
+// size of a body. A gateway's own 401 or redirect counts too, because the calls in the batch would
+// otherwise fail for good.
 func isRefused(failure error, status int) bool {
 	_, isOwn := api.AsProblem(failure)
 	isBadCredential := isOwn && status == http.StatusUnauthorized
@@ -77,7 +84,7 @@ func isRefused(failure error, status int) bool {
 
 // explain adds the remedy to a failure whose cause would not show it.
 func explain(err error) error {
-	// The error has the connection only if the very first bytes were not TLS.
+	// Conn is set only if the server's very first bytes were not TLS.
 	var record tls.RecordHeaderError
 	if errors.As(err, &record) && record.Conn != nil {
 		return fmt.Errorf("%w: %w", errNoTLS, err)
@@ -85,7 +92,8 @@ func explain(err error) error {
 	return err
 }
 
-// isCertificateRefused goes by the text, because crypto/tls does not export a peer's alerts.
+// isCertificateRefused reports whether the server has refused the client's certificate. It goes by
+// the error's text, because crypto/tls does not export the type of a peer's alerts.
 func isCertificateRefused(err error) bool {
 	var alert *net.OpError
 	return errors.As(err, &alert) &&

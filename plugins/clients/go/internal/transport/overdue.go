@@ -1,3 +1,9 @@
+// Lets a renewal's request report its timeout and still stay open. Such a request is overdue.
+//
+// The timeout of a renewal is short, so that there is time to retry before the lock is lost. If the
+// timeout also cancelled the request, no renewal would ever succeed on a network that is slower
+// than that. So the client retries at the timeout, and also accepts the late answer.
+
 package transport
 
 import (
@@ -8,7 +14,8 @@ import (
 	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/dial"
 )
 
-// overdueWatch reports that an exchange is late, and lets it run on.
+// overdueWatch calls report once, when an exchange (one HTTP request and its answer) has passed the
+// timeout, or when its dial has timed out.
 type overdueWatch struct {
 	timeout time.Duration
 	report  func(soFar exchangeInfo)
@@ -16,7 +23,8 @@ type overdueWatch struct {
 	hasReported bool
 }
 
-// start returns the context for the exchange. Stopping waits for a report that has begun.
+// start starts the timer, and returns the context for the exchange. After stop has returned, no
+// report is running and none will begin.
 func (w *overdueWatch) start(
 	ctx context.Context, connection *connectionTrace,
 ) (watched context.Context, stop func()) {
@@ -30,6 +38,7 @@ func (w *overdueWatch) start(
 	timer := afterTimeout(w.timeout, expire)
 	return dial.WithOvertime(ctx, expire), func() {
 		timer.Stop()
+		// This waits for a report that has begun, and otherwise uses up the Once.
 		once.Do(func() {})
 	}
 }

@@ -1,3 +1,18 @@
+// Detects a frozen server, so that the attempts at it move to another server early.
+//
+// A frozen server and an acquire that waits for a lock are both silent. So a client with several
+// servers has a prober for each, which acts once for all open attempts (requests) at that server:
+//
+//   - The server is quiet if it has open attempts, and has answered nothing for quietAfter. The
+//     prober then sends it a probe, a request for /livez.
+//   - If the probe times out, the attempts that wait for a lock are cancelled, and the transport
+//     retries them elsewhere. Their own timeouts would come only after the whole wait.
+//   - While the probe is unanswered, the prober asks the other servers how long ago the leader
+//     changed. If it changed during the silence, all attempts move to the server that said so. A
+//     cluster replaces a frozen leader sooner than an attempt times out.
+//
+// See "A frozen leader" in docs/client-design.md.
+
 package transport
 
 import (
@@ -14,18 +29,16 @@ import (
 )
 
 const (
-	// These two fit into the 3 s that a place in line outlives its node.
+	// With these two, a wait leaves a frozen server after about 1.4 s of silence, so that it can
+	// reclaim its place in the lock's queue at another server.
 	quietAfter   = 350 * time.Millisecond
 	probeTimeout = time.Second
-	// The other servers name the old leader until the election, so one question would not do.
+	// The other servers are asked in turn, one after each askEvery. One question would not do,
+	// because they know of no new leader until the election is over.
 	askEvery = 100 * time.Millisecond
 )
 
-// prober tells a wait or a slow call from a frozen server, once for all attempts at that server.
-//
-// A server is quiet if it has open attempts, and has answered nothing for quietAfter. The prober
-// then probes it. While the probe is unanswered too, the prober asks the other servers whether the
-// leader has changed. If it has, the attempts move on without waiting for their time-outs.
+// prober watches the open attempts at one server.
 type prober struct {
 	transport *Transport
 	server    *server
@@ -34,14 +47,18 @@ type prober struct {
 
 	mu       sync.Mutex
 	attempts map[*call]openAttempt
-	// heardAt is zero until the server has answered.
-	heardAt     time.Time
+	// heardAt is the time of the server's last answer, or zero if it has never answered.
+	heardAt time.Time
+	// silentSince is when the present silence began: at the last answer or failed probe, or when an
+	// attempt began while no other was open.
 	silentSince time.Time
+	// isScheduled is set while a timer for wake is pending, or wake is running.
 	isScheduled bool
 }
 
 type openAttempt struct {
 	hangUp context.CancelCauseFunc
+	// isWait is set for an acquire that may wait in a lock's queue.
 	isWait bool
 }
 
@@ -102,18 +119,21 @@ func (p *prober) probe() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !errors.Is(err, errTimeout) {
-		// A server that fails in another way ends its attempts by itself.
+		// The probe was answered, or has failed without a timeout. The server is not frozen then, and
+		// its attempts get their own answers or errors.
 		p.silentSince = time.Now()
 		return
 	}
 	for _, attempt := range p.attempts {
-		// The other attempts have time-outs of their own, which may be longer on a slow network.
+		// Only waits are cancelled. The other attempts have timeouts of their own, which may be longer
+		// than the probe's and must get their chance on a slow network.
 		if attempt.isWait {
 			attempt.hangUp(errTimeout)
 		}
 	}
 }
 
+// askOthers asks the other servers in turn, until the context ends with the probe.
 func (p *prober) askOthers(unanswered context.Context) {
 	isOwn := func(s *server) bool { return s == p.server }
 	others := slices.DeleteFunc(slices.Clone(p.transport.servers), isOwn)
@@ -126,7 +146,9 @@ func (p *prober) askOthers(unanswered context.Context) {
 	}
 }
 
-// ask moves all attempts to the other server, if that has seen the leader change in the silence.
+// ask asks another server how long ago the leader changed. If that was after the quiet server was
+// last heard, it makes the transport prefer the other server, and cancels all attempts so that they
+// are retried there.
 func (p *prober) ask(other *server) {
 	defer other.prober.isAsked.Store(false)
 	answer, err := other.askLivez()

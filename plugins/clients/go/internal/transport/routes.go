@@ -1,3 +1,10 @@
+// The methods of [api.Service]. Each builds a call for one route of the HTTP API, with the function
+// that checks its answer, and hands the call to the transport.
+//
+// A call consists of attempts. An attempt is either a request of its own, or one operation in a
+// batch, which is a request that carries several. Two parts of the client send batches: the
+// combiner, for concurrent acquires and releases, and the keeper, for renewals.
+
 package transport
 
 import (
@@ -10,29 +17,33 @@ import (
 	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/api"
 )
 
-// call is a request with all its attempts.
+// call is one thing that the client wants from the service, with the state of its attempts.
 type call struct {
 	path string
-	// body returns the JSON of the next attempt, and how long the service may keep it waiting.
-	// Without JSON the call is a GET.
+	// body returns the JSON of the next attempt, and how long the service may keep that attempt
+	// waiting for a lock. With omitWait, an acquire is sent without its wait. If the JSON is nil, the
+	// request is a GET.
 	body func(omitWait bool) (data []byte, wait time.Duration)
-	// decode checks and keeps an answer with the status 200.
+	// decode checks the body of an answer with the status 200, and stores its content for the caller.
 	decode func(data []byte) error
-	// check does the same for the result in a batch. It is set for an acquire, a renewal or a release.
+	// check is like decode for an answer that is already parsed, such as a result in a batch. It is
+	// set for an acquire, a renewal or a release.
 	check    func(*lockAnswer) error
 	deadline time.Time
 	// mayBeUnknown is set if the client has a fallback for gateways that lack the route.
 	mayBeUnknown bool
 	// isBatch is set for a batch of the keeper or the combiner.
 	isBatch bool
-	// isProbe is set for a request of a prober, which no prober watches.
+	// isProbe is set for a health check by a prober. Its silence must not cause further probes.
 	isProbe bool
-	// overdue is nil except for a request of the keeper, which stays open after its time-out.
+	// overdue is nil except for a request of the keeper. Such a request reports its timeout and stays
+	// open, because a late answer still renews the locks.
 	overdue *overdueWatch
-	// lock is set for an acquire and for a guard's release, and verb if the call may join a batch.
+	// lock is the resource of an acquire or of a guard's release. Only such calls pass the combiner.
 	lock string
+	// verb is set if the combiner may put the call into a batch.
 	verb api.Verb
-	// These decide whether an attempt that goes alone needs a turn.
+	// These decide whether an attempt counts against the limit on concurrent acquires. See turns.go.
 	isAcquire, hasWait, isWaiter bool
 
 	// These describe the last attempt.
@@ -159,7 +170,8 @@ func (t *Transport) GapBefore(
 	return ask(ctx, t, newCall(path, nil, deadline), decode)
 }
 
-// Keep implements [api.Service].
+// Keep implements [api.Service]. It makes a single attempt, because the keeper times its own
+// retries.
 func (t *Transport) Keep(
 	ctx context.Context, operations []api.Operation, limits api.Limits,
 ) ([]api.Result, error) {
@@ -181,8 +193,8 @@ func (t *Transport) Keep(
 	}}
 	err := t.attempt(ctx, &c, limits.HangUpAfter)
 	if problem, ok := api.AsProblem(err); ok && !c.isBatch && problem.Status != http.StatusNotFound {
-		// On a single route, Leasehold's refusal is about this very grant. A 404 may not be, because
-		// a wrong route gets it too.
+		// Outside a batch, Leasehold's refusal is about this very grant, so it becomes the operation's
+		// result. A 404 is the exception, because a request to a wrong route gets it too.
 		results[0].Problem, err = problem, nil
 	}
 	for i := range results {

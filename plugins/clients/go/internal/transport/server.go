@@ -1,3 +1,5 @@
+// One configured server: its connections, and the log lines at the start and the end of its outage.
+
 package transport
 
 import (
@@ -13,10 +15,11 @@ type server struct {
 	headers     http.Header
 	log         func() *slog.Logger
 	connections *connections
-	// roundTripper is connections, or what the application has made of it.
+	// roundTripper sends the requests. It is connections, or the application's wrapper around that.
 	roundTripper http.RoundTripper
-	// prober is nil if there is no other server to turn to.
-	prober    *prober
+	// prober detects that the server is frozen. It is nil if there is no other server to turn to.
+	prober *prober
+	// isFailing makes an outage cause one warning, and not one for each request.
 	isFailing atomic.Bool
 }
 
@@ -34,12 +37,13 @@ func newServer(base *url.URL, config Config) *server {
 	return s
 }
 
-// noteFailure makes the next attempt dial, because the idle connections may all lead to the same
-// dead machine.
+// noteFailure makes the next attempt open a new connection, preferably to another address of the
+// server's name. The pooled connections may all lead to the same dead machine.
 func (s *server) noteFailure(failed exchangeInfo, err error) {
 	s.connections.dialer.Avoid(failed.peer)
-	// Closing would also end the handshake that is under way. It is left to the next attempt,
-	// because attempts that are shorter than a handshake would otherwise never get a connection.
+	// If the attempt has failed while it was still connecting, nothing is closed. Closing would abort
+	// the handshake, whose connection the next attempt can use. Attempts whose timeout is shorter
+	// than a handshake would then never get a connection.
 	if !failed.wasConnecting {
 		s.closeIdleConnections()
 	}

@@ -1,10 +1,12 @@
 // Package transport takes a call to a server that can answer it. docs/client-design.md has the
 // rules and their reasons.
 //
-// A call consists of attempts. The first attempt of an acquire or a release may travel in a batch
-// of the combiner. Every other attempt goes alone to the preferred server, and an acquire takes a
-// turn for that. A failure makes the transport prefer another server, and the call is repeated
-// until the service has answered it or its deadline has passed.
+// A call is one thing that the client wants from the service, such as an acquire, and consists of
+// attempts. The first attempt of an acquire or a release may travel in a batch, in which the
+// combiner sends several concurrent calls as one request. Every other attempt goes alone, as a
+// request of its own. Attempts go to the preferred server, which is the cluster's leader if the
+// transport can find it. A failure makes the transport prefer another server, and the call is
+// repeated until the service has answered it or its deadline has passed.
 //
 // A repeat is safe because an acquire has a request id, and a renewal or a release has a token.
 package transport
@@ -27,17 +29,21 @@ import (
 )
 
 const (
-	// AttemptMax limits an attempt, beyond its wait for a lock. It outlasts an election.
+	// AttemptMax is the longest timeout of an attempt, beyond its wait for a lock. It outlasts the
+	// election of a new leader.
 	AttemptMax = 5 * time.Second
-	// With several servers attempts start short, so that a frozen node leaves time for the others.
+	// attemptFirst is the first timeout if there are several servers. It is short, so that a frozen
+	// node leaves time for the others, and doubles with each round over the servers.
 	attemptFirst = time.Second
-	// A shorter attempt would have no chance.
+	// minAttempt is the shortest timeout. It gives an attempt just before the deadline time for a
+	// round trip.
 	minAttempt = 50 * time.Millisecond
 	// The backoff doubles with each round over the servers, up to about half a second. That is well
-	// within the 2 s for which the service keeps the place of an absent waiter.
+	// within the 2 s for which the service by default keeps a disconnected waiter's place in a queue.
 	firstBackoff = 30 * time.Millisecond
 	maxDoublings = 4
-	// The search for the leader passes over a failed server for about as long as a restart takes.
+	// avoidFor is how long the search for the leader skips a server that has failed. It is about as
+	// long as a restart takes.
 	avoidFor = 30 * time.Second
 )
 
@@ -62,18 +68,21 @@ type Transport struct {
 	log        func() *slog.Logger
 	// combiner is nil if every call goes alone.
 	combiner *combiner
-	turns    turns
+	// turns limits the acquires that go alone at the same time.
+	turns turns
+	// marks has the locks that the service has lately reported as held.
 	marks
 
 	isAddressPlausible atomic.Bool
 
-	mu      sync.Mutex
+	mu sync.Mutex
+	// current is the index of the preferred server.
 	current int
 	// failedAt has the time of each server's last failure.
 	failedAt []time.Time
 }
 
-// New opens no connection.
+// New returns a transport for the servers. It opens no connection yet.
 func New(config Config) (*Transport, error) {
 	t := &Transport{
 		credential: config.Credential,
@@ -137,6 +146,7 @@ func (t *Transport) retry(ctx context.Context, c *call) error {
 		}
 
 		var pause time.Duration
+		// A server that was not yet tried in this round is tried without a pause.
 		if attempts%len(t.servers) == 0 || t.preferred() == c.server {
 			pause = api.RetryAfter(err) + rand.N(firstBackoff<<round)
 		}
@@ -158,7 +168,8 @@ func (t *Transport) attemptTimeout(round int, deadline time.Time) time.Duration 
 	return timeout
 }
 
-// isWorthRetrying reports whether the service may accept the same request a little later.
+// isWorthRetrying reports whether the service may accept the same request a little later. After a
+// 401 that is so only if the credential has changed since the attempt.
 func (t *Transport) isWorthRetrying(problem *api.Problem, c *call) bool {
 	switch problem.Status {
 	case http.StatusUnauthorized:
@@ -169,7 +180,9 @@ func (t *Transport) isWorthRetrying(problem *api.Problem, c *call) bool {
 	return false
 }
 
-// attempt asks the preferred server, and learns from the outcome which server to ask next.
+// attempt sends the call to the preferred server, and learns from the outcome which server to
+// prefer next. If a pooled connection turns out to be closed, it sends the call once more on a new
+// connection, because that failure says nothing about the server.
 func (t *Transport) attempt(ctx context.Context, c *call, timeout time.Duration) error {
 	s := t.preferred()
 	c.server, c.credential = s, t.credential.current()
@@ -178,7 +191,8 @@ func (t *Transport) attempt(ctx context.Context, c *call, timeout time.Duration)
 		t.log().DebugContext(ctx, "leasehold: retrying on a new connection", "error", err)
 		s.closeIdleConnections()
 		if c.isBatch && c.overdue == nil {
-			// Some callers in the combiner's batch may have withdrawn by now, so each decides for itself.
+			// This is a batch of the combiner. It is not sent again, because some of its callers may have
+			// given up and withdrawn their acquires by now. Each remaining call is repeated alone.
 			return errStale
 		}
 		info, err = s.exchange(ctx, c, timeout)
@@ -193,7 +207,8 @@ func (t *Transport) attempt(ctx context.Context, c *call, timeout time.Duration)
 	if saysHeld(err) {
 		t.markHeld(c.lock)
 	}
-	// A late server was judged at the time-out, and a server that refuses a route may serve the rest.
+	// A renewal that has outlasted its timeout was already counted against the server at that
+	// timeout. A server that refuses one route may still serve the others.
 	if c.wasOverdue() || errors.Is(err, api.ErrRouteRefused) {
 		return err
 	}
@@ -211,6 +226,7 @@ func (t *Transport) attempt(ctx context.Context, c *call, timeout time.Duration)
 	return err
 }
 
+// avoid turns away from a server that has failed, and drops the connections to it.
 func (t *Transport) avoid(s *server, failed exchangeInfo, err error) {
 	t.moveOn(s, true)
 	s.noteFailure(failed, err)
@@ -222,7 +238,7 @@ func (t *Transport) preferred() *server {
 	return t.servers[t.current]
 }
 
-// moveTo prefers another server, unless the transport has left the first one already.
+// moveTo prefers the server to, unless the transport has already left the server from.
 func (t *Transport) moveTo(from, to *server) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -231,8 +247,9 @@ func (t *Transport) moveTo(from, to *server) {
 	}
 }
 
-// moveOn leaves a server that has failed or does not lead. It prefers the next server that has not
-// failed lately, or else the server whose failure is the oldest.
+// moveOn leaves a server that has failed or is not the leader, unless another call has done so
+// already. It prefers the next server that has not failed within avoidFor, or else the server whose
+// failure is the oldest.
 func (t *Transport) moveOn(from *server, hasFailed bool) {
 	index := slices.Index(t.servers, from)
 	t.mu.Lock()

@@ -1,3 +1,17 @@
+// Limits the connections of acquires, so that a burst cannot use up the application's file
+// descriptors. See "Turns" in docs/client-design.md.
+//
+// An acquire that goes alone (as a request of its own, and not in a batch) first takes one of
+// turnsMax turns, and gives the turn back when the attempt ends. No other kind of call takes a
+// turn, so renewals and releases never queue behind acquires.
+//
+// A waiter is an acquire that is expected to wait in the lock's queue. It takes no turn, because it
+// could keep the turn for as long as the lock is held. An acquire with a wait is a waiter if its
+// lock was found held lately. Otherwise the client cannot know yet, and the acquire takes a turn.
+// If few turns are taken, it is sent with its wait. If many are, it is sent without its wait, so
+// that it is answered soon. If the service refuses it, it becomes a waiter and is sent again with
+// its wait.
+
 package transport
 
 import (
@@ -12,16 +26,18 @@ import (
 
 const (
 	turnsMax = 64
-	// An acquire keeps its turn while it waits in the service. If all turns could be kept so, a free
-	// lock would be out of reach until some other lock is released.
+	// An acquire is sent with its wait only if at most waitingTurnsMax turns are taken, because it
+	// keeps its turn while it waits. If all turns could be kept in that way, the client could not
+	// acquire a free lock until some other lock is released.
 	waitingTurnsMax = 32
-	heldFor         = time.Second
-	heldLocksMax    = 1024
+	// A lock counts as found held for heldFor after the service has said so.
+	heldFor = time.Second
+	// All marks are forgotten when there are heldLocksMax of them, which bounds their memory.
+	heldLocksMax = 1024
 )
 
-// turns bounds the connections of acquires that go alone, so that a burst cannot use up the
-// application's file descriptors. It has an element for each free turn. Go serves the receivers of
-// an empty channel in the order of their arrival.
+// turns is a semaphore with one element for each free turn. Go serves the receivers of an empty
+// channel in the order of their arrival, so acquires get their turns in that order.
 type turns chan struct{}
 
 func newTurns() turns {
@@ -35,13 +51,14 @@ func newTurns() turns {
 func (t turns) giveBack() { t <- struct{}{} }
 
 // isWaiter reports whether an acquire goes alone without a turn. A waiter stays a waiter, because
-// it may have a place in the queue, which an attempt without the wait would give up.
+// it may have a place in the lock's queue, which an attempt without the wait would give up.
 func (t *Transport) isWaiter(c *call) bool {
 	c.isWaiter = c.isWaiter || (c.hasWait && t.wasFoundHeld(c.lock))
 	return c.isWaiter
 }
 
-// attemptAlone sends a call to its own route. An acquire needs a turn unless it is a waiter.
+// attemptAlone makes an attempt as a request of its own. An acquire needs a turn unless it is a
+// waiter.
 func (t *Transport) attemptAlone(ctx context.Context, c *call, round int) error {
 	if c.isAcquire && !t.isWaiter(c) {
 		if !clock.Await(ctx, t.turns, max(time.Until(c.deadline), minAttempt)) {
@@ -54,17 +71,19 @@ func (t *Transport) attemptAlone(ctx context.Context, c *call, round int) error 
 	return t.attempt(ctx, c, t.attemptTimeout(round, c.deadline))
 }
 
-// attemptInTurn gives the turn back. If its outcome is not final, the acquire is now a waiter.
+// attemptInTurn makes an attempt with the turn that the caller has taken, and gives the turn back.
+// If isFinal is false, the acquire has become a waiter, and the caller must send it without a turn.
 func (t *Transport) attemptInTurn(ctx context.Context, c *call, round int) (isFinal bool, _ error) {
 	defer t.turns.giveBack()
-	// Without this second look, each of a thousand acquires for one lock would fetch a refusal.
+	// The lock may have been found held while this acquire waited for its turn. Without this second
+	// check, each of a thousand acquires for one lock would be sent without its wait and refused.
 	if t.isWaiter(c) {
 		return false, nil
 	}
 	c.isWaiter = c.hasWait && turnsMax-len(t.turns) <= waitingTurnsMax
 	err := t.attempt(ctx, c, t.attemptTimeout(round, c.deadline))
-	// Only a final refusal makes a waiter. Otherwise a whole burst would connect at once to a busy
-	// node, or to the next server after a failover.
+	// Only a final refusal makes a waiter, and a failure that is retried does not. Otherwise a whole
+	// burst would connect at once to a busy node, or to the next server after a failover.
 	if problem, ok := api.AsProblem(err); ok && c.omitsWait() && !t.isWorthRetrying(problem, c) {
 		c.isWaiter = true
 		return false, nil
@@ -75,7 +94,8 @@ func (t *Transport) attemptInTurn(ctx context.Context, c *call, round int) (isFi
 // omitsWait reports whether an acquire that goes alone must leave its wait out.
 func (c *call) omitsWait() bool { return c.hasWait && !c.isWaiter }
 
-// marks remembers the locks that were found held lately. A forgotten mark costs only a round trip.
+// marks remembers the locks that the service has lately reported as held. Forgetting a mark is
+// safe: it only costs the next acquire of that lock an extra round trip.
 type marks struct {
 	mu        sync.Mutex
 	heldUntil map[string]time.Time

@@ -1,4 +1,17 @@
-// One request for a lock, from its first attempt to its grant or its clean-up.
+// One call for a lock, from its first request until it has a grant or has been cleaned up.
+//
+// The transport retries single attempts across the servers. This file decides what follows an
+// answer from the service. It asks again if a long wait goes on, if the service has shed the
+// request (refused it because of load), or if a grant has arrived with too little validity left.
+// The repeats have the same request id, so the service keeps the caller's place in the lock's
+// queue, or returns the same grant. A long wait is sent as several requests, called parts.
+//
+// The first attempt may travel in a batch, in which the combiner sends several concurrent calls as
+// one request. Every other attempt goes alone, and needs a turn: one of a limited number of slots
+// that bound the connections of acquires. See `#inTurn`.
+//
+// If the call fails although the service may have queued or granted the request, a clean-up
+// withdraws the request. Otherwise the lock could be held by nobody until its TTL ends.
 
 import { now, steadyNow } from "../clock.js";
 import { Denied, NotAcquired, Unavailable } from "../errors.js";
@@ -22,14 +35,19 @@ import { WAITING_TURNS_MAX } from "./turns.js";
 
 /** A wait is sent in parts, because proxies cut a request that is silent for 30 s or more. */
 const PART_MAX_MS = 25_000;
-/** Long enough to pass over a frozen server. */
+/**
+ * The time for a withdrawal. It allows for a timeout at a frozen server and a retry at the next.
+ */
 const CLEAN_UP_MS = 2500;
-/** Callers that were shed together should not all return together. */
+/** Added at random to the pause, so that callers that were shed together do not retry together. */
 const SHED_JITTER_MS = 100;
-/** The advice for a full queue is a prediction, and far too long once a slow holder has left. */
+/**
+ * Caps the pause that the service advises for a full queue. That advice is a prediction from recent
+ * hold times, and is far too long once a slow holder has left.
+ */
 const QUEUE_FULL_PAUSE_MAX_MS = 5000;
 
-/** How long a waiter that was shed stays away. */
+/** How long to pause before a shed request is repeated. */
 export function shedPauseMs({ problem, retryAfterMs }: NotAcquired): number {
   if (problem.reason !== "queue_full") return retryAfterMs;
   return Math.min(retryAfterMs, QUEUE_FULL_PAUSE_MAX_MS);
@@ -43,21 +61,34 @@ export class Acquisition {
   readonly #waitEnds: number;
   #requestId = newRequestId();
   #isLastPart = true;
-  /** A waiter takes no turn, because it could keep the turn for as long as its lock is held. */
+  /**
+   * Whether the acquire is expected to wait in the lock's queue. A waiter takes no turn, because it
+   * could keep the turn for as long as the lock is held.
+   */
   #isWaiter = false;
+  /** Set while an attempt is sent without its wait, so that it gives its turn back soon. */
   #omitsWait = false;
+  /** Counts the attempts that may have reached the service. */
   #sends = 0;
-  /** The attempts that may have got a grant. A refusal counts until the call goes on after it. */
+  /**
+   * Counts the attempts that may have got a grant. It includes the latest attempt even if that was
+   * refused, until `#prepareRepeat` corrects the count.
+   */
   #sendsInDoubt = 0;
+  /**
+   * The grant that `#cleanUpInSteps` has found and not yet released. A retry only releases it,
+   * because looking for it again would renew it.
+   */
   #unwantedGrant: Grant | undefined;
-  /** The end of the batch that carried the request when its caller gave up. */
+  /** Set if the caller gave up while the request was in a batch. It resolves at the batch's end. */
   #batchEnded: Promise<void> | undefined;
 
   constructor(transport: Transport, log: Logger, clientId: string, request: LockRequest) {
     this.#transport = transport;
     this.#log = log;
     this.#clientId = clientId;
-    // The request may leave after this turn, when the caller has already reused its object.
+    // The metadata is copied, because the request may be encoded later, when the caller has already
+    // changed its object.
     const metadata = request.metadata && JSON.parse(JSON.stringify(request.metadata));
     this.#request = { ...request, metadata };
     this.#waitEnds = steadyNow() + request.waitMs;
@@ -81,7 +112,8 @@ export class Acquisition {
           onNoEffect: () => this.#countSends(-1),
           onAbandoned: (batchEnded) => (this.#batchEnded = batchEnded),
         });
-        // If the wait or the network has used up the validity, a repeat renews the grant.
+        // If the wait or the network has used up the validity, the loop repeats the request, which
+        // renews the grant.
         const at = now();
         if (validityLeftMs(grant.validity, at) > 0 && !isShortAfterWait(grant, at)) return grant;
       } catch (error) {
@@ -91,7 +123,7 @@ export class Acquisition {
         if (signal.aborted || !(error instanceof NotAcquired)) throw error;
         await this.#prepareRepeat(error, signal);
       }
-      // A repeat must find its place or its grant again, which it cannot in a batch.
+      // A repeat goes alone, because it must find its place in the queue or its grant again.
       mayBeBatched = false;
     } while (steadyNow() < deadline);
     throw new Unavailable(
@@ -99,24 +131,32 @@ export class Acquisition {
     );
   }
 
-  /** Whether the service may have a place or a grant for it, after `run` has thrown this error. */
+  /**
+   * Whether the service may still have a place in the queue or a grant for the request, after `run`
+   * has thrown this error.
+   */
   needsCleanUp(error: unknown, signal: AbortSignal): boolean {
     if (this.#batchEnded) return true;
     const isRefusal = [NotAcquired, Denied, RangeError].some((kind) => error instanceof kind);
-    // An attempt before the refused one may have been granted.
+    // The refused attempt accounts for one in the count. Any attempt before it may have been
+    // granted.
     return isRefusal && !signal.aborted ? this.#sendsInDoubt > 1 : this.#sends > 0;
   }
 
   /**
-   * The first clean-up. A withdrawal can overtake a batch, and the service remembers only a few
-   * withdrawn ids. So a request that was left in a batch is withdrawn again when that has ended.
+   * The first try to withdraw the request. A request that is still in a batch is withdrawn twice:
+   * at once, to free the lock soon, and again when the batch has ended. The first withdrawal can
+   * arrive before the batch, and the service remembers only a limited number of such withdrawals.
    */
   async cleanUpFirst(): Promise<void> {
     if (this.#batchEnded) await Promise.allSettled([this.#withdraw(), this.#batchEnded]);
     await this.#withdraw();
   }
 
-  /** A later clean-up. If there was no room for the first, the batch may still be open. */
+  /**
+   * A background retry of the withdrawal. It waits for the batch too, because `cleanUpFirst` is
+   * skipped if too many clean-ups are running.
+   */
   async cleanUp(limits: CallLimits): Promise<void> {
     await Promise.allSettled([this.#batchEnded]);
     await this.#withdraw(limits);
@@ -133,12 +173,21 @@ export class Acquisition {
       await this.#call(withdrawRequest(this.#bodyWithoutWait()), limits);
     } catch (error) {
       if (!(error instanceof RouteRefused)) throw error;
-      // On a slow network, what is left of the time might never suffice.
+      // The node or its gateway lacks the route for withdrawals. The fallback gets the whole time
+      // again, because on a slow network the rest of the time might never suffice.
       await this.#cleanUpInSteps({ ...limits, deadline: steadyNow() + budgetMs });
     }
   }
 
-  /** Makes an attempt alone, in a turn unless the acquire is a waiter. */
+  /**
+   * Makes an attempt that goes alone. See docs/client-design.md#turns.
+   *
+   * An acquire with a wait is a waiter if its lock was found held lately, and then needs no turn.
+   * Otherwise the client cannot know yet whether it will wait, and it takes a turn. If few turns
+   * are taken, it is sent with its wait. If many are, it is sent without, so that waits cannot use
+   * up all turns. If the service refuses it then, it becomes a waiter, and is sent again with its
+   * wait.
+   */
   async #inTurn(
     attempt: () => Promise<Grant>,
     combiner: Combiner,
@@ -150,16 +199,20 @@ export class Acquisition {
     if (isWaiter()) return await attempt();
     const taken = await this.#transport.turns.take(deadline, signal);
     try {
-      // Without this second look, each of a thousand waiters for one lock would be refused once.
+      // The lock may have been found held while this acquire waited for its turn. Without this
+      // second check, each of a thousand acquires for one lock would be sent without its wait and
+      // refused.
       if (!isWaiter()) {
         this.#omitsWait = waitMs > 0 && taken > WAITING_TURNS_MAX;
-        // It may get a place in the queue, which a later attempt without the wait would give up.
+        // Once it is sent with its wait, it stays a waiter. It may get a place in the lock's queue,
+        // which a later attempt without the wait would give up.
         this.#isWaiter = waitMs > 0 && !this.#omitsWait;
         return await attempt();
       }
     } catch (error) {
       if (!this.#omitsWait || error instanceof AttemptFailure || signal.aborted) throw error;
-      // Leasehold has refused a request that is not quite the caller's, so the real one follows.
+      // The service has refused the request without its wait. The caller has asked for a wait, so
+      // the request is sent again with it, below.
       if (error instanceof NotAcquired && saysNotFree(error.problem)) combiner.markHeld(resource);
       this.#countSends(-1);
       this.#isWaiter = true;
@@ -175,7 +228,11 @@ export class Acquisition {
     this.#sendsInDoubt += change;
   }
 
-  /** Leaves the queue. If the request is not there, a repeat finds its grant, or makes one. */
+  /**
+   * Ends the request without the route for withdrawals. It cancels the wait. If the request was not
+   * in the queue, it repeats the acquire, which returns the request's grant or makes a new one, and
+   * releases that grant.
+   */
   async #cleanUpInSteps(limits: CallLimits): Promise<void> {
     const body = this.#bodyWithoutWait();
     if (await this.#call(cancelWaitRequest(body), limits)) return;
@@ -188,21 +245,24 @@ export class Acquisition {
     return this.#transport.call({ request: () => request, ...limits });
   }
 
-  /** Throws the refusal if it is final. */
+  /** Prepares the next request after a refusal, or throws the refusal if it is final. */
   async #prepareRepeat(refusal: NotAcquired, signal: AbortSignal): Promise<void> {
     switch (refusal.code) {
       case "grant_ended":
+        // An earlier attempt got a grant that has ended since. The service would give the same
+        // answer to every repeat with this id.
         this.#requestId = newRequestId();
         this.#sendsInDoubt = 0;
         break;
       case "wait_timeout":
-        // A policy may have shortened the wait.
+        // If a policy has shortened the wait, further parts would get around its limit.
         if (this.#isLastPart || refusal.problem.policy) throw refusal;
         this.#sendsInDoubt = 0;
         break;
       case "shed":
         await this.#backOff(refusal, signal);
-        // Unlike the other two answers, this one says nothing about the earlier attempts.
+        // The other two answers show that no earlier attempt still has a grant. This one shows only
+        // that the latest attempt has none.
         this.#sendsInDoubt -= 1;
         break;
       default:
@@ -220,17 +280,18 @@ export class Acquisition {
     await sleep(pauseMs, signal);
   }
 
+  /** The body of the next attempt, with as much of the remaining wait as fits into one part. */
   #nextPart(): AcquireBody {
     const { waitMs, shedEarly } = this.#request;
     const body = this.#bodyWithoutWait();
     if (waitMs === 0 || this.#omitsWait) return body;
     const waitLeftMs = this.#waitEnds - steadyNow();
     this.#isLastPart = waitLeftMs <= PART_MAX_MS;
-    // In Node.js 20, a spread that adds fields takes microseconds.
+    // This is not a spread, because in Node.js 20 a spread that adds fields takes microseconds.
     return Object.assign(body, {
       wait_ms: Math.max(1, Math.round(Math.min(waitLeftMs, PART_MAX_MS))),
       keep_place: !this.#isLastPart,
-      // The service would take an earlier part for the whole wait.
+      // The service would take the wait of an earlier part for the whole wait.
       shed_early: shedEarly && this.#isLastPart ? true : undefined,
     });
   }

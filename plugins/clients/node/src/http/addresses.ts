@@ -1,14 +1,22 @@
-// The last good addresses of one host name, so that slow or failing DNS costs no lock.
+// A DNS cache for one host name, so that slow or failing DNS cannot delay a renewal until its lock
+// is lost.
+//
+// Every new connection starts a lookup. If the name has been resolved before, the connection waits
+// only briefly for that lookup, and otherwise uses the last good addresses. The address that has
+// last worked is tried first, and one that has failed is tried last.
 
 import dns, { type LookupAddress } from "node:dns";
 import type { LookupFunction } from "node:net";
 import { sleep } from "../timers.js";
 
-/** Healthy DNS answers in this time, and then no request goes to an outdated address. */
+/**
+ * How long a connection waits for a lookup if it has addresses to fall back on. Healthy DNS answers
+ * in this time, and then the request does not go to an outdated address.
+ */
 const FRESH_WAIT_MS = 100;
 
 export class Addresses {
-  /** In the order in which they are tried. */
+  /** The last good addresses, in the order in which they are tried. */
   #known: LookupAddress[] = [];
   #refreshing: Promise<void> | undefined;
 
@@ -16,7 +24,11 @@ export class Addresses {
     return this.#known[0]?.address;
   }
 
-  /** Makes the `lookup` of a connection with `autoSelectFamily`, which tries every address. */
+  /**
+   * Returns the `lookup` option for a connection. It yields all addresses, so the connection must
+   * have `autoSelectFamily`, which tries them in order. An urgent request, such as a renewal, does
+   * not wait for DNS at all if an address is known.
+   */
   lookup(isUrgent: boolean): LookupFunction {
     return (host, { hints }, callback) => {
       this.#resolve(host, hints, isUrgent).then(
@@ -37,7 +49,8 @@ export class Addresses {
   }
 
   async #resolve(host: string, hints: number | undefined, isUrgent: boolean): Promise<void> {
-    // One lookup at a time leaves the thread pool to the application.
+    // `dns.lookup` blocks a thread of the pool that the application uses too, so only one runs at a
+    // time.
     this.#refreshing ??= this.#refresh(host, hints).finally(() => {
       this.#refreshing = undefined;
     });
@@ -45,7 +58,7 @@ export class Addresses {
     else if (!isUrgent) await Promise.race([this.#refreshing, sleep(FRESH_WAIT_MS)]);
   }
 
-  /** Fails only while no address is known. */
+  /** Looks the name up. It rejects only if no address is known, not even from an earlier lookup. */
   #refresh(host: string, hints: number | undefined): Promise<void> {
     return new Promise((resolve, reject) => {
       dns.lookup(host, { all: true, hints }, (error, found) => {

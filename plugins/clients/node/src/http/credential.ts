@@ -1,4 +1,5 @@
-// The bearer credential, which may come from a file that is rotated.
+// The bearer credential that goes with each request. A credential from a file is read again every
+// few seconds and after a 401, so that it can be rotated while the client runs.
 
 import { readFileSync } from "node:fs";
 import { readFile, stat } from "node:fs/promises";
@@ -6,7 +7,7 @@ import { steadyNow } from "../clock.js";
 import { messageOf } from "../errors.js";
 import type { Logger } from "../log.js";
 
-/** A rotated credential is in use well before the old one is revoked. */
+/** This is short, so that a rotated credential is usually in use before the old one is revoked. */
 const RELOAD_MS = 5000;
 const ONE_WORD = /^[!-~]+$/;
 
@@ -26,17 +27,22 @@ export class Credential {
     }
   }
 
-  /** Never waits for the file. It is empty if there is no credential. */
+  /**
+   * The credential, or "" if there is none. If the file is due to be read again, that happens in
+   * the background, so that a slow disk never delays a renewal.
+   */
   current(): string {
     if (steadyNow() - this.#loadedAt > RELOAD_MS) void this.reload();
     return this.#text;
   }
 
-  /** A file that cannot be read now leaves the last text in use. */
+  /**
+   * Reads the file again, and returns the credential. After a failure, the last one stays in use.
+   */
   async reload(): Promise<string> {
     this.#loadedAt = steadyNow();
     try {
-      // A pipe can be read only once.
+      // Only a regular file is read again, because a pipe can be read only once.
       if (this.#file && (await stat(this.#file)).isFile()) {
         const text = (await readFile(this.#file, "utf8")).trim();
         if (ONE_WORD.test(text)) this.#text = text;

@@ -1,4 +1,9 @@
-// One HTTP request and its response, within a time-out.
+// An exchange is one HTTP request and its response, within a timeout.
+//
+// Nothing is retried here. The exchange sorts each failure into a `FailureKind`, from which the
+// transport decides on a retry. Its timeout allows for an acquire's wait for a lock, and for a
+// blocked event loop. A renewal can also ask to stay open after its timeout. It is then overdue:
+// the timeout is reported, and a late response is still delivered.
 
 import http from "node:http";
 import https from "node:https";
@@ -11,25 +16,25 @@ import type { Addresses } from "./addresses.js";
 import { AttemptFailure, type FailureKind } from "./failure.js";
 import type { DialOptions } from "./tunnel.js";
 
-/** In characters. A full batch of refusals is far shorter. */
+/** The longest response body, in characters. A full batch of refusals is far shorter. */
 const ANSWER_MAX = 4 * 1024 * 1024;
 /** How OpenSSL words the alerts of a server that refuses the client's certificate. */
 const CERTIFICATE_ALERT = /alert (\w+ )?certificate|alert unknown ca/;
-/** How its versions word an answer to their greeting that is not TLS. */
+/** How the versions of OpenSSL word a reply to the TLS handshake that is not TLS. */
 const NOT_TLS = /wrong version number|packet length too long|record layer failure/;
 
 export interface HttpRequest extends Lifetime {
   readonly path: string;
   readonly headers?: http.OutgoingHttpHeaders;
-  /** A request without one is a GET. */
+  /** A request without a body is a GET. */
   readonly body?: string;
-  /** The server may be silent so long before the time-out begins. */
+  /** How long the request may wait for a lock. The timeout begins only after this time. */
   readonly waitMs: number;
   readonly timeoutMs: number;
-  /** It does not wait for DNS if an address is known. */
+  /** If set, the request does not wait for DNS if an address is already known. */
   readonly isUrgent: boolean;
   readonly signal?: AbortSignal;
-  /** From this call on, the server may have the request. */
+  /** Called once the connection is open. From then on, the server may have the request. */
   readonly onSend?: () => void;
 }
 
@@ -84,7 +89,10 @@ export class Exchange {
     return this.#isOverdue;
   }
 
-  /** Has the time-out reported, while the exchange runs on in the background. */
+  /**
+   * Makes the timeout call `onOverdue` instead of failing the exchange. The exchange then stays
+   * open, but does not keep the process alive.
+   */
   outlastTimeout(onOverdue: (timeout: AttemptFailure) => void): void {
     this.#onOverdue = onOverdue;
   }
@@ -97,7 +105,7 @@ export class Exchange {
     this.#reject(error);
   }
 
-  /** Lets the next connection go to another address of the name. */
+  /** Makes the next connection prefer another address of the server's name. */
   avoidAddress(): void {
     this.#addresses.tryLast(this.#address ?? this.#addresses.first);
   }
@@ -121,10 +129,11 @@ export class Exchange {
     if (this.#state === "done") return;
     this.#state = "sent";
     this.#address = socket.remoteAddress;
-    // The pool undoes this for the next request.
+    // The agent refs the socket again when it reuses it for another request.
     if (this.#request.isBackground) socket.unref();
     this.#request.onSend?.();
-    // The wait is no excuse for a server that does not even accept the connection.
+    // The wait is added to the timeout only now. So a server that does not even accept the
+    // connection fails after the plain timeout.
     const waitLeftMs = this.#began + this.#request.waitMs - steadyNow();
     if (waitLeftMs > 0) {
       this.#stopTimeout();

@@ -1,10 +1,17 @@
 // Chooses the server for the next attempt, and logs each outage once.
+//
+// The client stays with one server until that server fails, or shows that it is not the cluster's
+// leader by forwarding a request. It then moves on to the next server, and so ends up at the
+// leader.
 
 import { steadyNow } from "../clock.js";
 import type { Logger } from "../log.js";
 import type { Server } from "./server.js";
 
-/** The search for the leader passes over a failed server so long, since a try can take seconds. */
+/**
+ * How long the search for the leader skips a server that has failed. Trying a dead server again can
+ * cost a call seconds.
+ */
 const AVOID_FOR_MS = 30_000;
 
 export class Failover {
@@ -37,12 +44,15 @@ export class Failover {
     if (!isLeader) this.#moveOnFrom(server);
   }
 
-  /** Prefers another server, unless the client has left the first one already. */
+  /** Prefers the server `to`, unless the client has already left the server `from`. */
   moveTo(from: Server, to: Server): void {
     if (this.#current === from) this.#current = to;
   }
 
-  /** Takes the next server that has not failed of late, or else the one whose failure is oldest. */
+  /**
+   * Leaves the server, unless another call has done so already. It takes the next server that has
+   * not failed within `AVOID_FOR_MS`, or else the server whose failure is the oldest.
+   */
   #moveOnFrom(server: Server): void {
     if (this.#current !== server) return;
     const next = this.servers.indexOf(server) + 1;

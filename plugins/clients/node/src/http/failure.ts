@@ -1,4 +1,5 @@
-// The ways in which one attempt fails, short of a refusal by the service.
+// The ways in which one attempt (one HTTP request of a call) fails, other than by a final refusal
+// from Leasehold. The transport decides from the kind of a failure whether and where to retry.
 
 import type { Problem } from "../errors.js";
 
@@ -24,14 +25,17 @@ export class AttemptFailure extends Error {
   }
 }
 
-/** The proxy has not passed the request on. */
+/** The proxy has answered 407, and so has not passed the request on. */
 export class ProxyLoginRefused extends AttemptFailure {
   constructor() {
     super("lasting", "the proxy refuses the login with HTTP 407");
   }
 }
 
-/** The node or its gateway does not take this kind of request. The server has not failed. */
+/**
+ * A gateway or an older node does not accept a batch or a withdrawal. The client falls back to
+ * other requests, and does not count this as a failure of the server.
+ */
 export class RouteRefused extends Error {
   override readonly name = "RouteRefused";
 
@@ -40,7 +44,7 @@ export class RouteRefused extends Error {
   }
 }
 
-/** Judges the status of an answer that is not from Leasehold. */
+/** The kind of failure for the HTTP status of an answer that is not from Leasehold. */
 export function kindOfStatus(status: number): FailureKind {
   return status === 408 || status === 429 || status >= 500 ? "transient" : "lasting";
 }

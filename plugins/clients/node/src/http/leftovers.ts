@@ -1,6 +1,9 @@
-// What an outage has kept the client from freeing is freed in the background.
+// Retries failed releases, and failed withdrawals of abandoned acquires, in the background. So
+// their locks are freed soon after an outage. Each of them is a leftover.
 //
-// No clock ends an entry, because a restart or a failover gives a grant its whole TTL again.
+// One loop tries the leftovers one at a time, until Leasehold has given a final answer for each or
+// the client closes. A leftover is not dropped when its TTL has passed, because a restart or a
+// failover of the service gives every grant its whole TTL again.
 
 import { withoutCaller } from "../context.js";
 import { messageOf } from "../errors.js";
@@ -9,9 +12,12 @@ import { ATTEMPT_MAX_MS, isDefinite, showsNoGrant } from "../service.js";
 import { sleep } from "../timers.js";
 import { type CallLimits, withRoomForRetry } from "./transport.js";
 
-/** It bounds the memory of a long outage. Further grants are left to their TTL. */
+/** Bounds the memory that a long outage takes. Further grants are left to their TTL. */
 export const LEFTOVERS_MAX = 10_000;
-/** The pause doubles with each failure. Its bound is how soon a lock is free after an outage. */
+/**
+ * The pause doubles with each failure. Its maximum is short, so that the retries resume soon after
+ * an outage.
+ */
 const PAUSE_FIRST_MS = 50;
 const PAUSE_MAX_MS = 2000;
 
@@ -26,7 +32,7 @@ export class Leftovers {
   /** An entry stays at the front while it is tried. */
   readonly #queue: Leftover[] = [];
   readonly #stop = new AbortController();
-  /** It runs only while there are entries. */
+  /** The running `#retryAll`. It is undefined while the queue is empty. */
   #loop: Promise<void> | undefined;
   #refusals = 0;
 
@@ -34,12 +40,17 @@ export class Leftovers {
     this.#log = log;
   }
 
-  /** How many the service has refused for good. */
+  /**
+   * How many leftovers the service has refused for good, so that their locks are left to expire.
+   */
   get refusals(): number {
     return this.#refusals;
   }
 
-  /** Returns whether it is taken. Either way, the one warning is the caller's to give. */
+  /**
+   * Queues the leftover, and returns false if the queue is full or stopped. It logs nothing,
+   * because the caller warns of the failure in either case.
+   */
   add(leftover: Leftover): boolean {
     if (this.#stop.signal.aborted || this.#queue.length >= LEFTOVERS_MAX) return false;
     this.#queue.push(leftover);
@@ -47,7 +58,7 @@ export class Leftovers {
     return true;
   }
 
-  /** Waits until none is left, or until `stop`. */
+  /** Waits until the queue is empty, or until the loop has ended after `stop`. */
   async drain(): Promise<void> {
     await this.#loop;
   }
@@ -62,7 +73,8 @@ export class Leftovers {
   }
 
   async #retryAll(): Promise<void> {
-    // The first entry has just failed, and a process that is about to end should dial no more.
+    // The loop begins with a pause, because the first entry has only just failed. The pause does
+    // not keep the process alive, so a process that is about to end opens no further connection.
     let failures = 1;
     while (this.#queue.length > 0 && !this.#stop.signal.aborted) {
       if (failures > 0) await this.#pauseAfter(failures);
@@ -79,7 +91,7 @@ export class Leftovers {
     return sleep((pauseMs * (1 + Math.random())) / 2, undefined, { isBackground: true });
   }
 
-  /** Returns whether Leasehold has given a definite answer. */
+  /** Makes one try, and returns whether Leasehold has given a final answer. */
   async #settle({ resource, free }: Leftover): Promise<boolean> {
     const { signal } = this.#stop;
     try {

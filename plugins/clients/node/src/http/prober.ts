@@ -1,9 +1,17 @@
-// Tells a wait or a slow call from a frozen server, once for all attempts at that server.
+// Detects a frozen server, so that the attempts at it move to another server early.
 //
-// A server is quiet if it has open attempts, and has answered nothing for `QUIET_AFTER_MS`. The
-// prober then probes it. While the probe is unanswered too, the prober asks the other servers
-// whether the leader has changed. If it has, the attempts move on without waiting for their
-// time-outs.
+// A frozen server and an acquire that waits for a lock are both silent. So a client with several
+// servers has a prober for each, which acts once for all open attempts (requests) at that server:
+//
+// - The server is quiet if it has open attempts, and has answered nothing for `QUIET_AFTER_MS`. The
+//   prober then sends it a probe, a request for `/livez`.
+// - If the probe times out, the attempts that wait for a lock are failed, and the transport retries
+//   them elsewhere. Their own timeouts would come only after the whole wait.
+// - While the probe is unanswered, the prober asks the other servers how long ago the leader
+//   changed. If it changed during the silence, all attempts move to the server that said so. A
+//   cluster replaces a frozen leader sooner than an attempt times out.
+//
+// See docs/client-design.md#a-frozen-leader.
 
 import { steadyNow } from "../clock.js";
 import { withoutCaller } from "../context.js";
@@ -14,9 +22,15 @@ import type { Failover } from "./failover.js";
 import { AttemptFailure } from "./failure.js";
 import type { Server } from "./server.js";
 
-/** This and the probe's time-out fit into the 3 s that a place in line outlives its node. */
+/**
+ * With this and the probe's timeout, a wait leaves a frozen server after about 1.4 s of silence, so
+ * that it can reclaim its place in the lock's queue at another server.
+ */
 const QUIET_AFTER_MS = 350;
-/** The other servers name the old leader until the election, so one question would not do. */
+/**
+ * The other servers are asked in turn at this interval. One question would not do, because they
+ * know of no new leader until the election is over.
+ */
 const ASK_EVERY_MS = 100;
 const BACKGROUND = { isBackground: true };
 const PROBE: HttpRequest = {
@@ -28,9 +42,14 @@ const PROBE: HttpRequest = {
 };
 
 export class Prober {
-  /** The open attempts, and whether each is a wait. */
+  /** The open attempts, and for each whether it is an acquire that may wait for its lock. */
   readonly #attempts = new Map<Exchange, boolean>();
+  /** The time of the server's last answer. */
   #heardAt: number | undefined;
+  /**
+   * When the present silence began: at the last answer or failed probe, or when an attempt began
+   * while no other was open.
+   */
   #silentSince = 0;
   #isScheduled = false;
   /** Whether another prober has a question open at this server. */
@@ -63,7 +82,8 @@ export class Prober {
 
   #schedule(): void {
     this.#isScheduled = this.#attempts.size > 0;
-    // A timer can be a millisecond early, and an idle waiter would then wake twice for one probe.
+    // The extra millisecond is there because a timer can fire that much early. The server would
+    // then not be quiet yet, and the process would wake twice for one probe.
     const inMs = this.#silentSince + QUIET_AFTER_MS + 1 - steadyNow();
     if (this.#isScheduled) startTimer(inMs, () => void this.#wake(), BACKGROUND);
   }
@@ -79,10 +99,11 @@ export class Prober {
       await this.#answerTo(this.server.send(PROBE));
     } catch (error) {
       if (error instanceof AttemptFailure && error.kind === "timeout") {
-        // The other attempts have time-outs of their own, which may be longer on a slow network.
+        // Only waits are failed. The other attempts have timeouts of their own, which may be longer
+        // than the probe's and must get their chance on a slow network.
         for (const [attempt, isWait] of this.#attempts) if (isWait) attempt.fail(error);
       } else {
-        // A server that fails in another way ends its attempts by itself.
+        // The server is not frozen, and its attempts get errors of their own.
         this.#silentSince = steadyNow();
       }
     }
@@ -96,7 +117,11 @@ export class Prober {
     this.#stopAsking = startTimer(ASK_EVERY_MS, () => this.#askOthers(turn + 1), BACKGROUND);
   }
 
-  /** Moves all attempts to the other server, if that has seen the leader change in the silence. */
+  /**
+   * Asks another server how long ago the leader changed. If that was after the quiet server was
+   * last heard, it makes the client prefer the other server, and fails all attempts so that they
+   * are retried there.
+   */
   async #ask(other: Prober): Promise<void> {
     other.#isAsked = true;
     const answer = await other.#answerTo(other.server.send(PROBE)).catch(() => undefined);

@@ -1,4 +1,13 @@
-// The routes of the API, and the checks that an answer is Leasehold's own, to this very request.
+// The routes of the HTTP API: an `ApiRequest` for each, with its body and the reader of its answer.
+//
+// A gateway or a proxy may answer with JSON of its own, or deliver the answer to another request.
+// If the client believed such an answer, the application could work under a lock that it does not
+// hold. So each reader checks that the answer has the fields of its route, and names the lock,
+// client or token that was asked for.
+//
+// A batch is one request that carries several operations. The keeper sends renewals and releases in
+// a plain batch. The combiner sends concurrent acquires and releases in an independent batch, in
+// which each operation gets a status of its own. docs/api.md describes the routes.
 
 import type { Instant } from "../clock.js";
 import { Denied, NotAcquired, type Problem, Unavailable } from "../errors.js";
@@ -16,8 +25,12 @@ import type { HttpResponse } from "./exchange.js";
 import { AttemptFailure, kindOfStatus, ProxyLoginRefused, RouteRefused } from "./failure.js";
 
 const PROBLEM_TYPE = "urn:leasehold:problem:";
-/** What a gateway answers for a route that is not on its list. */
+/** What a gateway that passes on only some routes answers for the others. */
 const UNLISTED_STATUSES = [403, 404, 405];
+/**
+ * The status of an operation in an independent batch that would have had to wait. Nothing was done,
+ * and the operation must be sent again as a request of its own.
+ */
 const CONTINUE_ALONE = 307;
 
 type Json = Readonly<Record<string, unknown>>;
@@ -43,16 +56,19 @@ export interface AcquireBody {
 
 export interface ApiRequest<T> {
   readonly path: string;
-  /** A request without one is a GET. */
+  /** A request with neither `body` nor `text` is a GET. */
   readonly body?: object;
-  /** The body as JSON, in place of `body`. */
+  /** The body, already encoded as JSON, in place of `body`. */
   readonly text?: string;
   readonly waitMs?: number;
-  /** Recognizes the refusal of the route itself, for which the call throws a RouteRefused. */
+  /** Whether an answer refuses the route itself. The call then throws a RouteRefused. */
   isRefused?(status: number, json: Json): boolean;
-  /** Reads a 200. Returns undefined if that lacks the fields of the route. */
+  /**
+   * Reads an answer with the status 200. Returns undefined if the answer lacks the fields of the
+   * route. `sent` is when the request was sent, from which a validity counts.
+   */
   read(json: Json, sent: Instant): T | undefined;
-  /** The refusals inside a 200. */
+  /** The refusals of single operations inside a batch's answer, which may show a failing node. */
   problemsIn?(value: T): Problem[];
 }
 
@@ -60,10 +76,17 @@ export type Answer<T> =
   | { readonly isOk: true; readonly value: T }
   | { readonly isOk: false; readonly status: number; readonly problem: Problem };
 
-/** An operation as JSON, and the request that it would be alone. */
+/**
+ * A call in an independent batch: its operation as JSON, and the request that it would be alone,
+ * whose `read` checks its result.
+ */
 export type BatchedCall = { readonly text: string; readonly request: ApiRequest<unknown> };
 
-/** With "alone", or "held" if that is the cause, the node has done nothing for the operation. */
+/**
+ * The result of one call in an independent batch. "alone" means that the node has done nothing, and
+ * the call must be sent as a request of its own. "held" means the same, because the lock is held.
+ * "unreadable" means that the result is missing or malformed.
+ */
 export type Result = Answer<unknown> | "alone" | "held" | "unreadable";
 
 export function acquireRequest(body: AcquireBody): ApiRequest<Grant> {
@@ -86,7 +109,7 @@ export function withdrawRequest({
     body: { client_id, request_id, resource },
     isRefused: saysRouteIsUnknown,
     read(json) {
-      // A gateway that mirrors the request has the id, but no `was`.
+      // A gateway that echoes the request's body would have the id, but no `was`.
       if (!isText(json.request_id) || !isText(json.was)) return undefined;
       if (json.request_id !== request_id) throw misdelivered("request_id");
       return true;
@@ -111,6 +134,10 @@ export function holdersRequest(resource: string): ApiRequest<Holder[]> {
   };
 }
 
+/**
+ * Reads the time from the lock's previous grant to this one out of the lock's history. The result
+ * is infinite for the first grant, and 0 if this grant is not the newest.
+ */
 export function gapRequest({ resource, token }: GrantId): ApiRequest<number> {
   return {
     path: `/v1/grants?resource=${encodeURIComponent(resource)}&limit=2`,
@@ -126,10 +153,10 @@ export function gapRequest({ resource, token }: GrantId): ApiRequest<number> {
   };
 }
 
-/** A renewal or a release of the keeper, on its own route. */
+/** A renewal or a release by the keeper, as a request of its own. */
 export function singleRequest({ op, resource, token }: Operation): ApiRequest<Outcome[]> {
   const read = (json: Json, sent: Instant) => {
-    // The answer to an acquire has a validity too, and must not pass for a renewal.
+    // A misdelivered answer to an acquire has a validity too, and must not pass for this renewal.
     if (isCount(json.token) && json.token !== token) throw misdelivered("token");
     const outcome = readOutcome({ renewed: json, released: json }, op, sent);
     return outcome && [outcome];
@@ -164,7 +191,11 @@ export function independentRequest(operations: readonly BatchedCall[]): ApiReque
   };
 }
 
-/** Throws an AttemptFailure for a foreign answer. */
+/**
+ * Returns Leasehold's answer to the request, which may be a refusal. Throws an AttemptFailure if
+ * the response is not from Leasehold or belongs to another request, and a RouteRefused if it
+ * refuses the route.
+ */
 export function readAnswer<T>(
   request: ApiRequest<T>,
   response: HttpResponse,
@@ -172,7 +203,8 @@ export function readAnswer<T>(
   sent: Instant,
 ): Answer<T> {
   const { status, headers, text } = response;
-  // An answer without the echo is accepted, because a gateway may strip the header.
+  // The service echoes the request's correlation id. An answer without the echo is accepted,
+  // because a gateway may strip the header.
   const echo = headers["leasehold-correlation-id"];
   if (echo !== undefined && echo !== correlationId) {
     throw new AttemptFailure(
@@ -195,6 +227,7 @@ export function readAnswer<T>(
   throw new AttemptFailure(kindOfStatus(status), message, { problem });
 }
 
+/** The error that the application gets for a final refusal by Leasehold. */
 export function refusalError(status: number, problem: Problem): Error {
   const detail = detailOf(problem);
   if ([401, 403].includes(status)) return new Denied(detail, problem);
@@ -214,10 +247,14 @@ function saysRouteIsUnknown(status: number, json: Json): boolean {
   return isProblem(json) ? json.code === "not_found" : UNLISTED_STATUSES.includes(status);
 }
 
-/** Whether a batch has got no results, by an answer that would not have met a single call. */
+/**
+ * Whether a batch was refused as such, so that single requests may succeed. A gateway answers so if
+ * it does not know the route, or limits the size of a body.
+ */
 function isRefused(status: number, json: Json): boolean {
   if (status === 200) return !Array.isArray(json.results);
-  // A gateway may ask for a login, or redirect to one, on each route that is not on its list.
+  // A gateway may ask for a login on every route that it does not know. Leasehold's own 401 would
+  // meet a single request too.
   if (status === 401) return !isProblem(json);
   return status === 501 || kindOfStatus(status) === "lasting";
 }
@@ -284,7 +321,7 @@ function isProblem(value: unknown): value is Problem {
   );
 }
 
-/** The header has either seconds or a date. */
+/** Reads the header Retry-After, which has either seconds or a date. */
 function retryAfterMs(header: string | undefined, sent: Instant): number {
   if (header === undefined) return 0;
   const seconds = Number(header);

@@ -1,7 +1,9 @@
-// Request ids of 23 letters and digits, which a node stores without an allocation.
+// Makes request ids. The service recognises the retry of an acquire by its id.
 //
-// The first four are the time, so that consecutive ids lie together in the node's sorted map. The
-// others are random. An id that began with a hyphen would pass for a flag on a command line.
+// An id has 23 characters, which a node can store without an allocation. The first four are the
+// time, so that consecutive ids lie together in the node's sorted map, and the others are random.
+// All are letters or digits, because an id that began with a hyphen would pass for a flag on a
+// command line.
 
 import { randomBytes } from "node:crypto";
 
@@ -11,6 +13,7 @@ const RANDOM_LENGTH = 19;
 /** One call to the system's generator serves over a hundred ids. */
 const BYTES_AT_ONCE = 3072;
 
+/** Random letters and digits that no id has used yet. */
 let unused = "";
 
 export function newRequestId(): string {

@@ -1,4 +1,7 @@
-// The connections to one server.
+// One configured server: its pool of connections, and the sending of a request to it.
+//
+// With a proxy, a request to an http:// server goes to the proxy with the full URL as its path, and
+// a request to an https:// server goes through a CONNECT tunnel.
 
 import http from "node:http";
 import https from "node:https";
@@ -9,7 +12,10 @@ import { Exchange, type HttpRequest } from "./exchange.js";
 import type { HttpProxy } from "./settings.js";
 import { type DialOptions, TunnelAgent } from "./tunnel.js";
 
-/** Only idle connections are limited, so that waiters cannot take the last one from a renewal. */
+/**
+ * Limits only the idle connections. Connections in use have no limit, so that acquires which wait
+ * for a lock cannot keep a renewal from getting a connection.
+ */
 const IDLE_MAX = 64;
 
 export class Server {
@@ -20,6 +26,9 @@ export class Server {
   readonly #proxyHeaders: http.OutgoingHttpHeaders | undefined;
   readonly #customHeaders: http.OutgoingHttpHeaders;
   readonly #addresses = new Addresses();
+  /**
+   * Counts the calls of `dropConnections`, so that a request can tell whether one came after it.
+   */
   #drops = 0;
 
   constructor(
@@ -62,7 +71,10 @@ export class Server {
     return exchange;
   }
 
-  /** Closes the idle connections now, and those in use when they have their answer. */
+  /**
+   * Closes the idle connections now, and those in use when they have their answer. After a failure,
+   * they may all lead to the same dead machine.
+   */
   dropConnections(): void {
     this.#drops += 1;
     this.closeIdleConnections();

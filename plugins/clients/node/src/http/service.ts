@@ -1,4 +1,10 @@
-// The real service, over HTTP.
+// The implementation of `Service` that talks to Leasehold over HTTP. It ties these parts together:
+//
+// - The `Transport` retries a call across the servers.
+// - The `Combiner` sends concurrent acquires and releases as one request, a batch.
+// - An `Acquisition` runs one acquire. If that fails or is cancelled although the service may have
+//   queued or granted it, this file starts a clean-up, which withdraws the acquire.
+// - `Leftovers` retries failed releases and clean-ups in the background.
 
 import { hostname } from "node:os";
 import { now, steadyNow } from "../clock.js";
@@ -35,7 +41,10 @@ import { Server } from "./server.js";
 import { given, readCredential, readHeaders, readProxy, readServers, readTls } from "./settings.js";
 import { type CallLimits, Transport, withRoomForRetry } from "./transport.js";
 
-/** Each clean-up takes a connection. This is enough for a thousand waits that are cancelled together. */
+/**
+ * Bounds the connections of clean-ups, each of which takes one. It is enough for a thousand waits
+ * that are cancelled together.
+ */
 const CLEAN_UPS_MAX = 1024;
 
 export class HttpService implements Service {
@@ -48,7 +57,7 @@ export class HttpService implements Service {
   readonly #cleanUps = new Set<Promise<void>>();
   readonly #leftovers: Leftovers;
   #cleanUpsGivenUp = 0;
-  /** Whether a clean-up has failed or was skipped since the last moment without any. */
+  /** Whether a clean-up has failed or was skipped since the last time that none was running. */
   #hasCleanUpFailed = false;
 
   constructor(options: ClientOptions, log: Logger) {
@@ -132,9 +141,11 @@ export class HttpService implements Service {
   }
 
   /**
-   * Leasehold's refusal of a single request is about that grant, apart from `not_found`, which a
-   * wrong route gets. The refusal of a whole batch ends no grant, because every status that could
-   * say so makes it a refused batch.
+   * Turns the failure of a whole request by the keeper into an outcome for each operation.
+   *
+   * An outcome with Leasehold's error code can end its lock, so the code must be about that grant.
+   * For a single operation it is, apart from `not_found`, which a wrong route gets too and which is
+   * dropped here. For a batch, every status whose code could end a grant has become a RouteRefused.
    */
   #failAll(operations: readonly Operation[], cause: unknown): Outcome[] {
     const isAnswer = cause instanceof LeaseholdError && cause.code !== "not_found";
@@ -144,10 +155,14 @@ export class HttpService implements Service {
     return operations.map(() => ({ kind: "failed", problem, cause }));
   }
 
-  /** Its first try keeps the process alive, so a short program leaves nothing behind. */
+  /**
+   * Withdraws a failed acquire in the background. The first try keeps the process alive, so that a
+   * short program leaves no grant behind. Later tries do not.
+   */
   #startCleanUp(acquisition: Acquisition, { resource }: LockRequest, cause: unknown): void {
     const leftover: Leftover = { resource, free: (limits) => acquisition.cleanUp(limits) };
-    // At a wrong address, repeats would be in vain, and would hold up `close`.
+    // If the failure points to a wrong setting, retries would be in vain, and would hold up
+    // `close`.
     const mayRepeat = !(cause instanceof Unavailable && lastingErrors.has(cause));
     const noteFailure = (error: unknown) => this.#noteFailedCleanUp(leftover, mayRepeat, error);
     if (this.#cleanUps.size >= CLEAN_UPS_MAX) {
@@ -169,7 +184,7 @@ export class HttpService implements Service {
     const isRepeated = mayRepeat && !isDefinite(error) && this.#leftovers.add(leftover);
     if (!isRepeated) this.#cleanUpsGivenUp += 1;
     const fate = isRepeated ? "so that is repeated in the background" : "so it is left to expire";
-    // Of many that fail together, only the first is a warning.
+    // Of many clean-ups that fail together, only the first is logged as a warning.
     const level = this.#hasCleanUpFailed ? "debug" : "warn";
     const name = quote(leftover.resource);
     this.#log[level](
@@ -179,7 +194,11 @@ export class HttpService implements Service {
   }
 }
 
-/** Only a wrong route answers a release with `not_found`, so that counts as no answer. */
+/**
+ * Rethrows the error of a release, but turns `not_found` into an error without a code, which is
+ * retried. A release gets that code only at a wrong route, so it must not pass for the end of the
+ * grant.
+ */
 function throwReleaseFailure(cause: unknown): never {
   const isWrongRoute = cause instanceof LeaseholdError && cause.code === "not_found";
   throw isWrongRoute ? new Unavailable(cause.message, {}, { cause }) : cause;

@@ -8,38 +8,50 @@ import type { ClientOptions } from "../options.js";
 import { Credential } from "./credential.js";
 
 const DEFAULT_SERVER = "http://127.0.0.1:7070";
-/** Only this machine may be named without a scheme. Another host might have needed https://. */
+/**
+ * An address of this machine, which may be given without a scheme. For another host, assuming
+ * http:// could give the credential away.
+ */
 const LOOPBACK = /^(localhost|127(\.\d+){3}|\[::1\]):\d+(\/|$)/i;
-/** A page of the dashboard. `/ui/prod` may be a gateway's prefix, but no prefix has a query. */
+/**
+ * The URL of a page of a node's dashboard, as a user copies it from the browser. The first group is
+ * the node's base URL. Behind a gateway, a path like `/ui/prod` may itself be the base of a node,
+ * so a path below `/ui` counts as a page only if it has a query or a fragment.
+ */
 const DASHBOARD = /^(\w+:\/\/[^?#]+)\/ui(\/?|(\/[^/?#]*)?[?#].*)$/;
 const HEADER_NAME = /^[\w!#$%&'*+.^`|~-]+$/;
 const HEADER_VALUE = /^[\t -~]*$/;
-/** Gateways commonly refuse more. */
+/** Limits the names and values of the custom headers together. Gateways commonly refuse more. */
 const HEADER_BYTES_MAX = 16 * 1024;
-/** The client sets these, or they would change how a request is framed or what it means. */
+/**
+ * An application may not set these headers. The client sets them itself, or they would change how a
+ * request is framed or what it means.
+ */
 const RESERVED_HEADERS = [
   /^(accept-encoding|connection|expect|host|keep-alive|te|trailer|transfer-encoding|upgrade)$/i,
   /^(content-(encoding|length|type)|if-match|if-none-match|leasehold-.*|user-agent)$/i,
 ];
 
 export interface HttpProxy {
-  /** It has no user and no password. */
+  /** The proxy's URL without the user and the password, which are in `headers`. */
   readonly url: URL;
   readonly headers: Readonly<Record<string, string>>;
 }
 
-/** A blank value means that the setting was left out, as an unset variable in a template gives. */
+/** Returns undefined for a blank setting, such as a variable that a template has left unfilled. */
 export function given(value: string | undefined): string | undefined {
   return `${value ?? ""}`.trim() ? value : undefined;
 }
 
 export function readServers(options: ClientOptions): URL[] {
   const list = [options.servers ?? process.env.LEASEHOLD_SERVER].flat().join(",");
-  // This comes before the split, because a password may have a comma.
+  // This check comes before the split. A password may contain a comma, and the error for a part of
+  // the address would then show a part of the password.
   if (list.includes("@")) throw malformedServer(list);
   const addresses = list.split(",").filter(given);
   if (addresses.length > 0) return addresses.map((address) => parseServer(address.trim()));
-  // An empty option does not mean the default, which could be another service.
+  // A blank variable means the default server, but an empty option is an error. The caller meant to
+  // name a service, and the default could be a different one.
   if (options.servers === undefined || options.servers === null) return [new URL(DEFAULT_SERVER)];
   throw new RangeError("the list of server addresses is empty");
 }
@@ -69,7 +81,7 @@ export function readTls(options: ClientOptions): SecureContextOptions {
   const caFile = given(options.caFile) ?? given(process.env.LEASEHOLD_SERVER_CA);
   const ca = caFile ? readFileSync(caFile, "utf8").trim() : undefined;
   const tls = { ca, ...options.tls };
-  // An empty text would mean the machine's CAs.
+  // Node.js would take an empty `ca` as unset, and would trust its default CAs instead.
   if (tls.ca === "") throw new RangeError(`${ca === "" ? caFile : "tls.ca"} is empty`);
   return tls;
 }
@@ -88,7 +100,10 @@ export function readProxy({ proxy }: ClientOptions): HttpProxy | undefined {
   return { url, headers: { "Proxy-Authorization": `Basic ${login}` } };
 }
 
-/** Returns a copy without the blank headers. No error shows a value, which may be a secret. */
+/**
+ * Checks the custom headers, and returns a copy without the blank ones. No error shows a value,
+ * because a value may be a secret.
+ */
 export function readHeaders(options: ClientOptions, credential: string): Record<string, string> {
   const { headers = {} } = options;
   // A Map, a Headers or a Promise would pass for an empty object.
@@ -115,7 +130,8 @@ export function readHeaders(options: ClientOptions, credential: string): Record<
 
 /** Returns the value without the white space around it, such as the last newline of a file. */
 function checkedValue(name: string, value: unknown): string {
-  // A whole line may have been given as the name.
+  // The caller may have given a whole line "Name: secret" as the name. The error must not show the
+  // secret.
   const shown = quote(name.replace(/:.+/s, ":..."));
   if (!HEADER_NAME.test(name)) {
     throw new RangeError(`headers has the key ${shown}, which is not the name of a header`);
@@ -134,6 +150,7 @@ function refuseReserved(name: string, reserved: readonly RegExp[]): void {
   }
 }
 
+/** Quotes a URL for an error, without the user and the password that it may contain. */
 function redact(url: string): string {
   return quote(url.replace(/^(\w+:\/\/)?.*@/s, "$1...@"));
 }

@@ -1,4 +1,8 @@
-// Looks for a tracer, which adds its spans and headers to the requests below the client.
+// Detects whether the application uses a tracer, such as OpenTelemetry.
+//
+// A tracer hooks into `node:http`, and adds each request to the trace of its caller. A request that
+// combines several calls belongs to no caller, so by default the client does not combine calls
+// while a tracer is active.
 
 import { hasSubscribers } from "node:diagnostics_channel";
 import http from "node:http";
@@ -6,9 +10,12 @@ import https from "node:https";
 
 const OPEN_TELEMETRY = Symbol.for("opentelemetry.js.api.1");
 const CHANNELS = ["http.client.request.created", "http.client.request.start"];
-/** The last statement of Node's own `request`. Tracers give a wrapper the name of the original. */
+/**
+ * Matches the last statement in the source of Node's own `request`. The function's name would not
+ * tell, because tracers give their wrapper the name of the original.
+ */
 const ORIGINAL = /return (new ClientRequest\(|ReflectConstruct\(ClientRequest, )[\w, ]+\);\s*}$/;
-/** Every call asks, and reading a function's source is slow. */
+/** The functions that have matched `ORIGINAL`. Every call checks, and reading a source is slow. */
 const originals = new WeakSet<object>();
 
 /** Finds OpenTelemetry by its global context, and any tracer by its hooks in `node:http`. */

@@ -1,10 +1,14 @@
-// Takes a call to a server that can answer it.
+// The transport takes a call, such as one acquire, to a server that can answer it.
 //
 // A call consists of attempts. Each attempt goes to the server that `Failover` prefers, and has a
-// time-out of its own. A grant or a refusal by Leasehold ends the call, because every node would
-// say the same. After a failure, the transport drops its connections to that server and tries the
-// next. It pauses only between rounds over the servers, and gives up at the call's deadline, or
-// once every server has failed in a way that waiting would not mend.
+// timeout of its own. A grant or a final refusal by Leasehold ends the call, because every node
+// would say the same. After a failure, the transport drops its connections to that server and tries
+// the next. It pauses only between rounds over the servers. It gives up at the call's deadline, or
+// once every server has had a lasting failure: one that points to a wrong setting, such as a bad
+// certificate.
+//
+// The first attempt of an acquire or a release may travel in a batch, in which the combiner sends
+// several calls as one request. Every other attempt goes alone, as a request of its own.
 //
 // Repeating an attempt is safe, because an acquire has a request id, and a renewal or a release has
 // a token. An answer counts only if it is Leasehold's own and belongs to this very request, so a
@@ -33,18 +37,18 @@ import { type Answer, type ApiRequest, readAnswer, refusalError } from "./protoc
 import type { Server } from "./server.js";
 import { Turns } from "./turns.js";
 
-/** With several servers the time-out starts short, so that a frozen one leaves time for others. */
+/** With several servers the timeout starts short, so that a frozen one leaves time for others. */
 const ATTEMPT_FIRST_MS = 1000;
 /** An attempt just before the deadline still has time for a round trip. */
 const ATTEMPT_MIN_MS = 50;
 /** The backoff doubles with each round over the servers, up to about half a second. */
 const BACKOFF_MS = 30;
 const DOUBLINGS_MAX = 4;
-/** The node has this long after a wait to say that it is over. */
+/** How long the node gets to answer after an acquire's wait has run out. */
 export const AFTER_WAIT_MS = 250;
 /** The service refuses a longer Leasehold-Timeout-Ms. */
 const ANNOUNCED_MAX_MS = 86_400_000;
-/** This node cannot serve now, but another may. */
+/** The error codes with which a node says that it cannot serve now, although another node may. */
 const NODE_FAILED = new Set<unknown>([
   "no_leader",
   "outcome_unknown",
@@ -54,30 +58,45 @@ const NODE_FAILED = new Set<unknown>([
 ]);
 
 export interface CallLimits extends Pick<HttpRequest, "signal" | "isBackground"> {
-  /** On the steady clock. */
+  /** The end of the retries, on the steady clock. */
   readonly deadline: number;
   readonly attemptMaxMs?: number;
 }
 
 export interface Call<T> extends CallLimits, Partial<Pick<HttpRequest, "onSend" | "isUrgent">> {
-  /** Each attempt makes its own, because a wait gets shorter. It must be safe to repeat. */
+  /**
+   * Builds the request anew for each attempt, because the time left to wait shrinks. The request
+   * must be safe to repeat.
+   */
   readonly request: () => ApiRequest<T>;
-  /** Takes back the last `onSend`: that request has not got past the proxy, or had no effect. */
+  /**
+   * Called if the request that `onSend` has last reported is known to have had no effect, for
+   * example because a proxy has refused it.
+   */
   readonly onNoEffect?: () => void;
-  /** Runs each attempt that goes alone. An acquire takes its turn here. */
+  /**
+   * Wraps each attempt that goes alone. An acquire uses it to wait for one of the `Turns`, which
+   * limit the connections of acquires.
+   */
   inTurn?(attempt: () => Promise<T>): Promise<T>;
-  /** With these, the attempt runs on after its time-out. */
+  /** Set for an attempt of the keeper, which stays open after its timeout. */
   readonly limits?: AttemptLimits<Error>;
-  /** It is a batch. After a stale connection each of its calls is repeated alone instead. */
+  /**
+   * Set for a batch of the combiner. If its pooled connection was already closed, it is not sent
+   * again. Each of its calls is repeated alone instead.
+   */
   readonly isBatch?: boolean;
 }
 
-/** The limits of a short call, in which a dead idle connection must not use up all the time. */
+/**
+ * The limits of a short call that may take `ms`. An attempt gets only half of that, so that a dead
+ * pooled connection leaves time for a retry.
+ */
 export function withRoomForRetry(ms: number): CallLimits {
   return { deadline: steadyNow() + ms, attemptMaxMs: Math.ceil(ms / 2) };
 }
 
-/** An attempt that has ended. Its server has been judged. */
+/** An attempt that has ended. `Failover` has already been told of its outcome. */
 export type Tried<T> = { server: Server; credential: string; answer: Answer<T> | AttemptFailure };
 
 export class Transport {
@@ -88,8 +107,9 @@ export class Transport {
   readonly #credential: Credential;
   readonly #log: Logger;
   /**
-   * Whether any attempt has ended otherwise than by a lasting failure. A wait is silent, so a
-   * standby may have reached Leasehold without an answer.
+   * Whether any attempt has ended in another way than with a lasting failure, so that the
+   * configured servers may be Leasehold. It does not require an answer, because a client that has
+   * only ever waited for a lock may have reached Leasehold without getting one.
    */
   #isAddressPlausible = false;
 
@@ -137,7 +157,7 @@ export class Transport {
     }
   }
 
-  /** Makes one attempt for the keeper, which times its retries itself. */
+  /** Makes one attempt for the keeper, which renews the locks and times its retries itself. */
   async callOnce<T>(request: ApiRequest<T>, limits: AttemptLimits<Error>): Promise<T> {
     const { timeoutMs, signal } = limits;
     const server = this.#failover.current;
@@ -149,7 +169,7 @@ export class Transport {
     }
   }
 
-  /** Makes the first attempt of several calls. It never retries, because each call does so. */
+  /** Sends a batch of the combiner once. Each of its calls makes its own retries afterwards. */
   attemptBatch<T>(call: Call<T>): Promise<Tried<T>> {
     const timeoutMs = this.#failover.servers.length === 1 ? ATTEMPT_MAX_MS : ATTEMPT_FIRST_MS;
     return this.#ask(this.#failover.current, { ...call, isBatch: true }, timeoutMs);
@@ -163,6 +183,10 @@ export class Transport {
     return await this.#conclude(await this.#ask(server, call, timeoutMs));
   }
 
+  /**
+   * Returns the value of an attempt. Throws an AttemptFailure if the call should be retried, and
+   * the application's error if the refusal is final.
+   */
   async #conclude<T>({ credential, answer }: Tried<T>): Promise<T> {
     if (answer instanceof AttemptFailure) throw answer;
     if (answer.isOk) return answer.value;
@@ -173,13 +197,18 @@ export class Transport {
     throw refusalError(status, problem);
   }
 
-  /** Gets one checked answer within `ms`, and notes what it shows about the server. */
+  /**
+   * Sends the request, with `ms` as its timeout, and tells `Failover` what the outcome shows about
+   * the server. If a pooled connection turns out to be closed, it tries once more on a new
+   * connection, because that failure says nothing about the server.
+   */
   async #ask<T>(server: Server, call: Call<T>, ms: number, mayRedial = true): Promise<Tried<T>> {
     call.signal?.throwIfAborted();
     const credential = this.#credential.current();
     const request = call.request();
     const correlationId = randomUUID();
-    // An earlier start of the validity is safe, and a later one is not.
+    // A grant's validity counts from this time, so the clock is read before the request is sent.
+    // With a later reading, the client could rely on a lock that has expired in the service.
     const sent = now();
     const exchange = server.send(toHttp(request, call, ms, credential, correlationId));
     this.#probers.get(server)?.watch(exchange, Boolean(request.waitMs));
@@ -208,18 +237,25 @@ export class Transport {
     }
   }
 
-  /** The server is judged at the time-out. How the exchange ends after that is old news. */
+  /**
+   * Lets an exchange stay open after its timeout, because a late answer still renews the locks. The
+   * server counts as failed at the timeout, so a late failure is not counted again.
+   */
   #outlastTimeout(server: Server, exchange: Exchange, limits: AttemptLimits<Error>): void {
     exchange.outlastTimeout((timeout) => {
       exchange.avoidAddress();
-      // Where handshakes are slow, those that have succeeded spare later attempts theirs.
+      // If this attempt is still connecting, the other connections are kept. Handshakes may just be
+      // slow, and each connection that has got through one saves a later attempt that time.
       if (!exchange.isConnecting) server.dropConnections();
       this.#failover.noteFailure(server, timeout.message);
       limits.onOverdue(unavailable(server.url, timeout));
     });
   }
 
-  /** The other connections may lead to the same dead node, while a new one reaches another. */
+  /**
+   * Turns away from a server that has failed. Its connections are dropped, because they may all
+   * lead to the same dead node, while a new connection may reach another.
+   */
   #avoid(server: Server, exchange: Exchange, why: string): void {
     exchange.closeConnection();
     if (exchange.isOverdue) return;

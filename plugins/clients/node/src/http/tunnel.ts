@@ -1,4 +1,5 @@
-// TLS connections through a proxy's CONNECT.
+// An HTTPS agent that reaches its server through an HTTP proxy. For each connection it asks the
+// proxy for a tunnel with CONNECT, and then runs TLS through that tunnel.
 
 import { once } from "node:events";
 import http from "node:http";
@@ -9,10 +10,13 @@ import { urlToHttpOptions } from "node:url";
 import { AttemptFailure, kindOfStatus, ProxyLoginRefused } from "./failure.js";
 import type { HttpProxy } from "./settings.js";
 
-/** An agent gets the options of the request that it connects for, but not its `signal`. */
+/** The options of a request, which Node.js passes on to the agent that opens its connection. */
 export interface DialOptions extends https.RequestOptions {
   autoSelectFamily?: boolean;
-  /** Gets the CONNECT request, in order to end it together with its own. */
+  /**
+   * Called with the CONNECT request, so that the sender can destroy it if its own request is
+   * aborted. The agent cannot do that itself, because it is not given the request's `signal`.
+   */
   onTunnel?: (connect: http.ClientRequest) => void;
 }
 

@@ -1,22 +1,34 @@
-// Bounds the connections of the acquires that go alone, so that a burst does not use up the
-// application's file descriptors. See docs/client-design.md#turns.
+// A first-come, first-served semaphore that bounds the connections of acquires, so that a burst
+// does not use up the application's file descriptors.
+//
+// An acquire that is sent as a request of its own, and not in a batch, first takes a turn, and
+// gives it back when that attempt ends. acquisition.ts has the exception for acquires that wait for
+// a held lock. See docs/client-design.md#turns.
 
 import { steadyNow } from "../clock.js";
 import { startTimer } from "../timers.js";
 import { AttemptFailure } from "./failure.js";
 
 const TURNS_MAX = 64;
-/** Acquires that turn out to wait keep their turns, and must leave the other turns free. */
+/**
+ * An acquire is sent with its wait only if at most this many turns are taken, because it keeps its
+ * turn while it waits. The other turns stay available for acquires of free locks.
+ */
 export const WAITING_TURNS_MAX = 32;
 
 export class Turns {
   #taken = 0;
   /** The functions that wake the acquires without a turn, in the order of their arrival. */
   readonly #queue = new Set<() => void>();
-  /** It also yields what is added later. A new iterator would step over all deleted entries. */
+  /**
+   * One iterator for the queue's whole life, which also yields what is added later. A new iterator
+   * for each turn would have to step over the entries that were deleted before.
+   */
   readonly #front = this.#queue.values();
 
-  /** Returns how many turns are taken, counting the caller's. */
+  /**
+   * Waits for a turn until the deadline. Returns how many turns are taken, counting the caller's.
+   */
   async take(deadline: number, signal: AbortSignal): Promise<number> {
     signal.throwIfAborted();
     if (this.#taken < TURNS_MAX) return (this.#taken += 1);
@@ -28,7 +40,8 @@ export class Turns {
     await woken;
     stopTimer();
     signal.removeEventListener("abort", wake);
-    // Only `giveBack` takes a caller out of the queue, and it hands its turn over.
+    // If the entry is gone, `giveBack` has removed it and has handed its turn to this caller.
+    // Otherwise the timer or the signal has ended the wait.
     if (!this.#queue.delete(wake)) return TURNS_MAX;
     signal.throwIfAborted();
     throw new AttemptFailure("timeout", `${TURNS_MAX} earlier acquires are still unanswered`);
