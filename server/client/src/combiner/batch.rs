@@ -1,16 +1,16 @@
 //! Sends queued calls as one request to `/v1/batch`, and gives each caller its own result.
 //!
-//! Each call is represented by a `Seat`, which has the call's JSON body and a channel to its
-//! caller. A caller gets either the outcome that a request of its own would have had, or the
-//! message to *go alone*, which means to send such a request. Dropping a seat also makes its call
-//! go alone.
+//! Each call is represented by its entry, a `QueuedCall`, which has the call's JSON body and a
+//! channel to its caller. A caller gets either the outcome that a request of its own would have
+//! had, or the message to *go alone*, which means to send such a request. Dropping an entry also
+//! makes its call go alone.
 //!
 //! Before the batch is sent, `queue` has added one to each call's `sent` count, which tells a
 //! cancelled acquire that it may have left a grant behind. This file subtracts that one again
 //! wherever the call certainly had no effect.
 
 use super::Told;
-use super::queue::{BatchEnd, OpenBatch, Seat};
+use super::queue::{BatchEnd, OpenBatch, QueuedCall};
 use crate::call::{Call, Done, Repeat, timeout_ms};
 use crate::client::Client;
 use crate::failure::Failure;
@@ -47,17 +47,17 @@ struct Outcome<'a> {
 impl OpenBatch {
     /// Sends the batch and delivers its results. `_open` is dropped at the end, which tells
     /// cancelled acquires to repeat their withdrawal.
-    pub(super) async fn send_batch(self, seats: Vec<Seat>, _open: watch::Sender<()>) {
+    pub(super) async fn send_batch(self, entries: Vec<QueuedCall>, _open: watch::Sender<()>) {
         let client = self.client.clone();
         let Some(combiner) = client.combiner_for(self.verb) else { return };
         let mut batch = Call::new(Method::POST, "/v1/batch".to_owned(), Repeat::Freely)
-            .body("application/json", body_of(&seats));
+            .body("application/json", body_of(&entries));
         let status = Arc::clone(batch.last_status.insert(Arc::default()));
         let choice = client.inner.servers.choice();
         let limit = match self.verb {
             // Keep a batch of renewals open for long, because a late response still renews the
             // locks.
-            Verb::Renew => seats.iter().map(|seat| seat.timeout).max().unwrap_or_default(),
+            Verb::Renew => entries.iter().map(|entry| entry.timeout).max().unwrap_or_default(),
             _ => client.repeatable_limit(0),
         };
         let begun = Instant::now();
@@ -66,7 +66,7 @@ impl OpenBatch {
 
         let results = answered.as_ref().ok().and_then(|done| {
             let results = done.parse::<Results<'_>>().ok()?.results;
-            (results.len() == seats.len()).then_some((done, results))
+            (results.len() == entries.len()).then_some((done, results))
         });
         let end = match results {
             Some(_) => BatchEnd::Results,
@@ -77,37 +77,37 @@ impl OpenBatch {
         // The batch counts as open no longer, so the next one may be sent.
         drop(self);
         if end == BatchEnd::Refused {
-            // Dropping the seats makes each call go alone. The calls still count as sent, in case a
-            // gateway has refused the batch after passing it on.
+            // Dropping the entries makes each call go alone. The calls still count as sent, in case
+            // a gateway has refused the batch after passing it on.
             return;
         }
         let Some((done, results)) = results else {
             let failure = answered.err().unwrap_or_else(Failure::of_other_request);
             client.judge_attempt(choice, begun, limit, Some(&failure));
-            return seats.into_iter().for_each(|seat| fail(seat, &failure));
+            return entries.into_iter().for_each(|entry| fail(entry, &failure));
         };
-        let deliver = |(seat, result)| client.deliver(seat, result, done);
-        let told: Vec<_> = seats.iter().zip(results).map(deliver).collect();
+        let deliver = |(entry, result)| client.deliver(entry, result, done);
+        let told: Vec<_> = entries.iter().zip(results).map(deliver).collect();
         let fault = told.iter().find_map(|told| match told {
             Told::Shared(Err(failure)) => failure.server_fault().map(|_| failure),
             _ => None,
         });
         client.judge_attempt(choice, begun, limit, fault);
-        for (seat, told) in seats.into_iter().zip(told) {
-            drop(seat.tell.send(told));
+        for (entry, told) in entries.into_iter().zip(told) {
+            drop(entry.tell.send(told));
         }
     }
 }
 
 impl Client {
     /// Converts one result into the outcome that the call would have had as a request of its own.
-    fn deliver(&self, seat: &Seat, result: Outcome<'_>, answer: &Done) -> Told {
+    fn deliver(&self, entry: &QueuedCall, result: Outcome<'_>, answer: &Done) -> Told {
         result.warnings.iter().for_each(|warning| self.inner.transport.warn_once(warning));
         if result.status == BatchResult::CONTINUE_ALONE {
             if result.held {
-                self.inner.turns.mark_held(seat.lock_call.lock);
+                self.inner.turns.mark_held(entry.lock_call.lock);
             }
-            seat.sent.add(-1);
+            entry.sent.add(-1);
             return Told::GoAlone(None);
         }
         let body = answer.body.slice_ref(result.body.map_or("", RawValue::get).as_bytes());
@@ -118,7 +118,7 @@ impl Client {
         }
         let failure = Failure::of_answer(status, &HeaderMap::new(), &body);
         if failure.leaves_nothing() {
-            seat.sent.add(-1);
+            entry.sent.add(-1);
         }
         Told::Shared(Err(failure))
     }
@@ -126,17 +126,17 @@ impl Client {
 
 /// Builds the batch's JSON without parsing the calls' bodies: it replaces the opening brace of each
 /// body with a brace and the fields `op` and `timeout_ms`.
-fn body_of(seats: &[Seat]) -> Vec<u8> {
+fn body_of(entries: &[QueuedCall]) -> Vec<u8> {
     let mut body = br#"{"independent":true,"operations":["#.to_vec();
-    for seat in seats {
-        body.extend_from_slice(match seat.lock_call.verb {
+    for entry in entries {
+        body.extend_from_slice(match entry.lock_call.verb {
             Verb::Acquire => br#"{"op":"acquire","timeout_ms":"#,
             Verb::Renew => br#"{"op":"renew","timeout_ms":"#,
             Verb::Release => br#"{"op":"release","timeout_ms":"#,
         });
-        _ = serde_json::to_writer(&mut body, &timeout_ms(seat.timeout));
+        _ = serde_json::to_writer(&mut body, &timeout_ms(entry.timeout));
         body.push(b',');
-        body.extend_from_slice(&seat.body[1..]);
+        body.extend_from_slice(&entry.body[1..]);
         body.push(b',');
     }
     body.pop();
@@ -158,13 +158,13 @@ fn is_refused(answered: &Result<Done, Failure>, status: u16) -> bool {
 }
 
 /// Tells one call that its whole batch has failed.
-fn fail(seat: Seat, failure: &Failure) {
+fn fail(entry: QueuedCall, failure: &Failure) {
     if failure.leaves_nothing() || failure.was_not_sent() {
-        seat.sent.add(-1);
+        entry.sent.add(-1);
     }
     // A release goes alone instead, because a node that is full or stopping rejects batches but
     // still serves releases.
-    if !seat.is_release() {
-        drop(seat.tell.send(Told::Shared(Err(failure.clone()))));
+    if !entry.is_release() {
+        drop(entry.tell.send(Told::Shared(Err(failure.clone()))));
     }
 }

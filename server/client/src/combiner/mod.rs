@@ -6,10 +6,11 @@
 //! alone* if it is sent as a request of its own.
 //!
 //! A call goes alone at once if no other lock has a call under way, so a single caller gets no
-//! added latency. Otherwise it takes a `Seat`, an entry in the combiner's queue, and waits to be
-//! told its result. The queue is flushed while fewer than two requests are *young*: in flight, and
-//! sent less than `LINGER` ago. So the node works on one request while the client gathers the next.
-//! `queue` decides which calls share a request, and `batch` sends them and delivers the results.
+//! added latency. Otherwise it gets an entry in the combiner's queue, a `QueuedCall`, and waits to
+//! be told its result. The queue is flushed while fewer than two requests are *young*: in flight,
+//! and sent less than `LINGER` ago. So the node works on one request while the client gathers the
+//! next. `queue` decides which calls share a request, and `batch` sends them and delivers the
+//! results.
 //!
 //! Combining changes only how a first attempt travels. Its result is read like the response to a
 //! request of its own, and everything after it goes alone: retries, a wait for the lock, and the
@@ -81,7 +82,7 @@ impl Client {
         let (_, announced) = call.times(attempt_limit, left);
         let (mut under_way, entered) = combiner.enter(call, lock_call, may_share, announced);
         let told = match entered {
-            Entered::Seated(told) => told,
+            Entered::Queued(told) => told,
             Entered::Alone => return Travel::Alone(Some(under_way)),
             Entered::Following(released) => {
                 // Let the earlier call for this lock go first.
@@ -109,7 +110,7 @@ impl Client {
     }
 
     /// Waits for the call's message, and meanwhile flushes the queue whenever another request may
-    /// be sent. If the call's seat is dropped without a message, the call goes alone.
+    /// be sent. If the call's entry is dropped without a message, the call goes alone.
     async fn flush_until_told(
         &self,
         combiner: &Combiner,

@@ -1,15 +1,15 @@
 //! The combiner's queue: decides which concurrent calls share a request, and when it is sent.
 //!
 //! A *call* is one acquire, release or renewal. It either *goes alone*, as a request of its own, or
-//! takes a `Seat` in the queue. A *flush* takes calls from the queue and sends them as one request,
-//! a *batch*, which is *open* (in flight) until it is answered.
+//! gets an entry in the queue, a `QueuedCall`. A *flush* takes calls from the queue and sends them
+//! as one request, a *batch*, which is *open* (in flight) until it is answered.
 //!
 //! A request from the queue is *young* until it is answered or `LINGER` old. The queue is flushed
 //! only while fewer than `YOUNG_MAX` requests are young. So calls gather while the node is busy,
 //! and batches grow with the load, but a stuck request delays later calls by `LINGER` at most.
 //!
-//! Only the first of several concurrent calls for the same lock can have a seat. A later call takes
-//! that first call out of the queue and follows it, so that the queue does not reorder them.
+//! Only the first of several concurrent calls for the same lock can have an entry. A later call
+//! takes that first call out of the queue and follows it, so that the queue does not reorder them.
 //!
 //! A gateway may not let batches pass. The combiner then *pauses*: for a while, all calls go alone.
 //!
@@ -72,7 +72,7 @@ pub(crate) struct Combiner {
 #[derive(Default)]
 struct State {
     /// The queued calls. Releases come first, because other clients may be waiting for their locks.
-    queue: Vec<Seat>,
+    queue: Vec<QueuedCall>,
     /// The number of each young request and when it was sent, oldest first.
     young: Vec<(u64, Instant)>,
     /// The number of each open batch, and how many calls it carries.
@@ -95,13 +95,13 @@ struct State {
 struct Busy {
     calls: usize,
     /// Whether the first of these calls is a release that went through the queue.
-    has_seated_release: bool,
+    has_queued_release: bool,
     /// One sender for each acquire that waits for that release. Dropping the senders wakes them.
     followers: Vec<oneshot::Sender<()>>,
 }
 
-/// A call in the queue or in a batch. Dropping the seat tells its caller to go alone.
-pub(super) struct Seat {
+/// A call in the queue or in a batch. Dropping the entry tells its caller to go alone.
+pub(super) struct QueuedCall {
     pub(super) lock_call: LockCall,
     pub(super) body: Bytes,
     /// The timeout that the service is given for this call.
@@ -114,7 +114,7 @@ pub(super) struct Seat {
 /// What the combiner has decided for a new call.
 pub(super) enum Entered {
     /// The call is queued, and its caller waits for a message on this receiver.
-    Seated(oneshot::Receiver<Told>),
+    Queued(oneshot::Receiver<Told>),
     /// The call goes alone at once.
     Alone,
     /// The call goes alone, but only after an earlier call for the same lock, which the queue has
@@ -127,8 +127,8 @@ pub(super) enum Entered {
 pub(crate) struct UnderWay<'a> {
     combiner: &'a Combiner,
     lock: u64,
-    has_had_seat: bool,
-    /// Set once the caller has its message. Its seat has then left the queue, so `drop` need not
+    was_queued: bool,
+    /// Set once the caller has its message. Its entry has then left the queue, so `drop` need not
     /// search a queue that may be long.
     pub(super) was_told: bool,
     /// The number of its young request, if the call was the only one of a flush and so goes alone.
@@ -155,17 +155,17 @@ pub(super) enum BatchEnd {
     Failed,
 }
 
-impl Seat {
+impl QueuedCall {
     pub(super) fn is_release(&self) -> bool {
         self.lock_call.verb == Verb::Release
     }
 }
 
 impl State {
-    /// Drops the seat of the queued call for this lock, so that the call goes alone. Returns
+    /// Drops the entry of the queued call for this lock, so that the call goes alone. Returns
     /// whether there was such a call.
     fn go_alone(&mut self, lock: u64) -> bool {
-        let at = self.queue.iter().position(|seat| seat.lock_call.lock == lock);
+        let at = self.queue.iter().position(|entry| entry.lock_call.lock == lock);
         at.map(|at| self.queue.remove(at)).is_some()
     }
 
@@ -174,7 +174,7 @@ impl State {
     }
 
     /// Takes the calls of the next request out of the queue.
-    fn next_request(&mut self) -> Vec<Seat> {
+    fn next_request(&mut self) -> Vec<QueuedCall> {
         let in_batches: usize = self.open_batches.iter().map(|(_, calls)| calls).sum();
         // Take at most half of all calls, so that the two requests in flight are equally large.
         // Otherwise the client and the node would take turns waiting for each other.
@@ -182,7 +182,7 @@ impl State {
         let may_leave = if self.open_batches.len() < CONNECTIONS_MAX {
             self.queue.len()
         } else {
-            self.queue.partition_point(|seat| seat.lock_call.verb != Verb::Acquire)
+            self.queue.partition_point(|entry| entry.lock_call.verb != Verb::Acquire)
         };
         self.queue.drain(..half.clamp(OPERATIONS_MIN, OPERATIONS_MAX).min(may_leave)).collect()
     }
@@ -193,7 +193,7 @@ impl Combiner {
         Self { is_for_renewals: true, ..Self::default() }
     }
 
-    /// Registers a call, and gives it a seat unless it must go alone.
+    /// Registers a call, and gives it an entry unless it must go alone.
     pub(super) fn enter(
         &self,
         call: &Call,
@@ -203,7 +203,7 @@ impl Combiner {
     ) -> (UnderWay<'_>, Entered) {
         let lock = lock_call.lock;
         let mut under_way =
-            UnderWay { combiner: self, lock, has_had_seat: false, was_told: false, request: None };
+            UnderWay { combiner: self, lock, was_queued: false, was_told: false, request: None };
         let state = &mut *self.state.lock();
         let has_company = state.busy.len() + 1 >= COMPANY_MIN;
         let may_share = may_share && has_company && !state.is_paused();
@@ -211,7 +211,7 @@ impl Combiner {
         busy.calls += 1;
         if busy.calls > 1 {
             let mut released = None;
-            if busy.has_seated_release && lock_call.verb != Verb::Release {
+            if busy.has_queued_release && lock_call.verb != Verb::Release {
                 let (sender, receiver) = oneshot::channel();
                 busy.followers.push(sender);
                 released = Some(receiver);
@@ -223,16 +223,18 @@ impl Combiner {
         if !may_share {
             return (under_way, Entered::Alone);
         }
-        busy.has_seated_release = lock_call.verb == Verb::Release;
-        under_way.has_had_seat = true;
+        busy.has_queued_release = lock_call.verb == Verb::Release;
+        under_way.was_queued = true;
         let at = match lock_call.verb {
-            Verb::Release => state.queue.partition_point(Seat::is_release),
+            Verb::Release => state.queue.partition_point(QueuedCall::is_release),
             _ => state.queue.len(),
         };
         let (tell, told) = oneshot::channel();
         let sent = Arc::clone(&call.sent);
-        state.queue.insert(at, Seat { lock_call, body: call.body.clone(), timeout, sent, tell });
-        (under_way, Entered::Seated(told))
+        state
+            .queue
+            .insert(at, QueuedCall { lock_call, body: call.body.clone(), timeout, sent, tell });
+        (under_way, Entered::Queued(told))
     }
 
     /// Sends requests from the queue for as long as the limits allow. Returns when to flush again,
@@ -254,36 +256,36 @@ impl Combiner {
             if state.young.len() >= YOUNG_MAX && state.queue.len() < OPERATIONS_MAX {
                 break Some(state.young[0].1 + linger);
             }
-            let mut seats = state.next_request();
-            if seats.is_empty() {
+            let mut entries = state.next_request();
+            if entries.is_empty() {
                 break Some(now + LOOK_AGAIN_AFTER);
             }
             state.last_number += 1;
             let number = state.last_number;
             state.young.push((number, now));
-            if seats.len() == 1 {
+            if entries.len() == 1 {
                 // A batch of one would gain nothing, so the call goes alone. If its caller has just
                 // been cancelled, nobody ends this request, and it stays young until `linger` has
                 // passed.
-                drop(seats.remove(0).tell.send(Told::GoAlone(Some(number))));
+                drop(entries.remove(0).tell.send(Told::GoAlone(Some(number))));
                 continue;
             }
-            state.open_batches.push((number, seats.len()));
+            state.open_batches.push((number, entries.len()));
             // Mark the calls as sent while the state is locked. A caller that is cancelled then
             // either finds its call in the queue, or sees that the call needs a withdrawal.
             let (open, end) = watch::channel(());
-            for seat in &seats {
-                seat.sent.add(1);
-                *seat.sent.batch.lock() = Some(end.clone());
+            for entry in &entries {
+                entry.sent.add(1);
+                *entry.sent.batch.lock() = Some(end.clone());
             }
-            let verb = seats[0].lock_call.verb;
-            batches.push((OpenBatch { client: client.clone(), verb, number }, seats, open));
+            let verb = entries[0].lock_call.verb;
+            batches.push((OpenBatch { client: client.clone(), verb, number }, entries, open));
         };
         // Unlock before spawning. A runtime that has stopped drops a new task at once, and dropping
         // an `OpenBatch` locks the state, which would deadlock.
         drop(state);
-        for (batch, seats, open) in batches {
-            drop(tokio::spawn(batch.send_batch(seats, open)));
+        for (batch, entries, open) in batches {
+            drop(tokio::spawn(batch.send_batch(entries, open)));
         }
         room_at
     }
@@ -332,12 +334,12 @@ impl Drop for UnderWay<'_> {
             busy.calls -= 1;
             if busy.calls == 0 {
                 entry.remove();
-            } else if self.has_had_seat {
-                busy.has_seated_release = false;
+            } else if self.was_queued {
+                busy.has_queued_release = false;
                 busy.followers.clear();
             }
         }
-        if self.has_had_seat && !self.was_told {
+        if self.was_queued && !self.was_told {
             state.go_alone(self.lock);
         }
         drop(state);

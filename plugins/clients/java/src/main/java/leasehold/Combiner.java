@@ -19,7 +19,7 @@ import java.util.concurrent.CompletableFuture;
  * "goes alone" is sent as a request of its own instead. Only the event loop uses this class.
  * docs/client-design.md has the rules, which all clients share.
  *
- * <p>Each call has a {@link Seat}, its entry in the combiner. A call is queued only if it has
+ * <p>Each call has a {@link QueuedCall}, its entry in the combiner. A call is queued only if it has
  * company, which means that calls for other locks are under way. The queue is flushed while fewer
  * than {@link #YOUNG_MAX} requests from it are young: still in flight, and not yet
  * {@link #LINGER_MS} old. So calls gather while the node works, and a stuck request delays the
@@ -70,7 +70,7 @@ final class Combiner {
    * @param resumed hands the call back to the transport. It completes if the call must go alone,
    *     and fails if the call's attempt in the batch has failed.
    */
-  private record Seat<T>(
+  private record QueuedCall<T>(
       long number,
       Service.Source<T> source,
       Request<T> request,
@@ -139,10 +139,10 @@ final class Combiner {
   private final Limits limits;
 
   /** The queued calls. Releases come first, because others may be waiting for their locks. */
-  private final Set<Seat<?>> queue =
+  private final Set<QueuedCall<?>> queue =
       new TreeSet<>(
-          Comparator.comparing((Seat<?> seat) -> !seat.isRelease())
-              .thenComparingLong(Seat::number));
+          Comparator.comparing((QueuedCall<?> entry) -> !entry.isRelease())
+              .thenComparingLong(QueuedCall::number));
 
   /** Each future completes when its request is no longer young. */
   private final Set<CompletableFuture<Void>> young = new HashSet<>();
@@ -151,9 +151,9 @@ final class Combiner {
   private final Set<CompletableFuture<?>> openBatches = new HashSet<>();
 
   /** The calls under way by lock, the oldest first, and for each whether it has been queued. */
-  private final Map<String, Map<Seat<?>, Boolean>> busy = new HashMap<>();
+  private final Map<String, Map<QueuedCall<?>, Boolean>> busy = new HashMap<>();
 
-  private long seatsMade;
+  private long entriesMade;
   private long pausedUntilMs = Long.MIN_VALUE;
   private long nextPauseMs = PAUSE_FIRST_MS;
   private boolean hasBatchSucceeded;
@@ -164,46 +164,49 @@ final class Combiner {
     this.limits = limits;
   }
 
-  /** Queues a call, or lets it go alone. {@link Seat} explains {@code call} and {@code resumed}. */
+  /**
+   * Queues a call, or lets it go alone. {@link QueuedCall} explains {@code call} and {@code
+   * resumed}.
+   */
   <T> void enter(
       Service.Source<T> source,
       Request<T> request,
       long timeoutMs,
       CompletableFuture<Service.Answer<T>> call,
       CompletableFuture<Void> resumed) {
-    Seat<T> seat = new Seat<>(seatsMade++, source, request, timeoutMs, call, resumed);
-    var calls = busy.computeIfAbsent(seat.lock(), absent -> new LinkedHashMap<>());
-    boolean isQueued = calls.isEmpty() && mayJoinBatch(seat);
-    calls.put(seat, isQueued);
-    Futures.always(call, () -> leave(seat));
+    var entry = new QueuedCall<T>(entriesMade++, source, request, timeoutMs, call, resumed);
+    var calls = busy.computeIfAbsent(entry.lock(), absent -> new LinkedHashMap<>());
+    boolean isQueued = calls.isEmpty() && mayJoinBatch(entry);
+    calls.put(entry, isQueued);
+    Futures.always(call, () -> leave(entry));
     var first = calls.entrySet().iterator().next();
     if (isQueued) {
-      queue.add(seat);
+      queue.add(entry);
       // The flush is a new task, so that calls already waiting on the loop join the queue first.
       loop.execute(this::flush);
-    } else if (first.getKey() != seat && first.getValue()) {
-      follow(first.getKey(), seat);
+    } else if (first.getKey() != entry && first.getValue()) {
+      follow(first.getKey(), entry);
     } else {
-      seat.goAlone();
+      entry.goAlone();
     }
   }
 
-  private boolean mayJoinBatch(Seat<?> seat) {
+  private boolean mayJoinBatch(QueuedCall<?> entry) {
     return busy.size() >= limits.companyMin()
         && !isPaused()
-        && seat.source.mayBeBatched()
-        && seat.source.caller().headers().isEmpty()
+        && entry.source.mayBeBatched()
+        && entry.source.caller().headers().isEmpty()
         // For a lock that was just found held, a batch would only tell an acquire to go alone, and
         // the queue would delay a release for which somebody is waiting.
-        && !transport.wasFoundHeld(seat.lock())
-        && Json.write(seat.operation()).getBytes(UTF_8).length <= OPERATION_BYTES_MAX;
+        && !transport.wasFoundHeld(entry.lock())
+        && Json.write(entry.operation()).getBytes(UTF_8).length <= OPERATION_BYTES_MAX;
   }
 
   /**
    * Lets a later call for the same lock go alone, without overtaking the first call. The first call
    * was queued, and may already be in a batch.
    */
-  private void follow(Seat<?> first, Seat<?> later) {
+  private void follow(QueuedCall<?> first, QueuedCall<?> later) {
     if (queue.remove(first)) {
       first.goAlone();
     }
@@ -216,22 +219,22 @@ final class Combiner {
     }
   }
 
-  private void leave(Seat<?> seat) {
-    queue.remove(seat);
-    busy.get(seat.lock()).remove(seat);
-    busy.remove(seat.lock(), Map.of());
+  private void leave(QueuedCall<?> entry) {
+    queue.remove(entry);
+    busy.get(entry.lock()).remove(entry);
+    busy.remove(entry.lock(), Map.of());
   }
 
   private void flush() {
     young.removeIf(CompletableFuture::isDone);
     openBatches.removeIf(CompletableFuture::isDone);
     while (!queue.isEmpty() && (young.size() < YOUNG_MAX || queue.size() >= OPERATIONS_MAX)) {
-      List<Seat<?>> seats = nextSeats();
-      if (seats.isEmpty()) {
+      List<QueuedCall<?>> entries = nextEntries();
+      if (entries.isEmpty()) {
         return;
       }
-      seats.forEach(queue::remove);
-      var answeredOrOld = loop.doneOrLate(send(seats), limits.lingerMs());
+      entries.forEach(queue::remove);
+      var answeredOrOld = loop.doneOrLate(send(entries), limits.lingerMs());
       young.add(answeredOrOld);
       Futures.always(answeredOrOld, () -> loop.execute(this::flush));
     }
@@ -242,53 +245,54 @@ final class Combiner {
    * send half of the calls, but a request through HttpClient costs too much for that. While the
    * batches in flight are at their limit, only releases leave the queue.
    */
-  private List<Seat<?>> nextSeats() {
+  private List<QueuedCall<?>> nextEntries() {
     boolean hasConnection = openBatches.size() < limits.connectionsMax();
     return queue.stream()
-        .takeWhile(seat -> hasConnection || seat.isRelease())
+        .takeWhile(entry -> hasConnection || entry.isRelease())
         .limit(OPERATIONS_MAX)
         .toList();
   }
 
   /** Sends the calls as a batch, or a single call alone. The future ends when that request does. */
-  private CompletableFuture<?> send(List<Seat<?>> seats) {
-    if (seats.size() == 1) {
-      seats.get(0).goAlone();
-      return seats.get(0).call;
+  private CompletableFuture<?> send(List<QueuedCall<?>> entries) {
+    if (entries.size() == 1) {
+      entries.get(0).goAlone();
+      return entries.get(0).call;
     }
     // Leave out the calls that have gone alone or were cancelled. All others count as sent from
     // here on, so that a failed acquire is withdrawn.
-    List<Seat<?>> wanted =
-        seats.stream().filter(it -> !it.resumed.isDone() && it.source.beginSending()).toList();
+    List<QueuedCall<?>> wanted =
+        entries.stream().filter(it -> !it.resumed.isDone() && it.source.beginSending()).toList();
     return wanted.isEmpty() ? CompletableFuture.completedFuture(null) : sendBatch(wanted);
   }
 
   /** Sends a batch. It belongs to no caller, so one caller's cancellation cannot end it for all. */
-  private CompletableFuture<?> sendBatch(List<Seat<?>> seats) {
-    long timeoutMs = seats.stream().mapToLong(Seat::timeoutMs).max().orElseThrow();
-    var request = new Request.Independent(seats.stream().map(Seat::operation).toList());
+  private CompletableFuture<?> sendBatch(List<QueuedCall<?>> entries) {
+    long timeoutMs = entries.stream().mapToLong(QueuedCall::timeoutMs).max().orElseThrow();
+    var request = new Request.Independent(entries.stream().map(QueuedCall::operation).toList());
     var attempt = transport.newAttempt(request, timeoutMs);
     var batch = attempt.start();
     openBatches.add(batch);
-    for (Seat<?> seat : seats) {
-      seat.source.onJoinedBatch(batch);
+    for (QueuedCall<?> entry : entries) {
+      entry.source.onJoinedBatch(batch);
       // The batch has the longest timeout of its calls. A release with a shorter timeout goes alone
       // when that is over, or it would have no time for a retry. Releasing twice does no harm.
-      if (seat.isRelease() && seat.timeoutMs < timeoutMs) {
-        loop.unlessDone(batch, seat.timeoutMs, seat::goAlone);
+      if (entry.isRelease() && entry.timeoutMs < timeoutMs) {
+        loop.unlessDone(batch, entry.timeoutMs, entry::goAlone);
       }
     }
     return batch.whenComplete(
         (answer, error) -> {
           if (attempt.hasReachedNoNode(error)) {
-            seats.forEach(seat -> seat.source.onNotForwarded());
+            entries.forEach(entry -> entry.source.onNotForwarded());
           }
-          deliver(seats, answer, error);
+          deliver(entries, answer, error);
           loop.execute(this::flush);
         });
   }
 
-  private void deliver(List<Seat<?>> seats, Service.Answer<List<Json>> answer, Throwable error) {
+  private void deliver(
+      List<QueuedCall<?>> entries, Service.Answer<List<Json>> answer, Throwable error) {
     if (error != null) {
       // A gateway may fail every batch in a way that looks like an outage. So until one batch has
       // succeeded, any failure pauses the combiner.
@@ -296,26 +300,26 @@ final class Combiner {
         pause(nextPauseMs);
         nextPauseMs = Math.min(2 * nextPauseMs, Service.PAUSE_MAX_MS);
       }
-      seats.forEach(seat -> seat.onBatchFailure(error));
+      entries.forEach(entry -> entry.onBatchFailure(error));
     } else if (answer.value().isEmpty()) {
       // An answer without results means that the batch was refused.
       loop.log().debug("calls go alone for now: a node or a gateway does not combine them");
-      seats.forEach(Seat::goAlone);
+      entries.forEach(QueuedCall::goAlone);
       pause(Service.PAUSE_MAX_MS);
     } else {
       hasBatchSucceeded = true;
-      for (int index = 0; index < seats.size(); index++) {
+      for (int index = 0; index < entries.size(); index++) {
         if (answer.value().get(index).is("held")) {
-          transport.markHeld(seats.get(index).lock());
+          transport.markHeld(entries.get(index).lock());
         }
-        seats.get(index).onResult(answer.value().get(index), answer.sent());
+        entries.get(index).onResult(answer.value().get(index), answer.sent());
       }
     }
   }
 
   private void pause(long pauseMs) {
     pausedUntilMs = Moment.steadyMs() + pauseMs;
-    List.copyOf(queue).forEach(Seat::goAlone);
+    List.copyOf(queue).forEach(QueuedCall::goAlone);
     queue.clear();
   }
 
