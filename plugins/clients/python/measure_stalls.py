@@ -1,6 +1,9 @@
-"""Measures which stalls of the application a lock survives. Needs gevent and LEASEHOLD_SERVER.
+"""Measures how long the application can stall before its lock is lost.
 
-Each trial is a process that holds one lock. The stalls sleep in C, so trials can run side by side.
+The README's advice on choosing a TTL comes from this script. It needs gevent, and a node at
+LEASEHOLD_SERVER. Each trial is a child process that holds one lock and stalls in one of three ways:
+it holds the GIL, blocks gevent's only thread, or blocks an asyncio loop. The stalls sleep in C and
+use no CPU time, so many trials can run side by side.
 """
 
 import asyncio
@@ -17,21 +20,26 @@ from collections.abc import Callable
 from leasehold_client import Client, Guard, LockLost
 
 TTL = 4.0
+# The lengths of the stalls, as shares of the TTL.
 SHARES_OF_TTL = (0.05, 0.1, 0.15, 0.2, 0.25, 0.3, 0.4, 0.6, 0.7, 2.0)
-# When the stalls begin, as shares of the TTL. The last is the worst: just before a renewal.
+# When the first stall begins after the grant, as shares of the TTL. The last value is the worst
+# case, just before a renewal.
 STARTS = (0.0, 0.15, 0.29)
 OBJECTS = 5_000_000
 
 
 def hold_the_gil(seconds: float) -> None:
+    """Sleeps without letting other threads run: a call through PyDLL keeps the GIL."""
     ctypes.PyDLL(None).usleep(int(seconds * 1e6))
 
 
 def block_the_thread(seconds: float) -> None:
+    """Sleeps without the GIL, but also without yielding to other greenlets or tasks."""
     ctypes.CDLL(None).usleep(int(seconds * 1e6))
 
 
 STALLS = {"GIL": hold_the_gil, "gevent": block_the_thread, "asyncio": block_the_thread}
+# One stall, stalls back to back, or stalls back to back with `guard.check()` between them.
 PATTERNS = ("once", "repeated", "checked")
 
 
@@ -46,6 +54,7 @@ def work(guard: Guard, stall: Callable[[float], None], pattern: str, seconds: fl
 
 
 def is_kept(kind: str, pattern: str, share: float, start: float) -> bool:
+    """Runs one trial, and returns whether the lock has survived it."""
     if kind == "gevent":
         from gevent import monkey  # type: ignore[import-not-found, import-untyped, unused-ignore]
 
@@ -77,7 +86,8 @@ def measure(kind: str, pattern: str) -> list[int]:
     def begin(share: float, start: float) -> "subprocess.Popen[bytes]":
         command = [sys.executable, __file__, kind, pattern, str(share), str(start)]
         trial = subprocess.Popen(command, stdout=subprocess.PIPE, bufsize=0)
-        # Interpreters that all start at once would stall the trials that are running.
+        # We wait until this trial has started. Interpreters that all started at once would stall
+        # the trials that are running.
         assert trial.stdout
         trial.stdout.readline()
         return trial
@@ -87,6 +97,7 @@ def measure(kind: str, pattern: str) -> list[int]:
 
 
 def time_a_collection() -> float:
+    """Times a full garbage collection of a large heap, as an example of a real stall."""
     _heap = [[number] for number in range(OBJECTS)]
     return timeit.timeit(gc.collect, number=1)
 

@@ -1,4 +1,8 @@
-"""What `mypy --strict` must accept and refuse. It reports each `ignore` that hides no error."""
+"""Tests the client's type annotations. `mypy --strict` checks this file, and nothing runs it.
+
+A plain line must be accepted. A line with an `ignore` comment must be refused, because mypy reports
+each such comment that hides no error.
+"""
 
 from collections.abc import Callable
 from datetime import timedelta

@@ -1,7 +1,13 @@
-"""Pays into an account in HTTP storage behind a fence: PAYMENT_ID=ID pay.py STORAGE_URL AMOUNT
+"""Example: adds a payment to an account in HTTP storage, exactly once.
 
-A lock can be lost after the write. So that write stores the payment's id below the balance, and a
-second run adds nothing. A fence cannot stop a call to a provider: that needs docs/charge-once.md.
+Usage: `PAYMENT_ID=ID pay.py STORAGE_URL AMOUNT`
+
+The storage must be behind a *fence*, which refuses a request whose fencing token is lower than one
+that it has seen. So a process that has lost the lock cannot overwrite the next holder's work.
+
+The lock can also be lost after the write, and the caller then retries a payment that was made. So
+the account stores the ids of its payments, one per line below the balance, and a second run adds
+nothing. A fence cannot stop a call to a payment provider: see docs/charge-once.md for that.
 """
 
 import os

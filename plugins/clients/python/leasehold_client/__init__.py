@@ -1,4 +1,8 @@
-"""Locks with fencing tokens from a Leasehold service. Times are seconds or timedeltas."""
+"""The client of Leasehold, a lock service whose locks come with fencing tokens.
+
+Begin with `Client`. `Client.lock` returns a `Lock`, and acquiring that gives a `Guard`, which has
+the token and tells whether the lock is still held. All times are seconds or timedeltas.
+"""
 
 from ._client import Client
 from ._errors import Denied, LeaseholdError, LockLost, NotAcquired, Reentered, Unavailable

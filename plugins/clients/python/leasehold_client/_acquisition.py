@@ -1,4 +1,17 @@
-"""The rules of taking a lock, and of leaving nothing behind if that fails."""
+"""Acquires one lock, and cleans up if the acquire fails or its caller gives up.
+
+The transport already retries after network failures. This module repeats the acquire after a
+response that is not yet final: a long wait has to continue, the service has shed the request
+because of load, or the grant has too little time left. A good grant goes to the keeper, which
+renews the client's locks.
+
+An acquire is *in doubt* if the service may have queued or granted it without our knowledge, as
+after a timeout or a cancellation. The lock could then be held for nobody until its TTL ends. So a
+*clean-up* runs in the background: it withdraws the request id, or releases the grant if we have
+one. A clean-up that fails joins the *leftovers*, which are retried until the service answers.
+
+Functions that return `Steps` are generators that yield where they would block (see `_steps.py`).
+"""
 
 import contextlib
 import dataclasses
@@ -14,24 +27,32 @@ from ._requests import Acquire, CancelWait, Grant, GrantId, Release, Withdraw, n
 from ._steps import Flag, Steps, Wait
 from ._transport import NoSuchRoute, Service
 
-# Long enough to pass over a frozen server.
+# The timeout of a withdrawal, in seconds. It leaves time to try another server if one is frozen.
 CLEAN_UP = 2.5
-# Each takes a connection. Further clean-ups wait among the leftovers.
+# Each running clean-up needs a connection. Beyond this many, withdrawals go straight to the
+# leftovers, which send one at a time, so mass cancellations cannot open connections without limit.
 CLEAN_UPS_MAX = 2048
-# Spreads out callers that were turned away together.
+# The longest random delay before a repeat, so that callers that were refused together do not all
+# come back together.
 JITTER = 0.1
-# The advice for a full queue rests on the last holds, and one long hold makes it far too long.
+# The longest pause after the service has shed a request. For a full queue, the service estimates
+# `retry_after` from recent hold times. One long hold makes that far too long, and the caller would
+# sleep while the lock is free.
 SHED_PAUSE_MAX = 5.0
 
 
 class Acquisition:
+    """One acquire by the application, with its repeats and its clean-up."""
+
     def __init__(self, request: Acquire, service: Service, keeper: Keeper, timeout: float) -> None:
-        #: It is set when the steps of `run` are over.
+        #: Set when `run` has ended, with or without a grant.
         self.ended = Flag()
         self._request = request
         self._service = service
         self._keeper = keeper
         self._wait_ends = request.wait_ends or boot()
+        # The service would probably not decide an acquire with `permits` or `holding` in a batch,
+        # so such an acquire always gets a request of its own.
         is_plain = not request.options.permits and not request.holding
         headers = keeper.headers.for_caller()
         self._call = Call(
@@ -39,11 +60,14 @@ class Acquisition:
         )
         self._hold: Hold | None = None
         self._is_cleaning_up = False
-        # At a wrong address, repeats of the clean-up would be in vain, and hold up the shutdown.
+        # Whether the acquire has failed because of a wrong setting, such as the server's address.
+        # Retries of the clean-up would then fail too, and would only delay the shutdown.
         self._was_misdirected = False
+        # The grant that `_cancel_or_release` has obtained, and that must still be released.
         self._unwanted_grant: GrantId | None = None
 
     def run(self) -> Steps[Hold]:
+        """Acquires the lock and hands it to the keeper. Returns the keeper's record of the lock."""
         try:
             grant = yield from self._get_grant()
             options = self._request.options
@@ -64,7 +88,11 @@ class Acquisition:
         self._call.abort()
 
     def abandon(self) -> None:
-        """For a caller that is gone. A grant that has raced its cancellation is released."""
+        """Aborts and cleans up for a caller that will not take the result, as after a cancellation.
+
+        If the grant has arrived at the same moment, the clean-up releases it. A forked child does
+        nothing, because the acquire belongs to its parent.
+        """
         if not self._keeper.process.is_current:
             return
         self.abort()
@@ -72,6 +100,7 @@ class Acquisition:
             self._start_clean_up()
 
     def _get_grant(self) -> Steps[Grant]:
+        """Repeats the acquire until it has a grant with enough time left, or a final refusal."""
         while True:
             try:
                 grant = yield from self._service.call(self._request, self._call)
@@ -83,11 +112,12 @@ class Acquisition:
             else:
                 now = self._service.now()
                 if is_short_after_wait(grant, now):
+                    # The wait has used up much of the grant's validity. A repeat renews the grant.
                     retry_at = boot()
                 elif time_left(grant.validity, now) > 0:
                     return grant
                 else:
-                    # The validity has ended on the way. A repeat renews the grant.
+                    # The grant's validity ended before the response arrived. A repeat renews it.
                     retry_at = boot() + self._jitter()
             self._call.may_combine = False
             if retry_at >= self._call.deadline:
@@ -101,11 +131,14 @@ class Acquisition:
         """Returns when to ask again, or None if the refusal is final."""
         request = self._request
         if refusal.code == "grant_ended":
+            # This request id had a grant that ended before it reached us. The service would give
+            # the same answer to every repeat with that id.
             request.request_id = new_request_id()
             return boot() + self._jitter()
         is_cut_by_policy = "policy" in refusal.problem
         if refusal.code == "wait_timeout" and request.keeps_place and not is_cut_by_policy:
-            # The place in line outlives this part of the wait.
+            # A long wait is sent in parts, and only this part is over. The service keeps our place
+            # in its queue for the next part, so a clean-up would have to withdraw the request.
             self._call.is_in_doubt = True
             return boot()
         can_wait = boot() < self._wait_ends and not request.options.shed_early
@@ -118,6 +151,7 @@ class Acquisition:
         return self._keeper.process.random.uniform(0, JITTER)
 
     def _has_left_something(self) -> bool:
+        """Whether the service has, or may have, a grant or a queued request from this acquire."""
         return self._hold is not None or self._call.is_in_doubt
 
     def _start_clean_up(self) -> None:
@@ -126,6 +160,7 @@ class Acquisition:
             self._keeper.clean_ups.spawn(self._clean_up())
 
     def _clean_up(self) -> Steps[None]:
+        """Waits for `run` to end, and then releases its grant or withdraws its request."""
         yield Wait(boot() + CLEAN_UP, (self.ended,))
         yield from self._outlast_batch()
         if self._hold:
@@ -140,9 +175,11 @@ class Acquisition:
                 self._note_failed_withdrawal(error)
 
     def _outlast_batch(self) -> Steps[None]:
-        """Withdraws a request whose batch is still open, and waits for the end of that batch.
+        """If the acquire is in a batch that is in flight, withdraws it and waits for the batch.
 
-        The batch may arrive after this withdrawal, so only the one that follows is conclusive.
+        A batch is a request that several calls share, so one caller cannot cancel it. This early
+        withdrawal keeps the lock from being held while a slow batch is awaited. But the batch may
+        reach the service later, so `_clean_up` withdraws again once the batch has ended.
         """
         batch_ended = self._call.batch_ended
         if batch_ended is None or batch_ended.is_set:
@@ -154,6 +191,7 @@ class Acquisition:
         yield Wait(boot() + BATCH_WAIT_MAX, (batch_ended,))
 
     def _note_failed_withdrawal(self, error: Exception) -> None:
+        """Hands the withdrawal to the leftovers if a retry can help, and logs the outcome."""
         resource = self._request.options.resource
         if says_no_grant(error):
             log.debug("the request for %r has left no grant", resource)
@@ -167,7 +205,10 @@ class Acquisition:
         )
 
     def _withdraw(self, call: Call) -> Steps[None]:
-        """Each try asks anew, because a gateway's routes may have changed meanwhile."""
+        """Makes one try to undo the acquire, through `/v1/withdraw` or else `_cancel_or_release`.
+
+        We do not remember that the route was missing, because a gateway's routes can change.
+        """
         if self._unwanted_grant:
             yield from self._service.call(Release(self._unwanted_grant), call)
             return
@@ -177,18 +218,24 @@ class Acquisition:
         try:
             yield from self._service.call(withdraw, call)
         except NoSuchRoute:
-            # On a slow network, the other steps need all of the time.
+            # The fallback needs up to three requests. On a slow network it could not spare the time
+            # that the refused request has taken.
             call.deadline += boot() - began
             yield from self._cancel_or_release(call)
 
     def _cancel_or_release(self, call: Call) -> Steps[None]:
-        """Leaves the queue. If the request is not there, a repeat finds its grant, or makes one."""
+        """Undoes the acquire where a gateway does not pass `/v1/withdraw`.
+
+        It first takes the request out of the lock's queue. If the request was not there, it may
+        have been granted, and only a repeat of the acquire tells us the token to release. If there
+        was no grant and the lock is free, that repeat holds the lock for a moment.
+        """
         cancel = CancelWait(self._request.client_id, self._request.request_id)
         if (yield from self._service.call(cancel, call)):
             return
         repeat = dataclasses.replace(self._request, wait_ends=None, holding=())
         grant = yield from self._service.call(repeat, call)
         self._unwanted_grant = grant.id
-        # The repeat has renewed the grant, so its release gets a time of its own.
+        # The repeat has given the grant a whole TTL, so the release gets a fresh timeout.
         call.deadline = boot() + CLEAN_UP
         yield from self._service.call(Release(grant.id), call)

@@ -1,9 +1,15 @@
-"""Which `with` blocks the running code is inside, for certain.
+"""Tracks which locks' `with` blocks enclose the running code.
 
-A context variable alone would blame the innocent: a task inherits it, and a generator leaves it
-behind for whatever its thread does next. So a block counts only in the task that has entered it,
-and only while the frame of its `with` statement is on the stack. Each thread and each greenlet has
-a stack of its own. Only `current_guard`, which blames nobody, also looks at inherited blocks.
+`enclosing_guards` tells an acquire which locks its caller holds, so that a wait that would deadlock
+can be refused. `current_guard` lets the application find the guard (the handle of a held lock)
+without passing it around.
+
+The blocks are listed in a context variable, but that list alone would report deadlocks that do not
+exist. A new task inherits the list although it does not hold the locks, and a suspended generator
+leaves its block in the list while its thread does other work. So for `enclosing_guards` a block
+counts only in the *runner* (the thread or greenlet, and the asyncio task) that entered it, and only
+while the frame of its `with` statement is on the stack. `current_guard` refuses no acquire, so it
+also accepts inherited blocks.
 """
 
 import asyncio
@@ -24,7 +30,11 @@ _entered: ContextVar[tuple["Block", ...]] = ContextVar("leasehold_blocks", defau
 
 
 class Block:
-    """It is made in `__enter__` or `__aenter__`. The owner stands for the guard's client."""
+    """One `with` block of a guard. It must be created in `__enter__` or `__aenter__`.
+
+    `owner` identifies the guard's client. `frame` is the frame of the `with` statement, and becomes
+    None when the block ends, which also tells the contexts that have inherited the block.
+    """
 
     def __init__(self, guard: "Guard", owner: object) -> None:
         self.guard = guard
@@ -39,7 +49,7 @@ class Block:
 
 
 def enclosing_guards(owner: object) -> list["Guard"]:
-    """The innermost comes first."""
+    """The guards of this client's blocks that enclose the caller, innermost first."""
     blocks = [block for block in reversed(_entered.get()) if block.owner is owner]
     if not blocks:
         return []
@@ -49,7 +59,10 @@ def enclosing_guards(owner: object) -> list["Guard"]:
 
 
 def current_guard(owner: object, resource: str | None) -> "Guard | None":
-    """That of the innermost block, which may be in the task or thread that has started this one."""
+    """The guard of this client's innermost block, or of its innermost block for `resource`.
+
+    The block may be in the task or thread from which the caller has inherited its context.
+    """
     stack = _stack()
     runner = _current_runner()
     for block in reversed(_entered.get()):
@@ -58,13 +71,17 @@ def current_guard(owner: object, resource: str | None) -> "Guard | None":
         if block.frame in stack:
             return block.guard
         if block.runner != runner:
-            # Work that has outlived its block must not go on with the token of an outer one.
+            # The block is inherited. If it has ended, we look no further, because a task that has
+            # outlived its block must not continue with the token of an outer block.
             return block.guard if block.frame else None
     return None
 
 
 def _current_runner() -> tuple[int, int]:
-    """The thread or greenlet, and the task. A block that has ended must not keep them alive."""
+    """The ids of the running thread or greenlet, and of the running task.
+
+    We store ids so that a block that stays in some context does not keep a finished task alive.
+    """
     return threading.get_ident(), id(current_task())
 
 
@@ -81,15 +98,17 @@ def _open_blocks() -> tuple[Block, ...]:
 
 
 def _frame_of_statement(frame: FrameType | None) -> FrameType | None:
+    """Walks up the stack to the frame whose `with` statement is entering the block."""
     while frame and _enters_for_its_caller(frame):
         frame = frame.f_back
     return frame
 
 
 def _enters_for_its_caller(frame: FrameType) -> bool:
-    """That is an `__enter__`, or the generator of a `@contextmanager`.
+    """Whether the frame is an `__enter__`, an `__aenter__` or a `@contextmanager` generator.
 
-    An ExitStack does not count, since its caller may hand it to another thread or task.
+    The block of such a frame encloses the body of its caller's `with`. An ExitStack does not count,
+    because its caller may hand it to another thread or task.
     """
     if frame.f_code.co_flags & _GENERATOR:
         return frame.f_back is not None and frame.f_back.f_globals is vars(contextlib)
@@ -97,6 +116,7 @@ def _enters_for_its_caller(frame: FrameType) -> bool:
 
 
 def current_task() -> "asyncio.Task[object] | None":
+    """The running asyncio task, or None, also in a thread without an event loop."""
     try:
         return asyncio.current_task()
     except RuntimeError:

@@ -1,4 +1,9 @@
-"""What the attempts of one call share."""
+"""The state that all attempts of one call share.
+
+A *call* is one thing that the client wants from the service, such as an acquire. It consists of
+*attempts*, each of which is an HTTP request or one operation in a *batch*, a request that carries
+several calls. Times are seconds, and deadlines are on the clock `boot`.
+"""
 
 import math
 from dataclasses import dataclass, field
@@ -9,39 +14,48 @@ from ._errors import Unavailable
 from ._headers import Headers
 from ._steps import Flag, Steps, Wait
 
-# Even the last attempt before the deadline gets the time for a round trip.
+# The shortest timeout of an attempt, so that one that starts just before the call's deadline still
+# has time for a round trip.
 ATTEMPT_MIN = 0.05
-# The time-outs of a batch and of its connection end it sooner than this.
+# The longest wait for a batch that is in flight. It is only a safety net, because the timeouts for
+# connecting and for the response end a batch sooner.
 BATCH_WAIT_MAX = 15.0
 
 
 @dataclass(eq=False, repr=False)
 class Call:
-    """Another thread may abort it. It has no repr, which would show the values of its headers."""
+    """A call's deadline, headers and progress. Any thread may abort the call.
+
+    It has no generated repr, which would show header values that may be secrets.
+    """
 
     deadline: float = math.inf
-    #: The application's own.
+    #: The headers that the application adds, such as a trace context or a gateway's key.
     headers: Headers = field(default_factory=dict)
+    #: True for the keeper's requests, which do not wait for a DNS lookup if an address is known.
     is_renewal: bool = False
     #: Whether its next request may travel in a batch with those of other calls.
     may_combine: bool = False
-    #: True for an application's acquire, but not for the acquire that a withdrawal repeats.
+    #: Whether each attempt needs one of the limited *turns* that bound the connections of acquires
+    #: (see `_turns.py`). False for an acquire that is repeated only in order to undo it.
     takes_turns: bool = False
-    #: Whether it may wait in the service's queue, on a connection of its own, without a turn.
+    #: Whether the acquire needs no turn, because it may wait in the lock's queue for a long time.
     is_waiter: bool = False
-    #: It is set when its batch can no longer take effect for this call.
+    #: Set when the call's batch has ended, or the call has left the queue for batches unsent. None
+    #: if the call was never queued for a batch.
     batch_ended: Flag | None = None
-    #: Whether an attempt may have taken effect.
+    #: Whether an attempt may have taken effect. A failed acquire must then be withdrawn.
     is_in_doubt: bool = False
-    #: Lets its connections wait beyond their time-outs.
+    #: If set, the connection asks this function at a timeout whether to keep waiting.
     keeps_waiting: KeepsWaiting | None = None
-    #: Whether such a time-out has passed. The server has been left for it then.
+    #: Whether the attempt has timed out and is kept open by `keeps_waiting`. The client has then
+    #: counted the server as failed already, and must not do so again when the attempt ends.
     is_overdue: bool = False
     aborted: Flag = field(default_factory=Flag)
     _connection: Connection | None = None
 
     def limit(self, timeout: float) -> float:
-        """Shortens a time-out to what the deadline leaves."""
+        """Shortens a timeout to the time until the deadline, or to `ATTEMPT_MIN` at the least."""
         return min(timeout, max(self.deadline - boot(), ATTEMPT_MIN))
 
     def abort(self) -> None:
@@ -49,15 +63,19 @@ class Call:
         self.hang_up()
 
     def check(self) -> None:
-        # A caller that has cancelled is gone, so this error is seen only after a shutdown.
+        """Raises Unavailable if the call was aborted."""
+        # The message names only the shutdown, because after any other abort the application does
+        # not get this error: the caller has been cancelled, or gets LockLost instead.
         if self.aborted.is_set:
             raise Unavailable("the client is shut down")
 
     def sleep_until(self, deadline: float, *flags: Flag) -> Steps[None]:
+        """Waits for the deadline or one of the flags. Raises Unavailable if the call is aborted."""
         yield Wait(deadline, (self.aborted, *flags))
         self.check()
 
     def attach(self, connection: Connection) -> None:
+        """Registers the connection of the present attempt, so that `hang_up` can end it."""
         self._connection = connection
         connection.keeps_waiting = self.keeps_waiting
         self.check()
@@ -68,6 +86,6 @@ class Call:
         self._connection = None
 
     def hang_up(self) -> None:
-        """Ends the present attempt."""
+        """Makes the present attempt time out at once. Unlike `abort`, it allows a retry."""
         if connection := self._connection:
             connection.hang_up()

@@ -1,4 +1,9 @@
-"""How a loss stops an `async with` block."""
+"""Stops an `async with` block whose lock is lost, by cancelling its asyncio task.
+
+At the end of the block, the guard asks `disarm` whether the loss was the only reason for the
+cancellation. If so, it raises LockLost in place of CancelledError. A cancellation by anybody else,
+such as `asyncio.timeout`, must reach its owner unchanged.
+"""
 
 import asyncio
 import contextlib
@@ -10,7 +15,7 @@ from ._keeper import Hold
 
 
 class CancelOnLoss:
-    """Cancels the current task when a lock is lost, and can tell that from other causes."""
+    """Cancels the current task when one of the locks is lost. A `Hold` is one held lock."""
 
     def __init__(self, holds: Sequence[Hold]) -> None:
         self._loop = asyncio.get_running_loop()
@@ -21,6 +26,7 @@ class CancelOnLoss:
             hold.over.listen(partial(self._cancel_soon, hold))
 
     def _cancel_soon(self, hold: Hold) -> None:
+        """Runs on any thread when the lock is lost or released, and passes a loss to the loop."""
         if not hold.renewal.loss:
             return
         # A loop that is closed has no task to cancel.
@@ -32,7 +38,10 @@ class CancelOnLoss:
             self._has_cancelled = self._task.cancel()
 
     def disarm(self) -> bool:
-        """Returns whether the task was cancelled for the loss, and for nothing else."""
+        """Prevents later cancellations. Returns whether the loss alone has cancelled the task.
+
+        Python 3.10 does not count cancellations, so there we cannot notice a second cause.
+        """
         task = self._task
         self._task = None
         if task and self._has_cancelled and sys.version_info >= (3, 11):
@@ -41,7 +50,7 @@ class CancelOnLoss:
 
 
 def cancellations() -> int:
-    """How many are pending for the current task. Python 3.10 does not count them."""
+    """How many cancellations of the current task are pending. Always 0 in Python 3.10."""
     task = asyncio.current_task()
     if task and sys.version_info >= (3, 11):
         return task.cancelling()

@@ -1,4 +1,12 @@
-"""The client."""
+"""`Client`, the entry point of the package.
+
+It checks arguments and settings, and leaves the work to a `Runtime`, which has the connections and
+the held locks. There is one runtime for each process, created at the first use, so a client that
+was made before a fork shares nothing with its parent.
+
+A *guard* is the object that represents a held lock. It has the fencing token, and tells whether the
+lock is *lost*, which means that somebody else may hold it.
+"""
 
 import inspect
 import ssl
@@ -44,25 +52,30 @@ Self = TypeVar("Self", bound="Client")
 T = TypeVar("T")
 
 DEFAULT_TTL = 10
-# A job that would wait for its own caller is not free either.
+# The error codes for which `run_if_free` returns False. `would_deadlock` means that the job would
+# wait for a lock that its own caller holds or blocks, so that lock is not free either.
 JOB_NOT_FREE = (*NOT_FREE, "would_deadlock")
-# The service takes no more.
+# The service's limit on the permits of a semaphore.
 PERMITS_MAX = 1024
-# These versions start no thread once the main thread has returned.
+# These versions of Python cannot start a thread once the main thread has returned. So the client
+# starts its background threads when it is created, and not at its first lock.
 MUST_START_EARLY = (3, 12) <= sys.version_info < (3, 12, 3)
 
 
 class Client:
-    """Make one for a process. What is left out comes from the LEASEHOLD_* variables.
+    """A client of a Leasehold service. One client can serve all threads and tasks of a process.
 
-    `timeout` limits a call with its retries, beyond its wait for the lock. `proxy` is a URL like
-    http://user:password@host:3128. `with` and `async with` shut the client down at their end.
+    The servers, the credential and the CA file default to the LEASEHOLD_* environment variables.
+    `timeout` limits a call with all its retries, not counting its wait for the lock. `proxy` is a
+    URL like http://user:password@host:3128. `with` and `async with` shut the client down at their
+    end.
 
-    `headers` go with every request. A function adds them to the dict that it gets, once for each
-    call and in its caller's context. For renewals it runs in nobody's context. It must not block.
+    `headers` go with every request. It is a mapping, or a function that adds headers to the dict
+    that it gets. The function runs once for each call, in the caller's thread and task. For
+    background requests such as renewals, it runs outside any caller's context. It must not block.
 
-    With `combine`, many concurrent acquires and releases share requests. A call to which that
-    function has added a header, such as its trace, always has a request of its own.
+    With `combine`, many concurrent acquires and releases share HTTP requests. A call to which the
+    function in `headers` has added a header, such as its trace, always has a request of its own.
     """
 
     def __init__(
@@ -108,13 +121,20 @@ class Client:
         holding: Iterable[Guard] = (),
         at_least: Duration = 0,
     ) -> Lock:
-        """A request for `with` or `async with`, which raise NotAcquired, Denied or Unavailable.
+        """Describes a lock to take with `with`, `async with` or `acquire()`. It sends nothing yet.
 
-        Others get the lock `ttl` after this process has died. It is lost after `max_hold`.
-        With `shed_early`, a wait that the service expects to be in vain is refused at once.
-        So is a wait that would deadlock with the enclosing blocks or the guards in `holding`.
-        A block that ends sooner keeps the lock until `at_least` after its start.
-        With `permits` it is a semaphore: a shared lock for that many holders, each with a `slot`.
+        Taking the lock raises NotAcquired, Denied or Unavailable if it fails.
+
+        - `ttl`: how long the lock outlives this process if the process dies.
+        - `wait`: how long to wait in the lock's queue if the lock is held.
+        - `shared`: lets other shared holders have the lock at the same time.
+        - `permits`: makes it a semaphore, a shared lock for that many holders, each with a `slot`.
+        - `max_hold`: the lock counts as lost after this time, and is then released.
+        - `shed_early`: fails at once if the service predicts that the wait would time out.
+        - `metadata`: key-value pairs that others see when they inspect the lock.
+        - `holding`: guards that the caller holds besides those of the enclosing `with` blocks. A
+          wait that would deadlock with either kind is refused at once.
+        - `at_least`: keeps the lock for this long from its start, even if the block ends sooner.
         """
         _check_resource(resource)
         if permits is not None:
@@ -134,9 +154,10 @@ class Client:
         return Lock(self._runtime, options, _guards(holding))
 
     def lock_all(self, resources: Iterable[str], **options: "Unpack[LockAllOptions]") -> MultiLock:
-        """A request for 1 to 16 locks, all or none. Its guard has the guard of each by name.
+        """Like `lock`, for 1 to 16 locks that are taken all or none.
 
-        Takes the options of `lock`, except `permits`. They apply to each lock, and `wait` to all.
+        The resulting guard maps each name to that lock's guard. Takes the options of `lock`, except
+        `permits`. They apply to each lock, but `wait` limits the total wait.
         """
         names = lock_order(resources)
         if options.get("permits") is not None:
@@ -154,11 +175,15 @@ class Client:
         ttl: Duration = DEFAULT_TTL,
         metadata: Mapping[str, str] | None = None,
     ) -> T | None:
-        """Runs the task whenever this instance leads. It must watch its guard, and end at a loss.
+        """Leader election: waits for the lock, and runs the task while this instance holds it.
 
-        If the task ends while it leads, the call ends with its result or error. After a shutdown
-        it returns None. It outlasts outages, and raises only errors that a retry cannot mend.
-        A policy's denial ends it only before its first term, and within the client's `timeout`.
+        The task must watch its guard, and end when the lock is lost. The instance then waits for
+        the lock again. If the task ends while the lock is still held, `lead` returns its result or
+        raises its error. After a shutdown, `lead` returns None.
+
+        `lead` keeps trying through outages, and raises only errors that a retry cannot mend. It
+        raises a policy's denial only if this instance has not led yet, and the client's `timeout`
+        has not passed since the call began.
         """
         return self._candidate(resource, ttl, metadata).lead(task)
 
@@ -174,7 +199,7 @@ class Client:
         return await self._candidate(resource, ttl, metadata).lead_async(task)
 
     def leader(self, resource: str) -> Leader | None:
-        """Who holds the lock exclusively, if anybody. A dead leader shows until its TTL ends."""
+        """The lock's exclusive holder, or None. A dead leader is returned until its TTL ends."""
         _check_resource(resource)
         return self._runtime().read(ReadLeader(resource))
 
@@ -193,11 +218,14 @@ class Client:
     ) -> bool:
         """Runs the task unless the lock is held, and returns whether it did.
 
-        Nobody gets the lock until `at_least` after its start, even if the task fails or this
-        process dies: the TTL is raised to that. Takes the options of `lock`.
+        Nobody else gets the lock until `at_least` after the task's start, so another machine does
+        not repeat a short job. The TTL is raised to cover that time, in case this process dies.
+        Takes the options of `lock`.
 
-        An exclusive try that took a second or more reads the lock's history, and returns False if
-        another run's `at_least` reached into that time. If that read fails, it raises the error.
+        An outage can delay the acquire until another machine has run the job and released the lock.
+        So if an exclusive acquire without a wait took a second or more, this reads the lock's
+        history, and returns False if another run's `at_least` overlapped the delay. If that read
+        fails, it raises the error.
         """
         job_try = self._job_try(resource, at_least, options)
         try:
@@ -242,13 +270,15 @@ class Client:
         return True
 
     def release(self, resource: str, token: int) -> bool:
-        """Frees a lock by its name and token, also if another process has taken it.
+        """Releases a lock by its name and token, even if another process has acquired it.
 
         Returns False if it was released before, perhaps by a retry within this call. Raises
-        LockLost if the grant has ended in another way, or the token is not that of this lock and
-        principal. Nothing is repeated in the background, so call again after Unavailable.
+        LockLost if the grant has ended in another way, if the token is not this lock's, or if the
+        lock belongs to another principal (the identity behind a credential). Nothing is repeated in
+        the background, so call again after Unavailable.
 
-        A guard of the grant is lost: at once in this client, and elsewhere at its next renewal.
+        The holder's guard reports a loss: at once in this client, and elsewhere at its next
+        renewal.
         """
         return self._runtime().release(_grant_id(resource, token))
 
@@ -268,16 +298,19 @@ class Client:
         raise RuntimeError(f"this thread or task is not inside {lock} of this client")
 
     def close(self) -> None:
-        """Waits up to 5 s for clean-ups, and closes the idle connections. Locks stay held."""
+        """Closes the idle connections. Locks stay held, and the client stays usable.
+
+        It first waits up to 5 s for releases and withdrawals that run in the background.
+        """
         if runtime := self._runtimes.get(current_process()):
             runtime.close()
 
     def shutdown(self, timeout: Duration = 10) -> bool:
-        """Ends all waits, and tells every guard that it is lost. Later acquires fail.
+        """Ends all waits, and tells every guard that its lock is lost. Later acquires fail.
 
-        Each lock is freed when its work has ended. Returns whether all were within `timeout`.
-        The others end with their TTL, since their work may still be running. Releases that have
-        failed are repeated until `timeout`, and no longer.
+        Each lock is released when its block ends or its guard is released. Returns whether all
+        locks were released within `timeout`. The others are left to expire, because their work may
+        still be running. Releases that have failed are retried until `timeout`, and no longer.
         """
         return run_blocking(self._runtime().shut_down(seconds("timeout", timeout, least=0)))
 
@@ -300,7 +333,11 @@ class Client:
         await self.shutdown_async()
 
     def _job_try(self, resource: str, at_least: Duration, options: JobOptions) -> JobTry:
-        """Refuses an override of `lock` with which another machine could repeat the job."""
+        """Prepares the acquire of `run_if_free`.
+
+        A subclass may override `lock`. If the override dropped `at_least`, the lock would be
+        released early and another machine could repeat the job, so that raises TypeError.
+        """
         at_least = seconds("at_least", at_least, least=0)
         lock = self.lock(resource, at_least=at_least, **options)
         if not isinstance(lock, Lock) or lock._options.at_least < at_least:
@@ -317,15 +354,17 @@ class Client:
         return Candidate(self._runtime(), lock, self._timeout)
 
     def _runtime(self) -> Runtime:
+        """This client's runtime in the current process, which is created at its first use."""
         process = current_process()
         if process not in self._runtimes:
             service = self._new_service(process)
             runtime = Runtime(service, process, self._extra_headers, self._client_id, self._timeout)
-            # Of two threads that get here, both go on with the first one's.
+            # If two threads get here at once, both use the runtime that was stored first.
             self._runtimes.setdefault(process, runtime)
         return self._runtimes[process]
 
     def _new_service(self, process: Process) -> Service:
+        """Creates the object that sends the requests. `FakeClient` overrides this method."""
         transport = Combiner if self._combine else Transport
         return transport(self._settings, self._extra_headers, process)
 

@@ -1,21 +1,32 @@
-"""The clocks that validities and deadlines are counted on."""
+"""The clocks on which the client counts deadlines, and the time for which a lock is valid.
+
+Deadlines use `boot`, which never jumps. A lock's validity is counted on both `boot` and the wall
+clock, and the clock that has run further decides. So neither a suspend nor a step of the wall clock
+can make the client believe in a lock that has expired at the service.
+"""
 
 import time
 from functools import partial
 from typing import NamedTuple
 
 _BOOTTIME = getattr(time, "CLOCK_BOOTTIME", None)
-# freezegun replaces these functions in every module, but does not look into a partial.
+# freezegun, with which applications fake the time in tests, replaces these functions in every
+# module. It does not look into a partial, so the client keeps the real clocks.
 _monotonic = partial(time.monotonic)
 _wall = partial(time.time)
 
 
 class Instant(NamedTuple):
+    """One moment on both clocks, in seconds."""
+
     boot: float
     wall: float
 
     def since(self, earlier: "Instant") -> float:
-        """A step of the wall clock may be the only trace of a paused machine, so it counts."""
+        """The seconds since `earlier`, on the clock that has advanced more.
+
+        When a paused virtual machine resumes, a step of the wall clock may be the only sign of it.
+        """
         return max(self.boot - earlier.boot, self.wall - earlier.wall)
 
 

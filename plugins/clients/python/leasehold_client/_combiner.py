@@ -1,15 +1,27 @@
-"""Lets concurrent acquires and releases share a request. See docs/client-design.md.
+"""Sends concurrent acquires and releases in shared HTTP requests, which saves CPU time.
 
-A call `_enter`s the queue and sleeps. The thread of the calls `_flush`es the queue into batches
-while fewer than `YOUNG_MAX` requests are young, and `_deliver`s each result to its seat. The
-transport reads that result as the answer to the call's first attempt, and sends any retry alone.
+A *call* is one acquire or release. A *batch* is one request that carries several calls, and is *in
+flight* until it is answered. A *queued call* waits for the next batch, and a call *goes alone* if
+it is sent as a request of its own. Each call has a `Seat`, which records its progress here.
 
-So the combiner changes only how one attempt travels, and whoever pops a seat from the queue decides
-that. A call that gives up in an open batch stays in doubt, and its caller withdraws it.
+A caller queues its call in `_enter`, and sleeps. The *calls thread*, a background thread of the
+process, empties the queue into batches in `_flush`. It does so while fewer than `YOUNG_MAX`
+requests from the queue are *young*, which means unanswered and less than `LINGER` old. So calls
+gather while earlier requests are in flight, but a stuck request delays them only briefly.
+`_deliver` gives each result to its seat, and the caller continues in the ordinary transport, which
+reads the result as the response to the call's first attempt. Any retry goes alone.
 
-Batches are formed and sent on the thread of the calls, so no signal or cancellation of one caller
-ends them for the others. There is no mutex, because a signal handler may release a lock at any
-point. Instead, each shared collection is changed by single operations, which are atomic.
+Whichever thread removes a seat from the queue decides how that call is sent, so it is never sent
+both ways at once. Only the calls thread sends batches, so no signal or cancellation of one caller
+ends a batch for the others. A call that gives up while its batch is in flight stays *in doubt*: it
+may have taken effect, so an acquire is then withdrawn.
+
+There is no mutex, because a signal handler may release a lock at any point, and would deadlock on a
+mutex that its own thread holds. Each shared collection is changed only by single operations, which
+are atomic.
+
+Times are seconds. Functions that return `Steps` are generators that yield where they would block
+(see `_steps.py`). "The combiner" in docs/client-design.md has the rules for all languages.
 """
 
 import json
@@ -43,51 +55,59 @@ from ._transport import (
 
 T = TypeVar("T")
 
-# Calls go alone until so many locks have calls under way. Smaller batches save no CPU time in
-# Python, so waiting for them would only add latency.
+# A call has *company*, and may be queued, only if at least this many locks have calls under way.
+# Smaller batches save no CPU time in Python, so waiting for them would only add latency.
 COMPANY_MIN = 16
-# The company counts for this much longer. The calls of a batch all end together, and without this
-# the next `COMPANY_MIN` calls would go alone.
+# Calls still count as having company for this long afterwards. The calls of a batch all end
+# together, so without this the next `COMPANY_MIN` calls would go alone.
 COMPANY_FOR = 0.1
 # Calls gather in the queue while this many requests from it are young.
 YOUNG_MAX = 2
-# A request is young until it is answered or this old, so a stuck one holds back others no longer.
-# A busy process often needs more than the GIL's switch interval of 5 ms to read an answer.
+# An unanswered request stops being young at this age. The value is above the GIL's switch interval
+# of 5 ms, because a busy process often needs longer than that to read a response.
 LINGER = 0.01
-# A call leaves the queue and goes alone if the thread of the calls is blocked for this long.
+# A queued call goes alone if the calls thread is blocked for this long.
 BLOCKED_MAX = 0.1
-# A request takes the whole queue, up to this size. With halves the node could work meanwhile, but
-# the client needs several times as long as the node, and would only pay for more requests.
+# A batch takes the whole queue, up to this many calls. With two halves, the node could work on one
+# while we prepare the other. But Python needs several times as long for a call as the node, so
+# halves would only add requests.
 OPERATIONS_MAX = 128
-# A larger call goes alone. That keeps a full batch under 200 KiB, which gateways accept.
+# A call with more bytes of JSON goes alone. That keeps a full batch under 200 KiB, which gateways
+# accept.
 OPERATION_BYTES_MAX = 1536
-# A gateway may fail every batch with what looks like an outage. The first such pause is this long.
+# A gateway may fail every batch in a way that looks like an outage. So until a batch has succeeded,
+# a failed batch *pauses* combining: all calls go alone for this long, and for twice as long after
+# each further failure, up to `PAUSE_MAX`.
 PAUSE_FIRST = 5.0
 # The status of an operation that has had no effect, and must be sent as a request of its own.
 CONTINUE_ALONE = 307
+# Refuses NaN, which is not JSON and would make the service refuse the whole batch.
 STRICT_JSON = json.JSONEncoder(ensure_ascii=False, allow_nan=False)
 
 
 @dataclass(eq=False)
 class Seat:
-    """An acquire or a release that is under way."""
+    """The combiner's record of one acquire or release, from the call's start to its end."""
 
     resource: str
     is_release: bool
     call: Call
-    #: Its part of a batch. It is empty unless the call has entered the queue.
+    #: The call's JSON for a batch. It is empty unless the call has entered the queue.
     operation: Json = field(default_factory=dict)
-    #: It is set when the call may go alone, or its batch has ended.
+    #: Set when the caller can continue: the call is to go alone, or its batch has ended.
     ready: Flag = field(default_factory=Flag)
+    #: Set when the whole call has ended, including its retries.
     ended: Flag = field(default_factory=Flag)
     #: Whether its batch may have carried out the operation.
     is_in_doubt: bool = False
-    #: What came of its batch. With None, the call makes its first attempt alone.
+    #: The outcome of the call in its batch. With None, the call makes its first attempt alone.
     attempt: MadeAttempt | None = None
 
 
 @dataclass
 class IndependentBatch(Request[None]):
+    """The request for a batch. The service treats each operation like a request of its own."""
+
     path = "/v1/batch"
     is_batch = True
     may_redial = False
@@ -95,14 +115,18 @@ class IndependentBatch(Request[None]):
     seats: Sequence[Seat]
     #: The HTTP answer, once there is one.
     exchange: Exchange | None = None
-    #: One for each seat, or none if the batch has failed as a whole.
+    #: One result for each seat, or no results if the batch has failed as a whole.
     results: Sequence[Json] = ()
 
     def body(self) -> Json:
         return {"independent": True, "operations": [seat.operation for seat in self.seats]}
 
     def read(self, answer: object, sent: Instant) -> None:
-        """If any result shows that the server is failing, it raises that once for all of them."""
+        """Checks the results, and stores them in `results`.
+
+        If a result says that this server cannot serve, as with `no_leader`, it also raises
+        ServerFailure, so that the transport changes servers once for the whole batch.
+        """
         results = read_results(answer, len(self.seats))
         refusals = [result for result in results if result["status"] not in (200, CONTINUE_ALONE)]
         problems = [read_problem(refusal.get("problem"), refusal["status"]) for refusal in refusals]
@@ -113,17 +137,22 @@ class IndependentBatch(Request[None]):
 
 
 class Combiner(Transport):
+    """A transport that sends the first attempts of concurrent calls in batches."""
+
     def __init__(self, settings: Settings, headers: ExtraHeaders, process: Process) -> None:
         super().__init__(settings, headers, process)
         self._fixed_headers = headers.fixed
+        # The queued calls. The dict serves as an ordered set whose `pop` is atomic.
         self._queue: dict[Seat, bool] = {}
-        # The calls under way, by lock. A race can lose an entry, and the service then sees two
-        # concurrent calls for that lock in an arbitrary order.
+        # The calls under way, queued or not, by the name of their lock. A race between threads can
+        # lose an entry. The only harm is that two concurrent calls for that lock then reach the
+        # service in an arbitrary order.
         self._busy: dict[str, list[Seat]] = {}
         self._has_company_until = -math.inf
-        # A flush is planned until then. A flag would stay set if a signal kept it from starting.
+        # Until this time, callers rely on a flush that is already scheduled. A boolean would stay
+        # true for ever if an exception from a signal handler kept that flush from being scheduled.
         self._flush_expected_by = -math.inf
-        # Only the thread of the calls writes the rest.
+        # Only the calls thread writes the fields below.
         self._young = 0
         self._open_batches = 0
         self._has_batch_succeeded = False
@@ -151,16 +180,26 @@ class Combiner(Transport):
             seat.ended.set()
 
     def _may_combine(self, seat: Seat) -> bool:
+        """Whether the call may be queued.
+
+        An acquire of a lock that was recently found held goes alone, because it will probably have
+        to wait, and no operation waits inside a batch.
+        """
         at = boot()
         if len(self._busy) >= COMPANY_MIN:
             self._has_company_until = at + COMPANY_FOR
-        # Headers that a function has made for this call may be its trace.
+        # Headers that are specific to this call, such as its trace context, would be lost in a
+        # batch.
         is_plain = seat.call.may_combine and seat.call.headers == self._fixed_headers
         is_combining = self._paused_until <= at < self._has_company_until
         return is_plain and is_combining and not self._was_found_held(seat.resource)
 
     def _follow(self, seat: Seat, first: Seat) -> Steps[None]:
-        """Keeps an acquire from overtaking a call for the same lock that the queue has delayed."""
+        """Prepares a call to go alone because `first`, a call for the same lock, is under way.
+
+        If `first` is queued, it goes alone too. An acquire then waits for it, for `LINGER` at most,
+        so as not to overtake a call that the queue has delayed.
+        """
         self._go_alone(first)
         if first.operation and not seat.is_release:
             # An acquire that overtook a release would find the lock still held.
@@ -168,12 +207,15 @@ class Combiner(Transport):
             yield from seat.call.sleep_until(boot() + LINGER, awaited)
 
     def _operation(self, seat: Seat, request: Request[T]) -> Json | None:
-        """Returns None if the call is too large for a batch, or its JSON would spoil one."""
+        """The call's JSON for a batch, or None if it is too large or cannot be encoded.
+
+        A value that cannot be encoded must fail only its own call, and not a whole batch.
+        """
         body = request.body()
         timeout_ms = announced_timeout_ms(body, seat.call.limit(self._attempt_timeout(1)))
         verb = "release" if seat.is_release else "acquire"
         operation = {"op": verb, "timeout_ms": timeout_ms, **body}
-        # A release has only a token, and a name that the service has accepted.
+        # A release needs no check: it has only a token, and a name that the service has accepted.
         if seat.is_release:
             return operation
         try:
@@ -186,13 +228,16 @@ class Combiner(Transport):
         """Queues the call, and returns when its batch has ended or it may go alone."""
         call = seat.call
         call.check()
-        # A signal can end this wait anywhere, so the call is in doubt until the opposite is known.
+        # An exception from a signal handler can end this function at any line. So the call counts
+        # as in doubt until we know that it has had no effect.
         call.batch_ended = seat.ready
         call.is_in_doubt = True
         try:
             self._queue[seat] = True
-            # An `on_lost` callback can block the thread of the calls. A thread that is only busy
-            # keeps its queue, because calls that go alone would give it even more work.
+            # Wait in the queue for as long as the calls thread makes progress, which `rounds`
+            # shows. Application code, such as an `on_lost` callback, can block that thread, and the
+            # call then goes alone. If the thread is only busy, the call stays queued, because calls
+            # that go alone would give the thread even more work.
             rounds = None
             while seat in self._queue and rounds != self._process.calls.rounds:
                 rounds = self._process.calls.rounds
@@ -202,7 +247,8 @@ class Combiner(Transport):
                     break
             self._go_alone(seat)
             if not seat.ready.is_set:
-                # Only the deadline ends this wait, so that no retry overtakes an open batch.
+                # The call is in a batch. If the batch does not end in time, the call fails without
+                # a retry, because a retry could overtake the batch.
                 yield from call.sleep_until(boot() + call.limit(BATCH_WAIT_MAX), seat.ready)
             if not seat.ready.is_set:
                 raise Unavailable("no server could serve the request: the connection timed out")
@@ -212,15 +258,19 @@ class Combiner(Transport):
                 call.is_in_doubt = seat.is_in_doubt
 
     def _go_alone(self, seat: Seat) -> None:
-        """Does nothing if the call has left the queue already."""
+        """Takes the call out of the queue and wakes its caller, unless it has left the queue."""
         if self._queue.pop(seat, False):
             seat.ready.set()
 
     def _has_room(self, queued: int) -> bool:
+        """Whether a request may leave now. A full batch always may, since it cannot grow."""
         return self._young < YOUNG_MAX or queued >= OPERATIONS_MAX
 
     def _plan_flush(self) -> None:
-        """Without room it does nothing, because the end of a request's youth brings a flush."""
+        """Schedules a flush on the calls thread, unless one is scheduled or no request may leave.
+
+        In the second case, `_age` flushes as soon as a request stops being young.
+        """
         if self._has_room(len(self._queue)) and boot() >= self._flush_expected_by:
             self._flush_expected_by = boot() + BLOCKED_MAX
             self._process.calls.spawn_urgent(as_steps(self._flush_as_planned))
@@ -234,11 +284,13 @@ class Combiner(Transport):
         self._process.calls.spawn_urgent(self._age(until))
 
     def _age(self, until: Flag) -> Steps[None]:
+        """Waits until a young request is answered or `LINGER` old, and then flushes the queue."""
         yield Wait(boot() + LINGER, (until,))
         self._young -= 1
         self._flush()
 
     def _flush(self) -> None:
+        """Sends the queued calls for as long as requests may leave. Runs on the calls thread."""
         # Releases come first, because others may be waiting for their locks.
         queued = sorted(self._queue.copy(), key=lambda seat: not seat.is_release)
         if boot() < self._paused_until:
@@ -246,6 +298,7 @@ class Combiner(Transport):
                 self._go_alone(seat)
             return
         while queued and self._has_room(len(queued)):
+            # Acquires stay queued at this bound, so that they cannot use up the file descriptors.
             if self._open_batches >= CONNECTIONS_MAX:
                 queued = [seat for seat in queued if seat.is_release]
             seats = [seat for seat in queued[:OPERATIONS_MAX] if self._queue.pop(seat, False)]
@@ -255,11 +308,12 @@ class Combiner(Transport):
                 self._process.calls.spawn_urgent(self._send_batch(seats))
                 self._count_as_young(until=seats[0].ready)
             elif seats:
+                # A single call goes alone. It counts as young, so that later calls gather.
                 seats[0].ready.set()
                 self._count_as_young(until=seats[0].ended)
 
     def _send_batch(self, seats: Sequence[Seat]) -> Steps[None]:
-        """Makes the one attempt of a batch. Its deadline is the latest among its calls."""
+        """Sends a batch once, without retries, and wakes each of its callers with the outcome."""
         server = self._current
         batch = IndependentBatch(seats)
         call = Call(max(seat.call.deadline for seat in seats), self._fixed_headers)
@@ -267,11 +321,14 @@ class Combiner(Transport):
         try:
             yield from self._attempt_at(server, batch, call, call.limit(self._attempt_timeout(1)))
         except NoSuchRoute as refusal:
+            # A gateway or the node does not accept batches. The calls go alone, and see no error.
             self._pause(PAUSE_MAX, refusal)
         except LeaseholdError as error:
-            # There is neither if the pooled connection was closed. The calls then go alone.
+            # The calls take the response, or else the network error, as their own failure. If the
+            # pooled connection was already closed, there is neither, and they go alone.
             failure = batch.exchange or (error if isinstance(error, ServerFailure) else None)
-            # A closed connection counts too, because a gateway may hang up on every batch.
+            # Any failure without results may mean that a gateway does not pass batches. That
+            # includes a closed connection, because a gateway may hang up on every batch.
             is_route_suspect = not batch.results and not self._has_batch_succeeded
             # Batches that fail together must not each double the pause.
             if is_route_suspect and boot() >= self._paused_until:
@@ -285,7 +342,8 @@ class Combiner(Transport):
                 if batch.exchange and batch.results:
                     self._deliver(seat, server, batch.exchange, batch.results[index])
                 elif failure and not seat.is_release:
-                    # A release goes alone instead, since a full or stopping node still serves that.
+                    # A release does not take the failure, and goes alone. A node that is full or
+                    # stopping refuses batches, but still serves releases.
                     seat.attempt = MadeAttempt(server, failure)
                 seat.ready.set()
             self._flush()
@@ -295,7 +353,7 @@ class Combiner(Transport):
         self._paused_until = boot() + duration
 
     def _deliver(self, seat: Seat, server: Server, exchange: Exchange, result: Json) -> None:
-        """Makes of a result the response that the call would have got alone."""
+        """Turns a result of a batch into the response that the call would have got alone."""
         if result["status"] == CONTINUE_ALONE:
             seat.is_in_doubt = False
             if result.get("held"):
@@ -314,6 +372,7 @@ class Combiner(Transport):
 
 
 def _seat_for(request: Request[T], call: Call) -> Seat | None:
+    """A new seat for an acquire or a release. Other requests are never combined, and get None."""
     if isinstance(request, Acquire):
         return Seat(request.options.resource, is_release=False, call=call)
     if isinstance(request, Release):

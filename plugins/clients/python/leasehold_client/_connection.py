@@ -1,4 +1,13 @@
-"""One non-blocking connection, with as much of HTTP/1.1 as a call needs."""
+"""One non-blocking TCP or TLS connection, with as much of HTTP/1.1 as the client needs.
+
+Methods that return `Steps` are generators that yield where they would block (see `_steps.py`), so
+the same code serves threads, greenlets and asyncio. A connection carries one request at a time, and
+is reused only if no stray bytes could be mistaken for the next response.
+
+Each system call gives up the GIL, and in a busy process it can take milliseconds to get it back.
+That delay can cost a lock its renewal, so the code makes as few system calls as it can. Times are
+seconds.
+"""
 
 import contextlib
 import errno
@@ -16,20 +25,25 @@ from ._steps import Steps, Wait
 
 T = TypeVar("T")
 
-# Far above a batch of 256 problems, which is the largest answer.
+# Bounds the memory that a faulty server can make us use. The largest response that this client
+# expects, a batch of 256 refusals, is far smaller.
 ANSWER_MAX = 4 << 20
 # Most answers fit into one read, and each read gives up the GIL.
 READ_SIZE = 64 << 10
-# A send that took longer has waited for the GIL, so its answer may be there without a poll.
+# A send that took longer has waited for the GIL, so the response has probably arrived meanwhile. We
+# then read without polling first, which saves another wait for the GIL.
 SLOW_SEND = 0.004
-# An overdue connection is closed this soon after its answer has stopped being of use.
+# A renewal's connection may stay open after its timeout, because a late response still helps. This
+# is how often it then asks `keeps_waiting` whether the response is still of use.
 OVERDUE_CHECK_EVERY = 0.5
 STATUS_LINE = re.compile(r"HTTP/1\.([01]) ([0-9]{3})(?: |$)")
+# The TLS alerts with which a server refuses the client's certificate.
 REFUSING_ALERT = re.compile(r"ALERT_\w*(CERTIFICATE|UNKNOWN_CA)")
-# How the versions of OpenSSL word an answer to their greeting that is not TLS.
+# How different versions of OpenSSL report that the reply to their handshake is not TLS.
 NOT_TLS = re.compile("wrong.version.number|packet.length.too.long|record.layer.failure", re.I)
 LENGTH = re.compile("[0-9]{1,15}")
-# The head of a success as a node writes it: with a length, and leaving the connection open.
+# The status line and headers of a 200 as a Leasehold node writes them. Group 1 is the body's
+# length. It does not match a response that may close the connection or is chunked.
 USUAL_HEAD = re.compile(
     rb"HTTP/1\.1 200 OK\r\n"
     rb"(?:content-length: ([0-9]{1,15})\r\n|(?!connection|content-length|transfer)[a-z-]+: .*\n)+"
@@ -39,11 +53,11 @@ CHUNK_SIZE = re.compile(rb"([0-9a-fA-F]{1,15})[ \t]*(?:;|$)")
 
 
 class NetworkError(Exception):
-    """The connection is of no more use. An error of the system is its cause."""
+    """The connection has failed and cannot be reused. `__cause__` is the OSError, if any."""
 
     @property
     def is_lasting(self) -> bool:
-        """Whether we have refused the server's certificate, or it has refused ours."""
+        """Whether a retry would fail too, because one side has refused the other's certificate."""
         if isinstance(self.__cause__, ssl.SSLCertVerificationError):
             return True
         return isinstance(self.__cause__, ssl.SSLError) and bool(REFUSING_ALERT.search(str(self)))
@@ -63,12 +77,16 @@ class TimedOut(NetworkError):
         return "the connection timed out"
 
 
-#: It is asked at a time-out, and after each further turn, whether to wait on.
+#: Decides whether to keep waiting after a timeout. It is asked again each `OVERDUE_CHECK_EVERY`.
 KeepsWaiting = Callable[["Connection", TimedOut], bool]
 
 
 def network_error(error: OSError) -> NetworkError:
-    """Raises an error again that is not the system's, such as a signal handler's TimeoutError."""
+    """Wraps an error of a socket.
+
+    An OSError without an errno comes from the application, such as a TimeoutError that a signal
+    handler raises. That error is raised again, so that a retry does not swallow it.
+    """
     if error.errno is None and not isinstance(error, ssl.SSLError):
         raise error
     return NetworkError(str(error))
@@ -97,7 +115,11 @@ def encode_request(
 
 
 def _parse_headers(lines: list[str]) -> dict[str, str]:
-    """Joins the different values of a repeated header, so that none hides another."""
+    """Parses header lines into a dict with lower-case names.
+
+    The different values of a repeated header are joined. Otherwise one value could hide a
+    conflicting one, such as a second Content-Length.
+    """
     headers: dict[str, str] = {}
     repeated: dict[str, set[str]] = {}
     for line in lines:
@@ -111,14 +133,18 @@ def _parse_headers(lines: list[str]) -> dict[str, str]:
 
 
 class Connection:
+    """A connection that one thread uses at a time. Other threads may only call `hang_up`."""
+
     def __init__(self, address: Address) -> None:
         self.address = address
         self.opened_at = boot()
         self.is_reusable = True
-        #: Whether its answers come without a correlation id, which a gateway may strip.
+        #: Whether the last response lacked the echo of the request's correlation id, which a
+        #: gateway may strip. The transport then calls `check_quiet` before the next request.
         self.lacks_echo = False
         self.keeps_waiting: KeepsWaiting | None = None
-        # Once it is closed, the descriptor's number may be that of any socket of the application.
+        # Keeps `close` from running during `hang_up`. The system reuses the number of a closed
+        # descriptor, so `hang_up` could otherwise shut down an unrelated socket.
         self._descriptor_mutex = threading.RLock()
         self._is_hung_up = False
         self._deadline = 0.0
@@ -137,7 +163,10 @@ class Connection:
         return self._answer_size > 0
 
     def check_quiet(self) -> None:
-        """Whatever has come while it was idle would pass for the answer to the next request."""
+        """Raises NetworkError if the idle connection was closed, or has received data.
+
+        Such data would be mistaken for the response to the next request.
+        """
         self._answer_size = 0
         try:
             self._sock.recv(1)
@@ -153,11 +182,12 @@ class Connection:
             self._sock.close()
 
     def hang_up(self) -> None:
-        """Makes the wait of another thread time out now."""
+        """Makes the operation that is waiting on this connection, on any thread, time out now."""
         self._is_hung_up = True
         self.is_reusable = False
         with self._descriptor_mutex, contextlib.suppress(OSError, ValueError):
-            # The `shutdown` of an SSLSocket would take the TLS state from under that thread.
+            # `SSLSocket.shutdown` would discard the TLS state that another thread is using, so we
+            # shut the descriptor down through a temporary plain socket.
             plain = socket.socket(fileno=self._sock.fileno())
             try:
                 plain.shutdown(socket.SHUT_RDWR)
@@ -174,6 +204,7 @@ class Connection:
         yield from self._when_ready(self._check_connected, for_writing=True)
 
     def _check_connected(self) -> None:
+        """Raises BlockingIOError while the connect is in progress, and OSError if it has failed."""
         if code := self._sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
             raise OSError(code, os.strerror(code))
         try:
@@ -202,6 +233,7 @@ class Connection:
             raise
 
     def open_tunnel(self, request: bytes, timeout: float) -> Steps[Response]:
+        """Sends a CONNECT request to a proxy, and returns the response's status and headers."""
         yield from self._send(request, timeout)
         return (yield from self._read_head())
 
@@ -210,7 +242,10 @@ class Connection:
         return (yield from self._read_response())
 
     def ping(self, request: bytes, timeout: float) -> Steps[Response]:
-        """Like `exchange`, but saves time by leaving out the headers and body of a usual answer."""
+        """Like `exchange`, for a health probe. A usual 200 is returned without headers or body.
+
+        A client that waits for a lock does nothing but probe, so parsing would be much of its cost.
+        """
         yield from self._send(request, timeout)
         yield from self._receive_more()
         head = USUAL_HEAD.match(self._buffer)
@@ -228,6 +263,7 @@ class Connection:
         return Response(head.status, head.headers, body)
 
     def _send(self, data: bytes, timeout: float) -> Steps[None]:
+        """Sends the request. The timeout covers both the sending and the whole response."""
         began = boot()
         self._deadline = began + timeout
         self._answer_size = 0
@@ -241,11 +277,12 @@ class Connection:
         try:
             count = self._sock.send(data)
         except (ConnectionError, ssl.SSLEOFError):
-            # The read that follows finds out why, such as from an alert about our certificate.
+            # The server has closed the connection. We pretend to have sent everything, because the
+            # next read gives a better reason, such as a TLS alert about our certificate.
             self.is_reusable = False
             return len(data)
         if not count:
-            # This is how the TLS sockets of gevent say so.
+            # The TLS sockets of gevent return 0 when they would block.
             raise BlockingIOError
         return count
 
@@ -325,8 +362,10 @@ class Connection:
         return bool(data)
 
     def _when_ready(self, operation: Callable[[], T], for_writing: bool = False) -> Steps[T]:
+        """Repeats a non-blocking operation until it succeeds, or raises TimedOut."""
         while not self._is_hung_up:
-            # There is a try after the deadline, so what has arrived during a stall is still read.
+            # We try once more after the deadline. If this process has stalled, a response that
+            # arrived meanwhile is then read instead of being reported as a timeout.
             is_last_try = boot() >= self._deadline
             try:
                 return operation()

@@ -1,4 +1,13 @@
-"""Leader election: a task runs while this instance holds a lock, which it asks for without end."""
+"""Leader election, behind `Client.lead`: the instance that holds a certain lock is the leader.
+
+A `Candidate` waits for the lock without a time limit, and runs the application's task while it
+holds the lock. One such run is a `Term`. If the lock is lost, the candidate waits for it again once
+the task has ended. If the task ends while the lock is still held, the election is over for this
+instance, and the caller gets the task's result or error.
+
+A failed acquire is retried after a pause, unless the error shows a mistake in the caller's setup.
+Otherwise an outage would end every candidate, and nobody would lead afterwards.
+"""
 
 import asyncio
 import contextlib
@@ -19,14 +28,16 @@ from ._worker import run_async
 
 T = TypeVar("T")
 
-# The pause doubles with each refusal. Its bound limits how long nobody leads.
+# The pause after a failed acquire, in seconds. It doubles with each failure up to the maximum,
+# which limits how long nobody leads after an outage.
 BACKOFF = 0.1
 BACKOFF_MAX = 5.0
-# The service takes 16 pairs, and one marks the election.
+# The service allows 16 pairs of metadata, and `ELECTION_KEY` takes one of them.
 METADATA_MAX = 15
 
 
 def election_metadata(metadata: Mapping[str, str] | None) -> dict[str, str]:
+    """Adds the pair that tells the service not to raise an alert for a candidate's long wait."""
     pairs = dict(metadata or {})
     if len(pairs) > METADATA_MAX:
         raise ValueError(f"metadata has {len(pairs)} pairs, and lead takes at most {METADATA_MAX}")
@@ -34,10 +45,14 @@ def election_metadata(metadata: Mapping[str, str] | None) -> dict[str, str]:
 
 
 class Candidate:
+    """One call of `Client.lead` or `Client.lead_async`."""
+
     def __init__(self, runtime: Runtime, lock: Lock, timeout: float) -> None:
         self._runtime = runtime
         self._lock = lock
-        # A policy that denies after this is a freeze or a quota, and no mistake of the caller.
+        # Until this time, or the first term, a denial by one of the service's policies is raised as
+        # the caller's mistake. A later denial is taken to be temporary, such as a change freeze or
+        # a quota, and is retried.
         self._start_ends = boot() + timeout
         self._backoff = BACKOFF
 
@@ -67,13 +82,14 @@ class Candidate:
                         term.result = await task(guard)
             if term.is_last:
                 return term.outcome()
-            # A task that was stopping for a loss may have swallowed the caller's cancellation.
+            # A task that was being cancelled for the loss may have swallowed a cancellation by the
+            # caller too. Without this check, the cancelled candidate would keep running.
             if cancellations() > earlier_cancellations:
                 raise asyncio.CancelledError
         return None
 
     def _wait_for_lock(self) -> Guard | None:
-        """Returns None once the client is shut down."""
+        """Retries until it has the lock. Returns None once the client is shut down."""
         while not self._runtime.stopped.is_set:
             try:
                 return self._lock.acquire()
@@ -99,6 +115,7 @@ class Candidate:
         return Term(guard)
 
     def _is_lasting(self, error: LeaseholdError) -> bool:
+        """Whether no retry can mend the error, so that `lead` must raise it."""
         if isinstance(error, Denied):
             return error.code != "policy_denied" or boot() < self._start_ends
         if isinstance(error, Unavailable):
@@ -109,7 +126,8 @@ class Candidate:
         jitter = self._runtime.process.random.uniform(0.5, 1)
         pause = min(error.retry_after + jitter * self._backoff, BACKOFF_MAX)
         self._backoff = min(2 * self._backoff, BACKOFF_MAX)
-        # The warning about the server names only the first failure of an outage.
+        # The transport warns only of the first failure of an outage. We warn of each one, or a
+        # later and different cause would appear only in the debug log.
         is_outage = isinstance(error, Unavailable) and not self._runtime.stopped.is_set
         write = log.warning if is_outage or isinstance(error, Denied) else log.debug
         write("standing for election again in %.3f s: %r", pause, str(error))
@@ -117,11 +135,15 @@ class Candidate:
 
 
 class Term(Generic[T]):
-    """Keeps the outcome of one run of the task apart from what the release raises."""
+    """One run of the task.
+
+    It stores the task's result or exception, so that `lead` can tell a LockLost that the task has
+    raised from one that the release of the election's lock raises.
+    """
 
     def __init__(self, guard: Guard) -> None:
         self.result: T | None = None
-        #: Whether the task has ended while it was leading.
+        #: Whether the task has ended while the lock was still held, so that `lead` returns.
         self.is_last = False
         self._guard = guard
         self._error: Exception | None = None

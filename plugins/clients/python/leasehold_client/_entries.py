@@ -1,8 +1,13 @@
-"""The open blocks of one lock request, which many threads and tasks may share.
+"""Matches each exit from a `Lock` object with the entry that it ends.
 
-Python does not tell `__exit__` which `__enter__` it belongs to. The thread or task is not enough to
-find out: FastAPI and pytest-asyncio, for example, resume a generator in another one. But a `with`
-statement makes both calls from one frame, wherever that frame runs. So the frame decides first.
+Many threads and tasks may be inside `with lock:` on the same object, each with a guard (the handle
+of a held lock) of its own. Python does not tell `__exit__` which `__enter__` it belongs to, and a
+wrong match would release a lock under another caller's work.
+
+The *runner*, which is the task or else the thread, is not enough to find the match: FastAPI and
+pytest-asyncio, for example, resume a generator in another runner. But a `with` statement makes both
+calls from one frame, wherever that frame runs. So the frame decides first. The runner decides only
+for direct calls of `__enter__` and `__exit__`, such as those of an ExitStack.
 """
 
 import dis
@@ -18,10 +23,11 @@ from ._guard import BaseGuard, Guard
 
 G = TypeVar("G", bound=BaseGuard)
 
-# An application's own context manager may pass these calls on.
+# Frames with these names are skipped in the search for the `with` statement, because an
+# application's own context manager may forward its calls to the lock.
 _BLOCK_METHODS = ("__enter__", "__exit__", "__aenter__", "__aexit__")
-# The instructions that begin a `with` statement in Python 3.10 to 3.14, and those that can follow
-# them until `__enter__` or `__aenter__` runs.
+# The bytecode instructions that begin a `with` statement in Python 3.10 to 3.14, and the
+# instructions that can follow them until `__enter__` or `__aenter__` runs.
 _WITH = ("SETUP_WITH", "BEFORE_WITH", "BEFORE_ASYNC_WITH", "LOAD_SPECIAL")
 _CALLING = ("CALL", "GET_AWAITABLE", "EXTENDED_ARG", "LOAD_CONST", "SEND", "YIELD_FROM", "CACHE")
 
@@ -35,32 +41,46 @@ class _Entry(Generic[G]):
 
 
 class Entries(Generic[G]):
-    """It has no mutex, which a forked child or a signal handler might find locked."""
+    """The entries into one `Lock` object that have not been exited yet.
+
+    There is no mutex, because a forked child or a signal handler might find it locked for ever.
+    """
 
     def __init__(self) -> None:
         self._open: list[_Entry[G]] = []
-        # The first two threads or tasks that have tried to enter. Two mean that it is shared.
+        # The first two runners that have tried to enter. Two mean that the object is shared.
         self._users: set[weakref.ref[object]] = set()
 
     def note_attempt(self) -> None:
-        """An attempt that fails counts too, because a framework's hook may exit all the same."""
+        """Records that the current runner tries to enter.
+
+        A failed entry counts too, because a framework's hook may call `__exit__` all the same. That
+        exit must not take the guard of the only runner that has succeeded.
+        """
         if len(self._users) < 2:
             self._users.add(weakref.ref(_runner()))
 
     def has(self, guard: Guard) -> bool:
+        """Whether the guard comes from an open entry, alone or as one of several locks."""
         return any(guard in entry.guard._members() for entry in self._open.copy())
 
     def add(self, guard: G) -> None:
-        """Must be called directly by `__enter__` or `__aenter__`."""
+        """Records an entry. It reads the stack, so `__enter__` or `__aenter__` must call it."""
         is_with_statement = _is_entering_with(sys._getframe(1).f_back)
         self._open.append(_Entry(guard, _calling_frame(), _runner(), is_with_statement))
 
     def take(self) -> G:
-        """Removes the block that is ending. Must be called directly by `__exit__` or `__aexit__`.
+        """Removes the entry that is ending, and returns its guard.
 
-        Only its own frame can end the block of a `with` statement. Of the other blocks, as in an
-        ExitStack, this takes the last of this thread or task, or else the only one of a request
-        that is not shared. Any other choice could free a lock under another caller's work.
+        It reads the stack, so `__exit__` or `__aexit__` must call it directly. An entry by a `with`
+        statement can be ended only from that statement's frame. The first of these rules that gives
+        exactly one entry decides:
+
+        - the entry that was made from the calling frame;
+        - the latest direct entry of the current runner;
+        - the only direct entry, if just one runner has ever tried to enter.
+
+        Otherwise it raises RuntimeError, because a guess could release another caller's lock.
         """
         frame = _calling_frame()
         runner = _runner()
@@ -83,7 +103,11 @@ class Entries(Generic[G]):
 
 
 def _is_entering_with(frame: FrameType | None) -> bool:
-    """An instruction that we do not know counts as a direct call, whose exit is less restricted."""
+    """Whether the frame is starting a `with` statement, judging by its last instructions.
+
+    An unknown instruction, as in a future Python, counts as a direct call of `__enter__`. The block
+    can then still be exited, because `Entries.take` restricts a direct entry less.
+    """
     if frame:
         for opcode in reversed(frame.f_code.co_code[: frame.f_lasti + 1 : 2]):
             if dis.opname[opcode] not in _CALLING:
@@ -92,6 +116,7 @@ def _is_entering_with(frame: FrameType | None) -> bool:
 
 
 def _calling_frame() -> FrameType | None:
+    """The nearest frame above `Entries` that is not an `__enter__` or `__exit__` method."""
     # Frame 1 is a method of `Entries`.
     frame: FrameType | None = sys._getframe(2)
     while frame and frame.f_code.co_name in _BLOCK_METHODS:
@@ -100,5 +125,5 @@ def _calling_frame() -> FrameType | None:
 
 
 def _runner() -> object:
-    """It is the object and not its id, which a later task or thread would get again."""
+    """The running task or thread. An id would not do, because a later one can get the same id."""
     return current_task() or threading.current_thread()

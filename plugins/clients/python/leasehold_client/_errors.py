@@ -1,18 +1,31 @@
-"""The four ways in which a lock fails. A wrong argument is a ValueError."""
+"""The client's exceptions, and how the service's refusals map to them.
+
+The service refuses a request with a *problem*: a JSON object with a `status`, a `code`, a `detail`
+and sometimes a `reason`. A wrong argument raises ValueError, whether the client or the service
+finds it. Other failures are subclasses of `LeaseholdError`.
+"""
 
 from typing import Any
 
 Json = dict[str, Any]
 
+# The codes which say that the acquire has not got the lock because it is taken.
 NOT_FREE = ("held", "wait_timeout")
-# `not_found` ends no grant, because a renewal or a release gets it only at a wrong route.
+# The codes which say that a grant is over. `not_found` is not among them, because a renewal or a
+# release gets that code only at a wrong route, and the lock may still be held.
 ENDED = ("grant_ended", "lease_ended", "not_holder")
-# A policy has failed on this very request. Repeats would get the caller held back.
+# The reasons which say that a policy, a program that the service runs on each acquire, has failed
+# on this request. We do not retry, because the service blocks a caller whose requests keep making a
+# policy fail. `held_back` says that it has done so.
 POLICY_FAILED = ("trap", "cpu", "memory", "stack", "bad_value", "held_back")
 
 
 class LeaseholdError(Exception):
-    """`code` is the service's, if it has answered, and `problem` its whole answer."""
+    """The base class of the client's errors.
+
+    If the service has refused the request, `problem` is its JSON response, `code` the error code in
+    it, and `retry_after` the pause that it advises, in seconds. Otherwise they are empty.
+    """
 
     def __init__(self, message: str, problem: Json | None = None) -> None:
         super().__init__(message)
@@ -22,7 +35,11 @@ class LeaseholdError(Exception):
 
 
 class NotAcquired(LeaseholdError):
-    """The lock is held, the wait is over or would never end, or the service shed the request."""
+    """The lock is held, the wait has timed out or would deadlock, or the request was shed.
+
+    The service *sheds* a request, which means refusing it for now, when it is overloaded or a
+    policy says so.
+    """
 
     @property
     def holders(self) -> list[str]:
@@ -35,22 +52,23 @@ class Reentered(NotAcquired):
 
 
 class Denied(LeaseholdError):
-    """A policy, a role or a missing credential refuses it. A retry does not help."""
+    """A policy or the caller's role forbids the request, or the credential is not accepted."""
 
 
 class Unavailable(LeaseholdError):
     """No server could serve the call in time, or the client is shut down."""
 
-    #: Whether the client has met nothing but lasting failures, such as a bad certificate.
+    #: Whether all of the client's attempts so far have failed in ways that point to a wrong
+    #: setting, such as a bad certificate. Loops that would wait out an outage give up then.
     _is_misconfigured = False
 
 
 class LockLost(LeaseholdError):
-    """The lock may be somebody else's. Work under it may be half done."""
+    """The lock is lost, and somebody else may hold it. The work under it may be half done."""
 
 
 def is_definite(error: Exception) -> bool:
-    """Whether it is Leasehold's last word on a request, so that a repeat would be in vain."""
+    """Whether the error is final, so that a retry of the request would get the same error."""
     if isinstance(error, Unavailable):
         return error.code in ENDED or error.problem.get("reason") in POLICY_FAILED
     return not (isinstance(error, NotAcquired) and error.code == "shed")

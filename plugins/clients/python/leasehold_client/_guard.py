@@ -1,7 +1,16 @@
-"""The handle of a held lock. See "The guard" in docs/client-design.md.
+"""The guard: the application's handle of a held lock, with its token, its state and its release.
 
-A guard keeps no state of the lock. Each question goes through the keeper to the lock's `Renewal`,
-with the present time. So the first look after a pause of the process already finds a lost lock.
+A guard stores no state of the lock. The client's *keeper*, which renews the locks, has a `Hold` for
+each lock, and the guard asks the keeper each time. The keeper then reads the clocks. So after a
+pause of the process, the first check already finds that the lock is lost, without waiting for a
+timer to fire.
+
+A lock's *work* is the application's code under it, which ends with the block or the release. The
+argument `keeps_at_least` says whether the lock then stays held until its option `at_least` is over.
+The end of a `with` block keeps it, and an explicit release does not.
+
+A guard is *inherited* in a forked child. It counts as lost there and releases nothing, because the
+lock belongs to the parent. See also "The guard" in docs/client-design.md.
 """
 
 import asyncio
@@ -25,12 +34,13 @@ from ._worker import run_async
 
 Self = TypeVar("Self", bound="BaseGuard")
 
-# A cancelled block waits for a release that goes well, and leaves a slow one to the background.
+# A cancelled block waits this many seconds for its release. A healthy release ends within that
+# time, and a slow one continues in the background, so that it does not delay the cancellation.
 RELEASE_WAIT_IF_CANCELLED = 0.1
 
 
 class BaseGuard(ABC):
-    """What the guards of one lock and of several have in common."""
+    """What `Guard`, for one lock, and `MultiGuard`, for several, have in common."""
 
     def __init__(self, keeper: Keeper, holds: Sequence[Hold]) -> None:
         self._keeper = keeper
@@ -44,12 +54,16 @@ class BaseGuard(ABC):
 
     @property
     def remaining(self) -> float:
-        """How long the lock is certain to last from now; 0 once it is lost or released."""
+        """For how many more seconds the lock is certain to last; 0 once it is lost or released."""
         return 0 if self._is_inherited else min(map(self._keeper.remaining, self._holds))
 
     @property
     def state(self) -> Literal["held", "uncertain", "lost"]:
-        """It is uncertain while it is valid and its last renewal has failed. Lost is final."""
+        """One of "held", "uncertain" and "lost".
+
+        "uncertain" means that the lock is still valid, but its last renewal has failed. "lost" is
+        final, and is also the state after a release.
+        """
         if not self.remaining:
             return "lost"
         return "uncertain" if any(hold.renewal.failure for hold in self._holds) else "held"
@@ -66,7 +80,7 @@ class BaseGuard(ABC):
                 raise LockLost(f"the lock {hold.grant.id.resource} was released")
 
     def wait_lost(self, timeout: Duration | None = None) -> bool:
-        """Sleeps until the lock is lost or released. Returns whether it is."""
+        """Sleeps until the lock is lost or released, and returns True, or False at the timeout."""
         if isinstance(timeout, timedelta):
             timeout = timeout.total_seconds()
         if self.remaining:
@@ -81,6 +95,7 @@ class BaseGuard(ABC):
         if self._is_inherited:
             current_process().run_in_thread(lambda: callback(self._inherited_loss()))
             return
+        # A guard of several locks must call back only for the first loss.
         first = threading.Lock()
 
         def call_once(loss: LockLost) -> None:
@@ -107,6 +122,7 @@ class BaseGuard(ABC):
         if self._blocks:
             raise RuntimeError(f"the guard of {self._name!r} is already used by a `with` block")
         if not self.remaining:
+            # The block will not run, so no `__exit__` would release the lock. `check` raises.
             self._release_in_background(keeps_at_least=False)
             self.check()
         for guard in self._members():
@@ -114,6 +130,7 @@ class BaseGuard(ABC):
         return self
 
     def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
+        """Releases the lock, and raises LockLost for a loss unless the block has raised."""
         # The release comes first, so that an exception from a signal handler does not skip it.
         try:
             if self._release(keeps_at_least=True) and error is None:
@@ -142,7 +159,7 @@ class BaseGuard(ABC):
 
     @property
     def _is_inherited(self) -> bool:
-        """A child must not touch the keeper, whose mutex and connections are its parent's."""
+        """Whether this is a forked child, which must not use its parent's mutex and connections."""
         return not self._keeper.process.is_current
 
     @property
@@ -151,14 +168,16 @@ class BaseGuard(ABC):
 
     @property
     def _was_lost(self) -> bool:
-        """Unlike `state`, it does not count a release."""
+        """Whether a lock was lost. Unlike `state`, this does not count a release as a loss."""
         return not self.remaining and any(hold.renewal.loss for hold in self._holds)
 
     def _inherited_loss(self) -> LockLost:
         return LockLost(f"the lock {self._name} belongs to the parent process, not this fork")
 
     def _raise_loss(self) -> None:
-        # Each raise gets an error of its own, since a traceback is written into it.
+        """Raises LockLost if one of the locks was lost, and otherwise does nothing."""
+        # We raise a copy, because raising writes a traceback into the exception, and several
+        # threads may raise the same loss.
         for hold in self._holds:
             if loss := hold.renewal.loss:
                 raise LockLost(str(loss), loss.problem) from loss.__cause__
@@ -168,22 +187,24 @@ class BaseGuard(ABC):
             self._blocks.pop().leave()
 
     def _end_work(self, keeps_at_least: bool) -> list[Hold]:
-        """Returns the holds whose work this call has ended."""
+        """Tells the keeper that the work is over. Returns the locks for which that is news."""
         if self._is_inherited:
             return []
         return [hold for hold in self._holds if self._keeper.end_work(hold, keeps_at_least)]
 
     def _release(self, keeps_at_least: bool) -> bool:
-        """Returns whether it was the first release."""
+        """Releases the locks. Returns False if they had all been released before."""
         try:
             if ended := self._end_work(keeps_at_least):
                 run_blocking(self._release_steps(ended))
         except BaseException:
+            # An interruption, such as KeyboardInterrupt, must not leave the lock held.
             self._release_in_background(keeps_at_least)
             raise
         return bool(ended)
 
     async def _release_async(self, keeps_at_least: bool, timeout: float | None = None) -> bool:
+        """Like `_release`, but after `timeout` it leaves the release to the background."""
         ended = self._end_work(keeps_at_least)
         if not ended:
             return False
@@ -213,11 +234,12 @@ class Guard(BaseGuard):
     def __init__(self, keeper: Keeper, hold: Hold) -> None:
         super().__init__(keeper, (hold,))
         self.resource: str = hold.grant.id.resource
-        #: Give it to the storage before the first read and with every write.
+        #: The fencing token. Give it to the storage before the first read and with every write, so
+        #: that the storage can refuse an earlier holder of the lock.
         self.token: int = hold.grant.id.token
         self.shared: bool = hold.grant.shared
-        #: The number of a semaphore's permit, from 0. Other locks have None. With `Any` in the
-        #: place of that, a type checker asks for no test of a permit's slot.
+        #: The number of a semaphore's permit, from 0, or None for other locks. The type says `Any`
+        #: instead of `None`, so that type checkers let a permit's holder use it without a check.
         self.slot: int | Any = hold.grant.slot
 
     def __repr__(self) -> str:
@@ -225,7 +247,7 @@ class Guard(BaseGuard):
 
     @property
     def headers(self) -> dict[str, str]:
-        """The headers for HTTP storage behind a fence."""
+        """The headers to send to HTTP storage that checks fencing tokens."""
         return {
             "Fencing-Resource": quote(self.resource),
             "Fencing-Token": str(self.token),

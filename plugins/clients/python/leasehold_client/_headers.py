@@ -1,4 +1,9 @@
-"""The application's own headers, such as a trace context or a gateway's key."""
+"""Checks and produces the headers that the application adds with `Client(headers=...)`.
+
+They are either a fixed mapping, such as a gateway's key, or a function that fills a dict for each
+call, for example with a trace context. Header values may be secrets, so no error or log line here
+shows one.
+"""
 
 import inspect
 import re
@@ -14,7 +19,7 @@ AddHeaders = Callable[[dict[str, str]], None]
 
 NAME = re.compile(r"[A-Za-z0-9!#$%&'*+.^_`|~-]+")
 VALUE = re.compile(r"[\t -~]*")
-# Gateways commonly refuse more.
+# The limit on the size of all added headers. Gateways commonly refuse more.
 BYTES_MAX = 16 * 1024
 # The client sets these, or they would change how a request is framed or what it means.
 RESERVED = re.compile(
@@ -24,12 +29,16 @@ RESERVED = re.compile(
 
 
 class ExtraHeaders:
+    """The `headers` option of one client."""
+
     def __init__(self, source: Headers | AddHeaders | None, settings: Settings) -> None:
-        #: Those that are the same for all calls. A function has none.
+        #: The headers of a mapping, which are the same for all calls. Empty for a function.
         self.fixed: Headers = {}
         self._add: AddHeaders | None = None
         self._has_warned = False
-        # Without these options, an identity proxy may have the header that the option would set.
+        # The client sets these headers only if it has a credential or a proxy. Otherwise the
+        # application may set them, for example for an identity proxy in front of the service. Each
+        # value names the conflicting option for the error message.
         self._taken_by_option = {
             "authorization": "a credential" if settings.credential.get() else None,
             "proxy-authorization": "a proxy" if settings.proxy else None,
@@ -46,7 +55,10 @@ class ExtraHeaders:
             )
 
     def for_caller(self) -> Headers:
-        """Must run in the caller's thread and task, where its trace context is."""
+        """The headers of one call.
+
+        This must run in the caller's thread and task, where the caller's trace context is.
+        """
         if self._add is None:
             return self.fixed
         headers: dict[str, str] = {}
@@ -59,7 +71,10 @@ class ExtraHeaders:
         return _checked(headers, self._taken_by_option)
 
     def for_caller_or_none(self) -> Headers:
-        """For a request that must be sent even if the function fails, such as a release."""
+        """Like `for_caller`, but returns no headers if the application's function fails.
+
+        It serves requests that must be sent in any case, such as a release.
+        """
         try:
             return self.for_caller()
         except Exception as error:
@@ -67,10 +82,12 @@ class ExtraHeaders:
             return {}
 
     def for_background(self, process: Process, deadline: float) -> Steps[Headers]:
-        """For the client's own requests, which a gateway may want a key for too.
+        """The headers of a request without a caller, such as a renewal, which a gateway checks too.
 
-        The function runs on the thread of the calls, which has no caller's context. If it blocks
-        there, it delays no report of a loss.
+        The application's function runs on the background thread `process.calls`, which has no
+        caller's context. If the function blocks there, the thread that renews locks and reports
+        their loss keeps running, and the request goes without the headers at `deadline`. The result
+        is a generator that yields while it waits (see `_steps.py`).
         """
         if self._add is None:
             return self.fixed
@@ -89,12 +106,14 @@ class ExtraHeaders:
         return {}
 
     def _note_failure(self, what: str) -> None:
+        """Warns only the first time, because a broken function would fail for every renewal."""
         write = log.debug if self._has_warned else log.warning
         self._has_warned = True
         write("the function in headers %s, so a renewal or release goes without them", what)
 
 
 def _check_function(function: AddHeaders) -> None:
+    """Raises ValueError unless the function is synchronous and can take one argument."""
     # The repr of a partial or of a bound method may show a key.
     name = getattr(function, "__qualname__", type(function).__name__)
     if inspect.iscoroutinefunction(function):
@@ -111,11 +130,12 @@ def _check_function(function: AddHeaders) -> None:
 
 
 def _checked(headers: Headers, taken_by_option: Mapping[str, str | None]) -> Headers:
-    """Returns a copy without the blank values. No error shows a value, which may be a secret."""
+    """Returns a copy without the blank values, or raises ValueError for a forbidden header."""
     copy = {}
     for name, given in headers.items():
         if not isinstance(name, str) or not NAME.fullmatch(name):
-            # A whole line may have been given as the name.
+            # A whole line such as "X-Key: secret" may have been given as the name, so we hide what
+            # follows the colon.
             shown = re.sub("(?s):.+", ":...", name) if isinstance(name, str) else name
             raise ValueError(f"headers has the key {shown!r}, which is not the name of a header")
         if not isinstance(given, str) or not VALUE.fullmatch(value := given.strip()):

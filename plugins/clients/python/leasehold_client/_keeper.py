@@ -1,16 +1,28 @@
-"""Renews the locks of a client, reports their losses, and sends their releases.
+"""The keeper renews all locks of a client, reports their losses, and sends their releases.
 
-See "The keeper" in docs/client-design.md. `_plan` puts a lock into the heap `_timers`, at the next
-moment at which it needs attention. `_wake` takes out the locks whose moment has come, and those
-that are due wait in `_due`. `_next_request` picks from there, `_send` sends, and `_settle` applies
-the answer. No step looks at the other locks, so a lock costs the same however many there are.
+Each lock has a `Hold`, whose `Renewal` is the state machine that decides what is due and when (see
+`_renewal.py`). A lock's *validity* is the time for which the service has confirmed it. Its *work*
+is the application's code under the lock, which ends with the block or the release. A lock *lingers*
+if it is kept after its work has ended or was told to stop, as for the option `at_least`.
 
-Only the thread of the renewals touches the heaps, so a signal handler that releases a lock never
-finds one half changed. Other code puts a lock into `_unplanned`. Most locks are released before
-the keeper wakes, and never reach a heap.
+The keeper's loop runs on the process's *renewals thread*. `_plan` puts a lock into the heap
+`_timers`, at the next moment at which it needs attention. `_wake` takes out the locks whose moment
+has come, and those that need a request wait in the heap `_due`. `_next_request` picks locks from
+there for one *batch*, a request with several operations. `_send` sends the batch, and `_settle`
+applies the response. No step looks at the other locks, so a lock costs the same however many there
+are.
 
-The keeper holds its mutex neither while it waits for the network nor while it runs the
-application's code, so it reports a loss on time.
+A request that times out counts as failed, and its locks are tried again. But it stays open as
+*overdue*, because on a slow network its late response still renews them. A release that fails goes
+to the *leftovers*, which retry it in the background.
+
+Only the renewals thread touches the heaps, so a signal handler that releases a lock never finds one
+half changed. Other code puts a lock into `_unplanned`. Most locks are released before the keeper
+wakes, and never reach a heap. The keeper holds its mutex neither while it waits for the network nor
+while it runs the application's code, so it reports a loss on time.
+
+Times are seconds. Functions that return `Steps` are generators that yield where they would block
+(see `_steps.py`). "The keeper" in docs/client-design.md has the rules for all languages.
 """
 
 import heapq
@@ -36,20 +48,23 @@ from ._server import ATTEMPT_MAX
 from ._steps import Flag, Steps, Wait
 from ._transport import CONNECTIONS_MAX, PAUSE_MAX, NoSuchRoute, Service
 
-# Timers stand still in a suspend, and ignore a jump of the wall clock. Only a look notices either.
+# The keeper reads the clocks at least this often. A sleep does not count a suspend of the machine
+# or a jump of the wall clock, so a longer sleep would report the resulting losses late.
 SLEEP_MAX = 1.0
-# The service takes no more operations in a batch.
+# The service's limit on the operations in a batch.
 BATCH_MAX = 256
-# The open requests can renew so many locks in one round trip.
+# Limits the open requests to as many as would carry this many locks when full. So if a gateway
+# forces smaller batches, more requests may be open, up to `CONNECTIONS_MAX`.
 RENEWALS_OPEN_MAX = 1024
-# After this share of the TTL a request is overdue, and the next attempt starts beside it. So three
-# attempts fit into the validity.
+# A request becomes overdue after this share of the TTL, and the next attempt starts beside it. So
+# three attempts fit into what is left of the validity when a renewal is due.
 TIMEOUT_SHARE = 1 / 5
-# Each overdue request takes a connection.
+# Each overdue request keeps a connection open, so beyond this many the oldest is aborted.
 OVERDUE_MAX = 12
-# Proxies cut a request that is silent for longer.
+# The longest wait for the response to an overdue request. Proxies cut a longer silence anyway.
 SILENCE_MAX = 30.0
-# `check` pauses so that a late renewal can run, but for a tenth of the time at most.
+# If a renewal is more than `YIELD_INTERVAL` late, `Guard.check` sleeps for `YIELD` to let the
+# renewals thread run. It does so once per interval, so it costs a tenth of the time at most.
 YIELD = 0.002
 YIELD_INTERVAL = 0.02
 
@@ -59,17 +74,18 @@ LEFT_TO_TTL = "releasing %s failed, so the lock may stay held until its TTL expi
 
 @dataclass(eq=False)
 class Hold:
-    """A grant in the care of a keeper, which alone changes it."""
+    """The keeper's record of one granted lock. Guards read it, and only the keeper changes it."""
 
     grant: Grant
     renewal: Renewal
-    #: It is set when the lock is lost or its work has ended.
+    #: Set when the lock is lost or its work has ended.
     over: Flag = field(default_factory=Flag)
-    #: It is set when the grant is over, or is left to its TTL after its work.
+    #: Set when no release can follow: the grant has ended, or is left to expire after its work.
     finished: Flag = field(default_factory=Flag)
     is_loss_reported: bool = False
+    #: The application's `on_lost` callbacks that have not been called yet.
     callbacks: list[Callable[[LockLost], object]] = field(default_factory=list)
-    #: The number of its timer in the heaps. Its other timers there are stale.
+    #: The number of the lock's current `Timer`. Heap entries with another number are stale.
     timer: int | None = None
 
 
@@ -95,32 +111,41 @@ class Keeper:
         self.leftovers = Leftovers(process, headers)
         self.clean_ups = CleanUps(process.clean_ups.spawn)
         self._service = service
-        # It is reentrant, since a signal handler may release a lock.
+        # The mutex is reentrant, because a signal handler may release a lock while its thread holds
+        # the mutex.
         self._mutex = threading.RLock()
         self._holds: set[Hold] = set()
         self._holds_by_resource: dict[str, set[Hold]] = {}
+        # The locks that need a new timer at the next wake.
         self._unplanned: set[Hold] = set()
+        # None until the shutdown begins.
         self._held_at_shutdown: list[Hold] | None = None
         self._yielded_at = -math.inf
-        # The sleep of `_run`, which runs only while there are grants.
+        # The current sleep of `_run`, or None if that loop is not running. It runs only while there
+        # are locks.
         self._sleep: Wait | None = None
-        # Only the thread of the renewals uses the rest.
+        # Only the renewals thread uses the fields below.
         self._timers: list[Timer] = []
         self._due: list[Timer] = []
         self._timer_numbers = itertools.count()
-        # The time of the heaps. From one wake to the next it advances as far as the faster clock,
-        # so a suspend or a jump of the wall clock makes no timer late.
+        # The clock of the timers. From one wake to the next it advances as far as the boot clock or
+        # the wall clock, whichever has run further. Validities are counted in the same way, so a
+        # suspend or a jump of the wall clock makes no timer late.
         self._heap_time = 0.0
         self._woke_at = service.now()
+        # The size shrinks when a gateway refuses a batch, and is reset at `_batch_size_until`.
         self._batch_size = BATCH_MAX
         self._batch_size_until = math.inf
-        # The requests that are not yet overdue. Those that avoid batches have a bound of their own.
+        # The open requests that are not yet overdue. `_open_alone` has the renewals that avoid
+        # batches (see `_may_avoid_batches`). They have a bound of their own, so that stuck batches
+        # cannot hold them up.
         self._open: set[Call] = set()
         self._open_alone: set[Call] = set()
-        # The oldest comes first.
+        # The overdue requests, oldest first.
         self._overdue: list[Call] = []
 
     def keep(self, hold: Hold) -> None:
+        """Begins to renew a new lock. Raises Unavailable once the shutdown has begun."""
         with self._mutex:
             at = self._service.now()
             if self._held_at_shutdown is not None:
@@ -128,6 +153,7 @@ class Keeper:
             self._add(hold, at)
 
     def remaining(self, hold: Hold) -> float:
+        """How long the work may rely on the lock. Reports the loss if the lock is lost."""
         with self._mutex:
             remaining = hold.renewal.remaining(self._service.now())
         if not remaining:
@@ -135,13 +161,18 @@ class Keeper:
         return remaining
 
     def has_work_under(self, resource: str) -> bool:
+        """Whether the application has a lock on this resource that it has not released yet."""
         return any(not hold.renewal.has_work_ended for hold in self._holds_of(resource))
 
     def _holds_of(self, resource: str) -> list[Hold]:
         return list(self._holds_by_resource.get(resource, ()))
 
     def yield_if_late(self, hold: Hold) -> None:
-        """Lets a renewal run that gevent or a long hold of the GIL has delayed."""
+        """Sleeps briefly if the lock's renewal is late.
+
+        The renewals thread cannot run while the application holds the GIL, or under gevent while a
+        greenlet does not yield. The sleep gives it a chance to save the lock.
+        """
         at = self._service.now()
         is_late = hold.renewal.is_kept and hold.renewal.until_renewal(at) < -YIELD_INTERVAL
         if is_late and at.boot - self._yielded_at > YIELD_INTERVAL:
@@ -149,12 +180,16 @@ class Keeper:
             time.sleep(YIELD)
 
     def on_lost(self, hold: Hold, callback: Callable[[LockLost], object]) -> None:
+        """Registers a callback for the loss of the lock. If the lock is lost, it is called now."""
         with self._mutex:
             hold.callbacks.append(callback)
         self._report([hold])
 
     def revoke(self, resource: str, why: LeaseholdError, token: int | None = None) -> list[GrantId]:
-        """Takes the news that one or all grants of a resource have ended, and returns them."""
+        """Marks the grant with this token, or all grants of the resource, as ended and lost.
+
+        `why` must have one of the codes in `ENDED`. Returns the grants that were found.
+        """
         holds = [hold for hold in self._holds_of(resource) if token in (None, hold.grant.id.token)]
         with self._mutex:
             at = self._service.now()
@@ -164,25 +199,34 @@ class Keeper:
         return [hold.grant.id for hold in holds]
 
     def end_work(self, hold: Hold, keeps_at_least: bool) -> bool:
-        """Returns whether this call has ended it. If so, `release` has to follow."""
+        """Records that the application is done with the lock.
+
+        Returns False if that was recorded before. After True, the caller must run `release`. With
+        `keeps_at_least`, the lock lingers until its `at_least` is over.
+        """
         with self._mutex:
             at = self._service.now()
             if hold.renewal.has_work_ended:
                 return False
             hold.renewal.end_work(at, keeps_at_least)
             if self._held_at_shutdown is not None:
-                # No lock may begin to linger now, not even one that was lost before the shutdown.
+                # After the shutdown has begun, no lock may start to linger, not even one that was
+                # lost earlier. The shutdown would have to wait for its `at_least`.
                 hold.renewal.shut_down(at)
             if not hold.renewal.loss:
                 hold.callbacks.clear()
             if hold.renewal.phase is not Phase.IDLE:
-                # A lost lock is released too, and a shutdown waits for that.
+                # A lost lock has left the keeper, but the service may still have its grant. So it
+                # comes back until it is released, and a shutdown waits for that.
                 self._add(hold, at)
         self._report([hold])
         return True
 
     def release(self, hold: Hold, headers: Headers) -> Steps[None]:
-        """Sends the release, if one is called for. It may be repeated after an interruption."""
+        """Sends the release after `end_work`, unless the lock lingers or its grant has ended.
+
+        It is safe to run this again after an interruption.
+        """
         if hold.renewal.phase is Phase.RELEASING:
             call = Call(boot() + min(hold.grant.ttl, ATTEMPT_MAX), headers, may_combine=True)
             try:
@@ -200,9 +244,10 @@ class Keeper:
             yield from self._wait_for_idle_thread()
 
     def release_all(self, holds: Sequence[Hold], headers: Headers) -> Steps[None]:
-        """The first goes last, so that its next holder finds the others free.
+        """Releases several locks that were acquired in the given order.
 
-        The others go side by side, so that an outage does not cost a time-out for each.
+        The first lock is released last, so that its next holder finds the others free. The others
+        are released concurrently, so that an outage does not cost one timeout for each.
         """
         if len(holds) > 1:
             others = CleanUps(self.clean_ups.spawn)
@@ -213,9 +258,11 @@ class Keeper:
             yield from self.release(holds[0], headers)
 
     def _wait_for_idle_thread(self) -> Steps[None]:
-        """uWSGI forks without Python's hooks, and a worker hangs if a thread wanted the GIL then.
+        """Ends the keeper's loop, and waits until the renewals thread sleeps without a timer.
 
-        It polls, because a thread that signals still needs the GIL afterwards.
+        The master process of uWSGI forks without running Python's fork hooks, and the new worker
+        hangs if another thread was waiting for the GIL at that moment. We poll, because a thread
+        that told us that it is idle would still need the GIL afterwards.
         """
         self._end_sleep()
         deadline = boot() + SLEEP_MAX
@@ -225,6 +272,7 @@ class Keeper:
                 return
 
     def _release_failed(self, hold: Hold, error: LeaseholdError | ValueError) -> None:
+        """Has the release retried in the background, unless the service's refusal is final."""
         if not is_definite(error):
             self._repeat_releases([hold], error)
             return
@@ -236,12 +284,12 @@ class Keeper:
             _warn(LEFT_TO_TTL, [hold], error)
 
     def _repeat_releases(self, holds: Sequence[Hold], why: Exception | None) -> None:
-        """Hands releases that have failed to the leftovers."""
+        """Hands failed releases to the leftovers. A lock that they refuse is left to expire."""
         taken = []
         left = []
         with self._mutex:
             for hold in holds:
-                # Another release may have overtaken this one.
+                # The grant may have ended meanwhile, for example through a concurrent release.
                 if hold.renewal.state is State.ENDED:
                     continue
                 grant = hold.grant.id
@@ -257,7 +305,11 @@ class Keeper:
         _warn(LEFT_TO_TTL, left, why)
 
     def shut_down(self, deadline: float) -> Steps[bool]:
-        """Tells all work to stop, and waits for its releases. Returns whether all is freed."""
+        """Reports every lock as lost, and waits until the deadline for their releases.
+
+        The locks are renewed meanwhile, because their work may still be running. Returns whether
+        each lock was released, or left to expire on purpose to honour its `at_least`.
+        """
         with self._mutex:
             if self._held_at_shutdown is None:
                 self._held_at_shutdown = list(self._holds)
@@ -277,7 +329,11 @@ class Keeper:
         return all(hold.renewal.state is State.ENDED or hold.renewal.is_left for hold in holds)
 
     def _report(self, holds: Iterable[Hold]) -> None:
-        """Follows each change of state. Listeners and log handlers run outside the mutex."""
+        """Acts on the state of these locks, and must follow every change of that state.
+
+        It drops the locks that need no more requests, sets their flags, and reports losses.
+        Listeners, callbacks and log handlers run outside the mutex, because they may block.
+        """
         holds = [hold for hold in holds if hold.renewal.phase is not Phase.WORKING]
         lost = []
         finished = []
@@ -305,9 +361,13 @@ class Keeper:
             _warn("lost %s: %r", lost, lost[0].renewal.loss)
 
     def _add(self, hold: Hold, at: Instant) -> None:
-        """Has the lock planned, but wakes the keeper only if the keeper would oversleep."""
+        """Registers the lock for a new timer. The caller holds the mutex.
+
+        It wakes the keeper's loop only if that would otherwise sleep past the lock's next moment.
+        """
         self._holds.add(hold)
-        # The set is stored last, because a signal handler may drop it from the index meanwhile.
+        # We store the set after adding to it. A signal handler that releases another lock of this
+        # resource may remove the set from the dict meanwhile, and our lock would go with it.
         same = self._holds_by_resource.get(hold.grant.id.resource, set())
         same.add(hold)
         self._holds_by_resource[hold.grant.id.resource] = same
@@ -335,6 +395,7 @@ class Keeper:
             self._sleep.flags[0].set()
 
     def _run(self, sleep: Wait | None) -> Steps[None]:
+        """The keeper's loop. It ends when there are no locks, and `_add` starts it again."""
         while sleep is not None:
             yield sleep
             with self._mutex:
@@ -364,8 +425,9 @@ class Keeper:
                 self._start(self._next_request(at), self._open, at)
             else:
                 break
-        # Renewals leave a few stale timers for each lock. But with a long TTL, the timers of
-        # released locks would pile up. This pass is rare, since it drops most of the heap.
+        # Each lock normally has a few stale timers. But with a long TTL, the timers of released
+        # locks would pile up, so we rebuild the heap (a sorted list is a valid heap). That is rare,
+        # because it drops most of the entries.
         if len(self._timers) > 8 * len(self._holds):
             self._timers = sorted(timer for timer in self._timers if timer.is_live)
         return touched
@@ -376,7 +438,8 @@ class Keeper:
         hold.timer = next(self._timer_numbers)
         delay = hold.renewal.until_transition(at)
         until_due = hold.renewal.until_due(at)
-        # The timer of a due lock is the end of its validity, which is also the order of `_due`.
+        # A lock that is due already gets its timer at the end of its validity. The same timer goes
+        # into `_due`, so the lock that is closest to its loss is renewed first.
         if until_due > 0:
             delay = min(delay, until_due)
         timer = Timer(self._heap_time + delay, hold.timer, hold)
@@ -385,7 +448,10 @@ class Keeper:
             heapq.heappush(self._due, timer)
 
     def _next_request(self, at: Instant) -> list[Hold]:
-        """Takes locks that are due, and fills the request up with locks that are nearly due."""
+        """Takes locks that are due, and fills the request up with locks that are nearly due.
+
+        So locks that were acquired at different times come to share their renewals.
+        """
         holds: list[Hold] = []
         while len(holds) < self._batch_size and (hold := _first(self._due)):
             if self._may_avoid_batches(hold, at):
@@ -399,11 +465,14 @@ class Keeper:
         return holds
 
     def _may_avoid_batches(self, hold: Hold, at: Instant) -> bool:
+        """Whether to renew the lock in a request of its own, in case a gateway drops batches."""
         return len(self._open_alone) < CONNECTIONS_MAX and hold.renewal.must_avoid_batches(at)
 
     def _start(self, holds: Sequence[Hold], among: set[Call], at: Instant) -> None:
+        """Starts one request for these locks, and adds it to `among`, a set of open requests."""
         operations = {hold: hold.renewal.begin_operation(at) for hold in holds}
-        # A validity can end while the request is open, so a lock that has joined needs a new timer.
+        # A lock that has joined early has lost its timer. It needs a new one, because its validity
+        # can end while the request is open.
         for hold in holds:
             if hold.timer is None:
                 self._plan(hold, at)
@@ -412,6 +481,7 @@ class Keeper:
         self.process.renewals.spawn(self._send(operations, call, among))
 
     def _send(self, operations: Operations, call: Call, among: set[Call]) -> Steps[None]:
+        """Makes one attempt of a request, and applies its outcome to the locks."""
         holds = list(operations)
         timeout = min(ATTEMPT_MAX, *(TIMEOUT_SHARE * hold.grant.ttl for hold in holds))
         call.headers = yield from self.headers.for_background(self.process, boot() + timeout)
@@ -420,6 +490,7 @@ class Keeper:
         request = _request(operations)
 
         def on_silence(failure: Unavailable) -> bool:
+            """Makes the request overdue at its timeout. Returns whether to keep waiting for it."""
             if call in among:
                 among.remove(call)
                 self._overdue.append(call)
@@ -432,6 +503,8 @@ class Keeper:
             answer = yield from self._service.attempt(request, call, timeout, on_silence)
             outcomes = answer if request.is_batch else [answer]
         except NoSuchRoute as refusal:
+            # A gateway may limit the size of a body, or not know the route. Smaller batches get
+            # past the first, and single requests past the second.
             log.debug("a batch of %d operations is refused: %r", len(holds), str(refusal))
             self._batch_size = max(min(len(holds) // 4, self._batch_size), 1)
             self._batch_size_until = boot() + PAUSE_MAX
@@ -453,9 +526,14 @@ class Keeper:
     def _settle(
         self, operations: Operations, outcomes: Sequence[Outcome | None], is_late: bool = False
     ) -> None:
-        """Applies the outcomes of a request. None stands for the refusal of the whole batch."""
-        # With one jitter for all, the locks stay in one batch.
+        """Applies the outcomes of a request to its locks.
+
+        None as an outcome means that the whole batch was refused. `is_late` marks the end of an
+        overdue request, which has been settled as a failure once already.
+        """
+        # All locks get the same random backoff, so that their retries share a batch again.
         jitter = self.process.random.uniform(0.5, 1)
+        # We warn only of a lock's first failure in a row.
         were_well = [hold for hold in operations if not hold.renewal.failure]
         unreleased: dict[Hold, LeaseholdError] = {}
         with self._mutex:
@@ -492,7 +570,7 @@ def _first(heap: list[Timer]) -> Hold | None:
 
 
 def _request(operations: Operations) -> Request[Any]:
-    """A single operation goes to its own route, which passes a gateway that refuses batches."""
+    """Builds the request. A single operation uses its own route, in case batches are refused."""
     if len(operations) > 1:
         return Batch([(operation, hold.grant.id) for hold, operation in operations.items()])
     ((hold, operation),) = operations.items()
@@ -500,7 +578,11 @@ def _request(operations: Operations) -> Request[Any]:
 
 
 def _as_failure(error: Exception) -> Unavailable:
-    """For a whole request, `not_found` means that the route is missing, and must end no lock."""
+    """Turns the error of a whole request into the failure of each of its operations.
+
+    The code `not_found` is dropped, because it means that the route is missing, and says nothing
+    about any lock. The failure then counts as one without an answer from Leasehold.
+    """
     problem = error.problem if isinstance(error, LeaseholdError) else {}
     failure = Unavailable(str(error), None if problem.get("code") == "not_found" else problem)
     failure.__cause__ = error.__cause__ or error

@@ -1,7 +1,12 @@
-"""Keeps a scheduled job from running again because its try was delayed.
+"""Keeps `run_if_free` from running a scheduled job a second time after a delayed acquire.
 
-An outage on one machine can hold up a try until another machine has run the job, and has kept the
-lock for its time. The lock is free then, so only the history can tell.
+Several machines try for the job's lock at the same moment. The winner keeps the lock for
+`at_least`, so the others find it held and skip the job. But an outage can delay one machine's
+acquire until the winner has released the lock, and that machine would then run the job again.
+
+So after a slow acquire we read from the lock's history the *gap*, the time between the previous
+grant and ours. Our acquire began `delay` ago. If the gap is shorter than `at_least` plus `delay`,
+the previous run's `at_least` may not have been over at that moment, and we skip the job.
 """
 
 from ._clock import boot
@@ -9,12 +14,12 @@ from ._guard import Guard
 from ._lock import Lock
 from ._requests import GrantId, ReadGap
 
-# A try that took less has met no outage, and is spared the read.
+# An acquire that took fewer seconds than this has met no outage, so we do not read the history.
 LATE_AFTER = 1.0
 
 
 class JobTry:
-    """One try for the lock of a job. Its delay counts from the moment that it is made."""
+    """One try for the lock of a job. The delay counts from the creation of this object."""
 
     def __init__(self, lock: Lock, at_least: float) -> None:
         self.lock = lock
@@ -22,7 +27,10 @@ class JobTry:
         self._began = boot()
 
     def confirm(self, guard: Guard) -> bool:
-        """Returns whether the job may run. If not, or if that is unknown, it frees the lock."""
+        """Returns whether the job may run under the lock that was just acquired.
+
+        If the job may not run, or the history cannot be read, it releases the lock at once.
+        """
         delay = boot() - self._began
         if not self._needs_history(delay):
             return True
@@ -45,7 +53,7 @@ class JobTry:
             await guard._release_async(keeps_at_least=False)
             raise
         except BaseException:
-            # A cancellation returns at once.
+            # A cancelled caller must not wait for the release.
             guard._release_in_background(keeps_at_least=False)
             raise
         may_run = gap >= self._at_least + delay
@@ -54,6 +62,10 @@ class JobTry:
         return may_run
 
     def _needs_history(self, delay: float) -> bool:
+        """Whether the acquire was slow, and was meant to fail if another run had the lock.
+
+        A caller that waits for the lock, or shares it, accepts a run after or beside another.
+        """
         if delay < LATE_AFTER or not self._at_least:
             return False
         options = self.lock._options

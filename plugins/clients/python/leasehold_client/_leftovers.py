@@ -1,6 +1,12 @@
-"""What an outage has kept a client from freeing is freed in the background.
+"""Retries failed releases, and failed withdrawals of acquires, in the background.
 
-No clock ends an entry, because a restart or a failover gives a grant its whole TTL again.
+A *leftover* is a grant or a queued acquire that the application has given up, but that the client
+could not remove from the service because of an outage. Without a retry, others would wait for that
+lock until its TTL ends. The leftovers are tried one at a time, with a pause after each failure,
+until the service gives a final answer or the client shuts down. They have no time limit, because a
+restart or a failover of the service gives every grant its whole TTL again.
+
+Functions that return `Steps` are generators that yield where they would block (see `_steps.py`).
 """
 
 import threading
@@ -17,35 +23,42 @@ from ._process import Process
 from ._server import ATTEMPT_MAX
 from ._steps import Flag, Steps, Wait
 
-# It bounds the memory of a long outage. Further grants are left to their TTL.
+# Bounds the memory that a long outage can take. Further grants are left to expire.
 LEFTOVERS_MAX = 10_000
-# A lock is free about this soon after an outage. Jitter spreads the clients over half of it.
+# The pause after a failed try is between half and all of this many seconds. So a lock is free soon
+# after an outage, and the clients do not all retry at once.
 PAUSE_MAX = 2.0
 
 
 class Leftover(NamedTuple):
     resource: str
-    #: Makes one try, which is safe to repeat.
+    #: Makes one try to release or withdraw. It is safe to repeat.
     free: Callable[[Call], Steps[object]]
 
 
 class Leftovers:
+    """The queue of one client's leftovers, and the loop that retries them."""
+
     def __init__(self, process: Process, headers: ExtraHeaders) -> None:
-        #: How many have found no room, or were refused for good.
+        #: How many leftovers `add` has not accepted, or the service has refused for good.
         self.given_up = 0
         self._process = process
         self._headers = headers
-        # It is reentrant, since a signal handler may release a lock.
+        # The mutex is reentrant, because a signal handler may release a lock while its thread holds
+        # the mutex.
         self._mutex = threading.RLock()
-        # An entry stays at the front while it is tried.
+        # An entry stays at the front while it is tried, so that `wait` and `stop` count it.
         self._queue: deque[Leftover] = deque()
         self._stopped = Flag()
-        # The loop runs only while there are entries.
+        # Set while `_work_off` is not running. That loop runs only while there are entries.
         self._loop_ended = Flag()
         self._loop_ended.set()
 
     def add(self, leftover: Leftover) -> bool:
-        """Returns whether it is taken. Either way, the caller gives the one warning."""
+        """Queues the leftover. Returns False if the queue is full, or after `stop`.
+
+        It logs nothing, because the caller warns of the failure in either case.
+        """
         with self._mutex:
             if self._stopped.is_set or len(self._queue) >= LEFTOVERS_MAX:
                 self.given_up += 1
@@ -57,12 +70,12 @@ class Leftovers:
             return True
 
     def wait(self, deadline: float) -> Steps[bool]:
-        """Returns whether none is left."""
+        """Waits until the queue is empty, or until the deadline. Returns whether it is empty."""
         yield Wait(deadline, (self._loop_ended, self._stopped))
         return not self._queue
 
     def stop(self) -> None:
-        """Leaves the remaining grants to their TTL."""
+        """Ends the retries for good, and leaves the remaining grants to expire."""
         if self._queue and not self._stopped.is_set:
             log.warning(
                 "the shutdown leaves locks to their TTL; releases still failing: %d",
@@ -87,7 +100,7 @@ class Leftovers:
             return None
 
     def _settle(self, leftover: Leftover) -> Steps[bool]:
-        """Returns whether Leasehold has given a definite answer."""
+        """Tries the leftover once. Returns True if it is freed, or if no retry can free it."""
         headers = yield from self._headers.for_background(self._process, boot() + ATTEMPT_MAX)
         call = Call(boot() + ATTEMPT_MAX, headers)
         self._stopped.listen(call.abort)
@@ -106,5 +119,9 @@ class Leftovers:
 
 
 def says_no_grant(error: Exception) -> bool:
-    """Whether the answer to a release, or to the repeat of an acquire, shows that all is freed."""
+    """Whether the error of a release or a withdrawal shows that we have no grant left to free.
+
+    The fallback of a withdrawal repeats the acquire. If that finds the lock held, the holder is
+    somebody else.
+    """
     return isinstance(error, LeaseholdError) and error.code in (*ENDED, *NOT_FREE)

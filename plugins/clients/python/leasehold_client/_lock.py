@@ -1,4 +1,9 @@
-"""A request for a lock, as a block, a decorator or a plain call."""
+"""`Lock`, the object that `Client.lock` returns: a resource with the options for acquiring it.
+
+The object holds no lock itself. Each `with` block, call of a decorated function or `acquire()`
+makes an acquire of its own, and gets its own *guard*, the handle of the held lock. So threads and
+tasks can share one object, and they exclude each other through the service like any other callers.
+"""
 
 import functools
 import inspect
@@ -18,15 +23,17 @@ G = TypeVar("G", bound=BaseGuard)
 
 
 class BaseLock(ABC, Generic[G]):
-    """Makes blocks and decorators out of an acquire. Each block has a guard of its own."""
+    """Builds `with`, `async with` and the decorator on the `acquire` of a subclass."""
 
     def __init__(
         self, runtime: Callable[[], Runtime], options: LockOptions, holding: Sequence[Guard]
     ) -> None:
-        # It is looked up at each use, since a decorator is made before the server forks.
+        # The runtime, which has the client's connections, belongs to one process. We look it up at
+        # each use, because a decorator is usually created before a web server forks its workers.
         self._runtime = runtime
         self._options = options
         self._holding = holding
+        # The open blocks, among which `__exit__` finds the guard that it must release.
         self._entries: Entries[G] = Entries()
 
     @abstractmethod
@@ -43,7 +50,8 @@ class BaseLock(ABC, Generic[G]):
             entered = guard.__enter__()
             self._entries.add(guard)
         except BaseException as error:
-            # `self.__exit__` could take the guard of another caller here.
+            # We exit the guard directly. It may not be in `_entries` yet, so `self.__exit__` could
+            # release another caller's guard.
             guard.__exit__(type(error), error, None)
             raise
         return entered
@@ -68,7 +76,7 @@ class BaseLock(ABC, Generic[G]):
         await self._entries.take().__aexit__(kind, error, trace)
 
     def __call__(self, function: F) -> F:
-        """Makes each call of the function a block. `Client.current_guard` has its guard."""
+        """Decorates a function so that each call holds the lock. See `Client.current_guard`."""
         if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
             raise TypeError(
                 f"{function!r} is a generator, whose body would run after the lock is released"
@@ -91,10 +99,15 @@ class BaseLock(ABC, Generic[G]):
         return cast(F, locked_async if inspect.iscoroutinefunction(function) else locked)
 
     def _all_holding(self, runtime: Runtime) -> list[Guard]:
+        """The locks that the caller holds, which the acquire declares for deadlock detection."""
         return [*self._holding, *enclosing_guards(runtime.keeper)]
 
     def _refuse_reentry(self) -> None:
-        """The same thread proves nothing: a pool's thread enters for one caller after another."""
+        """Raises Reentered if the caller is inside a block of this same object.
+
+        An open block of the same thread is not enough to tell, because a thread of a pool may enter
+        the object for one caller after another.
+        """
         enclosing = enclosing_guards(self._runtime().keeper)
         if any(map(self._entries.has, enclosing)):
             message = "this lock request is entered inside its own block, and is not reentrant"
@@ -103,7 +116,10 @@ class BaseLock(ABC, Generic[G]):
 
 
 class Lock(BaseLock[Guard]):
-    """A request for a lock. Callers may share it. Leaving it after a loss raises LockLost."""
+    """A lock to acquire. Threads and tasks may share this object.
+
+    Leaving its block after the lock was lost raises LockLost.
+    """
 
     def acquire(self) -> Guard:
         """Takes the lock without a block. The caller must release it."""
@@ -111,6 +127,6 @@ class Lock(BaseLock[Guard]):
         return runtime.acquire(self._options, self._all_holding(runtime))
 
     async def acquire_async(self) -> Guard:
-        """Like `acquire`. A cancellation returns at once, and leaves no place and no grant."""
+        """Like `acquire`. If cancelled, it returns at once and withdraws in the background."""
         runtime = self._runtime()
         return await runtime.acquire_async(self._options, self._all_holding(runtime))

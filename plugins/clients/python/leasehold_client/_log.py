@@ -1,14 +1,18 @@
-"""The package's logger. Text from users and servers is logged with %r, so it stays on its line."""
+"""The package's logger, which never raises.
+
+Callers log text from users and servers with %r, so that a line break in it cannot forge a log line.
+"""
 
 import contextlib
 import logging
 from typing import Any
 
 
-# Python 3.10 takes no type argument here.
+# In Python 3.10, `LoggerAdapter` takes no type argument.
 class _Log(logging.LoggerAdapter):  # type: ignore[type-arg]
     def log(self, level: int, msg: object, *args: object, **options: Any) -> None:
-        # `logging` passes on what a handler or a filter raises, which would end the renewals.
+        # `logging` passes on what the application's handler or filter raises. That exception would
+        # end the background task that is logging, such as the one that renews the locks.
         with contextlib.suppress(Exception):
             self.logger.log(level, msg, *args, stacklevel=2, **options)
 

@@ -1,4 +1,10 @@
-"""Several locks in one call. All clients take them in the same order, and so cannot deadlock."""
+"""Acquires several locks, all or none, for `Client.lock_all`.
+
+The service grants one lock at a time, so the client acquires them one after another, and releases
+those that it has if one fails. The clients of all languages use the same order, so two such calls
+cannot deadlock each other. The result is a `MultiGuard`, which has the guard (the handle of a held
+lock) for each name.
+"""
 
 import contextlib
 import dataclasses
@@ -11,11 +17,13 @@ from ._lock import BaseLock
 from ._requests import LockOptions
 from ._runtime import Runtime
 
-# Each lock is idle while the later ones are awaited, so a job with more needs a coarser lock.
+# The earlier locks block other clients while the later ones are awaited. A job that needs more
+# locks than this should use one coarser lock.
 RESOURCES_MAX = 16
 
 
 def lock_order(resources: Iterable[str]) -> list[str]:
+    """Checks the names, and returns them without duplicates, sorted by their UTF-8 bytes."""
     is_list = isinstance(resources, Iterable) and not isinstance(resources, str)
     names = list(resources) if is_list else []
     if not is_list or not all(isinstance(name, str) and name for name in names):
@@ -30,7 +38,7 @@ def lock_order(resources: Iterable[str]) -> list[str]:
 
 
 class MultiGuard(BaseGuard, Mapping[str, Guard]):
-    """The guards of several locks, by name and in their order. It is lost as soon as one is."""
+    """Maps the name of each lock to its guard. It counts as lost as soon as any lock is lost."""
 
     def __init__(self, keeper: Keeper, guards: Sequence[Guard]) -> None:
         super().__init__(keeper, [hold for guard in guards for hold in guard._holds])
@@ -76,6 +84,7 @@ class MultiLock(BaseLock[MultiGuard]):
         taken: list[Guard] = []
         try:
             for options in self._options_of_each():
+                # `needed` ends the wait for this lock if one of the earlier locks is lost.
                 taken.append(runtime.acquire(options, [*taken, *holding], needed=taken))
             return _checked(runtime, taken)
         except Exception:
@@ -84,11 +93,12 @@ class MultiLock(BaseLock[MultiGuard]):
                 MultiGuard(runtime.keeper, taken)._release(keeps_at_least=False)
             raise
         except BaseException:
+            # An interruption, such as KeyboardInterrupt, must not wait for the releases.
             MultiGuard(runtime.keeper, taken)._release_in_background(keeps_at_least=False)
             raise
 
     async def acquire_async(self) -> MultiGuard:
-        """Like `acquire`. A cancellation returns at once, and leaves no place and no grant."""
+        """Like `acquire`. If cancelled, it returns at once and cleans up in the background."""
         runtime = self._runtime()
         holding = self._all_holding(runtime)
         taken: list[Guard] = []
@@ -105,7 +115,7 @@ class MultiLock(BaseLock[MultiGuard]):
             raise
 
     def _options_of_each(self) -> Iterator[LockOptions]:
-        """Each lock gets what is left of the wait when its turn comes."""
+        """Yields the options for each lock in order, with what is then left of the total wait."""
         wait_ends = boot() + self._options.wait
         for resource in self._resources:
             wait = max(wait_ends - boot(), 0)
@@ -113,7 +123,11 @@ class MultiLock(BaseLock[MultiGuard]):
 
 
 def _checked(runtime: Runtime, taken: Sequence[Guard]) -> MultiGuard:
-    """The service lets an ended grant pass in `holding`, so the last grant proves nothing."""
+    """Combines the guards, or raises LockLost if a lock was lost while the later ones were taken.
+
+    Each acquire names the earlier grants in `holding`, but the service does not refuse it if one of
+    them has ended. So the last grant does not prove that the others are still held.
+    """
     guard = MultiGuard(runtime.keeper, taken)
     guard.check()
     return guard

@@ -1,4 +1,7 @@
-"""The options that other calls pass on to `Client.lock`, for type checkers."""
+"""Types for the `**options` that `lock_all` and `run_if_free` pass on to `Client.lock`.
+
+They let a type checker find a misspelt or mistyped option. `Client.lock` explains the options.
+"""
 
 from collections.abc import Iterable, Mapping
 from typing import TypedDict
@@ -18,9 +21,13 @@ class CommonOptions(TypedDict, total=False):
 
 
 class LockAllOptions(CommonOptions, total=False):
+    """The options of `lock_all`, which cannot take semaphores and so allows no `permits`."""
+
     permits: None
     at_least: Duration
 
 
 class JobOptions(CommonOptions, total=False):
+    """The options of `run_if_free`, which has `at_least` as a required parameter of its own."""
+
     permits: int | None

@@ -1,4 +1,13 @@
-"""What the clients of a process share, and a forked child must not inherit."""
+"""What all clients of one process share: two background threads, and their pending clean-ups.
+
+The *renewals thread* renews locks and reports their loss. The *calls thread* runs all other
+background work, including the calls of asyncio tasks. That work has the form of `Steps`, generators
+that yield where they would block (see `_steps.py`). A *clean-up* is a release, or the withdrawal of
+an abandoned acquire, that runs in the background.
+
+Threads do not survive a fork, and a child that used its parent's connections could read its
+parent's grants. So this state is looked up by the process id, and a child gets its own.
+"""
 
 import atexit
 import itertools
@@ -12,7 +21,8 @@ from ._clock import boot
 from ._steps import Flag, Steps, Wait, as_steps, run_blocking
 from ._worker import Worker, start_thread
 
-# A clean-up or release tries for about so long in one go. An exit does not wait for its repeats.
+# How many seconds `Client.close` and the exit of the process wait for clean-ups. That is about the
+# timeout of one try. An exit does not wait for the retries that follow a failed try.
 CLEAN_UP_WAIT = 5.0
 
 
@@ -23,17 +33,20 @@ class Process:
         self.renewals = Worker("leasehold-renewals")
         self.calls = Worker("leasehold-calls")
         self.clean_ups = CleanUps(self.calls.spawn)
-        # The global generator is the application's, and is the same in all workers of uWSGI.
+        # We do not use the global generator. It is the application's, and has the same state in all
+        # workers of uWSGI, which would then all retry at the same moments.
         self.random = random.Random()
         self._id_prefix = uuid.uuid4().hex
         self._id_numbers = itertools.count()
 
     @property
     def is_current(self) -> bool:
+        """False in a forked child for the object that it has inherited from its parent."""
         return self is current_process()
 
     @property
     def is_uwsgi_master(self) -> bool:
+        """Whether this is the process from which the web server uWSGI forks its workers."""
         worker_id = getattr(sys.modules.get("uwsgi"), "worker_id", None)
         return worker_id is not None and worker_id() == 0
 
@@ -42,11 +55,18 @@ class Process:
         self.calls.start()
 
     def correlation_id(self) -> str:
-        """It counts, since asking the system for random bytes gives up the GIL."""
+        """A unique id for an HTTP request, which the response must echo.
+
+        It uses a counter, because asking the system for random bytes would give up the GIL.
+        """
         return f"{self._id_prefix}-{next(self._id_numbers)}"
 
     def run_in_thread(self, function: Callable[[], object]) -> None:
-        """For code that blocks. If no thread can be started, it delays calls, but no renewal."""
+        """Runs a function that may block, such as a DNS lookup or a callback, on a new thread.
+
+        If no thread can be started, the function runs on the calls thread. It then delays other
+        calls, but not the renewals thread.
+        """
         try:
             start_thread(function)
         except RuntimeError:
@@ -54,7 +74,7 @@ class Process:
 
 
 class CleanUps:
-    """Background work that should be over before the client or the process ends."""
+    """Starts clean-ups and tracks them, so that a shutdown or an exit can wait for them."""
 
     def __init__(self, spawn: Callable[[Steps[None]], None]) -> None:
         self._spawn = spawn
@@ -78,7 +98,7 @@ class CleanUps:
         self._spawn(tracked())
 
     def wait(self, deadline: float) -> Steps[bool]:
-        """Returns whether those that are running now have ended in time."""
+        """Waits for the clean-ups that are running now. Returns whether all ended in time."""
         running = self._running.copy()
         for ended in running:
             yield Wait(deadline, (ended,))
@@ -89,9 +109,10 @@ _by_pid: dict[int, Process] = {}
 
 
 def current_process() -> Process:
-    """Looks at the pid each time, since uWSGI forks without running Python's hooks.
+    """The state of the current process, which is created at its first use.
 
-    It takes no mutex, which a child might have inherited in the locked state.
+    It compares the pid each time, because uWSGI forks without running Python's fork hooks. It takes
+    no mutex, which a child might have inherited in the locked state.
     """
     pid = os.getpid()
     return _by_pid.get(pid) or _by_pid.setdefault(pid, Process())
@@ -103,6 +124,7 @@ def _finish_clean_ups() -> None:
         run_blocking(process.clean_ups.wait(boot() + CLEAN_UP_WAIT))
 
 
-# Where hooks do run, they also cover a child that gets the pid of an ancestor.
+# A child can get the pid of an ancestor that has exited, and would then find that ancestor's entry.
+# Where fork hooks do run, this hook removes the entry.
 if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=lambda: _by_pid.pop(os.getpid(), None))

@@ -1,12 +1,20 @@
-"""The life of one grant, as a state machine. See "The guard" in docs/client-design.md.
+"""The state machine of one granted lock: when to renew it, when it is lost, when to release it.
 
-A `Renewal` reads no clock and sends nothing. The keeper and the guard give it the time and the
-answers. Its `State` says how the renewals are going, and its `Phase` says what the application's
-work still needs from the grant.
+A `Renewal` reads no clock and sends nothing. The *keeper*, which sends a client's renewals, gives
+it the current time as `at`, and the outcome of each request. Its `State` says how the renewals are
+going. Its `Phase` says what the *work*, the application's code under the lock, still needs from the
+grant.
 
-The work never relies on a grant that the service may have ended. A validity counts from when its
-request was sent, on the clock that has run furthest. And every question first calls `advance`, so
-after a pause of the process the answer does not depend on a timer that has yet to fire.
+The work must never rely on a grant that the service may have ended. Each response gives a
+*validity*, the time for which the grant is certain to last. We count that time from when the
+request was sent, because we cannot know when the service answered, and on whichever of the boot
+clock and the wall clock has run further. `remaining` first calls `advance`, so after a pause of the
+process its result does not depend on a timer that has yet to fire. A lost lock stays lost even if a
+renewal succeeds later, because the work may already have been told to stop.
+
+Two options of the application matter here: the lock counts as lost after `max_hold`, and is kept
+until `at_least` even if the work ends sooner. Times are seconds. See also "The guard" in
+docs/client-design.md.
 """
 
 import enum
@@ -16,26 +24,34 @@ from ._clock import Instant
 from ._errors import ENDED, Json, LeaseholdError, LockLost
 from ._requests import Grant, Operation, Outcome, Validity
 
-# The validity ends this much early, so that a timer that is a little late still reports in time.
+# We end a validity this much early, so that a timer that fires a little late still reports the loss
+# before the service can give the lock to somebody else.
 TIMER_MARGIN = 0.05
 # After `max_hold`, the work has this long to stop before others get the lock.
 GRACE = 1.0
-# A renewal is due when this share of the TTL is left, which has room for three attempts.
+# A renewal is due when this share of the TTL is left, which leaves time for three attempts.
 RENEW_AT_SHARE = 2 / 3
-# After a long wait, the work begins with at least this share of the TTL.
+# A grant that a long wait has left with less than this share of its TTL is renewed before the work
+# begins. See `is_short_after_wait`.
 BEGIN_WITH_SHARE = 3 / 5
-# A renewal that is due within this share of its TTL joins a request that leaves anyway.
+# A renewal that is due within this share of its TTL may join a request for other locks, which saves
+# a request.
 EARLY_SHARE = 1 / 10
-# With less of the TTL left, a renewal whose last attempt did not reach Leasehold avoids batches.
+# With less than this share of the TTL left, a renewal whose last attempt got no answer from
+# Leasehold is sent in a request of its own. See `must_avoid_batches`.
 ALONE_BELOW_SHARE = 1 / 2
-# Renewals are this share of the TTL apart even if they gain nothing, so they are no busy loop.
+# Successful renewals are at least this share of the TTL apart. Otherwise a lock whose renewals each
+# gain little would be renewed in a busy loop.
 INTERVAL_SHARE = 1 / 10
-# The pause after a failure is a share of the TTL, and short enough to catch the end of an election.
+# The pause after a failed renewal is a share of the TTL. Its maximum is short, so that the retry
+# comes soon after the cluster has elected a new leader.
 BACKOFF_SHARE = 1 / 20
 BACKOFF_MAX = 0.3
 
 
 class State(enum.Enum):
+    """How the renewals of the grant are going."""
+
     #: The last answer was good.
     CONFIRMED = enum.auto()
     #: An attempt is under way.
@@ -46,26 +62,33 @@ class State(enum.Enum):
     DRAINING = enum.auto()
     #: The validity has ended, although the service may still have the grant.
     EXPIRED = enum.auto()
-    #: The service has said that the grant is over, or the leftovers have taken its release.
+    #: The service has said that the grant is over, or the release has been handed to the background
+    #: retries in `_leftovers.py`.
     ENDED = enum.auto()
 
 
 class Phase(enum.Enum):
+    """What the work still needs from the grant."""
+
     #: The work may rely on the lock.
     WORKING = enum.auto()
     #: The client shuts down. The work was told to stop, and the grant is renewed meanwhile.
     STOPPING = enum.auto()
-    #: The grant is kept until `at_least`, or the grace after `max_hold`, and then released. An
-    #: expired grant is released too, since a restart of the service gives it its whole TTL again.
+    #: The work has ended before `at_least`, or has exceeded `max_hold`. The grant is kept until
+    #: `at_least` or `GRACE` is over, and then released. An expired grant is released too, because a
+    #: restart of the service would give it its whole TTL again.
     LINGERING = enum.auto()
-    #: The caller whose work has ended sends the release, or the keeper does after the lingering.
+    #: The release is being sent, by the caller whose work has ended, or after LINGERING by the
+    #: keeper.
     RELEASING = enum.auto()
     #: The keeper sends nothing for the grant. Unless it has ended, it lives until its TTL is over.
     IDLE = enum.auto()
 
 
 RENEWABLE = (State.CONFIRMED, State.SENDING, State.BACKOFF)
+# The phases in which the grant is renewed for work that is running.
 UNDER_WORK = (Phase.WORKING, Phase.STOPPING)
+# The phases in which the keeper has a renewal or a release to schedule.
 KEPT = (*UNDER_WORK, Phase.LINGERING)
 
 
@@ -75,18 +98,21 @@ class Renewal:
         self.phase = Phase.WORKING
         #: Why the lock was lost before its work ended. It never changes once it is set.
         self.loss: LockLost | None = None
-        #: Why the last renewal has failed.
+        #: The error of the last renewal, or None if that has succeeded.
         self.failure: LeaseholdError | None = None
         self.has_work_ended = False
-        #: Whether the grant is left to its TTL on purpose, to honour `at_least`.
+        #: Whether a shutdown has left the grant to expire, because a release would cut `at_least`
+        #: short.
         self.is_left = False
         self._grant = grant
         self._validity = grant.validity
         self._began = at
         self._max_hold = max_hold
-        # Whether the answer to an earlier attempt has come while the present one is under way.
+        # Whether a late response to an earlier attempt has renewed the lock during the present
+        # attempt. A failure of the present attempt then does not make the lock uncertain.
         self._is_renewed_meanwhile = False
-        # These three are times on the boot clock.
+        # Times on the boot clock: the end of `at_least`, the release of a lingering grant, and the
+        # earliest moment for the next renewal.
         self._keep_until = at.boot + at_least
         self._release_at = self._keep_until
         self._send_from = at.boot
@@ -107,7 +133,7 @@ class Renewal:
         return self.until_transition(at) if self.phase is Phase.WORKING else 0
 
     def advance(self, at: Instant) -> None:
-        """Takes the transitions that time brings. Nothing that comes later undoes them."""
+        """Declares the lock lost if `max_hold` or the validity has run out. Nothing undoes that."""
         if self.phase in UNDER_WORK and self._hold_left(at) <= 0:
             self._lose(self._clock_jump(at) or "the lock reached its maximum hold time (max_hold)")
             self.phase = Phase.LINGERING
@@ -127,7 +153,10 @@ class Renewal:
         return min(self._validity_left(at), self._hold_left(at))
 
     def until_due(self, at: Instant, early: float = 0) -> float:
-        """The time until the next operation. A renewal may be so much `early`, but no release."""
+        """The time until the keeper must send a renewal or a release.
+
+        A renewal counts as due `early` seconds sooner, but a release does not.
+        """
         if self.state is State.SENDING or not self.is_kept:
             return math.inf
         until_release = self._release_at - at.boot if self.phase is Phase.LINGERING else math.inf
@@ -136,19 +165,25 @@ class Renewal:
         return max(self.until_renewal(at) - early, self._send_from - at.boot)
 
     def until_renewal(self, at: Instant) -> float:
-        """It is negative from when a renewal is due until one is confirmed."""
+        """The time until a renewal is due. It stays negative until a renewal has succeeded."""
         return self._validity_left(at) - RENEW_AT_SHARE * self._grant.ttl
 
     def is_nearly_due(self, at: Instant) -> bool:
+        """Whether a renewal is not due yet, but may join a request for other locks."""
         is_near = self.until_due(at, EARLY_SHARE * self._grant.ttl) <= 0 < self.until_due(at)
         return is_near and self.state is State.CONFIRMED
 
     def must_avoid_batches(self, at: Instant) -> bool:
-        """A gateway may fail every batch with what looks like an outage, such as 503 or silence."""
+        """Whether the renewal must be sent in a request of its own, and not with other locks.
+
+        A gateway may fail every batch in a way that looks like an outage, such as a 503 or silence.
+        Retrying only in batches would then lose the lock although the service is healthy.
+        """
         is_unanswered = self.failure is not None and self.failure.code is None
         return is_unanswered and self._validity_left(at) < ALONE_BELOW_SHARE * self._grant.ttl
 
     def begin_operation(self, at: Instant) -> Operation:
+        """Records that the keeper is sending what is due, and returns which operation that is."""
         if self.phase is Phase.LINGERING and at.boot >= self._release_at:
             self.phase = Phase.RELEASING
             return "release"
@@ -157,14 +192,20 @@ class Renewal:
         return "renew"
 
     def refused(self, operation: Operation) -> None:
-        """Its batch was refused. That says nothing about the grant, so it is due again at once."""
+        """Records that the whole batch with this operation was refused, as by a gateway.
+
+        That says nothing about the grant, so the operation is due again without a backoff.
+        """
         if operation == "renew":
             self._end_attempt()
         elif self.phase is Phase.RELEASING:
             self.phase = Phase.LINGERING
 
     def helpful_for(self, began: Instant, at: Instant) -> float:
-        """How much longer the answer to a renewal that has begun at that time can help."""
+        """For how much longer a response to the renewal that started at `began` could still help.
+
+        It cannot help once a later renewal has succeeded, or the validity has ended.
+        """
         is_overtaken = self._validity.sent.boot > began.boot
         if is_overtaken or not self.is_kept:
             return 0
@@ -176,13 +217,17 @@ class Renewal:
         self._end_attempt()
 
     def answered_late(self, outcome: Outcome | None, at: Instant) -> None:
-        """Takes the outcome of an attempt whose silence has counted as a failure already."""
+        """Applies the outcome of an attempt that has timed out, and so has counted as failed.
+
+        Only a renewal or the end of the grant is news. Any other failure would count twice.
+        """
         if isinstance(outcome, Validity):
             self._extend(outcome, at)
         elif isinstance(outcome, LeaseholdError) and outcome.code in ENDED:
             self.failed(outcome, at, jitter=0)
 
     def _extend(self, validity: Validity, at: Instant) -> None:
+        """Adopts the validity if it lasts longer than the present one, and that has not ended."""
         self.advance(at)
         if self.state in RENEWABLE and time_left(validity, at) > self._validity_left(at):
             self._validity = validity
@@ -192,7 +237,7 @@ class Renewal:
                 self.state = State.CONFIRMED
 
     def failed(self, error: LeaseholdError, at: Instant, jitter: float) -> None:
-        """A renewal has failed. `jitter`, up to 1, scales the backoff."""
+        """Records a failed renewal. `jitter` is a factor of up to 1 for the backoff."""
         if not self.is_kept:
             return
         if error.code in ENDED:
@@ -205,7 +250,7 @@ class Renewal:
             if not self._is_renewed_meanwhile:
                 self.failure = error
             backoff = jitter * min(BACKOFF_SHARE * self._grant.ttl, BACKOFF_MAX)
-            # Advice to retry later must leave time for the retry.
+            # We obey the server's `retry_after` only so far that time is left for the retry.
             advice = min(error.retry_after, self._validity_left(at) / 2)
             self._send_from = at.boot + backoff + advice
             self._end_attempt()
@@ -215,6 +260,7 @@ class Renewal:
             self.state = State.BACKOFF if self.failure else State.CONFIRMED
 
     def end_work(self, at: Instant, keeps_at_least: bool) -> None:
+        """Records the end of the work. With `keeps_at_least`, the release waits for `at_least`."""
         self.advance(at)
         self.has_work_ended = True
         if self.state is State.ENDED:
@@ -226,25 +272,37 @@ class Renewal:
             self._release_at = self._keep_until
 
     def end(self) -> None:
-        # In this order, a signal cannot leave an ended grant that the work may rely on.
+        """Records that the grant is over, or that its release is no longer the keeper's job."""
+        # The phase is set first. If an exception from a signal handler came between the two lines,
+        # the other order would leave an ended grant on which the work may still rely.
         self.phase = Phase.IDLE
         self.state = State.ENDED
 
     def give_up(self) -> None:
+        """Stops all requests for the grant, which the service then keeps until its TTL ends."""
         self.phase = Phase.IDLE
 
     def release_failed(self, error: LeaseholdError, at: Instant) -> None:
+        """Records that the service has refused the release for good.
+
+        If the grant had ended already, the work may have run without the lock, which is a loss.
+        """
         if error.code not in ENDED:
             self.give_up()
             return
         self.end()
-        # An expiry after the validity has come after the work too.
+        # If the grant has merely expired after our validity ended, that is no new loss: `end_work`
+        # has already checked that the work ended within the validity.
         is_harmless = error.problem.get("how") == "expired" and self._validity_left(at) <= 0
         if not is_harmless and not self.loss:
             self.loss = LockLost(f"{self._grant.id.resource}: {error}", error.problem)
 
     def shut_down(self, at: Instant) -> None:
-        """It is called again when work ends during the shutdown."""
+        """Applies the client's shutdown: running work is told that its lock is lost.
+
+        A grant that is kept only for `at_least` is left to expire, because its TTL covers that
+        time. The keeper calls this again for work that ends during the shutdown.
+        """
         self.advance(at)
         if self.phase is Phase.WORKING:
             self._lose("the client is shut down")
@@ -254,16 +312,18 @@ class Renewal:
             self.give_up()
 
     def stop_renewing(self) -> None:
+        """Leaves the grant to expire, once the shutdown has stopped waiting for it."""
         if self.phase in (Phase.STOPPING, Phase.LINGERING):
             self.give_up()
 
     def _lose(self, why: str, problem: Json | None = None, cause: Exception | None = None) -> None:
+        """Records the loss, unless the work has ended or has been told to stop already."""
         if self.phase is Phase.WORKING:
             self.loss = LockLost(f"the lock {self._grant.id.resource} is lost: {why}", problem)
             self.loss.__cause__ = cause
 
     def _clock_jump(self, at: Instant) -> str | None:
-        """The reason for the loss, if the wall clock alone has ended the validity."""
+        """The message for the loss if the wall clock alone has ended the validity, or else None."""
         sent = self._validity.sent
         jump = (at.wall - sent.wall) - (at.boot - sent.boot)
         # The two clocks are not read at the same moment, so a tiny difference is no jump.
@@ -278,6 +338,7 @@ class Renewal:
         return time_left(self._validity, at)
 
     def _hold_left(self, at: Instant) -> float:
+        """The time until `max_hold` is reached."""
         return self._max_hold - at.since(self._began)
 
 

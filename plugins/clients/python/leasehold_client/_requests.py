@@ -1,4 +1,13 @@
-"""The requests of the HTTP API. Each knows its body, and checks its answer."""
+"""The requests of Leasehold's HTTP API. Each builds its JSON body, and reads its response.
+
+Nothing is sent here. Responses are checked strictly, because a gateway or a cache may answer in
+Leasehold's place, or deliver the response to another request. Trusting such a response could make a
+caller believe that it holds a lock.
+
+A *grant* is a lock that the service has given to a client, identified by its resource and its
+fencing token. A *problem* is the JSON object with which the service refuses a request. Times are
+seconds here, and milliseconds in the fields whose names end in `_ms`.
+"""
 
 import base64
 import math
@@ -19,11 +28,14 @@ T = TypeVar("T")
 Operation = Literal["renew", "release"]
 
 PROBLEM_PREFIX = "urn:leasehold:problem:"
+# A longer wait for a lock is sent as several requests, called *parts*, of at most this length.
 # Proxies cut a request that is silent for 30 s or more.
 PART_MAX = 25.0
-# By this key in the metadata the service knows a standby, and raises no alert for its wait.
+# This metadata key marks a candidate in a leader election. Candidates wait for a long time by
+# design, so the service raises no alert for their waits.
 ELECTION_KEY = "leasehold.election"
-# The TTL covers `at_least`, and leaves time for the release.
+# A lock with the option `at_least` must stay held for that long even if the process dies. So its
+# TTL is at least `at_least` times this factor, whose excess leaves time for the release.
 AT_LEAST_MARGIN = 1.04
 # A node stores an id of this length without an allocation.
 REQUEST_ID_LENGTH = 23
@@ -35,7 +47,7 @@ class ForeignAnswer(Exception):
 
 
 class MisdirectedAnswer(ForeignAnswer):
-    """The answer is that to another request."""
+    """The answer comes from Leasehold, but belongs to another request."""
 
 
 class GrantId(NamedTuple):
@@ -45,7 +57,7 @@ class GrantId(NamedTuple):
 
 @dataclass(frozen=True)
 class Validity:
-    """A grant is ours for `duration` seconds from `sent`."""
+    """A grant is certain to be ours for `duration` seconds from when its request was `sent`."""
 
     sent: Instant
     duration: float
@@ -57,12 +69,13 @@ class Grant:
     shared: bool
     ttl: float
     validity: Validity
+    #: The number of a semaphore's permit. None for other locks.
     slot: int | None = None
 
 
 @dataclass(frozen=True)
 class Leader:
-    """The exclusive holder of a lock. Its token is its term."""
+    """The exclusive holder of a lock. Each new leader has a higher token than the last."""
 
     client_id: str
     token: int
@@ -71,6 +84,8 @@ class Leader:
 
 @dataclass(frozen=True)
 class LockOptions:
+    """The checked arguments of `Client.lock`, which explains them."""
+
     resource: str
     ttl: float
     wait: float
@@ -87,13 +102,16 @@ class LockOptions:
 
 
 class Request(ABC, Generic[T]):
+    """One kind of request to the service. `T` is the result of a successful one."""
+
     method: ClassVar[str] = "POST"
     path: ClassVar[str]
-    #: Whether the caller can do without the route, so that its absence is no server's failure.
+    #: Whether the caller has another way if a gateway lacks this route. The transport then raises
+    #: NoSuchRoute, instead of counting the server as failed.
     has_fallback: ClassVar[bool] = False
-    #: Whether its operations can go alone if a gateway or an older node refuses it.
+    #: Whether it carries several operations, which can be sent singly if the batch is refused.
     is_batch: ClassVar[bool] = False
-    #: Whether it is sent again at once if an idle connection turns out to be closed.
+    #: Whether it is sent again on a new connection if the pooled one turns out to be closed.
     may_redial: ClassVar[bool] = True
 
     @property
@@ -102,10 +120,11 @@ class Request(ABC, Generic[T]):
 
     @property
     def waits(self) -> bool:
+        """Whether the service may delay its response until a lock is free."""
         return False
 
     def body(self) -> Json:
-        """The body of an attempt that is sent now. A read has none."""
+        """The JSON body for an attempt that is sent now. It is empty for a GET."""
         return {}
 
     @abstractmethod
@@ -113,12 +132,16 @@ class Request(ABC, Generic[T]):
         """Reads the JSON of a 200, or raises ForeignAnswer."""
 
     def reword(self, problem: Json) -> Json:
-        """Puts a refusal into the terms of the caller's arguments."""
+        """Rewrites a problem's message so that it names the caller's arguments, not JSON fields."""
         return problem
 
 
 def new_request_id() -> str:
-    """Begins with the time, so that consecutive ids lie together in the node's sorted map."""
+    """A new id by which the service recognises the retries of one acquire.
+
+    It begins with four base-62 digits of the time, so that consecutive ids lie together in the
+    node's sorted map. The rest is random, because a counter would repeat in a forked process.
+    """
     now_ms = int(time.time() * 1000)
     letters = bytes([DIGITS[now_ms // unit % 62] for unit in (62**3, 62**2, 62, 1)])
     while len(letters) < REQUEST_ID_LENGTH:
@@ -128,15 +151,19 @@ def new_request_id() -> str:
 
 @dataclass
 class Acquire(Request[Grant]):
+    """Asks for a lock. A repeat with the same `request_id` finds the same grant or queue place."""
+
     path = "/v1/acquire-lock"
 
     options: LockOptions
     client_id: str
-    #: It is None for a request that does not join the queue.
+    #: When the wait for the lock ends, on the clock `boot`. None if the request does not wait.
     wait_ends: float | None
+    #: The grants that the caller holds, with which the service detects deadlocks.
     holding: Sequence[GrantId] = ()
     request_id: str = field(default_factory=new_request_id)
-    #: Whether the last body asked only for a part of the wait.
+    #: Whether the last `body()` asked for a part of the wait that is not the last. The service then
+    #: keeps our place in the queue after it has answered `wait_timeout`.
     keeps_place: bool = False
 
     @property
@@ -162,7 +189,8 @@ class Acquire(Request[Grant]):
             self.keeps_place = left > PART_MAX
             body["wait_ms"] = max(1, round(min(left, PART_MAX) * 1000))
             body["keep_place"] = self.keeps_place
-            # The service would take a part for the whole wait.
+            # `shed_early` asks for a refusal if the wait would probably time out. Only the last
+            # part has it, because the service would mistake an earlier part for the whole wait.
             if self.options.shed_early and not self.keeps_place:
                 body["shed_early"] = True
         return body
@@ -177,6 +205,7 @@ class Acquire(Request[Grant]):
         return Grant(grant, self.options.shared, ttl, validity, self._slot(answer))
 
     def reword(self, problem: Json) -> Json:
+        """Explains a refused TTL in seconds, and names `at_least` if that has raised the TTL."""
         bounds = re.fullmatch("([0-9]{1,20}) to ([0-9]{1,20})", str(problem.get("allowed")))
         if problem.get("field") != "ttl_ms" or not bounds:
             return problem
@@ -190,7 +219,11 @@ class Acquire(Request[Grant]):
         return problem | {"detail": f"{given}, but {allowed}"}
 
     def _slot(self, answer: object) -> int | None:
-        """A permit without a slot would be a shared lock without a limit."""
+        """The slot of a semaphore's permit, or None for other locks.
+
+        A grant without a valid slot is refused. It would be a plain shared lock, which does not
+        limit the number of holders.
+        """
         if self.options.permits is None:
             return None
         slot = _number(answer, "slot")
@@ -201,6 +234,8 @@ class Acquire(Request[Grant]):
 
 @dataclass
 class ReadLeader(Request[Leader | None]):
+    """Reads who holds a lock exclusively."""
+
     method = "GET"
     path = "/v1/lock"
 
@@ -227,9 +262,10 @@ def _leader(holder: Json) -> Leader:
 
 @dataclass
 class ReadGap(Request[float]):
-    """The seconds between a grant and the one before it, by the service's clock.
+    """Reads from a lock's history the seconds between a grant and the grant before it.
 
-    It is infinite for the first grant, and 0 if somebody else has had the lock since.
+    Both times are the service's. The result is infinite if the history has no earlier grant, and 0
+    if its newest grant is not the given one.
     """
 
     method = "GET"
@@ -253,6 +289,8 @@ class ReadGap(Request[float]):
 
 @dataclass
 class Withdraw(Request[None]):
+    """Undoes an acquire whose outcome is unknown, whether it is waiting, granted or yet to come."""
+
     path = "/v1/withdraw"
     has_fallback = True
 
@@ -266,12 +304,15 @@ class Withdraw(Request[None]):
     def read(self, answer: object, sent: Instant) -> None:
         if _field(answer, "request_id", str) != self.request_id:
             raise MisdirectedAnswer
-        # A gateway's own answer may have a request id too, or mirror the request.
+        # A gateway's own response may have a request id too, or mirror the request. Only
+        # Leasehold's has the field `was`.
         _field(answer, "was", str)
 
 
 @dataclass
 class CancelWait(Request[bool]):
+    """Takes an acquire out of its lock's queue. The result says whether it was waiting there."""
+
     path = "/v1/cancel-wait"
 
     client_id: str
@@ -286,6 +327,8 @@ class CancelWait(Request[bool]):
 
 @dataclass
 class Release(Request[bool]):
+    """Releases a grant. The result is False if it had been released before."""
+
     path = "/v1/release-lock"
 
     grant: GrantId
@@ -307,18 +350,22 @@ class Renew(Request[Validity]):
         return self.grant._asdict()
 
     def read(self, answer: object, sent: Instant) -> Validity:
-        # The answer to an acquire has a validity too, and must not pass for a renewal.
+        # The response to an acquire has a validity too. If a faulty proxy delivered that here, the
+        # lock would count as renewed although it is not.
         if isinstance(answer, dict) and answer.get("token") not in (None, self.grant.token):
             raise MisdirectedAnswer
         return _validity(answer, sent)
 
 
-#: A renewal gives a validity, a release says whether it has freed the lock, and either may fail.
+#: The result of one operation in a `Batch`: a renewal's validity, whether a release has freed the
+#: lock, or the error of either.
 Outcome = Validity | bool | LeaseholdError
 
 
 @dataclass
 class Batch(Request[list[Outcome]]):
+    """Renews or releases several grants in one request, with an outcome for each."""
+
     path = "/v1/batch"
     is_batch = True
 
@@ -334,7 +381,7 @@ class Batch(Request[list[Outcome]]):
 
 
 def read_results(answer: object, count: int) -> list[Json]:
-    """The results of a batch, each with its status."""
+    """Returns the results of a batch, after checking their number and that each has a status."""
     results = _field(answer, "results", list)
     if len(results) != count:
         raise ForeignAnswer
@@ -354,6 +401,7 @@ def _outcome(operation: Operation, result: Json, sent: Instant) -> Outcome:
 
 
 def read_problem(answer: object, status: int) -> Json:
+    """Returns the problem with its `status` and a `detail`, or raises ForeignAnswer."""
     if not isinstance(answer, dict) or not _field(answer, "type", str).startswith(PROBLEM_PREFIX):
         raise ForeignAnswer
     if "retry_after_ms" in answer:
@@ -362,7 +410,7 @@ def read_problem(answer: object, status: int) -> Json:
 
 
 def make_problem(status: int, code: str, detail: str, **more: object) -> Json:
-    """A problem in the service's shape, for a refusal that needs no request."""
+    """Builds a problem like the service's, for a refusal that the client decides itself."""
     return {"type": PROBLEM_PREFIX + code, "status": status, "code": code, "detail": detail, **more}
 
 
@@ -371,7 +419,7 @@ def _validity(answer: object, sent: Instant) -> Validity:
 
 
 def _time(answer: object, name: str) -> float:
-    # Python 3.10 does not read the Z.
+    # In Python 3.10, `fromisoformat` does not accept the suffix Z.
     text = _field(answer, name, str).removesuffix("Z") + "+00:00"
     try:
         return datetime.fromisoformat(text).timestamp()
@@ -388,7 +436,7 @@ def _number(answer: object, name: str, least: int = 0) -> int:
 
 def _field(answer: object, name: str, kind: type[T]) -> T:
     value = answer.get(name) if isinstance(answer, dict) else None
-    # For `isinstance`, True would be a token.
+    # `isinstance` would accept True as an int, and so as a token.
     if type(value) is not kind:
         raise ForeignAnswer
     return value

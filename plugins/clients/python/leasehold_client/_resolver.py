@@ -1,4 +1,9 @@
-"""The addresses of a host, looked up in the background."""
+"""Resolves a server's host name without letting slow DNS delay the requests.
+
+`getaddrinfo` blocks and has no timeout, so each lookup runs on a thread of its own. A new
+connection starts a lookup, but uses the cached addresses if that lookup is slow or fails. So an
+outage of DNS does not keep a client from renewing its locks. Times are seconds.
+"""
 
 import ipaddress
 import math
@@ -12,9 +17,10 @@ from ._process import Process
 from ._settings import Url
 from ._steps import Flag, Steps
 
-# A burst of new connections shares one lookup.
+# The shortest time between two lookups, so that a burst of new connections shares one.
 LOOKUP_INTERVAL = 0.25
-# An old address may be somebody else's by now, so all but renewals give a lookup a moment.
+# How long a call waits for a running lookup before it uses the cached addresses, which may belong
+# to another machine by now. A renewal does not wait, because a delay could cost its lock.
 LOOKUP_WAIT = 0.1
 
 
@@ -31,7 +37,11 @@ class Resolver:
         self._lookup_ended.set()
 
     def addresses(self, call: Call, timeout: float) -> Steps[list[Address]]:
-        """Returns the last good addresses, with those that have failed at the end."""
+        """Returns the addresses to try, with those that have failed most recently at the end.
+
+        It waits for up to `timeout` only if no lookup has succeeded yet. The result is a generator
+        that yields while it waits (see `_steps.py`).
+        """
         if self._literal:
             return [self._literal]
         self._refresh()
@@ -48,6 +58,7 @@ class Resolver:
         self._failed_at[address] = boot()
 
     def _refresh(self) -> None:
+        """Starts a lookup, unless one is running or has begun within `LOOKUP_INTERVAL`."""
         if not self._lookup_ended.is_set or boot() - self._lookup_began < LOOKUP_INTERVAL:
             return
         ended = Flag()
@@ -56,7 +67,8 @@ class Resolver:
             self._lookup_began = boot()
             self._process.run_in_thread(lambda: self._look_up(ended))
         except BaseException:
-            # Otherwise no lookup would ever follow one that a signal has kept from starting.
+            # An exception from a signal handler may have kept the thread from starting. The lookup
+            # would then count as running for ever, and no other would start.
             ended.set()
             raise
 
@@ -75,7 +87,8 @@ class Resolver:
 
 
 def _literal_address(url: Url) -> Address | None:
-    # Only a lookup gives the number of an IPv6 zone.
+    """The address if the host is an IP address and needs no lookup, or else None."""
+    # An IPv6 address with a zone, such as `fe80::1%eth0`, needs a lookup for the zone's number.
     if "%" in url.host:
         return None
     try:

@@ -1,4 +1,13 @@
-"""The part of a client that belongs to one process. A forked child gets a new one."""
+"""The part of a `Client` that belongs to one process. A forked child gets a new one.
+
+The runtime starts acquires, reads and releases by token, and coordinates the shutdown. It connects
+the `Service`, which sends requests, with the `Keeper`, which renews the held locks. A *guard* is
+the application's handle of a held lock.
+
+Each operation is written once, as `Steps`: a generator that yields where it would block (see
+`_steps.py`). The blocking methods run it on the caller's thread, and the `_async` methods on a
+background thread.
+"""
 
 import contextlib
 import socket
@@ -20,7 +29,7 @@ from ._worker import run_async
 
 T = TypeVar("T")
 
-# The service takes no longer list.
+# The service's limit on the held grants that an acquire can declare for deadlock detection.
 HOLDING_MAX = 256
 
 
@@ -36,7 +45,7 @@ class Runtime:
         process.start()
         self.process = process
         self.keeper = Keeper(service, process, headers)
-        #: It is set when the shutdown begins.
+        #: Set when the shutdown begins.
         self.stopped = Flag()
         self._service = service
         self._client_id = client_id or f"{socket.gethostname()}/{process.pid}"
@@ -46,7 +55,11 @@ class Runtime:
     def acquire(
         self, options: LockOptions, holding: Sequence[Guard], needed: Sequence[Guard] = ()
     ) -> Guard:
-        """The loss of a guard in `needed` ends the wait with LockLost."""
+        """Acquires one lock.
+
+        `holding` has the caller's other locks, for deadlock detection. If a lock in `needed` is
+        lost meanwhile, the wait ends with LockLost.
+        """
         with self._acquiring(options, holding, needed) as acquisition:
             return Guard(self.keeper, run_blocking(acquisition.run()))
 
@@ -60,6 +73,11 @@ class Runtime:
     def _acquiring(
         self, options: LockOptions, holding: Sequence[Guard], needed: Sequence[Guard]
     ) -> Iterator[Acquisition]:
+        """Sets an acquire up, and handles its failure, for both `acquire` and `acquire_async`.
+
+        It refuses a wait for a lock that the caller holds itself, and lets a shutdown abort the
+        acquire. If the caller leaves with an exception, it has the request withdrawn.
+        """
         held = [guard for guard in dict.fromkeys(holding) if guard.remaining]
         is_reentry = any(_excludes(guard, options) for guard in held)
         if is_reentry and options.wait:
@@ -72,7 +90,8 @@ class Runtime:
         losses = [hold.over for guard in needed for hold in guard._holds]
         for loss in losses:
             loss.listen(acquisition.abort)
-        # In this order, a shutdown on another thread either is seen or sees the acquisition.
+        # We register before we check `stopped`, and `shut_down` does the reverse. So a concurrent
+        # shutdown either aborts this acquire, or is noticed by it.
         self._acquisitions.add(acquisition)
         try:
             if self.stopped.is_set:
@@ -89,6 +108,7 @@ class Runtime:
         except BaseException as error:
             acquisition.abandon()
             if isinstance(error, Unavailable) and not self.stopped.is_set:
+                # If the loss of a needed lock has aborted the acquire, the caller gets LockLost.
                 for guard in needed:
                     guard.check()
             raise
@@ -98,10 +118,12 @@ class Runtime:
                 loss.forget(acquisition.abort)
 
     def _is_own_holder(self, refusal: NotAcquired, resource: str) -> bool:
+        """Whether the acquire was refused because this same client is using the lock."""
         is_named = refusal.code in NOT_FREE and self._client_id in refusal.holders
         return is_named and self.keeper.has_work_under(resource)
 
     def read(self, request: Request[T]) -> T:
+        """Makes a call that needs no clean-up if it fails: a read, or a release by token."""
         return run_blocking(self._read(request, self._new_call()))
 
     async def read_async(self, request: Request[T]) -> T:
@@ -117,13 +139,19 @@ class Runtime:
 
     async def release_async(self, grant: GrantId) -> bool:
         with self._releasing(grant):
-            # A cancellation must not stop it, since the guard's own block is cancelled by the loss.
+            # Unlike `read_async`, this does not abort the call at a cancellation. The caller may be
+            # inside the `async with` block of this very lock, which `_releasing` has just caused to
+            # be cancelled.
             steps = self._read(Release(grant), self._new_call())
             return await run_async(steps, self.keeper.clean_ups.spawn)
 
     @contextlib.contextmanager
     def _releasing(self, grant: GrantId) -> Iterator[None]:
-        """A guard of this client is lost first, so that it is never valid beside a successor."""
+        """Surrounds a release by token, and raises LockLost if the grant had ended otherwise.
+
+        If this client has a guard for the grant, that guard is marked as lost before the request is
+        sent. Otherwise it could still look valid when the next holder has the lock.
+        """
         if self.stopped.is_set:
             raise Unavailable("the client is shut down")
         detail = "the grant was released by its token"
@@ -144,6 +172,8 @@ class Runtime:
         try:
             return (yield from self._service.call(request, call))
         except NotAcquired as shed:
+            # NotAcquired makes no sense for a call that acquires nothing, such as a read that the
+            # service has shed because of load.
             raise Unavailable(str(shed), shed.problem) from None
         finally:
             self.stopped.forget(call.abort)
@@ -155,6 +185,10 @@ class Runtime:
         self._service.close_idle()
 
     def shut_down(self, timeout: float) -> Steps[bool]:
+        """Aborts the acquires, and waits for all releases and withdrawals until the timeout.
+
+        Returns whether nothing was left behind, apart from locks that are kept for `at_least`.
+        """
         deadline = boot() + timeout
         leftovers = self.keeper.leftovers
         given_up_earlier = leftovers.given_up
@@ -173,6 +207,7 @@ class Runtime:
 
 
 def _excludes(guard: Guard, options: LockOptions) -> bool:
+    """Whether the held lock conflicts with an acquire that has these options."""
     return guard.resource == options.resource and not (guard.shared and options.shared)
 
 

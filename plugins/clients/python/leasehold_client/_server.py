@@ -1,4 +1,19 @@
-"""One server's URL: its connections, and whether it is well."""
+"""One configured server: its pool of connections, its health, and the detection of a freeze.
+
+A frozen server closes no connection, so it looks just like a healthy one at which an acquire waits
+for a lock. A client with several servers therefore watches each server that has *attempts*, the
+HTTP requests of its calls, open. The server is *quiet* if it has answered nothing for
+`QUIET_AFTER`. The client then *probes* it with a request for `/livez`:
+
+- If the probe times out, the acquires that wait there are hung up, and so retry elsewhere. Other
+  attempts have short timeouts of their own.
+- While the probe is unanswered, the client asks the other servers how long ago the cluster's leader
+  changed. If that was during the silence, the cluster has probably replaced the quiet server, and
+  all attempts move at once. That is sooner than any timeout would move them.
+
+Times are seconds. Functions that return `Steps` are generators that yield where they would block
+(see `_steps.py`). See also "A frozen leader" in docs/client-design.md.
+"""
 
 import itertools
 import math
@@ -18,24 +33,29 @@ from ._resolver import Resolver
 from ._settings import Proxy, Url
 from ._steps import Steps, Wait
 
-# Enough for a large pool of threads, and far below the usual limit of 1,024 descriptors.
+# The most idle connections to keep. That is enough for a large pool of threads, and far below the
+# usual limit of 1,024 file descriptors.
 IDLE_MAX = 64
-# TCP sends a lost SYN again after 1 s.
+# The longest timeout for connecting. It allows for one lost SYN, which TCP sends again after 1 s.
 CONNECT_MAX = 2.0
-# However many addresses a name has, each gets the time for a distant round trip.
+# The addresses of a host share the timeout for connecting. Each gets at least this much of it,
+# which is enough for a round trip to a distant server.
 ADDRESS_MIN = 0.25
-# The default time-out of a call has room for three attempts.
+# The longest timeout of an attempt. Three fit into a call's default timeout of 15 s.
 ATTEMPT_MAX = 5.0
-# A server is probed after this silence, which is shorter than the election of a new leader.
+# A server is probed after this long a silence. That is shorter than the election of a new leader,
+# so the client is already asking the other servers when the election ends.
 QUIET_AFTER = 0.35
-# A probe's time-out. With the silence, it fits into the 3 s that a place in line outlives its node.
+# The timeout of a probe. Together with `QUIET_AFTER` it is short enough for a waiting acquire to
+# reach another server before the service gives up its place in the lock's queue.
 PROBE = 1.0
 # While a probe is unanswered, another server is asked this often whether the leader has changed.
 ASK_EVERY = 0.1
+# The header in which `/livez` says how many milliseconds ago the node saw the leader change.
 LEADER_AGE = "leasehold-leader-age-ms"
 NUMBER = re.compile("[0-9]{1,15}")
 
-#: Makes the client leave the first server for the second.
+#: A callback that directs the client's further attempts from the first server to the second.
 Move = Callable[["Server", "Server"], None]
 
 
@@ -65,12 +85,15 @@ class Server:
         self._idle: deque[Connection] = deque()
         # The calls that have an attempt open here, and for each whether it waits for a lock.
         self._attempts: dict[Call, bool] = {}
-        # When it has last answered a call or a probe.
+        # When the server last answered a call or a probe.
         self._heard_at: float | None = None
+        # The start of the present silence: the last answer, or the start of the open attempts.
         self._silent_since = -math.inf
-        # Probes are all that an idle waiter does, so their request is encoded only once.
+        # A client that only waits for a lock does nothing but probe, so we encode the request once.
         self._usual_probe = self.encode("GET", "/livez", headers.fixed)
+        # Whether `_ask_who_leads` has a request open at this server.
         self._is_asked = False
+        # Whether `_probe_while_quiet` is running for this server.
         self._is_probed = False
         self._probe_mutex = threading.RLock()
 
@@ -78,13 +101,18 @@ class Server:
         return f"{self.url} through the proxy {self._proxy.url}" if self._proxy else str(self.url)
 
     def encode(self, method: str, path: str, headers: Headers, body: bytes = b"") -> bytes:
+        """Encodes a request. For plain HTTP through a proxy, the target is the absolute URL."""
         headers = {"Host": self.url.host_header, "User-Agent": "leasehold-python", **headers}
         if self._proxy and not self._tls:
             return encode_request(method, f"{self.url}{path}", headers | self._proxy.headers, body)
         return encode_request(method, self.url.path + path, headers, body)
 
     def take_idle(self, for_a_wait: bool = False) -> Connection | None:
-        """A wait leaves the last one to renewals, in case waiters use up the descriptors."""
+        """Takes a connection from the pool, or returns None.
+
+        An acquire that waits never takes the last one. If waiting acquires use up the file
+        descriptors, renewals still have that connection.
+        """
         if for_a_wait and len(self._idle) <= 1:
             return None
         try:
@@ -93,7 +121,8 @@ class Server:
             return None
 
     def give_back(self, connection: Connection) -> None:
-        # One that was in use at a failure may lead to the same dead machine as the idle ones.
+        """Returns a connection to the pool, or closes it if it should not be reused."""
+        # A connection that is older than the server's last failure may lead to a dead machine.
         is_trusted = connection.opened_at >= self.failed_at
         if connection.is_reusable and is_trusted and len(self._idle) < IDLE_MAX:
             self._idle.append(connection)
@@ -105,7 +134,7 @@ class Server:
             connection.close()
 
     def dial(self, call: Call, timeout: float) -> Steps[Connection]:
-        """Tries each address, for its share of the time."""
+        """Connects to the host's addresses in order, giving each a share of the timeout."""
         timeout = min(timeout, CONNECT_MAX)
         addresses = yield from self._resolver.addresses(call, call.limit(timeout))
         share = max(timeout / len(addresses), min(timeout, ADDRESS_MIN))
@@ -118,7 +147,8 @@ class Server:
                 errors.append(error)
             if boot() >= ends:
                 break
-        # A bad certificate at one address says more than that nothing listens at another.
+        # We prefer a lasting error: a bad certificate at one address tells the user more than a
+        # refused connection at another.
         raise max(errors, key=lambda error: error.is_lasting)
 
     def _dial(self, address: Address, call: Call, timeout: float) -> Steps[Connection]:
@@ -146,7 +176,10 @@ class Server:
             raise TunnelRefused(response)
 
     def note_failure(self, why: Exception, connection: Connection | None) -> None:
-        """The idle connections go too, since they may lead to the same dead machine."""
+        """Records a failed attempt, and warns if the server was healthy until now.
+
+        The idle connections are closed, because they may lead to the same dead machine.
+        """
         self.failed_at = boot()
         self.close_idle()
         if connection:
@@ -161,12 +194,16 @@ class Server:
             log.info("the server %s is back", self.url)
 
     def watch(self, call: Call, waits: bool, servers: Sequence["Server"], move: Move) -> None:
-        """Has the server probed if it stays quiet during this attempt. One prober serves all."""
+        """Registers an open attempt until `unwatch`, so that the server is probed if it is quiet.
+
+        `waits` says whether the attempt waits for a lock. One probing loop serves all attempts.
+        """
         with self._probe_mutex:
             if not self._attempts:
                 self._silent_since = boot()
             self._attempts[call] = waits
-            # A timer that outlasts a short call could make uWSGI's next fork hang.
+            # In the master process of uWSGI, only a wait starts the loop. The loop's timer would
+            # outlast a short call, and a worker hangs if it is forked just as our thread wakes.
             if not self._is_probed and (waits or not self._process.is_uwsgi_master):
                 others = [server for server in servers if server is not self]
                 self._process.calls.spawn_urgent(self._probe_while_quiet(others, move))
@@ -182,7 +219,7 @@ class Server:
         return bool(self._attempts) and boot() >= self._silent_since + QUIET_AFTER
 
     def _probe_while_quiet(self, others: Sequence["Server"], move: Move) -> Steps[None]:
-        """See "A frozen leader" in docs/client-design.md."""
+        """Probes the server whenever it is quiet, until it has no open attempts."""
         while True:
             yield Wait(self._silent_since + QUIET_AFTER)
             with self._probe_mutex:
@@ -193,7 +230,9 @@ class Server:
                 continue
             in_turn = itertools.cycle(others)
             ask_at = boot() + ASK_EVERY
-            # Cutting the probe's waits short costs a healthy waiter no further task or wake-up.
+            # We drive the probe's generator by hand, and shorten each of its waits to `ask_at`. So
+            # the questions need no timer of their own, and a probe that is answered in time causes
+            # no further wake-up.
             for wait in self._probe():
                 if boot() >= ask_at:
                     ask_at = boot() + ASK_EVERY
@@ -201,16 +240,18 @@ class Server:
                 yield Wait(min(wait.deadline, ask_at), wait.flags, wait.sock, wait.for_writing)
 
     def _probe(self) -> Steps[None]:
-        """A wait is silent, and so is a frozen server. Other attempts have their own time-outs."""
+        """Probes once. At a timeout, it hangs up the attempts that wait for a lock."""
         if isinstance((yield from self._get_livez(Connection.ping)), TimedOut):
             for call, waits in self._attempts.copy().items():
                 if waits:
                     call.hang_up()
         else:
-            # A server that fails in another way ends its attempts by itself.
+            # The server has answered, or has failed in a way that its attempts notice themselves,
+            # such as a reset. Either way, the next probe waits for `QUIET_AFTER`.
             self._silent_since = boot()
 
     def _ask_who_leads(self, other: "Server", move: Move) -> Steps[None]:
+        """Moves all attempts to `other` if it has seen the leader change during our silence."""
         if other._is_asked or not self._is_quiet():
             return
         other._is_asked = True
@@ -226,7 +267,9 @@ class Server:
     def _get_livez(
         self, send: Callable[[Connection, bytes, float], Steps[Response]]
     ) -> Steps[Response | NetworkError]:
-        # A gateway would refuse a probe without its key, and that answer would be a sign of life.
+        """Requests `/livez`, and returns the response or the error. Any status counts as alive."""
+        # The probe needs the application's headers. A gateway would refuse it without its key, and
+        # we would take that refusal for a sign that the server is alive.
         headers = self._headers.for_caller_or_none()
         probe = self._usual_probe
         if headers != self._headers.fixed:

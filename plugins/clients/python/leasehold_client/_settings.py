@@ -1,4 +1,8 @@
-"""A client's settings, checked, from its arguments and the LEASEHOLD_* variables."""
+"""Reads and checks a client's settings: servers, proxy, CA certificates, credential and durations.
+
+An argument of `Client` takes precedence over its LEASEHOLD_* environment variable. No error here
+shows a password or a credential, because errors end up in logs.
+"""
 
 import base64
 import os
@@ -19,24 +23,26 @@ T = TypeVar("T")
 Duration = float | timedelta
 
 DEFAULT_SERVER = "http://127.0.0.1:7070"
-# A node prints its address without a scheme. Only a loopback address may be given so, because plain
-# HTTP to another machine could give a credential away.
+# A node prints its address without a scheme, so users paste it that way. We assume `http://` only
+# for a loopback address, because plain HTTP to another machine could expose the credential.
 LOOPBACK = re.compile(r"(localhost|127(\.[0-9]{1,3}){3}|\[::1\]):[0-9]+")
-# Finds the node in the address of a dashboard page. Behind a gateway, `/ui/prod` may be the prefix
-# of a node, so the name of a page counts only if a query or a fragment follows it.
+# Matches the URL of a dashboard page, copied from a browser. Group 1 is the node's URL. Behind a
+# gateway, `/ui/prod` may be a node's own path prefix, so a name after `/ui/` counts as a page only
+# if a query or a fragment follows it.
 DASHBOARD = re.compile(r"(\w+://[^?#]+)/ui(/?|(/[^/?#]*)?[?#].*)")
-# About 30 years. It stands in for `math.inf`, which cannot be rounded to milliseconds.
+# About 30 years in seconds. It stands in for `math.inf`, which cannot be rounded to milliseconds.
 FOREVER = 1e9
-# A rotated credential is picked up this soon, without a look at the file for each request.
+# The credential's file is checked for a change after this many seconds, and not for each request.
 CREDENTIAL_AGE_MAX = 5.0
 
 
 def unless_blank(value: T) -> T | None:
-    """A template leaves a blank where a setting has no value, so a blank counts as left out."""
+    """None for a blank string, which is what a deployment template makes of an unset value."""
     return None if isinstance(value, str) and not value.strip() else value
 
 
 def seconds(name: str, value: object, least: float = 0.001) -> float:
+    """Converts the duration argument called `name` to seconds, or raises ValueError."""
     number = value.total_seconds() if isinstance(value, timedelta) else value
     if not (isinstance(number, int | float) and number >= least):
         raise ValueError(f"{name}={value!r} must be a number of seconds, at least {least}")
@@ -69,6 +75,7 @@ class Proxy:
 
 
 def parse_servers(servers: str | Sequence[str] | None) -> list[Url]:
+    """Parses a list of URLs, or a string of them with commas. None reads LEASEHOLD_SERVER."""
     if servers is None:
         variable = os.environ.get("LEASEHOLD_SERVER", "")
         servers = variable if variable.replace(",", "").strip() else DEFAULT_SERVER
@@ -79,7 +86,8 @@ def parse_servers(servers: str | Sequence[str] | None) -> list[Url]:
         page = DASHBOARD.fullmatch(address)
         url = _parse_url(page[1] if page else address)
         if url is None or "@" in urlsplit(address).netloc:
-            # The split may have cut a password at a comma.
+            # If a password has a comma, `text` may be a piece of it that cannot be recognised as
+            # such. So we show the whole list, redacted.
             shown = _redacted(listed) if "@" in listed else text
             raise ValueError(
                 f"the server address {shown!r} is not a single URL like {DEFAULT_SERVER}"
@@ -126,11 +134,12 @@ def _parse_url(text: str) -> Url | None:
 
 
 def _redacted(url: str) -> str:
+    """Hides everything between the scheme and the last `@`, where a password may be."""
     return re.sub(r"(?s)^(\w+://)?.*@", r"\1...@", url)
 
 
 def read_ca(file: str | Path | None) -> str | None:
-    """Returns the certificates as PEM, or None for those of the machine."""
+    """Returns the CA certificates as PEM, or None if the system's trust store is to be used."""
     file = unless_blank(file) or unless_blank(os.environ.get("LEASEHOLD_SERVER_CA"))
     if not file:
         return None
@@ -146,6 +155,8 @@ def read_ca(file: str | Path | None) -> str | None:
 
 
 class Credential:
+    """The bearer secret, as a fixed text or from a file that may be rotated. It may be empty."""
+
     def __init__(self, text: str | None, file: str | Path | None) -> None:
         if text is None and file is None:
             text = unless_blank(os.environ.get("LEASEHOLD_CREDENTIAL"))
@@ -156,11 +167,15 @@ class Credential:
         self._text = _read_secret(self._file) if self._file else _clean_secret(text or "")
 
     def get(self, was_refused: bool = False) -> str:
-        """A file that cannot be read now leaves the last text in use."""
+        """The current secret. With `was_refused`, as after a 401, the file is read again at once.
+
+        If the file cannot be read, as in the middle of a rotation, the last secret stays in use.
+        """
         if self._file and (was_refused or boot() - self._checked_at > CREDENTIAL_AGE_MAX):
             self._checked_at = boot()
             try:
-                # This gives up the GIL once, and reading the file does so many times.
+                # We read the file only if it has changed or its secret was refused. A `stat` gives
+                # up the GIL once and a read many times, and each time can delay a renewal.
                 version = _version(self._file)
                 if version and (was_refused or version != self._version):
                     self._text = _read_secret(self._file)
@@ -171,7 +186,7 @@ class Credential:
 
 
 def _version(file: Path) -> tuple[int, ...] | None:
-    """A pipe has none, since it can be read only once."""
+    """A value that changes with the file. None for a pipe, which can be read only once."""
     status = file.stat()
     if not stat.S_ISREG(status.st_mode):
         return None
@@ -201,7 +216,11 @@ class Settings:
     proxy: Proxy | None
 
     def tls_context(self) -> ssl.SSLContext | None:
-        """It is made late, since gunicorn lets gevent patch `ssl` after the app has loaded."""
+        """The TLS context, or None if no server uses TLS.
+
+        It is created at the client's first use, and not with the settings, because gunicorn may let
+        gevent patch `ssl` after the application has created its client.
+        """
         if not any(url.is_tls for url in self.servers):
             return None
         return self.tls or ssl.create_default_context(cadata=self.ca)

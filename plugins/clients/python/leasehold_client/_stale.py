@@ -1,4 +1,10 @@
-"""Recognises a fence's refusal in the errors of database drivers, without importing any."""
+"""Recognises the error with which a database refuses a stale fencing token.
+
+A *fence* is a check in the storage that refuses a token lower than the highest that it has seen, so
+that an earlier holder of a lock cannot write. Leasehold's fence for PostgreSQL fails with the
+SQLSTATE LH001, and its fence for Redis with a STALETOKEN error. We recognise the drivers'
+exceptions by their attributes, so the package need not import any driver.
+"""
 
 import re
 from collections import deque
@@ -11,17 +17,18 @@ REDIS_ERROR = re.compile(
     r"(',\))?",
     re.DOTALL,
 )
-# A group has an error for each of its tasks, and hardly any has this many.
+# Bounds the search. An exception group has an error for each failed task, but rarely this many.
 ERRORS_MAX = 10_000
 
 
 def is_stale_token(error: BaseException | None) -> bool:
-    """Whether the error is `stale_token` from the PostgreSQL or Redis fence.
+    """Whether the PostgreSQL or Redis fence has refused the token because a newer holder exists.
 
-    Its causes count too, and so do the members of an exception group.
+    It also looks at the error's causes, and at the members of an exception group.
     """
     unseen: deque[object] = deque([error])
-    # Causes can form a cycle. The errors are kept, so that no other gets the id of one.
+    # Causes can form a cycle, so we remember the id of each error. We keep the error too, because a
+    # new object could get the id of one that was freed.
     seen: dict[int, BaseException] = {}
     while unseen and len(seen) < ERRORS_MAX:
         candidate = unseen.popleft()
@@ -37,7 +44,7 @@ def is_stale_token(error: BaseException | None) -> bool:
 def _errors_behind(error: BaseException) -> list[object]:
     # ORMs keep the driver's error in `orig`.
     behind: list[object] = [error.__cause__, getattr(error, "orig", None)]
-    # Python 3.10 has groups only from a library, so they are known by their shape.
+    # Python 3.10 has exception groups only from a library, so we recognise them by this attribute.
     members = getattr(error, "exceptions", None)
     if isinstance(members, tuple | list):
         behind.extend(members)
@@ -45,11 +52,11 @@ def _errors_behind(error: BaseException) -> list[object]:
 
 
 def _is_refusal(error: BaseException) -> bool:
-    # psycopg and asyncpg use the first name, and psycopg2 the second.
+    # psycopg 3 and asyncpg have the code in `sqlstate`, and psycopg2 in `pgcode`.
     if SQLSTATE in (getattr(error, "sqlstate", None), getattr(error, "pgcode", None)):
         return True
     message = error.args[0] if error.args else None
-    # pg8000 passes on the fields of PostgreSQL's message.
+    # pg8000 passes on the fields of PostgreSQL's error message, where "C" is the SQLSTATE.
     if isinstance(message, dict):
         return message.get("C") == SQLSTATE
     return isinstance(message, str) and REDIS_ERROR.fullmatch(message) is not None

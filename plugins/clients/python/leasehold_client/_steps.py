@@ -1,7 +1,9 @@
-"""Code that waits, written once for threads, greenlets and asyncio.
+"""Lets code that waits be written once for threads, greenlets and asyncio.
 
-Such code is a generator that yields a `Wait` wherever it would block. `run_blocking` drives one
-on the caller's thread, and a `Worker` drives any number on a thread of its own.
+Such code is a generator, of the type `Steps`, that yields a `Wait` wherever it would block. Its
+*driver* does the waiting, and then resumes it. `run_blocking` drives one generator on the caller's
+thread. A `Worker` (see `_worker.py`) drives any number on a background thread, which also serves
+asyncio callers. The generator is not told why it was resumed, so it checks its condition itself.
 """
 
 import os
@@ -14,15 +16,20 @@ from typing import NamedTuple, TypeVar
 from ._clock import boot
 from ._errors import Unavailable
 
-# The time-outs of locks and of `poll` have limits that differ by system. All take an hour.
+# The longest single sleep, in seconds. Systems limit the timeouts of `threading.Lock` and `poll`
+# differently, but all accept an hour.
 SLEEP_MAX = 3600.0
-# Windows has no `poll`, and its `select` takes 512 sockets. More of them have to take turns.
+# Windows has no `poll`, and its `select` takes at most 512 sockets. More sockets are checked in
+# groups, each with a short timeout, so that one group does not keep the others waiting.
 SELECT_SOCKETS_MAX = 512
 SELECT_GROUP_TIMEOUT = 0.01
 
 
 class Flag:
-    """An event that is set once and has listeners. It has no mutex, so it is safe in a signal."""
+    """An event that stays set once it is set, and calls its listeners.
+
+    Unlike `threading.Event` it has no mutex, so a signal handler can set it without a deadlock.
+    """
 
     def __init__(self) -> None:
         self.is_set = False
@@ -34,7 +41,11 @@ class Flag:
             listener()
 
     def listen(self, listener: Callable[[], object]) -> None:
-        """The listener must not block, and may be called more than once."""
+        """Calls the listener when the flag is set, or at once if it is set already.
+
+        The listener runs on the thread that sets the flag. It must not block, and may be called
+        more than once.
+        """
         self._listeners.append(listener)
         if self.is_set:
             listener()
@@ -44,14 +55,19 @@ class Flag:
 
 
 class Waker:
-    """Wakes one sleeper. Ringing it does not give up the GIL, as writing to a pipe would."""
+    """Wakes one sleeping thread. A `wake` that comes before the `wait` is not lost.
+
+    It is a lock that `wait` acquires and `wake` releases. Releasing a lock does not give up the
+    GIL, as writing to a pipe would.
+    """
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._lock.acquire()
 
     def wake(self) -> None:
-        # Each combined call rings here, and `contextlib.suppress` would cost three more calls.
+        # RuntimeError means that a wake is pending already. This is a hot path, on which
+        # `contextlib.suppress` would cost three more function calls.
         try:
             self._lock.release()
         except RuntimeError:
@@ -65,7 +81,10 @@ class Waker:
 
 
 class Wait(NamedTuple):
-    """A wait for one of the flags, or else for the socket, until the deadline at the latest."""
+    """Asks the driver to wait for one of the flags, or for the socket, until the deadline at most.
+
+    A wait has flags or a socket, but not both. The deadline is in seconds on the clock `boot`.
+    """
 
     deadline: float
     flags: tuple[Flag, ...] = ()
@@ -73,6 +92,7 @@ class Wait(NamedTuple):
     for_writing: bool = False
 
     def is_over(self, at: float) -> bool:
+        """Whether the deadline has come or a flag is set. It does not look at the socket."""
         if at >= self.deadline:
             return True
         return bool(self.flags) and any(flag.is_set for flag in self.flags)
@@ -83,18 +103,23 @@ Steps = Generator[Wait, None, T]
 
 
 def as_steps(function: Callable[[], object]) -> Steps[None]:
-    """Lets a worker call the function on its thread."""
+    """Wraps a plain function as steps that never wait, so that a worker can run it."""
     yield from ()
     function()
 
 
 def run_blocking(steps: Steps[T]) -> T:
-    """An exception from a signal handler closes the steps, so they cannot take it for their own."""
+    """Drives the steps on the caller's thread, and returns their result.
+
+    If a signal handler raises during a wait, the steps are closed. The exception is not thrown into
+    them, because they could mistake it for a failure of their own request and retry.
+    """
     pid = os.getpid()
     try:
         while True:
             block(next(steps))
-            # Unlike a thread, a greenlet lives on in a child, and would read its parent's answer.
+            # Unlike a thread, a greenlet lives on in a forked child. There it would read the
+            # response that is meant for its parent.
             if os.getpid() != pid:
                 raise Unavailable("the call was started by the parent process, before the fork")
     except StopIteration as end:
@@ -105,11 +130,12 @@ def run_blocking(steps: Steps[T]) -> T:
 
 
 def block(wait: Wait) -> None:
+    """Blocks the calling thread for one wait."""
     if wait.sock is not None:
         poll([wait], wait.deadline)
         return
     waker = Waker()
-    # Each combined call of a thread waits here, and an ExitStack would slow it down measurably.
+    # This is a hot path, which an ExitStack would slow down measurably.
     listened_to = []
     try:
         for flag in wait.flags:
@@ -123,7 +149,10 @@ def block(wait: Wait) -> None:
 
 
 def poll(waits: Sequence[Wait], deadline: float) -> set[int]:
-    """Returns the descriptors that are ready. It avoids epoll, whose state a child would share."""
+    """Waits until a socket of the waits is ready, or the deadline. Returns the ready descriptors.
+
+    It avoids epoll, whose state a forked child would share with its parent.
+    """
     if not hasattr(select, "poll"):
         return _select(waits, _time_until(deadline))
     poller = select.poll()

@@ -1,12 +1,24 @@
-"""Takes a call to a server that can answer it. See "The transport" in docs/client-design.md.
+"""Sends a call to a server that can answer it, with retries and failover.
 
-`_repeat` makes attempts until the service has answered, or until the call's deadline. Each attempt
-goes to the current server. `_read` decides whether a response is Leasehold's answer to this very
-request. If it is not, or the server is failing, the next server becomes the current one. Before
-each attempt of an acquire, `_take_turn` bounds the number of connections.
+A *call* is one thing that the client wants from the service, such as an acquire. `_repeat` makes
+*attempts*, each an HTTP request to the current server, until the service has answered or the call's
+deadline has come. `_read` decides whether a response is Leasehold's answer to this very request. A
+*problem*, the JSON object with which Leasehold refuses, is such an answer. A response from a
+gateway is not, and is called *foreign*. After a foreign response, or if the server is failing, the
+next server becomes the current one.
 
 Repeating is safe, because an acquire has a request id, and a renewal or a release has a token. An
 acquire that may have taken effect is *in doubt*, and its caller withdraws it after a failure.
+
+So that a burst of acquires cannot use up the file descriptors, each attempt of an acquire first
+takes one of a limited number of *turns*. A *waiter*, an acquire that probably waits in its lock's
+queue, needs no turn, because it could keep the turn for as long as the lock is held.
+
+Two other parts build on this one. The *keeper* renews locks, and schedules its own retries. The
+*combiner* is a subclass that sends the first attempts of several calls in one request, a *batch*.
+
+Times are seconds. Functions that return `Steps` are generators that yield where they would block
+(see `_steps.py`). "The transport" in docs/client-design.md has the rules for all languages.
 """
 
 import dataclasses
@@ -31,29 +43,36 @@ from ._turns import Turns
 
 T = TypeVar("T")
 
-# With several servers, the first attempts are short, so that a frozen one leaves time for the rest.
+# With several servers, the timeout of an attempt begins at this value, so that a frozen server
+# leaves time to try the others. It doubles with each round over the servers, up to `ATTEMPT_MAX`.
 ATTEMPT_FIRST = 1.0
-# The backoff doubles with each round of the servers, up to about the length of an election.
+# The longest pause before a retry begins at `BACKOFF`, and doubles with each round over the
+# servers, up to about the time that the cluster needs to elect a leader.
 BACKOFF = 0.03
 DOUBLINGS_MAX = 4
-# How long the search for the leader passes over a server that has failed.
+# For this long after a server has failed, the client prefers the other servers.
 AVOID_FOR = 30.0
-# For this long after a lock was found held, its acquires are waiters, and are not combined.
+# For this long after the service has said that a lock is held, its acquires are not put into
+# batches, and those with a wait count as waiters. At most `HELD_LOCKS_MAX` locks are remembered.
 HELD_FOR = 1.0
 HELD_LOCKS_MAX = 1024
-# The keeper and the combiner each have at most so many batches open.
+# The keeper and the combiner each have at most this many batches in flight, which bounds their
+# connections.
 CONNECTIONS_MAX = 64
-# This long after a refusal, the keeper and the combiner try their full batches again.
+# This long after a gateway has refused a batch, the keeper and the combiner try full batches again.
 PAUSE_MAX = 600.0
-# The node needs a moment after a wait to say that it is over.
+# The timeout that we announce for a wait is this much longer than the wait, so that the node has
+# time to answer `wait_timeout`.
 WAIT_MARGIN_MS = 250
+# The codes with which a node says that it cannot serve now, although another node may.
 OTHER_SERVER = {"no_leader", "outcome_unknown", "shutting_down", "not_ready", "storage_full"}
-# How gateways refuse a route that is not on their list.
+# The statuses with which gateways refuse a route that they are not configured to pass.
 UNLISTED_ROUTE = (403, 404, 405)
-# `json.dumps` would make a new one for each request.
+# With this option, `json.dumps` would create a new encoder for each request.
 ENCODER = json.JSONEncoder(ensure_ascii=False)
 
-#: Takes the failure that an attempt's silence amounts to. Returns whether to wait on.
+#: Called at an attempt's timeout, and regularly afterwards, with the error that the attempt would
+#: raise. Returns whether to keep waiting for the response.
 OnSilence = Callable[[Unavailable], bool]
 
 
@@ -61,7 +80,7 @@ class Service(Protocol):
     """What a client needs of Leasehold. `Transport` is the real one, and `testing` has a fake."""
 
     def now(self) -> Instant:
-        """The clock that its validities are counted on."""
+        """The current time, on the clocks on which the validity of its grants is counted."""
 
     def call(self, request: Request[T], call: Call) -> Steps[T]:
         """Repeats the request until it is answered or the deadline has come."""
@@ -69,7 +88,7 @@ class Service(Protocol):
     def attempt(
         self, request: Request[T], call: Call, timeout: float, on_silence: OnSilence
     ) -> Steps[T]:
-        """Asks one server. After the time-out it goes on for as long as `on_silence` says so."""
+        """Makes one attempt, which outlasts its timeout while `on_silence` returns True."""
 
     def close_idle(self) -> None: ...
 
@@ -87,30 +106,34 @@ class ServerFailure(Retryable):
 
 
 class LastingFailure(ServerFailure):
-    """This server will fail in the same way again."""
+    """A retry at this server would fail in the same way, as with a bad certificate."""
 
 
 class ProxyLoginRefused(LastingFailure):
-    """The proxy has not passed the request on."""
+    """The proxy has answered 407, so the request has not reached the service."""
 
 
 class Exchange(NamedTuple):
+    """A response, with what we need to know about the request that it should answer."""
+
     correlation_id: str
     credential: str
     sent: Instant
     response: Response
-    #: The JSON of the response, if that was a part of a batch's and so is decoded already.
+    #: The decoded JSON, if the response is one result out of a batch. Otherwise None.
     answer: object = None
 
 
 class MadeAttempt(NamedTuple):
-    """A first attempt that has travelled in a batch."""
+    """The outcome of a call's first attempt, which the combiner has sent in a batch."""
 
     server: Server
     outcome: Exchange | ServerFailure
 
 
 class Transport:
+    """The `Service` that speaks HTTP to the configured servers."""
+
     def __init__(self, settings: Settings, headers: ExtraHeaders, process: Process) -> None:
         process.renewals.enable_sockets()
         process.calls.enable_sockets()
@@ -122,9 +145,11 @@ class Transport:
         self._credential = settings.credential
         self._process = process
         self._turns = Turns()
+        # The locks that the service has recently reported as held, and until when that counts.
         self._held_until: dict[str, float] = {}
-        # Whether any attempt has ended otherwise than by a lasting failure. A wait is silent, so
-        # a standby may have reached Leasehold without an answer.
+        # Whether any attempt has ended otherwise than by a `LastingFailure`. Until then, a failed
+        # call is blamed on the settings. A timeout or a broken connection counts too: a client that
+        # only waits for a lock may have reached Leasehold without ever getting a response.
         self._is_address_plausible = False
 
     def now(self) -> Instant:
@@ -138,8 +163,13 @@ class Transport:
         return self._repeat(request, call, made=None)
 
     def _repeat(self, request: Request[T], call: Call, made: MadeAttempt | None) -> Steps[T]:
+        """Makes attempts until the service answers, the deadline comes, or no server can work.
+
+        If `made` is given, it takes the place of the first attempt.
+        """
         count = len(self._servers)
         failures = 0
+        # The servers whose last failure was lasting.
         hopeless: set[Server] = set()
         while True:
             growth = 2 ** min(failures // count, DOUBLINGS_MAX)
@@ -156,12 +186,14 @@ class Transport:
             except Retryable as error:
                 failure = error
             except (LeaseholdError, ValueError) as error:
-                # The mark must be there before the next acquire of this lock gets the turn.
+                # We mark the lock before `finally` gives the turn back, so that the next acquire of
+                # this lock already counts as a waiter.
                 if isinstance(request, Acquire) and getattr(error, "code", None) in NOT_FREE:
                     self._mark_held(request.options.resource)
                 if sent is request:
                     raise
-                # The wait was left out, and the caller must get the answer to its own request.
+                # `_take_turn` has left out the wait, so this refusal does not answer the caller's
+                # request. We send the real request at once, as a waiter.
                 call.is_waiter = True
                 continue
             finally:
@@ -175,6 +207,8 @@ class Transport:
                 hopeless.discard(server)
                 self._is_address_plausible = True
             pause = 0.0
+            # We try another server at once. We pause only before the same server, or after a whole
+            # round.
             if self._current is server or failures % count == 0:
                 pause = failure.retry_after + self._process.random.uniform(0, BACKOFF * growth)
             if len(hopeless) == count or boot() + pause >= call.deadline:
@@ -186,15 +220,21 @@ class Transport:
             yield from call.sleep_until(boot() + pause)
 
     def _take_turn(self, turn: Flag, request: Acquire, call: Call) -> Steps[Acquire]:
-        """Returns what to send: the request itself, or the request without its wait."""
+        """Waits for a turn unless the acquire is a waiter, and returns the request to send.
+
+        If many turns are taken, the request is sent without its wait. Otherwise acquires that turn
+        out to wait could keep all turns, and block the acquires of free locks.
+        """
         if self._is_waiter(request, call):
             return request
         may_wait = yield from self._turns.take(turn, call)
+        # The lock may have been found held while we waited for the turn.
         if self._is_waiter(request, call):
             self._turns.give_back(turn)
         elif request.waits and not may_wait:
             return dataclasses.replace(request, wait_ends=None)
-        # From now on it may have a place in the queue, which an attempt without the wait gives up.
+        # Once it is sent with its wait, the acquire may have a place in the lock's queue. Its
+        # retries must be waiters, because an attempt without the wait would give that place up.
         call.is_waiter = request.waits
         return request
 
@@ -204,7 +244,7 @@ class Transport:
         return call.is_waiter
 
     def _mark_held(self, resource: str) -> None:
-        # A forgotten mark costs only a round trip.
+        # Clearing all marks is crude, but a forgotten mark costs only one more round trip.
         if len(self._held_until) >= HELD_LOCKS_MAX:
             self._held_until.clear()
         self._held_until[resource] = boot() + HELD_FOR
@@ -213,10 +253,11 @@ class Transport:
         return boot() < self._held_until.get(resource, -math.inf)
 
     def _replay(self, made: MadeAttempt, request: Request[T], call: Call) -> T:
-        """Ends a call's first attempt with the outcome of its batch."""
+        """Returns or raises a call's outcome from a batch, as if it had been sent singly."""
         server, outcome = made
         if isinstance(outcome, ServerFailure):
-            # Each call gets an error of its own, since a traceback is written into it.
+            # The calls of a batch share the failure. Each raises a copy, because raising writes a
+            # traceback into the exception.
             kind = LastingFailure if isinstance(outcome, LastingFailure) else ServerFailure
             raise kind(str(outcome), outcome.problem) from outcome.__cause__
         try:
@@ -227,6 +268,7 @@ class Transport:
             raise
 
     def _attempt_timeout(self, growth: int) -> float:
+        """An attempt's timeout. It is short only if there is another server to try."""
         return ATTEMPT_MAX if len(self._servers) == 1 else min(growth * ATTEMPT_FIRST, ATTEMPT_MAX)
 
     def attempt(
@@ -248,6 +290,11 @@ class Transport:
     def _attempt_at(
         self, server: Server, request: Request[T], call: Call, timeout: float
     ) -> Steps[T]:
+        """Makes one attempt at this server, and changes the current server if this one fails.
+
+        A pooled connection may have been closed while it was idle. That says nothing about the
+        server, so the request is then sent once more, on a new connection.
+        """
         call.check()
         connection = server.take_idle(request.waits)
         try:
@@ -266,7 +313,8 @@ class Transport:
             connection = yield from server.dial(call, timeout)
             return (yield from self._ask(server, connection, request, call, timeout))
         except NetworkError as error:
-            # An abort hangs up, which is not the server's fault.
+            # Aborting a call hangs its connection up. `check` then raises before the server is
+            # blamed.
             call.check()
             self._fail_over(server, call, error, connection)
             raise _network_failure(server, error) from error.__cause__ or error
@@ -284,7 +332,11 @@ class Transport:
         call: Call,
         timeout: float,
     ) -> Steps[T]:
-        """The connection is kept only after our own answer from a server that is well."""
+        """Sends the request on this connection, and interprets the response.
+
+        The connection is reused only after Leasehold's answer to this request from a healthy
+        server. A new connection may reach another node behind the same address.
+        """
         was_in_doubt = call.is_in_doubt
         try:
             exchange = yield from self._exchange(server, connection, request, call, timeout)
@@ -306,22 +358,27 @@ class Transport:
         call: Call,
         timeout: float,
     ) -> Steps[Exchange]:
+        """Encodes and sends the request, and receives the response without interpreting it."""
         try:
             call.attach(connection)
-            # The check gives up the GIL, so it is left out where the echo does its job.
+            # Stray data on an idle connection could be mistaken for our response. The echo of the
+            # correlation id normally reveals that. `check_quiet` costs a system call, so we use it
+            # only where a gateway strips the echo.
             if connection.lacks_echo:
                 connection.check_quiet()
             correlation_id = self._process.correlation_id()
             credential = self._credential.get()
             body = request.body()
             wait_ms = body.get("wait_ms", 0)
-            # A slow node would give up at the time-out, although its answer is still awaited.
+            # We tell the node how long we will really wait. For an attempt that outlasts its
+            # timeout, a slow node would otherwise give up on a response that we still want.
             awaited_for = call.limit(math.inf) if call.keeps_waiting else timeout
             timeout_ms = announced_timeout_ms(body, awaited_for)
             headers = {**call.headers, **_headers(correlation_id, credential, timeout_ms)}
             text = ENCODER.encode(body) if body else ""
             data = server.encode(request.method, request.target, headers, text.encode())
-            # An earlier start of the validity is safe, and a later one is not.
+            # The validity of a grant counts from `sent`. We read the clock before sending, because
+            # a later reading could make us rely on the lock after it has expired.
             sent = now()
             call.is_in_doubt = True
             response = yield from connection.exchange(data, call.limit(wait_ms / 1000 + timeout))
@@ -335,6 +392,11 @@ class Transport:
         return Exchange(correlation_id, credential, sent, response)
 
     def _read(self, server: Server, request: Request[T], exchange: Exchange) -> T:
+        """Returns the result in a response, or raises an error whose type says what to do next.
+
+        ServerFailure asks for another server, Retryable for a retry, and NoSuchRoute for the
+        caller's fallback. Any other error is the service's final refusal.
+        """
         response = exchange.response
         try:
             answer = _decode(exchange)
@@ -365,6 +427,11 @@ class Transport:
         raise refusal(request.reword(problem))
 
     def _is_worth_repeating(self, problem: Json, credential: str) -> bool:
+        """Whether to retry after a problem: the node was only busy, or the credential has changed.
+
+        A request on which a policy has failed is not retried, or the service would block the
+        caller.
+        """
         if problem["status"] == 401:
             return self._credential.get(was_refused=True) != credential
         return problem["status"] in (408, 503) and problem.get("reason") not in POLICY_FAILED
@@ -372,25 +439,31 @@ class Transport:
     def _note_answer(self, server: Server, response: Response) -> None:
         server.note_success()
         self._is_address_plausible = True
-        # A node that has forwarded the request does not lead.
+        # This header shows that a follower has forwarded the request. We try the next server from
+        # now on, because talking to the leader saves a hop.
         if "leasehold-leader" in response.headers:
             self._move_on_from(server)
 
     def _fail_over(
         self, server: Server, call: Call, why: Exception, connection: Connection | None
     ) -> None:
-        # The end of an overdue attempt is old news, and the server may be well again.
+        # An overdue attempt, which has outlasted its timeout, has caused a failover at that
+        # timeout. The server may have recovered since.
         if call.is_overdue:
             return
         server.note_failure(why, connection)
         self._move_on_from(server)
 
     def _move(self, quiet: Server, other: Server) -> None:
+        """Leaves a silent server for `other`, which has reported that the leader has changed."""
         if self._current is quiet:
             self._current = other
 
     def _move_on_from(self, server: Server) -> None:
-        """Goes to the next server that has not failed lately, or else to the first that did."""
+        """If `server` is the current one, changes to the next that has not failed in `AVOID_FOR`.
+
+        If all have failed within that time, it takes the server whose failure is oldest.
+        """
         if self._current is server:
             after = self._servers.index(server) + 1
             ring = self._servers[after:] + self._servers[:after]
@@ -399,9 +472,14 @@ class Transport:
 
 
 def is_refused(status: int, problem: Json | None) -> bool:
-    """Whether a batch without results got an answer that a single call would not have got."""
+    """Whether the status of a failed batch means that its calls could succeed one by one.
+
+    A gateway that does not know the route answers so, and so does a limit on the body's size. A
+    proxy's 407, a 408, a 429 and the other 5xx would have met a single call too.
+    """
     if status == 401:
-        # Without Leasehold's problem, this may be how a gateway refuses a route.
+        # Leasehold's own 401 is about the credential. Any other may be a gateway's way to refuse
+        # the route.
         return problem is None
     return status == 501 or (status < 500 and status not in (407, 408, 429))
 
@@ -412,7 +490,7 @@ def _shows_no_effect(error: Exception) -> bool:
 
 
 def announced_timeout_ms(body: Json, timeout: float) -> int:
-    """How long the node may take to answer."""
+    """The timeout to announce to the node, after which it gives up on the request."""
     wait_ms: int = body.get("wait_ms", 0)
     return wait_ms + WAIT_MARGIN_MS if wait_ms else int(timeout * 1000)
 
@@ -430,6 +508,7 @@ def _headers(correlation_id: str, credential: str, timeout_ms: int) -> dict[str,
 
 
 def _decode(exchange: Exchange) -> object:
+    """Decodes the response's JSON, after checking that it echoes our correlation id."""
     if exchange.answer is not None:
         return exchange.answer
     # An answer without the echo is accepted, because a gateway may strip the header.
@@ -450,6 +529,11 @@ def _network_failure(server: Server, error: NetworkError) -> ServerFailure:
 
 
 def _foreign_failure(server: Server, why: str, response: Response) -> ServerFailure:
+    """The error for a response that is not Leasehold's.
+
+    A gateway answers 408, 429 or 5xx during a failover, so those are retried, after any
+    `Retry-After`. Other statuses point to a wrong setting, which waiting would not mend.
+    """
     if response.status == 407:
         return ProxyLoginRefused(f"{server}: the proxy refuses the login with HTTP 407")
     message = f"{server}: {why}"

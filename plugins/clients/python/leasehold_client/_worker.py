@@ -1,7 +1,11 @@
-"""A lasting thread that drives many `Steps` at once.
+"""A small event loop on a permanent background thread.
 
-An asyncio loop would not do. It gives up the GIL several times in a turn, and under gevent every
-greenlet would take it for its own running loop.
+A `Worker` drives many `Steps` at once. Those are generators that yield a `Wait`, for a flag, a
+socket or a deadline, wherever they would block (see `_steps.py`). In each *round*, the worker
+resumes the steps whose wait is over and starts new ones. Then it sleeps until the next wait ends.
+
+An asyncio loop would not do. It gives up the GIL several times in each iteration, which delays
+renewals in a busy process. And under gevent, every greenlet would take it for its own running loop.
 """
 
 import asyncio
@@ -22,32 +26,35 @@ from ._steps import Steps, Wait, Waker, poll
 
 T = TypeVar("T")
 
-# A round starts at most so many calls, and then reads the answers that have come. If a busy process
-# started all calls of a burst first, their grants would expire before it had read them.
+# A round starts at most this many new steps, and then reads the responses that have arrived. If a
+# busy process started all acquires of a burst first, their grants would expire before it read them.
 STARTS_MAX = 256
 
 
 class Worker:
     def __init__(self, name: str) -> None:
-        #: How often it has looked at its steps. The number stands still while a step blocks.
+        #: The number of rounds so far. Other threads watch it to notice that the worker is blocked.
         self.rounds = 0
         self._name = name
         self._pid = os.getpid()
         self._mutex = threading.RLock()
         self._is_started = False
+        # Held for ever by the thread that runs the loop, so that a second thread cannot run it too.
         self._running = threading.Lock()
         self._new: deque[Steps[None]] = deque()
         self._urgent: deque[Steps[None]] = deque()
         self._waiting: dict[Steps[None], Wait] = {}
         self._waker = Waker()
-        # The waker cannot end a poll. A byte through this pair of sockets can.
+        # The waker cannot interrupt a `poll` on sockets, so `_wake` then sends a byte through this
+        # pair.
         self._pair: tuple[socket.socket, socket.socket] | None = None
         self._is_polling = False
+        # Whether the thread is sleeping and has no steps to wait for.
         self._is_parked = False
 
     @property
     def is_idle(self) -> bool:
-        """Its thread will not wake until it gets new steps."""
+        """Whether the thread is asleep, and will not wake until it gets new steps."""
         return self._is_parked and not self._waker.is_woken()
 
     def start(self) -> None:
@@ -57,7 +64,10 @@ class Worker:
                 self._is_started = True
 
     def enable_sockets(self) -> None:
-        """Must precede steps that wait for a socket. The fake does without, and so opens none."""
+        """Must be called before any steps wait for a socket.
+
+        It is separate from `start`, so that `FakeClient` opens no socket at all.
+        """
         with self._mutex:
             if self._pair is None:
                 pair = socket.socketpair()
@@ -66,32 +76,39 @@ class Worker:
                 self._pair = pair
 
     def spawn(self, steps: Steps[None]) -> None:
+        """Queues the steps to run on the worker's thread. Any thread may call this."""
         self._new.append(steps)
         self._wake()
 
     def spawn_urgent(self, steps: Steps[None]) -> None:
-        """For steps that calls under way depend on. They do not wait behind a burst."""
+        """Like `spawn`, but the steps do not queue behind a burst of new calls.
+
+        It is for steps on which running calls depend, such as a probe of a silent server.
+        """
         self._urgent.append(steps)
         self._wake()
 
     def _wake(self) -> None:
         self._waker.wake()
         if self._is_polling and self._pair and os.getpid() == self._pid:
-            # A full buffer wakes the worker as well.
+            # If the buffer is full, the bytes that are in it wake the worker anyway.
             with contextlib.suppress(BlockingIOError):
                 self._pair[1].send(b"!")
 
     def _run(self) -> None:
-        # A start that a signal has interrupted is repeated, though its thread may be running.
+        # If a signal handler's exception interrupts `start`, the next `start` creates another
+        # thread, although the first may be running.
         if not self._running.acquire(blocking=False):
             return
         ready: set[int] = set()
-        # Under gevent this is a greenlet, which lives on in a child.
+        # Under gevent this thread is a greenlet, which lives on in a forked child. It must stop
+        # there, or it would use its parent's connections.
         while os.getpid() == self._pid:
             self._advance_all(ready)
             ready = self._sleep()
 
     def _advance_all(self, ready: set[int]) -> None:
+        """Runs one round. `ready` has the descriptors of the sockets that are ready."""
         self.rounds += 1
         at = boot()
         for steps, wait in list(self._waiting.items()):
@@ -111,7 +128,8 @@ class Worker:
         try:
             wait = next(steps, None)
         except BaseException:
-            # Whatever a callback raises, the other locks need this thread.
+            # The thread must survive any exception, even SystemExit from the application's
+            # callback, because all other steps depend on it.
             log.exception("a background task has failed")
             return
         if wait is not None:
@@ -120,7 +138,7 @@ class Worker:
                 flag.listen(self._wake)
 
     def _sleep(self) -> set[int]:
-        """Returns the descriptors that are ready."""
+        """Sleeps until a wait ends or new steps arrive. Returns the descriptors that are ready."""
         deadline = min((wait.deadline for wait in self._waiting.values()), default=math.inf)
         on_sockets = [wait for wait in self._waiting.values() if wait.sock]
         if not on_sockets:
@@ -130,11 +148,14 @@ class Worker:
             return set()
         assert self._pair is not None
         reader = self._pair[0]
+        # We set `_is_polling` before we check the waker, and `_wake` does the reverse. So a
+        # concurrent wake is either seen here, or sends a byte that ends the poll.
         self._is_polling = True
         if self._waker.is_woken():
             deadline = 0
         ready = poll([*on_sockets, Wait(deadline, sock=reader)], deadline)
         self._is_polling = False
+        # Consume the wake, or the next sleep would end at once.
         if self._waker.is_woken():
             self._waker.wait(0)
         if reader.fileno() in ready and os.getpid() == self._pid:
@@ -144,13 +165,20 @@ class Worker:
 
 
 def start_thread(function: Callable[[], object], name: str | None = None) -> None:
-    """Tracing libraries give a thread the context of its starter, who is some caller by chance."""
+    """Starts a daemon thread with an empty context.
+
+    Tracing libraries copy the starter's context to a new thread. The thread's requests would then
+    appear in the trace of whichever caller happened to start it.
+    """
     thread = threading.Thread(target=function, name=name, daemon=True)
     contextvars.Context().run(thread.start)
 
 
 def run_async(steps: Steps[T], spawn: Callable[[Steps[None]], None]) -> "asyncio.Future[T]":
-    """Has a worker drive the steps. They go on if the loop is blocked or the future cancelled."""
+    """Has a worker drive the steps, through `spawn`, and returns an asyncio future for the result.
+
+    The steps keep running if the asyncio loop is blocked, or the future is cancelled.
+    """
     outcome: Future[T] = Future()
     outcome.set_running_or_notify_cancel()
 

@@ -1,4 +1,9 @@
-"""A client without a server, for the tests of code that takes locks."""
+"""`FakeClient`, a client without a server, for the tests of code that takes locks.
+
+It is the real `Client` with only its transport replaced: `_MemoryService` answers each request from
+a table in memory, with JSON like the service's. So blocks, guards and the shutdown behave as in
+production.
+"""
 
 import itertools
 import ssl
@@ -22,17 +27,20 @@ __all__ = ["FakeClient"]
 
 T = TypeVar("T")
 
-# So far beyond any TTL that no renewal is ever due, and a breakpoint loses no lock.
+# The fake's grants are valid for far longer than any TTL. So no renewal is ever due, and a pause at
+# a breakpoint loses no lock.
 _VALID_FOR_MS = int(2 * FOREVER * 1000)
-# Like the service, the fake forgets old grants.
+# A repeated release of one of the last so many grants returns False. An older one fails, as it does
+# once the real service has forgotten the grant.
 _RELEASES_REMEMBERED = 10_000
 
 
 class FakeClient(Client):
-    """The real client on a service in memory. Its locks exclude and queue, but never expire.
+    """A `Client` whose service is in memory. Its locks exclude and queue, but never expire.
 
-    Its tokens count from 1. With `clock_tokens` they are microseconds since 1970, and rise from
-    one fake to the next, so that they pass a real fence in test after test.
+    Its fencing tokens count from 1. With `clock_tokens` they are microseconds since 1970, and rise
+    from one fake to the next. Use that with a real test database that checks tokens, which would
+    otherwise refuse the tokens of a later test as stale.
     """
 
     def __init__(self, *, client_id: str = "fake", clock_tokens: bool = False) -> None:
@@ -42,9 +50,13 @@ class FakeClient(Client):
         self._memory = _MemoryService(_CLOCK_TOKENS if clock_tokens else itertools.count(1))
 
     def refuse(self, resource: str, error: Exception | type[Exception] | None = None) -> None:
-        """Until `allow`, new acquires fail at once: as held by another, or with the error."""
+        """Makes new acquires of the resource fail at once, until `allow` is called.
+
+        They raise `error`. By default they fail as if another client held the lock.
+        """
         if error is NotAcquired:
-            # Without the code `held`, `run_if_free` would raise it.
+            # We use the default error, which has the code `held`. `run_if_free` would raise a
+            # NotAcquired without that code, instead of returning False.
             error = None
         elif isinstance(error, type):
             error = error(f"the in-memory fake service refuses the lock {resource!r}")
@@ -55,7 +67,7 @@ class FakeClient(Client):
         self._memory.refusals.pop(resource, None)
 
     def lose(self, resource: str) -> None:
-        """Takes the lock from its holders, as an operator can. They know when this returns."""
+        """Takes the lock from its holders, as an operator can. Their guards are lost on return."""
         problem = make_problem(410, "grant_ended", "the grant has ended: forced", how="forced")
         grants = self._runtime().keeper.revoke(resource, LeaseholdError(problem["detail"], problem))
         if not grants:
@@ -72,11 +84,13 @@ class FakeClient(Client):
 
 
 class _ClockTokens(Iterator[int]):
+    """Strictly rising tokens that follow the time in microseconds. All fakes share one instance."""
+
     def __init__(self) -> None:
         self._mutex = threading.RLock()
         self._highest = 0
-        # The wall clock is read only once: a test that shifts it ahead would close the fence to
-        # all later runs.
+        # The wall clock is read only once. A test that shifted it ahead would otherwise store a
+        # token from the future, and the database would refuse all later runs as stale.
         self._start = now()
 
     def __next__(self) -> int:
@@ -91,6 +105,8 @@ _CLOCK_TOKENS = _ClockTokens()
 
 @dataclass(eq=False)
 class _Ticket:
+    """One acquire in a lock's queue. It holds the lock once it has a token."""
+
     request: Acquire
     token: int | None = None
     slot: int | None = None
@@ -98,16 +114,18 @@ class _Ticket:
 
 
 class _MemoryService:
+    """Implements the `Service` protocol of `_transport.py` with a queue for each lock."""
+
     def __init__(self, tokens: Iterator[int]) -> None:
         self.refusals: dict[str, Exception] = {}
         self._mutex = threading.RLock()
         self._tokens = tokens
-        # The holders of a resource come first in its line, and then its waiters.
+        # The queue of each lock that is held: first its holders, and then its waiters in order.
         self._lines: dict[str, list[_Ticket]] = {}
         self._released: deque[GrantId] = deque(maxlen=_RELEASES_REMEMBERED)
 
     def now(self) -> Instant:
-        """It leaves out the wall clock, which tests shift."""
+        """The time without the wall clock, so that a test that shifts that clock loses no lock."""
         return Instant(boot(), 0)
 
     def call(self, request: Request[T], call: Call) -> Steps[T]:
@@ -127,7 +145,7 @@ class _MemoryService:
             return set(self._lines)
 
     def end(self, grant: GrantId) -> bool:
-        """Returns whether the grant was held."""
+        """Ends the grant, and passes the lock on. Returns whether the grant was held."""
         with self._mutex:
             for ticket in self._lines.get(grant.resource, []):
                 if ticket.token == grant.token:
@@ -154,9 +172,10 @@ class _MemoryService:
             call.check()
             return self._read_lock(request.resource)
         if isinstance(request, ReadGap):
-            # It keeps no history, so each grant looks like the first.
+            # The fake keeps no history, so each grant looks like the lock's first.
             return {"items": [{**request.grant._asdict(), "granted_at": "1970-01-01T00:00:00Z"}]}
-        # No request is ever in doubt and no grant needs a renewal, which leaves late releases.
+        # The fake never needs a withdrawal or a renewal. So the only other request is a batch of
+        # releases that were delayed by `at_least` or `max_hold`.
         assert isinstance(request, Batch)
         return {"results": [self._late_release(grant) for _, grant in request.operations]}
 
@@ -205,6 +224,7 @@ class _MemoryService:
                     del self._lines[resource]
 
     def _grant_first(self, line: list[_Ticket]) -> None:
+        """Grants the lock to the waiters in order, up to the first that must keep waiting."""
         for place, ticket in enumerate(line):
             if ticket.token:
                 continue
@@ -218,6 +238,7 @@ class _MemoryService:
 
 
 def _fits(request: Acquire, holders: list[_Ticket]) -> bool:
+    """Whether the request can hold the lock together with these holders."""
     options = request.options
     if options.permits and len(holders) >= options.permits:
         return False
@@ -225,6 +246,7 @@ def _fits(request: Acquire, holders: list[_Ticket]) -> bool:
 
 
 def _waits_for_own_permit(request: Acquire) -> bool:
+    """Whether the caller holds all permits of the semaphore for which it wants to wait."""
     options = request.options
     own = sum(grant.resource == options.resource for grant in request.holding)
     return request.waits and options.permits is not None and own >= options.permits

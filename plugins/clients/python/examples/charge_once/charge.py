@@ -3,6 +3,11 @@
 docs/charge-once.md explains it. The PG* variables name the database.
 """
 
+# A lock alone cannot prevent a second charge, because a worker may die or pause around its call to
+# the payment provider. So the worker first commits an *intent*: the exact request, with a random
+# idempotency key. Every later holder of the payment's lock finds that intent and sends the same
+# key, and the provider charges only once for a key. An intent is *open* until its result is stored.
+
 import argparse
 import contextlib
 import json
@@ -17,14 +22,17 @@ import psycopg
 from leasehold_client import Client, Guard, LockLost, NotAcquired, Unavailable, is_stale_token
 
 TTL_S = 10
-# It outlasts the lock of a worker that has died.
+# The wait is longer than the TTL, so that it outlasts the lock of a worker that has died.
 WAIT_S = 60
-# Fit this to your provider: PayPal's Orders API keeps a key for 6 hours, and Stripe for 24.
+# How long the provider remembers an idempotency key. After that, a repeated request is a new
+# charge. Fit this to your provider: PayPal's Orders API keeps a key for 6 hours, and Stripe for 24.
 KEY_RETENTION = timedelta(hours=6)
-# The other half is for a pause between the check of an intent's age and the call.
+# We repeat a request for only half of that time. The other half is a margin, in case the worker
+# pauses between checking an intent's age and calling the provider.
 REPEAT_FOR = KEY_RETENTION / 2
-# EX_TEMPFAIL: the status of a payment is unknown.
+# The exit code (EX_TEMPFAIL) if any payment has no final status.
 TRY_AGAIN = 75
+# Temporary errors. After one, the payment's status is unknown, and a later run finds it out.
 PASSING_ERRORS = (
     LockLost,
     NotAcquired,
@@ -34,7 +42,8 @@ PASSING_ERRORS = (
     psycopg.errors.IdleInTransactionSessionTimeout,
 )
 
-# Only a decline makes way for a new key, and only once the application has asked for one.
+# Finds the intent to continue with. A payment gets a new intent, and so a new key, only if its
+# earlier intents were declined and the application has raised `attempt` since.
 CURRENT_INTENT = """
     SELECT key, request, status, clock_timestamp() - created_at FROM intent
     WHERE payment = %s AND (status <> 'declined' OR attempt = %s)
@@ -46,10 +55,12 @@ LIMIT_IDLE = "SELECT set_config('idle_in_transaction_session_timeout', %s, true)
 
 
 class UnknownPayment(LookupError):
-    pass
+    """The table `payment` has no row with this id."""
 
 
 class Intent(NamedTuple):
+    """A stored request for the provider. `is_new` means that this worker has just stored it."""
+
     key: str
     request: str
     status: str
@@ -73,11 +84,15 @@ def charge(locks: Client, db: psycopg.Connection, payment: str) -> str:
 
 @contextlib.contextmanager
 def fenced(db: psycopg.Connection, guard: Guard) -> Iterator[None]:
-    """A transaction that a stale token fails. The guard comes before any read, so it also seals."""
+    """A transaction that fails if a newer holder of the lock has shown its token to the database.
+
+    The token is checked before any read. From then on, no earlier holder can change what we read.
+    """
     if db.info.transaction_status is psycopg.pq.TransactionStatus.INTRANS:
         raise RuntimeError("an enclosing transaction would commit the intent only after the charge")
     with db.transaction():
-        # A worker that freezes in here holds up the next one no longer than its lock does.
+        # If this worker freezes inside the transaction, PostgreSQL ends it after the lock's TTL.
+        # Otherwise its row locks would block the next worker indefinitely.
         db.execute(LIMIT_IDLE, (f"{TTL_S}s",))
         db.execute("SELECT leasehold.guard(%s, %s)", (guard.resource, guard.token))
         yield
@@ -97,23 +112,31 @@ def find_or_store_intent(db: psycopg.Connection, payment: str) -> Intent:
 
 
 def ask_provider(intent: Intent) -> provider.Result:
-    # A provider may replay a 500 for as long as it keeps the key, although it has charged.
+    """Gets the intent's result, from a search for an earlier try or by sending the request."""
+    # For an older intent we search first. A provider may have charged the card and answered 500,
+    # and would replay that 500 to every repeat for as long as it keeps the key.
     if not intent.is_new and (result := search(intent)):
         return result
-    # A search can lag, so finding nothing proves nothing. Only the key makes a repeat safe.
+    # A search can lag, so finding nothing does not prove that there is no charge. Only the
+    # idempotency key makes a repeat safe, and the provider forgets old keys.
     if intent.age >= REPEAT_FOR:
         raise provider.OutcomeUnknown(f"the intent {intent.key} is too old to repeat: reconcile it")
     return provider.charge(intent.request, idempotency_key=intent.key)
 
 
 def search(intent: Intent) -> provider.Result | None:
+    """Looks for the intent's result at the provider. Returns None if there is none to trust.
+
+    A failed search is ignored while the request can still be repeated safely.
+    """
     try:
         result = provider.find(reference=intent.key)
     except provider.OutcomeUnknown:
         if intent.age >= REPEAT_FOR:
             raise
         return None
-    # A later try may have charged the card, and be missing from the search for a while.
+    # We distrust a decline while the key is kept, because a later try with that key may have
+    # charged the card, and may not appear in the search yet.
     may_be_outdated = result and result.status == "declined" and intent.age < KEY_RETENTION
     return None if may_be_outdated else result
 

@@ -23,12 +23,14 @@ from urllib.parse import parse_qs, urlsplit
 Json = dict[str, Any]
 Answer = tuple[int, Json]
 
-# That of PayPal's Orders API.
+# How long an idempotency key is remembered, as in PayPal's Orders API.
 KEY_RETENTION = timedelta(hours=6)
 INTERNAL_ERROR: Answer = (500, {"error": "internal error"})
 
 
 class KeptKey(NamedTuple):
+    """The first request with an idempotency key, and the answer to replay for its repeats."""
+
     request: Json
     answer: Answer
     since: timedelta
@@ -42,8 +44,9 @@ class FakeProvider(ThreadingHTTPServer):
         super().__init__(("127.0.0.1", port), Handler)
         self.charges: list[Json] = []
         self.key_retention = KEY_RETENTION
+        # A charge appears in searches only once it is this old.
         self.search_lag = timedelta(0)
-        # Tests add to it, instead of waiting for hours.
+        # Tests add to this to move the provider's clock ahead, instead of waiting for hours.
         self.skipped_time = timedelta(0)
         self._keys: dict[str, KeptKey] = {}
         self._made_at: dict[str, timedelta] = {}
@@ -99,7 +102,7 @@ class Handler(BaseHTTPRequestHandler):
             self._answer(200, self.server.charges)
 
     def log_message(self, format: str, *args: object) -> None:
-        """It shares its terminal with the worker, and so stays quiet."""
+        """Logs nothing, because the provider shares its terminal with charge.py."""
 
     def _answer(self, status: int, body: object) -> None:
         self.send_response(status)

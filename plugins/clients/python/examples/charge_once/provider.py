@@ -1,4 +1,7 @@
-"""The two calls to the payment provider at PROVIDER_URL. Put your provider's in their place."""
+"""The two calls that charge.py makes to the payment provider: a charge, and a search for one.
+
+They are written for fake_provider.py at PROVIDER_URL. Replace them with your provider's calls.
+"""
 
 import json
 import os
@@ -8,7 +11,7 @@ from urllib.parse import quote
 from urllib.request import Request, urlopen
 
 URL = os.environ.get("PROVIDER_URL", "http://127.0.0.1:8090")
-# The lock is renewed meanwhile, so this may be longer than its TTL.
+# The payment's lock is renewed in the background, so this timeout may be longer than its TTL.
 TIMEOUT_S = 30
 
 
@@ -27,11 +30,15 @@ def charge(request: str, idempotency_key: str) -> Result:
 
 
 def find(reference: str) -> Result | None:
-    """None if the search has nothing yet. It raises OutcomeUnknown if the search fails."""
+    """Searches for the charge with this reference.
+
+    Returns None if the search has found nothing yet, and raises OutcomeUnknown if it fails.
+    """
     found = _send(Request(f"{URL}/charges?reference={quote(reference)}"))
     if not found:
         return None
-    # A decline allows a new key, so it counts only if no other try may have charged the card.
+    # After a decline, the application may charge again with a new idempotency key. So we report a
+    # decline only if no other try with this reference may have charged the card.
     not_declined = [charge for charge in found if charge.get("status") != "declined"]
     return _result(not_declined[0] if not_declined else found[0])
 

@@ -1,3 +1,5 @@
+-- The tables of charge.py, the example that charges each payment only once.
+
 -- The application's own table. After a decline, it raises `attempt` to ask for another try.
 CREATE TABLE payment (
     id      text PRIMARY KEY,
@@ -6,7 +8,9 @@ CREATE TABLE payment (
     attempt integer NOT NULL DEFAULT 1
 );
 
--- A request that the provider may have got. Never delete a row, or change its key or request.
+-- An intent is a request to the payment provider, stored with its idempotency key before it is
+-- sent. It is open until its result is known. Never delete a row, or change its key or request:
+-- the provider may have got the request, and would take one with another key for a new charge.
 CREATE TABLE intent (
     key        text PRIMARY KEY,
     payment    text NOT NULL REFERENCES payment,
