@@ -195,7 +195,9 @@ impl Coverage {
     /// A node that led or followed proves that there was a leader. During a leader's gap we assume
     /// that the leader served, unless some node has recorded that it had no leader.
     pub(crate) fn outages(&self, gaps: &[JournalGap], now_ms: u64) -> Vec<Range<u64>> {
-        let mut led = self.times_as(|role| role != Role::Leaderless);
+        let mut led = self.times_as(|role| role == Role::Leader);
+        led.extend(self.times_followed());
+        led.sort_by_key(|time| time.start);
         let first_ms = led.first().map_or(now_ms, |time| time.start);
         let leaderless = self.times_as(|role| role == Role::Leaderless);
         for gap in gaps.iter().filter(|gap| gap.leader) {
@@ -206,6 +208,22 @@ impl Coverage {
         let mut outages = outside_of(&led, first_ms..now_ms);
         outages.retain(|time| time.end - time.start >= OUTAGE_MS_MIN);
         outages
+    }
+
+    /// The times in which some node followed a leader.
+    ///
+    /// A node that thaws or restarts may follow a leader that has stepped down meanwhile, and would
+    /// hide the outage. So following counts only once the leader's own time without a leader ends.
+    fn times_followed(&self) -> impl Iterator<Item = Range<u64>> {
+        let leaderless = Vec::from_iter(self.spans.iter().filter(|it| it.role == Role::Leaderless));
+        self.spans.iter().filter_map(move |span| {
+            let Role::FollowerOf(leader) = span.role else { return None };
+            let stepped_down = leaderless
+                .iter()
+                .find(|it| it.run.node == leader && (it.from_ms..it.to_ms).contains(&span.from_ms));
+            let from_ms = stepped_down.map_or(span.from_ms, |it| it.to_ms);
+            (from_ms < span.to_ms).then_some(from_ms..span.to_ms)
+        })
     }
 
     /// The times within a leader's gap in which a node had no leader, but then followed that same

@@ -57,6 +57,19 @@ fn a_leader_that_crashes_before_its_role_is_saved_is_known_by_its_followers() {
 }
 
 #[test]
+fn a_thawed_follower_of_a_leader_that_has_stepped_down_hides_no_outage() {
+    let spans = [
+        span(3, 0, 0, 22, Role::FollowerOf(2)),
+        span(3, 0, 22, 25, Role::Leaderless),
+        span(3, 0, 25, 900, Role::FollowerOf(2)),
+        span(2, 0, 0, 24, Role::Leader),
+        span(2, 0, 24, 27, Role::Leaderless),
+        span(2, 0, 27, 900, Role::Leader),
+    ];
+    assert_eq!(outages(&spans), [(24, 27)]);
+}
+
+#[test]
 fn the_time_that_a_clock_skips_is_unknown() {
     let behind = Span { end: Some(End::ClockSet), ..span(1, 0, 0, 2, Role::Leaderless) };
     let right = span(1, 600, 600, 900, Role::Leader);

@@ -65,6 +65,7 @@ pub(crate) fn events(
     let mut outages = outages(&view.contents.coverage, grid, round);
     if is_wanted(JournalKind::Outage) {
         outages.extend(standstills(view, grid)?);
+        join_adjacent(&mut outages);
     }
     journal.entries = newest_entries(outages, filter.limit);
     for outage in journal.entries.iter_mut().filter(|outage| !outage.others) {
@@ -166,6 +167,20 @@ fn standstills(view: &View<'_>, grid: &Grid) -> Result<Vec<JournalEntry>, Journa
         }
     }
     Ok(outages)
+}
+
+/// Joins a standstill and the time without a leader that borders on it. Clients have seen one
+/// outage, so the journal must not count two.
+fn join_adjacent(outages: &mut Vec<JournalEntry>) {
+    outages.sort_by_key(|outage| outage.at);
+    outages.dedup_by(|next, first| {
+        let is_adjacent = next.at == first.until;
+        if is_adjacent {
+            *first = lasting(JournalKind::Outage, &(first.at.0..next.until.0));
+            first.reason = next.reason.take().filter(|reason| reason != STANDSTILL);
+        }
+        is_adjacent
+    });
 }
 
 /// Names the members that were down during an outage, and why.

@@ -202,6 +202,19 @@ fn a_standstill_is_one_outage_for_every_reader_and_in_every_period_that_it_touch
 }
 
 #[test]
+fn a_standstill_that_turns_into_a_time_without_a_leader_is_one_outage() {
+    let files = dir();
+    let member = Member::start(1, files.path(), BUDGET, 0);
+    member.recorder.take_role(Role::Leaderless, 12_000);
+    member.recorder.take_role(Role::Leader, 17_000);
+    member.recorder.note(Entry::of_standstill(1, 10_000..17_000));
+    let journal = member.list(Period::Last(HOUR_MS), 55_000, &all());
+    let outages = journal.entries.iter().filter(|it| it.kind == JournalKind::Outage);
+    let seen: Vec<_> = outages.map(|it| (it.at.0, it.until.0, it.reason.is_some())).collect();
+    assert_eq!(seen, [(10_000, 17_000, false)]);
+}
+
+#[test]
 fn outages_beyond_the_limit_are_counted() {
     let files = dir();
     let member = Member::start(1, files.path(), BUDGET, 0);
