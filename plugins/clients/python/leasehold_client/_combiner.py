@@ -2,16 +2,16 @@
 
 A *call* is one acquire or release. A *batch* is one request that carries several calls, and is *in
 flight* until it is answered. A *queued call* waits for the next batch, and a call *goes alone* if
-it is sent as a request of its own. Each call has a `Seat`, which records its progress here.
+it is sent as a request of its own. A `QueuedCall` records the progress of each call.
 
 A caller queues its call in `_enter`, and sleeps. The *calls thread*, a background thread of the
 process, empties the queue into batches in `_flush`. It does so while fewer than `YOUNG_MAX`
 requests from the queue are *young*, which means unanswered and less than `LINGER` old. So calls
 gather while earlier requests are in flight, but a stuck request delays them only briefly.
-`_deliver` gives each result to its seat, and the caller continues in the ordinary transport, which
+`_deliver` gives each result to its call, and the caller continues in the ordinary transport, which
 reads the result as the response to the call's first attempt. Any retry goes alone.
 
-Whichever thread removes a seat from the queue decides how that call is sent, so it is never sent
+Whichever thread removes a call from the queue decides how that call is sent, so it is never sent
 both ways at once. Only the calls thread sends batches, so no signal or cancellation of one caller
 ends a batch for the others. A call that gives up while its batch is in flight stays *in doubt*: it
 may have taken effect, so an acquire is then withdrawn.
@@ -86,8 +86,11 @@ STRICT_JSON = json.JSONEncoder(ensure_ascii=False, allow_nan=False)
 
 
 @dataclass(eq=False)
-class Seat:
-    """The combiner's record of one acquire or release, from the call's start to its end."""
+class QueuedCall:
+    """The combiner's record of one acquire or release, from the call's start to its end.
+
+    A call that never enters the queue has one too, so that `_busy` knows its lock.
+    """
 
     resource: str
     is_release: bool
@@ -112,14 +115,14 @@ class IndependentBatch(Request[None]):
     is_batch = True
     may_redial = False
 
-    seats: Sequence[Seat]
+    members: Sequence[QueuedCall]
     #: The HTTP answer, once there is one.
     exchange: Exchange | None = None
-    #: One result for each seat, or no results if the batch has failed as a whole.
+    #: One result for each member, or no results if the batch has failed as a whole.
     results: Sequence[Json] = ()
 
     def body(self) -> Json:
-        return {"independent": True, "operations": [seat.operation for seat in self.seats]}
+        return {"independent": True, "operations": [queued.operation for queued in self.members]}
 
     def read(self, answer: object, sent: Instant) -> None:
         """Checks the results, and stores them in `results`.
@@ -127,7 +130,7 @@ class IndependentBatch(Request[None]):
         If a result says that this server cannot serve, as with `no_leader`, it also raises
         ServerFailure, so that the transport changes servers once for the whole batch.
         """
-        results = read_results(answer, len(self.seats))
+        results = read_results(answer, len(self.members))
         refusals = [result for result in results if result["status"] not in (200, CONTINUE_ALONE)]
         problems = [read_problem(refusal.get("problem"), refusal["status"]) for refusal in refusals]
         self.results = results
@@ -143,11 +146,11 @@ class Combiner(Transport):
         super().__init__(settings, headers, process)
         self._fixed_headers = headers.fixed
         # The queued calls. The dict serves as an ordered set whose `pop` is atomic.
-        self._queue: dict[Seat, bool] = {}
+        self._queue: dict[QueuedCall, bool] = {}
         # The calls under way, queued or not, by the name of their lock. A race between threads can
         # lose an entry. The only harm is that two concurrent calls for that lock then reach the
         # service in an arbitrary order.
-        self._busy: dict[str, list[Seat]] = {}
+        self._busy: dict[str, list[QueuedCall]] = {}
         self._has_company_until = -math.inf
         # Until this time, callers rely on a flush that is already scheduled. A boolean would stay
         # true for ever if an exception from a signal handler kept that flush from being scheduled.
@@ -160,26 +163,26 @@ class Combiner(Transport):
         self._next_pause = PAUSE_FIRST
 
     def call(self, request: Request[T], call: Call) -> Steps[T]:
-        seat = _seat_for(request, call)
-        if seat is None:
+        queued = _queued_call_for(request, call)
+        if queued is None:
             return (yield from super().call(request, call))
-        same_lock = self._busy.setdefault(seat.resource, [])
-        same_lock.append(seat)
+        same_lock = self._busy.setdefault(queued.resource, [])
+        same_lock.append(queued)
         try:
             first = same_lock[0]
-            if first is not seat:
-                yield from self._follow(seat, first)
-            elif self._may_combine(seat) and (operation := self._operation(seat, request)):
-                seat.operation = operation
-                yield from self._enter(seat)
-            return (yield from self._repeat(request, call, seat.attempt))
+            if first is not queued:
+                yield from self._follow(queued, first)
+            elif self._may_combine(queued) and (operation := self._operation(queued, request)):
+                queued.operation = operation
+                yield from self._enter(queued)
+            return (yield from self._repeat(request, call, queued.attempt))
         finally:
-            same_lock.remove(seat)
+            same_lock.remove(queued)
             if not same_lock:
-                self._busy.pop(seat.resource, None)
-            seat.ended.set()
+                self._busy.pop(queued.resource, None)
+            queued.ended.set()
 
-    def _may_combine(self, seat: Seat) -> bool:
+    def _may_combine(self, queued: QueuedCall) -> bool:
         """Whether the call may be queued.
 
         An acquire of a lock that was recently found held goes alone, because it will probably have
@@ -190,33 +193,33 @@ class Combiner(Transport):
             self._has_company_until = at + COMPANY_FOR
         # Headers that are specific to this call, such as its trace context, would be lost in a
         # batch.
-        is_plain = seat.call.may_combine and seat.call.headers == self._fixed_headers
+        is_plain = queued.call.may_combine and queued.call.headers == self._fixed_headers
         is_combining = self._paused_until <= at < self._has_company_until
-        return is_plain and is_combining and not self._was_found_held(seat.resource)
+        return is_plain and is_combining and not self._was_found_held(queued.resource)
 
-    def _follow(self, seat: Seat, first: Seat) -> Steps[None]:
+    def _follow(self, queued: QueuedCall, first: QueuedCall) -> Steps[None]:
         """Prepares a call to go alone because `first`, a call for the same lock, is under way.
 
         If `first` is queued, it goes alone too. An acquire then waits for it, for `LINGER` at most,
         so as not to overtake a call that the queue has delayed.
         """
         self._go_alone(first)
-        if first.operation and not seat.is_release:
+        if first.operation and not queued.is_release:
             # An acquire that overtook a release would find the lock still held.
             awaited = first.ended if first.is_release else first.ready
-            yield from seat.call.sleep_until(boot() + LINGER, awaited)
+            yield from queued.call.sleep_until(boot() + LINGER, awaited)
 
-    def _operation(self, seat: Seat, request: Request[T]) -> Json | None:
+    def _operation(self, queued: QueuedCall, request: Request[T]) -> Json | None:
         """The call's JSON for a batch, or None if it is too large or cannot be encoded.
 
         A value that cannot be encoded must fail only its own call, and not a whole batch.
         """
         body = request.body()
-        timeout_ms = announced_timeout_ms(body, seat.call.limit(self._attempt_timeout(1)))
-        verb = "release" if seat.is_release else "acquire"
+        timeout_ms = announced_timeout_ms(body, queued.call.limit(self._attempt_timeout(1)))
+        verb = "release" if queued.is_release else "acquire"
         operation = {"op": verb, "timeout_ms": timeout_ms, **body}
         # A release needs no check: it has only a token, and a name that the service has accepted.
-        if seat.is_release:
+        if queued.is_release:
             return operation
         try:
             size = len(STRICT_JSON.encode(operation).encode())
@@ -224,47 +227,47 @@ class Combiner(Transport):
             return None
         return operation if size <= OPERATION_BYTES_MAX else None
 
-    def _enter(self, seat: Seat) -> Steps[None]:
+    def _enter(self, queued: QueuedCall) -> Steps[None]:
         """Queues the call, and returns when its batch has ended or it may go alone."""
-        call = seat.call
+        call = queued.call
         call.check()
         # An exception from a signal handler can end this function at any line. So the call counts
         # as in doubt until we know that it has had no effect.
-        call.batch_ended = seat.ready
+        call.batch_ended = queued.ready
         call.is_in_doubt = True
         try:
-            self._queue[seat] = True
+            self._queue[queued] = True
             # Wait in the queue for as long as the calls thread makes progress, which `rounds`
             # shows. Application code, such as an `on_lost` callback, can block that thread, and the
             # call then goes alone. If the thread is only busy, the call stays queued, because calls
             # that go alone would give the thread even more work.
             rounds = None
-            while seat in self._queue and rounds != self._process.calls.rounds:
+            while queued in self._queue and rounds != self._process.calls.rounds:
                 rounds = self._process.calls.rounds
                 self._plan_flush()
-                yield from call.sleep_until(boot() + call.limit(BLOCKED_MAX), seat.ready)
+                yield from call.sleep_until(boot() + call.limit(BLOCKED_MAX), queued.ready)
                 if boot() >= call.deadline:
                     break
-            self._go_alone(seat)
-            if not seat.ready.is_set:
+            self._go_alone(queued)
+            if not queued.ready.is_set:
                 # The call is in a batch. If the batch does not end in time, the call fails without
                 # a retry, because a retry could overtake the batch.
-                yield from call.sleep_until(boot() + call.limit(BATCH_WAIT_MAX), seat.ready)
-            if not seat.ready.is_set:
+                yield from call.sleep_until(boot() + call.limit(BATCH_WAIT_MAX), queued.ready)
+            if not queued.ready.is_set:
                 raise Unavailable("no server could serve the request: the connection timed out")
         finally:
-            self._go_alone(seat)
-            if seat.ready.is_set:
-                call.is_in_doubt = seat.is_in_doubt
+            self._go_alone(queued)
+            if queued.ready.is_set:
+                call.is_in_doubt = queued.is_in_doubt
 
-    def _go_alone(self, seat: Seat) -> None:
+    def _go_alone(self, queued: QueuedCall) -> None:
         """Takes the call out of the queue and wakes its caller, unless it has left the queue."""
-        if self._queue.pop(seat, False):
-            seat.ready.set()
+        if self._queue.pop(queued, False):
+            queued.ready.set()
 
-    def _has_room(self, queued: int) -> bool:
+    def _has_room(self, queue_length: int) -> bool:
         """Whether a request may leave now. A full batch always may, since it cannot grow."""
-        return self._young < YOUNG_MAX or queued >= OPERATIONS_MAX
+        return self._young < YOUNG_MAX or queue_length >= OPERATIONS_MAX
 
     def _plan_flush(self) -> None:
         """Schedules a flush on the calls thread, unless one is scheduled or no request may leave.
@@ -292,31 +295,33 @@ class Combiner(Transport):
     def _flush(self) -> None:
         """Sends the queued calls for as long as requests may leave. Runs on the calls thread."""
         # Releases come first, because others may be waiting for their locks.
-        queued = sorted(self._queue.copy(), key=lambda seat: not seat.is_release)
+        waiting = sorted(self._queue.copy(), key=lambda queued: not queued.is_release)
         if boot() < self._paused_until:
-            for seat in queued:
-                self._go_alone(seat)
+            for queued in waiting:
+                self._go_alone(queued)
             return
-        while queued and self._has_room(len(queued)):
+        while waiting and self._has_room(len(waiting)):
             # Acquires stay queued at this bound, so that they cannot use up the file descriptors.
             if self._open_batches >= CONNECTIONS_MAX:
-                queued = [seat for seat in queued if seat.is_release]
-            seats = [seat for seat in queued[:OPERATIONS_MAX] if self._queue.pop(seat, False)]
-            del queued[:OPERATIONS_MAX]
-            if len(seats) > 1:
+                waiting = [queued for queued in waiting if queued.is_release]
+            members = [
+                queued for queued in waiting[:OPERATIONS_MAX] if self._queue.pop(queued, False)
+            ]
+            del waiting[:OPERATIONS_MAX]
+            if len(members) > 1:
                 self._open_batches += 1
-                self._process.calls.spawn_urgent(self._send_batch(seats))
-                self._count_as_young(until=seats[0].ready)
-            elif seats:
+                self._process.calls.spawn_urgent(self._send_batch(members))
+                self._count_as_young(until=members[0].ready)
+            elif members:
                 # A single call goes alone. It counts as young, so that later calls gather.
-                seats[0].ready.set()
-                self._count_as_young(until=seats[0].ended)
+                members[0].ready.set()
+                self._count_as_young(until=members[0].ended)
 
-    def _send_batch(self, seats: Sequence[Seat]) -> Steps[None]:
+    def _send_batch(self, members: Sequence[QueuedCall]) -> Steps[None]:
         """Sends a batch once, without retries, and wakes each of its callers with the outcome."""
         server = self._current
-        batch = IndependentBatch(seats)
-        call = Call(max(seat.call.deadline for seat in seats), self._fixed_headers)
+        batch = IndependentBatch(members)
+        call = Call(max(queued.call.deadline for queued in members), self._fixed_headers)
         failure = None
         try:
             yield from self._attempt_at(server, batch, call, call.limit(self._attempt_timeout(1)))
@@ -337,32 +342,34 @@ class Combiner(Transport):
         finally:
             self._has_batch_succeeded |= bool(batch.results)
             self._open_batches -= 1
-            for index, seat in enumerate(seats):
-                seat.is_in_doubt = call.is_in_doubt
+            for index, queued in enumerate(members):
+                queued.is_in_doubt = call.is_in_doubt
                 if batch.exchange and batch.results:
-                    self._deliver(seat, server, batch.exchange, batch.results[index])
-                elif failure and not seat.is_release:
+                    self._deliver(queued, server, batch.exchange, batch.results[index])
+                elif failure and not queued.is_release:
                     # A release does not take the failure, and goes alone. A node that is full or
                     # stopping refuses batches, but still serves releases.
-                    seat.attempt = MadeAttempt(server, failure)
-                seat.ready.set()
+                    queued.attempt = MadeAttempt(server, failure)
+                queued.ready.set()
             self._flush()
 
     def _pause(self, duration: float, why: Exception) -> None:
         log.debug("calls go alone for %d s, because a batch has failed: %r", duration, str(why))
         self._paused_until = boot() + duration
 
-    def _deliver(self, seat: Seat, server: Server, exchange: Exchange, result: Json) -> None:
+    def _deliver(
+        self, queued: QueuedCall, server: Server, exchange: Exchange, result: Json
+    ) -> None:
         """Turns a result of a batch into the response that the call would have got alone."""
         if result["status"] == CONTINUE_ALONE:
-            seat.is_in_doubt = False
+            queued.is_in_doubt = False
             if result.get("held"):
-                self._mark_held(seat.resource)
+                self._mark_held(queued.resource)
             return
-        success = "released" if seat.is_release else "grant"
+        success = "released" if queued.is_release else "grant"
         answer = result.get(success if result["status"] == 200 else "problem")
         own = exchange._replace(response=Response(result["status"], {}), answer=answer)
-        seat.attempt = MadeAttempt(server, own)
+        queued.attempt = MadeAttempt(server, own)
 
     def _read(self, server: Server, request: Request[T], exchange: Exchange) -> T:
         """Keeps the response to a batch, so that each of its calls can read that response too."""
@@ -371,10 +378,10 @@ class Combiner(Transport):
         return super()._read(server, request, exchange)
 
 
-def _seat_for(request: Request[T], call: Call) -> Seat | None:
-    """A new seat for an acquire or a release. Other requests are never combined, and get None."""
+def _queued_call_for(request: Request[T], call: Call) -> QueuedCall | None:
+    """The record for an acquire or a release. Other requests are never combined, and get None."""
     if isinstance(request, Acquire):
-        return Seat(request.options.resource, is_release=False, call=call)
+        return QueuedCall(request.options.resource, is_release=False, call=call)
     if isinstance(request, Release):
-        return Seat(request.grant.resource, is_release=True, call=call)
+        return QueuedCall(request.grant.resource, is_release=True, call=call)
     return None

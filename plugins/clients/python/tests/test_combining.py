@@ -599,8 +599,8 @@ def test_ctrl_c_ends_only_its_own_call(rig: Rig) -> None:
     gate = Gate()
 
     class FlushingQueue(dict[object, bool]):
-        def __setitem__(self, seat: object, value: bool) -> None:
-            super().__setitem__(seat, value)
+        def __setitem__(self, queued: object, value: bool) -> None:
+            super().__setitem__(queued, value)
             if len(self) == 2:
                 rig.flush()
 
