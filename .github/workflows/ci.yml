@@ -10,7 +10,7 @@ jobs:
     runs-on: ubuntu-24.04
     container:
       # Every workflow uses the `rust-version` of Cargo.toml.
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # The tests make network namespaces and mount file systems.
       options: --privileged --init
     timeout-minutes: 90

@@ -48,7 +48,7 @@ jobs:
           - packages
     runs-on: ubuntu-24.04
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # The tests make network namespaces and mount file systems. `memory` also makes control groups
       # below the root group, which in a container's own namespace cannot pass on a memory limit.
       options: --privileged --init ${{ matrix.part == 'memory' && '--cgroupns=host' || '' }}

@@ -12,7 +12,7 @@ jobs:
     needs: tests
     runs-on: ubuntu-24.04
     # A build on Debian 12 needs only glibc 2.34, which the script checks.
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     timeout-minutes: 90
     permissions: { contents: write }
     steps:

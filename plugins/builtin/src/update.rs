@@ -16,7 +16,7 @@ use std::sync::LazyLock;
 static OWN: LazyLock<BTreeMap<String, (String, Vec<u64>)>> = LazyLock::new(|| {
     let all: BTreeMap<String, PolicyAbout> = serde_json::from_str(crate::ABOUT).unwrap_or_default();
     let own = |(name, about): (String, PolicyAbout)| {
-        let sha256 = format!("{:x}", Sha256::digest(crate::wasm(&name)?));
+        let sha256 = hex::encode(Sha256::digest(crate::wasm(&name)?));
         Some((name, (sha256, number(&about))))
     };
     all.into_iter().filter_map(own).collect()

@@ -77,5 +77,5 @@ impl ServerCertVerifier for AnyCertificate {
 /// X.509 version 1, which `openssl x509 -req` produces and libpq accepts.
 fn public_key(certificate: &[u8]) -> Result<SubjectPublicKeyInfoOwned, CertificateError> {
     let parsed = Certificate::from_der(certificate).map_err(|_| CertificateError::BadEncoding)?;
-    Ok(parsed.tbs_certificate.subject_public_key_info)
+    Ok(parsed.tbs_certificate().subject_public_key_info().clone())
 }

@@ -24,21 +24,21 @@ pub(crate) struct Link {
 
 pub(crate) fn parse(der: &CertificateDer<'_>) -> Result<TbsCertificate, String> {
     let certificate = Certificate::from_der(der).map_err(|error| error.to_string())?;
-    Ok(certificate.tbs_certificate)
+    Ok(certificate.tbs_certificate().clone())
 }
 
 /// The period in which a certificate is valid, in Unix milliseconds.
 pub(crate) fn validity(certificate: &TbsCertificate) -> Range<u64> {
     let ms = |time: x509_cert::time::Time| time.to_unix_duration().as_millis() as u64;
-    ms(certificate.validity.not_before)..ms(certificate.validity.not_after)
+    ms(certificate.validity().not_before)..ms(certificate.validity().not_after)
 }
 
 /// The name of a certificate's CA, with the id of its key, because two CAs may have the same name.
 pub(crate) fn issuer(certificate: &TbsCertificate) -> String {
-    let extension = certificate.get::<AuthorityKeyIdentifier>().ok().flatten();
+    let extension = certificate.get_extension::<AuthorityKeyIdentifier>().ok().flatten();
     match extension.and_then(|(_, authority)| authority.key_identifier) {
-        Some(id) => format!("{} (key id {})", certificate.issuer, to_hex(id.as_bytes())),
-        None => certificate.issuer.to_string(),
+        Some(id) => format!("{} (key id {})", certificate.issuer(), to_hex(id.as_bytes())),
+        None => certificate.issuer().to_string(),
     }
 }
 
@@ -63,7 +63,7 @@ pub(crate) fn check_server_chain(
     let mut others: Vec<_> = chain[1..].iter().filter_map(|der| parse(der).ok()).collect();
     let mut last = leaf;
     while let Some(issuer) = take_issuer(&last, &mut others, now_ms) {
-        let label = format!("CA certificate `{}`", issuer.subject);
+        let label = format!("CA certificate `{}`", issuer.subject());
         match check_link(&issuer, label.clone(), now_ms) {
             Err(why) if links.len() == 1 => return Err(why),
             checked => flaw = flaw.or(checked.err()),
@@ -85,7 +85,7 @@ fn take_issuer(
     others: &mut Vec<TbsCertificate>,
     now_ms: u64,
 ) -> Option<TbsCertificate> {
-    let candidates = others.extract_if(.., |other| other.subject == of.issuer);
+    let candidates = others.extract_if(.., |other| other.subject() == of.issuer());
     candidates.max_by_key(|candidate| {
         let validity = validity(candidate);
         (validity.contains(&now_ms), validity.end)
@@ -103,7 +103,8 @@ fn check_link(certificate: &TbsCertificate, label: String, now_ms: u64) -> Resul
             "the {label} {how}: its validity is from {from} to {to}, and now it is {now}; {cure}"
         ));
     }
-    if let Ok(Some((_, ExtendedKeyUsage(purposes)))) = certificate.get::<ExtendedKeyUsage>()
+    if let Ok(Some((_, ExtendedKeyUsage(purposes)))) =
+        certificate.get_extension::<ExtendedKeyUsage>()
         && !purposes.contains(&ID_KP_SERVER_AUTH)
     {
         let cure = "have it issued again, with the extended key usage serverAuth";
@@ -114,7 +115,7 @@ fn check_link(certificate: &TbsCertificate, label: String, now_ms: u64) -> Resul
 
 /// The certificate's subject alternative names, or `None` if that extension cannot be parsed.
 fn alternative_names(certificate: &TbsCertificate) -> Option<Vec<GeneralName>> {
-    let extension = certificate.get::<SubjectAltName>().ok()?;
+    let extension = certificate.get_extension::<SubjectAltName>().ok()?;
     Some(extension.map(|(_, SubjectAltName(names))| names).unwrap_or_default())
 }
 
@@ -166,7 +167,6 @@ pub(crate) fn client_names(certificate: &TbsCertificate) -> Option<Vec<String>> 
 }
 
 fn common_names(certificate: &TbsCertificate) -> Vec<String> {
-    let parts = certificate.subject.0.iter().flat_map(|part| part.0.iter());
-    let common = parts.filter(|part| part.oid == COMMON_NAME);
+    let common = certificate.subject().iter().filter(|part| part.oid == COMMON_NAME);
     common.filter_map(|part| String::from_utf8(part.value.value().to_vec()).ok()).collect()
 }

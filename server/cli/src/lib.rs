@@ -72,7 +72,6 @@ pub fn commands(data: [Command; 4]) -> impl Iterator<Item = Command> {
 
 /// Runs the subcommand in `matches`. `whole` is the definition of the binary's entire command line,
 /// from which `completions` generates its script.
-#[must_use]
 pub fn main(matches: &ArgMatches, whole: Command) -> ExitCode {
     let Some((name, given)) = matches.subcommand() else { return ExitCode::from(exit::USAGE) };
     if exec_args::is_part(name) {

@@ -38,7 +38,6 @@ use std::time::Duration;
 const READERS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs a node until a signal or a fault ends it.
-#[must_use]
 pub fn main(given: &ArgMatches) -> ExitCode {
     main_knowing(given, Command::NEWEST, |_| {})
 }
@@ -47,7 +46,6 @@ pub fn main(given: &ArgMatches) -> ExitCode {
 /// to `commands`, and calls `started` once it is a member. The upgrade tests use this to imitate
 /// another release.
 #[doc(hidden)]
-#[must_use]
 pub fn main_knowing(given: &ArgMatches, commands: u16, started: fn(Node)) -> ExitCode {
     reload_on_hangup(reload::reload_all);
     stop_with_terminal();

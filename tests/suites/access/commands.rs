@@ -19,8 +19,12 @@ use crate::Files;
 /// The names and addresses that a certificate is valid for, in its own order.
 fn host_names(path: &Path) -> Vec<String> {
     let der = CertificateDer::from_pem_file(path).expect("a PEM file");
-    let certificate = Certificate::from_der(&der).expect("a certificate").tbs_certificate;
-    let (_, names) = certificate.get::<SubjectAltName>().expect("readable").expect("it has names");
+    let certificate = Certificate::from_der(&der).expect("a certificate");
+    let (_, names) = certificate
+        .tbs_certificate()
+        .get_extension::<SubjectAltName>()
+        .expect("readable")
+        .expect("it has names");
     let as_text = |name: GeneralName| match name {
         GeneralName::DnsName(name) => name.to_string(),
         GeneralName::IpAddress(octets) => match <[u8; 4]>::try_from(octets.as_bytes()) {

@@ -112,7 +112,7 @@ impl<'a> Sources<'a> {
         let mut attempts = Vec::new();
         for grant in self.grants {
             let wait = Bar::wait(grant.granted_at, grant.waited_ms(), "", "");
-            let wait = Some(wait).filter(|_bar| grant.waited_ms() > 0);
+            let wait = (grant.waited_ms() > 0).then_some(wait);
             let bars = wait.into_iter().chain([Bar::grant(grant, now)]).collect();
             attempts.push(Attempt { client: &grant.client_id, bars, mark: self.late_use(grant) });
         }

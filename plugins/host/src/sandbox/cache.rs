@@ -93,7 +93,7 @@ impl Cache {
         (Sha256::digest(upload), build()?, limits.tier.name()).hash(&mut key);
         engine.precompile_compatibility_hash().hash(&mut key);
         (about.ino(), about.created().ok()).hash(&mut key);
-        let key = format!("{:x}", key.0.finalize());
+        let key = hex::encode(key.0.finalize());
         Ok(Slot { dir, key, max_bytes: self.max_bytes, code_bytes_max: limits.artifact_bytes })
     }
 

@@ -30,7 +30,7 @@ pub(super) fn insert(binary: &[u8]) -> Result<Vec<u8>> {
 fn code(section: &[u8]) -> Result<Vec<u8>> {
     let mut reader = BinaryReader::new(section, 0);
     let count = reader.read_var_u32()?;
-    let mut out = section[..reader.original_position()].to_vec();
+    let mut out = section[..reader.current_position()].to_vec();
     for _ in 0..count {
         let length = reader.read_var_u32()?;
         push_sized(&mut out, &function(reader.read_bytes(length as usize)?)?);
@@ -62,6 +62,7 @@ fn function(body: &[u8]) -> Result<Vec<u8>> {
         // An exit before the first call needs no check. Only a loop can lead from a call back to
         // that exit, and the loop has its own check.
         if exits && called {
+            let at = at as usize;
             out.extend(&body[copied..at]);
             out.extend(EMPTY_LOOP);
             copied = at;

@@ -23,8 +23,10 @@ use std::process::ExitCode;
 /// The argument with which a program starts itself to compile a policy.
 pub const COMPILE_COMMAND: &str = "compile-policy";
 
+/// The [`Limits`] are padded to this size, so that the child reads none of the upload with them.
+pub(super) const LIMITS_BYTES: usize = 512;
+
 /// The whole `main` of a process that was started with [`COMPILE_COMMAND`].
-#[must_use]
 pub fn compile_main() -> ExitCode {
     let Err(error) = serve() else { return ExitCode::SUCCESS };
     let _ = writeln!(io::stderr(), "{COMPILE_COMMAND}: {error}");
@@ -41,12 +43,14 @@ fn serve() -> Result<(), Box<dyn Error>> {
     // in reply to this byte, so an orphan gets none. The usual test for a parent id of 1 would not
     // work, because a node in a container is process 1 itself.
     parent.write_all(&[0])?;
-    let (limits, _) = postcard::from_io::<Limits, _>((&mut parent, &mut []))?;
+    let mut padded = [0; LIMITS_BYTES];
+    parent.read_exact(&mut padded)?;
+    let limits = postcard::from_bytes(&padded)?;
     confine(&limits)?;
     let mut upload = Vec::new();
     parent.read_to_end(&mut upload)?;
     let artifact = compile(&upload, &limits);
-    parent.write_all(&postcard::to_stdvec(&artifact.as_ref().map(Vec::len))?)?;
+    parent.write_all(&postcard::to_vec(&artifact.as_ref().map(Vec::len))?)?;
     Ok(parent.write_all(&artifact.unwrap_or_default())?)
 }
 

@@ -6,6 +6,7 @@
 //! upload exceeded a limit or the machine is to blame.
 
 use super::cache::Verified;
+use super::child::LIMITS_BYTES;
 use super::errors::{Problem, Rejection, Step};
 use super::limits::Limits;
 use crate::platform;
@@ -131,7 +132,9 @@ fn decode(mut reply: Vec<u8>) -> Option<Result<Artifact, Rejection>> {
 /// limit, because the child checks the size of the compiled code.
 fn exchange(mut child: UnixStream, upload: &[u8], limits: &Limits) -> io::Result<Vec<u8>> {
     child.read_exact(&mut [0])?;
-    child.write_all(&postcard::to_stdvec(limits).map_err(io::Error::other)?)?;
+    let mut padded = [0; LIMITS_BYTES];
+    postcard::to_slice(limits, &mut padded).map_err(io::Error::other)?;
+    child.write_all(&padded)?;
     child.write_all(upload)?;
     child.shutdown(std::net::Shutdown::Write)?;
     let mut reply = Vec::new();

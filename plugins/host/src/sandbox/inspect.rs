@@ -86,8 +86,8 @@ fn wrap(mut module: Vec<u8>, found: Found) -> Result<Vec<u8>, String> {
     if !found.component_type {
         add_world(&mut module, found.takes_facts)?;
     }
-    let encoder = ComponentEncoder::default().validate(true).module(&module);
-    encoder.and_then(|mut encoder| encoder.encode()).map_err(|error| {
+    let mut encoder = ComponentEncoder::default();
+    encoder.validate(true).module(&module).and_then(ComponentEncoder::encode).map_err(|error| {
         format!(
             "the WebAssembly module does not export the policy world (the functions that every \
              policy must have): {error:#}; `leasehold policy new` creates a project that \
@@ -105,8 +105,9 @@ fn add_world(module: &mut Vec<u8>, takes_facts: bool) -> Result<(), String> {
         package = resolve.push_str("0.2.0/policy.wit", leasehold_builtin_policies::WIT_WITH_FACTS);
     }
     let world = package.and_then(|package| resolve.select_world(&[package], Some("policy")));
-    let added = world
-        .and_then(|world| embed_component_metadata(module, &resolve, world, StringEncoding::UTF8));
+    let added = world.and_then(|world| {
+        embed_component_metadata(module, &resolve, world, StringEncoding::UTF8, false)
+    });
     added.map_err(|error| format!("{error:#}"))
 }
 
@@ -144,7 +145,9 @@ impl Found {
     fn add(&mut self, part: Payload<'_>) -> wasmparser::Result<()> {
         match part {
             Payload::CodeSectionEntry(body) => self.add_function(&body)?,
-            Payload::DataSection(section) => self.data_bytes += section.range().len(),
+            Payload::DataSection(section) => {
+                self.data_bytes += (section.range().end - section.range().start) as usize
+            }
             Payload::MemorySection(section) => {
                 for memory in section {
                     self.memories += 1;
@@ -202,7 +205,7 @@ impl Found {
 
     fn add_function(&mut self, body: &FunctionBody<'_>) -> wasmparser::Result<()> {
         self.functions += 1;
-        self.body_bytes = self.body_bytes.max(body.range().len());
+        self.body_bytes = self.body_bytes.max(body.as_bytes().len());
         let groups = body.get_locals_reader()?.into_iter().map(|group| Ok(group?.0 as usize));
         self.locals = self.locals.max(groups.sum::<wasmparser::Result<_>>()?);
         for operator in body.get_operators_reader()? {

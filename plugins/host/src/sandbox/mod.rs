@@ -178,5 +178,5 @@ fn link(limits: &Limits, artifact: &Artifact) -> Result<Policy, Rejection> {
 /// The digest of an upload, as `sha256sum` prints it.
 #[must_use]
 pub fn sha256(upload: &[u8]) -> String {
-    format!("{:x}", Sha256::digest(upload))
+    hex::encode(Sha256::digest(upload))
 }

@@ -43,7 +43,7 @@ fn with_exports(section: &[u8], state: &[(u8, usize)]) -> Result<Vec<u8>> {
     let mut reader = BinaryReader::new(section, 0);
     let mut out = Vec::new();
     push_number(&mut out, reader.read_var_u32()? as usize + state.len());
-    out.extend(&section[reader.original_position()..]);
+    out.extend(&section[reader.current_position()..]);
     for (kind, index) in state {
         push_sized(&mut out, format!("{PREFIX}{kind}-{index}").as_bytes());
         out.push(*kind);

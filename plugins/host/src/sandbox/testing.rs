@@ -72,7 +72,7 @@ impl Guest {
         let mut resolve = wit_parser::Resolve::default();
         let package = resolve.push_str("policy.wit", wit).expect("valid WIT");
         let world = resolve.select_world(&[package], None).expect("one world");
-        embed_component_metadata(&mut module, &resolve, world, StringEncoding::UTF8)
+        embed_component_metadata(&mut module, &resolve, world, StringEncoding::UTF8, false)
             .expect("embeds");
         module
     }

@@ -25,7 +25,6 @@ pub const NAME: &str = "fence-proxy";
 
 /// Serves until a signal arrives. `start_log` sets up logging, and its argument says whether the
 /// log format is JSON.
-#[must_use]
 pub fn main(given: &ArgMatches, start_log: fn(bool)) -> ExitCode {
     crate::init::reload_on_hangup(leasehold_util::reload::reload_all);
     crate::init::stop_with_terminal();

@@ -60,7 +60,7 @@ impl Counts {
     /// Takes a slot, unless `max` are taken.
     pub(super) fn permit(counts: &Arc<Self>, queue: Queue, max: usize) -> Option<Permit> {
         let more = |waiting: usize| (waiting < max).then_some(waiting + 1);
-        counts.queue(queue).fetch_update(Relaxed, Relaxed, more).ok()?;
+        counts.queue(queue).try_update(Relaxed, Relaxed, more).ok()?;
         Some(Permit { queue, counts: Arc::clone(counts) })
     }
 

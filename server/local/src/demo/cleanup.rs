@@ -135,7 +135,6 @@ pub fn commands() -> [clap::Command; 2] {
 }
 
 /// Kills the process group that this process leads, once standard input ends.
-#[must_use]
 pub fn watchdog() -> ExitCode {
     wait_for_end_of_input();
     // The call returns only if this process leads no group.
@@ -144,7 +143,6 @@ pub fn watchdog() -> ExitCode {
 }
 
 /// Removes the directory of a demo, once standard input ends.
-#[must_use]
 pub fn janitor(given: &ArgMatches) -> ExitCode {
     let JanitorArgs { directory } =
         JanitorArgs::from_arg_matches(given).expect("the directory is required");

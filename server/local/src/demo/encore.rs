@@ -48,7 +48,7 @@ impl Encore {
     pub(super) async fn play(self, narrator: Narrator) {
         let Self { client, ledger, .. } = &self;
         let silent = narrator.silenced();
-        for round in 0_u64.. {
+        for round in 0..u64::MAX {
             self.pay_slowly().await;
             let scene = async {
                 match round % 2 {

@@ -75,7 +75,6 @@ pub fn command() -> Command {
 }
 
 /// Runs the demo until it is stopped.
-#[must_use]
 pub fn main(given: &ArgMatches) -> ExitCode {
     let DemoArgs { listen } = DemoArgs::from_arg_matches(given).expect("the flag has a default");
     match run(listen) {

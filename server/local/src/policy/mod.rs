@@ -27,7 +27,6 @@ pub fn compile_if_asked() -> Option<ExitCode> {
 }
 
 /// Runs `leasehold policy`.
-#[must_use]
 pub fn main(given: &ArgMatches) -> ExitCode {
     let Some((_, line)) = given.subcommand().filter(|(name, _)| Local::has_subcommand(name)) else {
         return execute(given, |given| call(NAME, given, policy::run));

@@ -8,7 +8,7 @@
 //!
 //! The tags that end in `_FROM` add the address from which the client's request came.
 
-use super::{DecodeError, Grow, Reader};
+use super::{DecodeError, Reader};
 use leasehold_core::Command;
 use leasehold_core::command::{Acquire, Action, Administer, OpenLease, WriteCatalog};
 use postcard::ser_flavors::{Flavor, Size};
@@ -29,7 +29,7 @@ const WITHDRAW: u32 = 30;
 const SET_DOMAIN_HOLD_TARGET: u32 = 31;
 
 pub(super) fn write_command(command: &Command, out: &mut Vec<u8>) {
-    encode(command, Grow(out));
+    encode(command, out);
 }
 
 /// The size of a command in a log entry. Allocates nothing.

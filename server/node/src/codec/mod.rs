@@ -66,6 +66,7 @@ pub(crate) use watermark::{MARKS_BYTES, Marks, decode_marks, encode_marks};
 
 use entry::decode_known_entry;
 use serde::{Deserialize, Serialize};
+use std::convert::Infallible;
 
 /// A kind of stored value, and the version of it that this binary writes and reads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -90,7 +91,7 @@ pub(crate) enum DecodeError {
     Malformed {
         what: &'static str,
         #[source]
-        cause: postcard::Error,
+        cause: postcard::DeserializerError<postcard::UnexpectedEnd, Infallible>,
     },
     #[error("corrupt {what}: it has {bytes} bytes after its end")]
     Trailing { what: &'static str, bytes: usize },
@@ -112,7 +113,7 @@ pub(crate) fn write<T: Serialize>(format: Format, value: &T, out: &mut Vec<u8>) 
 pub(crate) fn write_bare<T: Serialize>(value: &T, out: &mut Vec<u8>) {
     // postcard fails on a full buffer, a sequence of unknown length or a skipped variant. This
     // buffer grows, all lengths are known, and `write_command` handles the skipped variants.
-    postcard::serialize_with_flavor(value, Grow(out)).expect("a growing buffer takes every value");
+    postcard::serialize_with_flavor(value, out).expect("a growing buffer takes every value");
 }
 
 /// Reads the output of [`write`] and refuses trailing bytes.
@@ -232,27 +233,5 @@ impl<'a> Reader<'a> {
             0 => Ok(()),
             bytes => Err(DecodeError::Trailing { what: self.format.what, bytes }),
         }
-    }
-}
-
-/// An output for postcard that appends to a borrowed buffer, so that the caller can reuse the
-/// buffer. `postcard::to_extend` would take the buffer by value.
-struct Grow<'a>(&'a mut Vec<u8>);
-
-impl postcard::ser_flavors::Flavor for Grow<'_> {
-    type Output = ();
-
-    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
-        self.0.push(byte);
-        Ok(())
-    }
-
-    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
-        self.0.extend_from_slice(bytes);
-        Ok(())
-    }
-
-    fn finalize(self) -> postcard::Result<()> {
-        Ok(())
     }
 }

@@ -4,7 +4,7 @@
 //! failure is returned as an error, even a panic, which redb may raise on a damaged file.
 
 use parking_lot::RwLock;
-use redb::{Database, ReadOnlyTable, ReadableDatabase as _, TableDefinition};
+use redb::{Database, ReadOnlyTable, ReadableDatabase as _, ReadableTable, TableDefinition};
 use std::fs::{self, OpenOptions};
 use std::io::{self, ErrorKind};
 use std::ops::{ControlFlow, Range};
@@ -215,7 +215,7 @@ impl JournalFile {
     fn compact(&self) -> Result<(), JournalFault> {
         let mut db = self.db.write();
         let db = db.as_mut().ok_or_else(JournalFault::closed)?;
-        guarded(|| db.compact().map(drop).map_err(JournalFault::of))
+        guarded(|| db.compact(redb::CompactionMode::Balanced).map(drop).map_err(JournalFault::of))
     }
 }
 

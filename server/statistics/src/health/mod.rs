@@ -45,7 +45,7 @@ const HANDOVER_VALID_MS: u64 = MINUTE_MS;
 const FORMAT: u8 = 2;
 
 fn encode(message: &impl Serialize) -> Vec<u8> {
-    postcard::to_extend(message, vec![FORMAT]).unwrap_or_default()
+    postcard::serialize_with_flavor(message, vec![FORMAT]).unwrap_or_default()
 }
 
 fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {

@@ -166,7 +166,7 @@ pub(crate) fn fold(entries: Vec<Entry>, room: Room) -> Vec<Entry> {
         let is_crowded = *of_spell >= room.per_job && !is_lasting(&entry);
         let is_full = kept.len() >= room.entries || bytes >= room.bytes;
         if !is_crowded && !is_full && repeats.len() < room.repeats {
-            bytes += postcard::experimental::serialized_size(&entry).unwrap_or_default();
+            bytes += postcard::serialized_size(&entry).unwrap_or_default();
             *of_spell += 1;
             repeats.push(kept.len());
             kept.push(entry);

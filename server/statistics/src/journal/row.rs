@@ -86,7 +86,7 @@ pub(crate) struct Segment {
 }
 
 pub(crate) fn encode(value: &impl Serialize) -> Vec<u8> {
-    postcard::to_extend(value, vec![FORMAT]).unwrap_or_default()
+    postcard::serialize_with_flavor(value, vec![FORMAT]).unwrap_or_default()
 }
 
 pub(crate) fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, JournalFault> {

@@ -89,7 +89,7 @@ pub(super) fn opener(path: &Path, sync_failed: Arc<AtomicBool>) -> Opener {
             // redb would treat an empty file as a new database, whose tokens are all gone.
             return Err(OpenError::Foreign { path: path.clone(), cause: None });
         }
-        let backend = FileBackend::new(file).map_err(|cause| open_error(&path, cause))?;
+        let backend = FileBackend::new(file);
         open(&path, Watched { backend, sync_failed: Arc::clone(&sync_failed) })
     })
 }

@@ -56,36 +56,36 @@ impl Disk {
 }
 
 impl StorageBackend for Disk {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(self.0.lock().seen.len() as u64)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         let image = self.0.lock();
         let start = usize::try_from(offset).map_err(io::Error::other)?;
         let bytes = image.seen.get(start..start + out.len());
-        out.copy_from_slice(bytes.ok_or(io::ErrorKind::UnexpectedEof)?);
+        out.copy_from_slice(bytes.ok_or(io::Error::from(io::ErrorKind::UnexpectedEof))?);
         Ok(())
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         self.0.lock().seen.resize(usize::try_from(len).map_err(io::Error::other)?, 0);
         Ok(())
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         let mut image = self.0.lock();
         if image.no_sync {
-            return Err(io::Error::other("the disk is gone"));
+            return Err(io::Error::other("the disk is gone").into());
         }
         image.durable = image.seen.clone();
         Ok(())
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         let mut image = self.0.lock();
         if image.full {
-            return Err(io::ErrorKind::StorageFull.into());
+            return Err(io::Error::from(io::ErrorKind::StorageFull).into());
         }
         let start = usize::try_from(offset).map_err(io::Error::other)?;
         image.seen[start..start + data.len()].copy_from_slice(data);

@@ -264,7 +264,7 @@ fn child_that_seals() {
     block_on(async {
         let fence = open(Path::new(&path), Options::new());
         let mut out = std::io::stdout();
-        for token in fence.highest(R).await.expect("read").unwrap_or_default() + 1.. {
+        for token in fence.highest(R).await.expect("read").unwrap_or_default() + 1..u64::MAX {
             fence.seal(R, token).await.expect("newer");
             writeln!(out, "sealed {token}").and_then(|()| out.flush()).expect("a reader");
         }

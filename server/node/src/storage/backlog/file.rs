@@ -33,10 +33,11 @@ enum Step<'a> {
 impl Step<'_> {
     fn apply(&self, target: &impl StorageBackend) -> io::Result<()> {
         match self {
-            Self::Write(offset, data) => target.write(*offset, data),
-            Self::SetLen(len) => target.set_len(*len),
-            Self::Sync => target.sync_data(),
+            Self::Write(offset, data) => target.write(*offset, data)?,
+            Self::SetLen(len) => target.set_len(*len)?,
+            Self::Sync => target.sync_data()?,
         }
+        Ok(())
     }
 }
 
@@ -71,7 +72,7 @@ impl QueuedFile {
         let file = File::options().read(true).write(true).open(dir.join(name))?;
         Ok(Self {
             name,
-            disk: FileBackend::new(file.try_clone()?)?,
+            disk: FileBackend::new(file.try_clone()?),
             file,
             queue: Mutex::default(),
             overlay: RwLock::default(),
@@ -154,33 +155,33 @@ impl QueuedFile {
 pub(super) struct Backend(pub(super) Arc<QueuedFile>, pub(super) Fatal);
 
 impl StorageBackend for Backend {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         self.0.overlay.read().as_ref().map_or_else(|| self.0.disk.len(), Overlay::len)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         match &*self.0.overlay.read() {
             Some(overlay) => overlay.read(offset, out),
             None => self.0.disk.read(offset, out),
         }
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.0.change(Step::SetLen(len))
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
+        Ok(self.0.change(Step::SetLen(len))?)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         // Raise the fault here, and do not leave it to redb's caller: redb also syncs when it opens
         // a file or is dropped.
         let failed = |cause| self.1.raise(self.0.name, "write and sync", cause).to_io();
-        self.0.change(Step::Sync).map_err(failed)
+        Ok(self.0.change(Step::Sync).map_err(failed)?)
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.0.change(Step::Write(offset, data.into()))
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
+        Ok(self.0.change(Step::Write(offset, data.into()))?)
     }
 
-    fn close(&self) -> io::Result<()> {
+    fn close(&self) -> Result<(), BackendError> {
         self.0.queue.lock().ended = true;
         self.0.disk.close()
     }

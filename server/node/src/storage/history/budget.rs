@@ -131,7 +131,7 @@ impl Budget {
         let bytes = budget.setup.dir.join(FILE).metadata()?.blocks() * BLOCK_BYTES;
         if bytes / COMPACT_ABOVE > budget.max_bytes() {
             tracing::info!(bytes, max_bytes = budget.max_bytes(), "compacting the history");
-            db.compact()?;
+            db.compact(redb::CompactionMode::Balanced)?;
         }
         Ok(Some(budget))
     }

@@ -27,14 +27,14 @@ pub(super) struct Merged<'p, V: IndexValue> {
 /// already been read, and `rows` yields those after it.
 pub(super) struct Source<'p, V: IndexValue> {
     pub(super) partition: &'p Partition,
-    pub(super) rows: Range<'static, Key, V>,
+    pub(super) rows: Range<'p, Key, V>,
     pub(super) head: (Key, V),
 }
 
 impl<'p, V: IndexValue> Merged<'p, V> {
     pub(super) fn new(
         order: Order,
-        ranges: impl Iterator<Item = Result<(&'p Partition, Range<'static, Key, V>), StorageError>>,
+        ranges: impl Iterator<Item = Result<(&'p Partition, Range<'p, Key, V>), StorageError>>,
     ) -> Result<Self, StorageError> {
         let mut sources = Vec::new();
         for range in ranges {
@@ -64,7 +64,7 @@ impl<'p, V: IndexValue> Merged<'p, V> {
 }
 
 fn advance<V: IndexValue>(
-    rows: &mut Range<'static, Key, V>,
+    rows: &mut Range<'_, Key, V>,
     order: Order,
 ) -> Result<Option<(Key, V)>, StorageError> {
     #[cfg(test)]

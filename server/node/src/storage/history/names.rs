@@ -16,7 +16,7 @@ use crate::storage::fatal::{AnyError, StorageFault};
 use leasehold_core::Scope;
 use leasehold_core::outcome::GrantRecord;
 use leasehold_core::search::lower_case;
-use redb::ReadOnlyTable;
+use redb::{ReadOnlyTable, ReadableTable};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

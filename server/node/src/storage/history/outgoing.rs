@@ -16,6 +16,7 @@ use crate::codec;
 pub(crate) use crate::codec::{Parcel, Reach};
 use crate::storage::fatal::{AnyError, StorageFault};
 use leasehold_core::row::Head;
+use redb::ReadableTable;
 
 /// The size limit of a parcel. A single row may exceed it.
 const PARCEL_BYTES: usize = 192 << 10;

@@ -21,6 +21,7 @@ use leasehold_core::command::Mode;
 use leasehold_core::outcome::GrantRecord;
 use leasehold_core::{ClientId, Principal, ResourceName};
 pub(crate) use narrow::Narrow;
+use redb::ReadableTable;
 use sieve::Sieve;
 use std::fmt;
 use std::sync::Arc;

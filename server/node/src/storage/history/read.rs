@@ -12,7 +12,7 @@ use crate::storage::fatal::{AnyError, StorageFault};
 use leasehold_core::command::Mode;
 use leasehold_core::outcome::GrantRecord;
 use leasehold_core::{ResourceName, Token};
-use redb::ReadableTableMetadata;
+use redb::{ReadableTable, ReadableTableMetadata};
 use std::sync::Arc;
 
 /// The most records of one resource that are read in a partition to find the grant that ended last.
@@ -114,9 +114,8 @@ impl History {
         wanted: impl Fn(&GrantRecord) -> bool,
     ) -> Result<Option<Token>, AnyError> {
         let view = self.view();
-        let range =
-            |partition: &Partition| partition.by_resource.range((hash, 0)..=(hash, u64::MAX));
-        let ranges = view.partitions.iter().map(|p| Ok((p, range(p)?)));
+        let keys = (hash, 0)..=(hash, u64::MAX);
+        let ranges = view.partitions.iter().map(|p| Ok((p, p.by_resource.range(keys.clone())?)));
         let mut rows = Merged::new(Order::Descending, ranges)?;
         while let Some((partition, (_, token), exclusive)) = rows.next()? {
             if exclusive_only && !exclusive {

@@ -15,6 +15,7 @@ use crate::runtime::dates::date_of;
 use crate::storage::fatal::{AnyError, StorageFault};
 use leasehold_core::command::Action;
 use leasehold_core::outcome::AuditRecord;
+use redb::ReadableTable;
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;

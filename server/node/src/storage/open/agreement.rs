@@ -17,7 +17,7 @@ use crate::storage::wal::End;
 use crate::storage::{history, state, watermark};
 use crate::types::{LogId, Membership, Payload};
 use leasehold_core::LockTable;
-use redb::{Database, ReadableDatabase, TableDefinition, TableError};
+use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition, TableError};
 use std::io;
 use std::path::Path;
 

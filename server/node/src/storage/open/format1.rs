@@ -6,7 +6,7 @@ use super::{OpenError, probe};
 use crate::codec;
 use crate::storage::fatal::AnyError;
 use crate::storage::log::{Image, Record};
-use redb::{Database, ReadableDatabase as _, TableDefinition};
+use redb::{Database, ReadableDatabase as _, ReadableTable, TableDefinition};
 use std::path::Path;
 
 const LOG: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("log");

@@ -14,7 +14,8 @@ use crate::types::SnapshotMeta;
 use leasehold_core::LockTable;
 use parking_lot::Mutex;
 use redb::{
-    Database, Durability, ReadOnlyTable, ReadableDatabase, TableDefinition, WriteTransaction,
+    Database, Durability, ReadOnlyTable, ReadableDatabase, ReadableTable, TableDefinition,
+    WriteTransaction,
 };
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! A disk that loses what was not synced.
 
 use parking_lot::Mutex;
-use redb::StorageBackend;
+use redb::{BackendError, StorageBackend};
 use std::io;
 use std::ops::{Bound, Range};
 use std::sync::Arc;
@@ -102,44 +102,44 @@ fn replay(image: &mut Vec<u8>, step: &Step) {
 }
 
 impl StorageBackend for Disk {
-    fn len(&self) -> Result<u64, io::Error> {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(self.state.lock().image.len() as u64)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), io::Error> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         let state = self.state.lock();
         let start = usize::try_from(offset).map_err(io::Error::other)?;
         let bytes = state.image.get(start..start + out.len());
-        out.copy_from_slice(bytes.ok_or(io::ErrorKind::UnexpectedEof)?);
+        out.copy_from_slice(bytes.ok_or(io::Error::from(io::ErrorKind::UnexpectedEof))?);
         Ok(())
     }
 
-    fn set_len(&self, len: u64) -> Result<(), io::Error> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         self.change(Step::SetLen(usize::try_from(len).map_err(io::Error::other)?));
         Ok(())
     }
 
-    fn sync_data(&self) -> Result<(), io::Error> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         let mut state = self.state.lock();
         if state.fail_from.is_some_and(|from| state.syncs >= from) {
-            return Err(io::Error::other("the disk is gone"));
+            return Err(io::Error::other("the disk is gone").into());
         }
         state.syncs += 1;
         state.steps.push(Step::Sync);
         Ok(())
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> Result<(), io::Error> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         let at = usize::try_from(offset).map_err(io::Error::other)?;
         self.change(Step::Write(at, data.to_vec()));
         Ok(())
     }
 
-    fn try_lock_range(&self, _: Bound<u64>, _: Bound<u64>) -> Result<bool, redb::BackendError> {
+    fn try_lock_range(&self, _: Bound<u64>, _: Bound<u64>) -> Result<bool, BackendError> {
         Ok(true)
     }
 
-    fn unlock_range(&self, _: Bound<u64>, _: Bound<u64>) -> Result<(), redb::BackendError> {
+    fn unlock_range(&self, _: Bound<u64>, _: Bound<u64>) -> Result<(), BackendError> {
         Ok(())
     }
 }

@@ -48,7 +48,7 @@ impl Header {
     /// Writes one of the two copies, without a sync.
     pub(super) fn write(&self, medium: &dyn Medium, copy: u64) -> io::Result<()> {
         let mut frame = Frame::new();
-        postcard::to_io(self, frame.buffer()).map_err(io::Error::other)?;
+        postcard::serialize_with_flavor(self, frame.buffer()).map_err(io::Error::other)?;
         let bytes = frame.seal(0, MAGIC)?;
         if bytes.len() as u64 > COPY_BYTES {
             return Err(io::Error::other("the WAL header exceeds its size limit"));
