@@ -58,7 +58,7 @@ class Network:
         self.dns = NameServer(udp)
 
     @classmethod
-    async def start(cls, scene: Scene, scheme: str = "http") -> "Network":
+    async def start(cls, scene: Scene, scheme: str = "http") -> Network:
         enter = shlex.join([sys.executable, enter_network.__file__, str(scene.home)])
         with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as handover:
             handover.bind(str(scene.home / HANDOVER))

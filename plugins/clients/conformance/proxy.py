@@ -76,7 +76,7 @@ class Proxy:
         self.most_connections_at_once = 0
         self._connections_open = 0
 
-    async def start(self, tls: ssl.SSLContext | None, listener: socket.socket | None) -> "Proxy":
+    async def start(self, tls: ssl.SSLContext | None, listener: socket.socket | None) -> Proxy:
         listener = listener or socket.create_server(("127.0.0.1", 0))
         self.port = listener.getsockname()[1]
         self.url = f"{'https://localhost' if tls else 'http://127.0.0.1'}:{self.port}"
@@ -292,7 +292,7 @@ class Tunnel:
         self.target_port = target_port
         self.heads: list[str] = []
 
-    async def start(self) -> "Tunnel":
+    async def start(self) -> Tunnel:
         self.server = await asyncio.start_server(self._serve, "127.0.0.1", 0)
         self.port = self.server.sockets[0].getsockname()[1]
         return self

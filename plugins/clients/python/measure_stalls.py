@@ -83,7 +83,7 @@ def is_kept(kind: str, pattern: str, share: float, start: float) -> bool:
 def measure(kind: str, pattern: str) -> list[int]:
     """Returns how many trials have kept their lock, for each length of a stall."""
 
-    def begin(share: float, start: float) -> "subprocess.Popen[bytes]":
+    def begin(share: float, start: float) -> subprocess.Popen[bytes]:
         command = [sys.executable, __file__, kind, pattern, str(share), str(start)]
         trial = subprocess.Popen(command, stdout=subprocess.PIPE, bufsize=0)
         # We wait until this trial has started. Interpreters that all started at once would stall

@@ -27,12 +27,10 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from datetime import UTC, date, datetime, timedelta, tzinfo
 from types import CoroutineType, FrameType, SimpleNamespace
-from typing import Any, Generic, Literal, NamedTuple, NoReturn, TypeVar, cast, get_args
+from typing import Any, Literal, NamedTuple, NoReturn, cast, get_args
 
 from wit_world.imports import facts as wit_facts
 from wit_world.imports import types as wit
-
-T = TypeVar("T")
 
 # The ranges of the interface's number types.
 _U8_MAX = 2**8 - 1
@@ -151,7 +149,7 @@ class Problem(NamedTuple):
     message: str
 
 
-class Key(Generic[T]):
+class Key[T]:
     """A setting that a policy understands. Without a default, a binding must give it."""
 
     kind: str
@@ -240,7 +238,7 @@ class Settings:
     def __repr__(self) -> str:
         return repr({key.name: value for key, value in self._values.items()})
 
-    def __getitem__(self, key: Key[T]) -> T:
+    def __getitem__[T](self, key: Key[T]) -> T:
         if key not in self._values:
             name = key.name if isinstance(key, Key) else key
             raise LookupError(f"{name!r}: use one of the objects in Policy(settings=[...])")

@@ -126,7 +126,7 @@ class Application:
         self.stopping = threading.Event()
         self.arrivals = threading.Thread(target=self._arrive)
 
-    def __enter__(self) -> "Application":
+    def __enter__(self) -> Application:
         self.arrivals.start()
         return self
 

@@ -59,7 +59,7 @@ def volume_of(claim: str, namespace: str = "locks") -> Path:
 
 
 class Pod(threading.Thread):
-    def __init__(self, kubelet: "Kubelet", pod: Object) -> None:
+    def __init__(self, kubelet: Kubelet, pod: Object) -> None:
         super().__init__(name=pod["metadata"]["name"], daemon=True)
         self.kubelet = kubelet
         self.spec = pod["spec"]

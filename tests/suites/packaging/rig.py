@@ -9,9 +9,7 @@ import urllib.error
 import urllib.request
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, TypeVar
-
-Found = TypeVar("Found")
+from typing import Any
 
 TOP = Path(__file__).resolve().parents[3]
 TIMEOUT_S = 120
@@ -35,7 +33,7 @@ def run(*words: object, code: int = 0, env: dict[str, str] | None = None, **opti
     return done.stdout + done.stderr if code else done.stdout
 
 
-def until(what: str, ask: Callable[[], Found]) -> Found:
+def until[Found](what: str, ask: Callable[[], Found]) -> Found:
     deadline = time.monotonic() + TIMEOUT_S
     while not (found := ask()):
         assert time.monotonic() < deadline, f"not within {TIMEOUT_S} s: {what}"

@@ -48,7 +48,7 @@ class Server:
         with self._log.open("w") as log:
             self._process = subprocess.Popen(command, env=variables, stdout=log, stderr=log)
 
-    def __enter__(self) -> "Server":
+    def __enter__(self) -> Server:
         return self
 
     def __exit__(self, *_: object) -> None:

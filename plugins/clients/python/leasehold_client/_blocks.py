@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 _ENTER_METHODS = ("__enter__", "__aenter__")
 _GENERATOR = inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR
-_entered: ContextVar[tuple["Block", ...]] = ContextVar("leasehold_blocks", default=())
+_entered: ContextVar[tuple[Block, ...]] = ContextVar("leasehold_blocks", default=())
 
 
 class Block:
@@ -36,7 +36,7 @@ class Block:
     None when the block ends, which also tells the contexts that have inherited the block.
     """
 
-    def __init__(self, guard: "Guard", owner: object) -> None:
+    def __init__(self, guard: Guard, owner: object) -> None:
         self.guard = guard
         self.owner = owner
         self.runner = _current_runner()
@@ -48,7 +48,7 @@ class Block:
         _entered.set(_open_blocks())
 
 
-def enclosing_guards(owner: object) -> list["Guard"]:
+def enclosing_guards(owner: object) -> list[Guard]:
     """The guards of this client's blocks that enclose the caller, innermost first."""
     blocks = [block for block in reversed(_entered.get()) if block.owner is owner]
     if not blocks:
@@ -58,7 +58,7 @@ def enclosing_guards(owner: object) -> list["Guard"]:
     return [block.guard for block in blocks if block.runner == runner and block.frame in stack]
 
 
-def current_guard(owner: object, resource: str | None) -> "Guard | None":
+def current_guard(owner: object, resource: str | None) -> Guard | None:
     """The guard of this client's innermost block, or of its innermost block for `resource`.
 
     The block may be in the task or thread from which the caller has inherited its context.
@@ -115,7 +115,7 @@ def _enters_for_its_caller(frame: FrameType) -> bool:
     return frame.f_code.co_name in _ENTER_METHODS
 
 
-def current_task() -> "asyncio.Task[object] | None":
+def current_task() -> asyncio.Task[object] | None:
     """The running asyncio task, or None, also in a thread without an event loop."""
     try:
         return asyncio.current_task()

@@ -7,7 +7,6 @@ such as `asyncio.timeout`, must reach its owner unchanged.
 
 import asyncio
 import contextlib
-import sys
 from collections.abc import Sequence
 from functools import partial
 
@@ -38,20 +37,15 @@ class CancelOnLoss:
             self._has_cancelled = self._task.cancel()
 
     def disarm(self) -> bool:
-        """Prevents later cancellations. Returns whether the loss alone has cancelled the task.
-
-        Python 3.10 does not count cancellations, so there we cannot notice a second cause.
-        """
+        """Prevents later cancellations. Returns whether the loss alone has cancelled the task."""
         task = self._task
         self._task = None
-        if task and self._has_cancelled and sys.version_info >= (3, 11):
+        if task and self._has_cancelled:
             return task.uncancel() <= self._earlier_cancellations
         return self._has_cancelled
 
 
 def cancellations() -> int:
-    """How many cancellations of the current task are pending. Always 0 in Python 3.10."""
+    """How many cancellations of the current task are pending."""
     task = asyncio.current_task()
-    if task and sys.version_info >= (3, 11):
-        return task.cancelling()
-    return 0
+    return task.cancelling() if task else 0

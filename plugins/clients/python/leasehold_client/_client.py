@@ -10,10 +10,9 @@ lock is *lost*, which means that somebody else may hold it.
 
 import inspect
 import ssl
-import sys
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeVar
+from typing import Self, Unpack
 
 from ._blocks import current_guard
 from ._combiner import Combiner
@@ -43,23 +42,12 @@ from ._steps import run_blocking
 from ._transport import Service, Transport
 from ._worker import run_async
 
-if sys.version_info >= (3, 11):  # noqa: UP036
-    from typing import Unpack
-elif TYPE_CHECKING:
-    from typing_extensions import Unpack
-
-Self = TypeVar("Self", bound="Client")
-T = TypeVar("T")
-
 DEFAULT_TTL = 10
 # The error codes for which `run_if_free` returns False. `would_deadlock` means that the job would
 # wait for a lock that its own caller holds or blocks, so that lock is not free either.
 JOB_NOT_FREE = (*NOT_FREE, "would_deadlock")
 # The service's limit on the permits of a semaphore.
 PERMITS_MAX = 1024
-# These versions of Python cannot start a thread once the main thread has returned. So the client
-# starts its background threads when it is created, and not at its first lock.
-MUST_START_EARLY = (3, 12) <= sys.version_info < (3, 12, 3)
 
 
 class Client:
@@ -104,8 +92,6 @@ class Client:
         self._client_id = unless_blank(client_id)
         self._timeout = seconds("timeout", timeout)
         self._runtimes: dict[Process, Runtime] = {}
-        if MUST_START_EARLY:
-            current_process().start()
 
     def lock(
         self,
@@ -153,7 +139,7 @@ class Client:
         )
         return Lock(self._runtime, options, _guards(holding))
 
-    def lock_all(self, resources: Iterable[str], **options: "Unpack[LockAllOptions]") -> MultiLock:
+    def lock_all(self, resources: Iterable[str], **options: Unpack[LockAllOptions]) -> MultiLock:
         """Like `lock`, for 1 to 16 locks that are taken all or none.
 
         The resulting guard maps each name to that lock's guard. Takes the options of `lock`, except
@@ -167,7 +153,7 @@ class Client:
         first = self.lock(names[0], **options)
         return MultiLock(self._runtime, first._options, first._holding, names)
 
-    def lead(
+    def lead[T](
         self,
         resource: str,
         task: Callable[[Guard], T],
@@ -187,7 +173,7 @@ class Client:
         """
         return self._candidate(resource, ttl, metadata).lead(task)
 
-    async def lead_async(
+    async def lead_async[T](
         self,
         resource: str,
         task: Callable[[Guard], Awaitable[T]],
@@ -214,7 +200,7 @@ class Client:
         task: Callable[[Guard], object],
         *,
         at_least: Duration,
-        **options: "Unpack[JobOptions]",
+        **options: Unpack[JobOptions],
     ) -> bool:
         """Runs the task unless the lock is held, and returns whether it did.
 
@@ -253,7 +239,7 @@ class Client:
         task: Callable[[Guard], Awaitable[object]],
         *,
         at_least: Duration,
-        **options: "Unpack[JobOptions]",
+        **options: Unpack[JobOptions],
     ) -> bool:
         """Like `run_if_free`. A loss cancels the task."""
         job_try = self._job_try(resource, at_least, options)
@@ -320,13 +306,13 @@ class Client:
         steps = runtime.shut_down(seconds("timeout", timeout, least=0))
         return await run_async(steps, runtime.process.calls.spawn)
 
-    def __enter__(self: Self) -> Self:
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(self, kind: object, error: object, trace: object) -> None:
         self.shutdown()
 
-    async def __aenter__(self: Self) -> Self:
+    async def __aenter__(self) -> Self:
         return self
 
     async def __aexit__(self, kind: object, error: object, trace: object) -> None:

@@ -22,7 +22,7 @@ class Instant(NamedTuple):
     boot: float
     wall: float
 
-    def since(self, earlier: "Instant") -> float:
+    def since(self, earlier: Instant) -> float:
         """The seconds since `earlier`, on the clock that has advanced more.
 
         When a paused virtual machine resumes, a step of the wall clock may be the only sign of it.

@@ -28,7 +28,6 @@ import json
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import TypeVar
 
 from ._call import BATCH_WAIT_MAX, Call
 from ._clock import Instant, boot
@@ -52,8 +51,6 @@ from ._transport import (
     Transport,
     announced_timeout_ms,
 )
-
-T = TypeVar("T")
 
 # A call has *company*, and may be queued, only if at least this many locks have calls under way.
 # Smaller batches save no CPU time in Python, so waiting for them would only add latency.
@@ -162,7 +159,7 @@ class Combiner(Transport):
         self._paused_until = -math.inf
         self._next_pause = PAUSE_FIRST
 
-    def call(self, request: Request[T], call: Call) -> Steps[T]:
+    def call[T](self, request: Request[T], call: Call) -> Steps[T]:
         queued = _queued_call_for(request, call)
         if queued is None:
             return (yield from super().call(request, call))
@@ -209,7 +206,7 @@ class Combiner(Transport):
             awaited = first.ended if first.is_release else first.ready
             yield from queued.call.sleep_until(boot() + LINGER, awaited)
 
-    def _operation(self, queued: QueuedCall, request: Request[T]) -> Json | None:
+    def _operation[T](self, queued: QueuedCall, request: Request[T]) -> Json | None:
         """The call's JSON for a batch, or None if it is too large or cannot be encoded.
 
         A value that cannot be encoded must fail only its own call, and not a whole batch.
@@ -223,7 +220,7 @@ class Combiner(Transport):
             return operation
         try:
             size = len(STRICT_JSON.encode(operation).encode())
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             return None
         return operation if size <= OPERATION_BYTES_MAX else None
 
@@ -371,14 +368,14 @@ class Combiner(Transport):
         own = exchange._replace(response=Response(result["status"], {}), answer=answer)
         queued.attempt = MadeAttempt(server, own)
 
-    def _read(self, server: Server, request: Request[T], exchange: Exchange) -> T:
+    def _read[T](self, server: Server, request: Request[T], exchange: Exchange) -> T:
         """Keeps the response to a batch, so that each of its calls can read that response too."""
         if isinstance(request, IndependentBatch):
             request.exchange = exchange
         return super()._read(server, request, exchange)
 
 
-def _queued_call_for(request: Request[T], call: Call) -> QueuedCall | None:
+def _queued_call_for[T](request: Request[T], call: Call) -> QueuedCall | None:
     """The record for an acquire or a release. Other requests are never combined, and get None."""
     if isinstance(request, Acquire):
         return QueuedCall(request.options.resource, is_release=False, call=call)

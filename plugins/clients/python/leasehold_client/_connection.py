@@ -18,12 +18,10 @@ import ssl
 import threading
 from collections.abc import Callable, Mapping
 from functools import partial
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from ._clock import boot
 from ._steps import Steps, Wait
-
-T = TypeVar("T")
 
 # Bounds the memory that a faulty server can make us use. The largest response that this client
 # expects, a batch of 256 refusals, is far smaller.
@@ -170,7 +168,7 @@ class Connection:
         self._answer_size = 0
         try:
             self._sock.recv(1)
-        except (BlockingIOError, ssl.SSLWantReadError):
+        except BlockingIOError, ssl.SSLWantReadError:
             return
         except OSError as error:
             raise network_error(error) from error
@@ -276,7 +274,7 @@ class Connection:
     def _write(self, data: bytes) -> int:
         try:
             count = self._sock.send(data)
-        except (ConnectionError, ssl.SSLEOFError):
+        except ConnectionError, ssl.SSLEOFError:
             # The server has closed the connection. We pretend to have sent everything, because the
             # next read gives a better reason, such as a TLS alert about our certificate.
             self.is_reusable = False
@@ -361,7 +359,7 @@ class Connection:
         self._buffer += data
         return bool(data)
 
-    def _when_ready(self, operation: Callable[[], T], for_writing: bool = False) -> Steps[T]:
+    def _when_ready[T](self, operation: Callable[[], T], for_writing: bool = False) -> Steps[T]:
         """Repeats a non-blocking operation until it succeeds, or raises TimedOut."""
         while not self._is_hung_up:
             # We try once more after the deadline. If this process has stalled, a response that

@@ -13,7 +13,6 @@ import asyncio
 import contextlib
 import inspect
 from collections.abc import Awaitable, Callable, Iterator, Mapping
-from typing import Generic, TypeVar
 
 from ._cancel import cancellations
 from ._clock import boot
@@ -25,8 +24,6 @@ from ._requests import ELECTION_KEY
 from ._runtime import Runtime
 from ._steps import Steps, Wait, run_blocking
 from ._worker import run_async
-
-T = TypeVar("T")
 
 # The pause after a failed acquire, in seconds. It doubles with each failure up to the maximum,
 # which limits how long nobody leads after an outage.
@@ -56,7 +53,7 @@ class Candidate:
         self._start_ends = boot() + timeout
         self._backoff = BACKOFF
 
-    def lead(self, task: Callable[[Guard], T]) -> T | None:
+    def lead[T](self, task: Callable[[Guard], T]) -> T | None:
         if not callable(task) or inspect.iscoroutinefunction(task):
             raise TypeError(f"lead needs a function, not {task!r}; lead_async takes an `async def`")
         while guard := self._wait_for_lock():
@@ -70,7 +67,7 @@ class Candidate:
                 return term.outcome()
         return None
 
-    async def lead_async(self, task: Callable[[Guard], Awaitable[T]]) -> T | None:
+    async def lead_async[T](self, task: Callable[[Guard], Awaitable[T]]) -> T | None:
         if not callable(task):
             raise TypeError(f"lead_async needs a function, not {task!r}")
         earlier_cancellations = cancellations()
@@ -109,7 +106,7 @@ class Candidate:
                 await run_async(self._pause_after(error), self._runtime.process.calls.spawn)
         return None
 
-    def _begin_term(self, guard: Guard) -> "Term[T]":
+    def _begin_term[T](self, guard: Guard) -> Term[T]:
         self._start_ends = boot()
         self._backoff = BACKOFF
         return Term(guard)
@@ -134,7 +131,7 @@ class Candidate:
         yield Wait(boot() + pause, (self._runtime.stopped,))
 
 
-class Term(Generic[T]):
+class Term[T]:
     """One run of the task.
 
     It stores the task's result or exception, so that `lead` can tell a LockLost that the task has

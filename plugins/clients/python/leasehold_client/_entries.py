@@ -16,31 +16,36 @@ import threading
 import weakref
 from dataclasses import dataclass
 from types import FrameType
-from typing import Generic, TypeVar
 
 from ._blocks import current_task
 from ._guard import BaseGuard, Guard
 
-G = TypeVar("G", bound=BaseGuard)
-
 # Frames with these names are skipped in the search for the `with` statement, because an
 # application's own context manager may forward its calls to the lock.
 _BLOCK_METHODS = ("__enter__", "__exit__", "__aenter__", "__aexit__")
-# The bytecode instructions that begin a `with` statement in Python 3.10 to 3.14, and the
-# instructions that can follow them until `__enter__` or `__aenter__` runs.
-_WITH = ("SETUP_WITH", "BEFORE_WITH", "BEFORE_ASYNC_WITH", "LOAD_SPECIAL")
-_CALLING = ("CALL", "GET_AWAITABLE", "EXTENDED_ARG", "LOAD_CONST", "SEND", "YIELD_FROM", "CACHE")
+# The bytecode instruction that begins a `with` statement, and the instructions that can follow it
+# until `__enter__` or `__aenter__` runs.
+_WITH = "LOAD_SPECIAL"
+_CALLING = (
+    "CALL",
+    "GET_AWAITABLE",
+    "EXTENDED_ARG",
+    "PUSH_NULL",
+    "LOAD_COMMON_CONSTANT",
+    "SEND",
+    "CACHE",
+)
 
 
 @dataclass(eq=False)
-class _Entry(Generic[G]):
+class _Entry[G: BaseGuard]:
     guard: G
     frame: FrameType | None
     runner: object
     is_with_statement: bool
 
 
-class Entries(Generic[G]):
+class Entries[G: BaseGuard]:
     """The entries into one `Lock` object that have not been exited yet.
 
     There is no mutex, because a forked child or a signal handler might find it locked for ever.
@@ -111,7 +116,7 @@ def _is_entering_with(frame: FrameType | None) -> bool:
     if frame:
         for opcode in reversed(frame.f_code.co_code[: frame.f_lasti + 1 : 2]):
             if dis.opname[opcode] not in _CALLING:
-                return dis.opname[opcode] in _WITH
+                return dis.opname[opcode] == _WITH
     return False
 
 

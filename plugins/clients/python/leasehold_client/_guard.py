@@ -19,7 +19,7 @@ import threading
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Sequence
 from datetime import timedelta
-from typing import Any, Literal, TypeVar
+from typing import Any, Literal, Self
 from urllib.parse import quote
 
 from ._blocks import Block, current_task
@@ -31,8 +31,6 @@ from ._process import current_process
 from ._settings import Duration
 from ._steps import Steps, Wait, block, run_blocking
 from ._worker import run_async
-
-Self = TypeVar("Self", bound="BaseGuard")
 
 # A cancelled block waits this many seconds for its release. A healthy release ends within that
 # time, and a slow one continues in the background, so that it does not delay the cancellation.
@@ -49,7 +47,7 @@ class BaseGuard(ABC):
         self._cancel_on_loss: CancelOnLoss | None = None
 
     @abstractmethod
-    def _members(self) -> Iterable["Guard"]:
+    def _members(self) -> Iterable[Guard]:
         """The guard of each lock."""
 
     @property
@@ -118,7 +116,7 @@ class BaseGuard(ABC):
         if await self._release_async(keeps_at_least=False):
             self._raise_loss()
 
-    def __enter__(self: Self) -> Self:
+    def __enter__(self) -> Self:
         if self._blocks:
             raise RuntimeError(f"the guard of {self._name!r} is already used by a `with` block")
         if not self.remaining:
@@ -138,7 +136,7 @@ class BaseGuard(ABC):
         finally:
             self._leave_block()
 
-    async def __aenter__(self: Self) -> Self:
+    async def __aenter__(self) -> Self:
         """A loss cancels the block, which then raises LockLost."""
         self.__enter__()
         self._cancel_on_loss = CancelOnLoss(self._holds)
@@ -254,5 +252,5 @@ class Guard(BaseGuard):
             "Fencing-Mode": "shared" if self.shared else "exclusive",
         }
 
-    def _members(self) -> Iterable["Guard"]:
+    def _members(self) -> Iterable[Guard]:
         return (self,)

@@ -9,7 +9,7 @@ import functools
 import inspect
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
-from typing import Any, Generic, TypeVar, cast
+from typing import Any, cast
 
 from ._blocks import enclosing_guards
 from ._entries import Entries
@@ -18,11 +18,8 @@ from ._guard import BaseGuard, Guard
 from ._requests import LockOptions, make_problem
 from ._runtime import Runtime
 
-F = TypeVar("F", bound=Callable[..., Any])
-G = TypeVar("G", bound=BaseGuard)
 
-
-class BaseLock(ABC, Generic[G]):
+class BaseLock[G: BaseGuard](ABC):
     """Builds `with`, `async with` and the decorator on the `acquire` of a subclass."""
 
     def __init__(
@@ -75,7 +72,7 @@ class BaseLock(ABC, Generic[G]):
     async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
         await self._entries.take().__aexit__(kind, error, trace)
 
-    def __call__(self, function: F) -> F:
+    def __call__[F: Callable[..., Any]](self, function: F) -> F:
         """Decorates a function so that each call holds the lock. See `Client.current_guard`."""
         if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
             raise TypeError(

@@ -8,8 +8,7 @@ import logging
 from typing import Any
 
 
-# In Python 3.10, `LoggerAdapter` takes no type argument.
-class _Log(logging.LoggerAdapter):  # type: ignore[type-arg]
+class _Log(logging.LoggerAdapter[logging.Logger]):
     def log(self, level: int, msg: object, *args: object, **options: Any) -> None:
         # `logging` passes on what the application's handler or filter raises. That exception would
         # end the background task that is logging, such as the one that renews the locks.

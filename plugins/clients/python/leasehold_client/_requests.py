@@ -18,13 +18,12 @@ from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, field
 from datetime import datetime
-from typing import ClassVar, Generic, Literal, NamedTuple, TypeVar
+from typing import ClassVar, Literal, NamedTuple
 from urllib.parse import quote
 
 from ._clock import Instant, boot
 from ._errors import Json, LeaseholdError
 
-T = TypeVar("T")
 Operation = Literal["renew", "release"]
 
 PROBLEM_PREFIX = "urn:leasehold:problem:"
@@ -101,7 +100,7 @@ class LockOptions:
         return "shared" if self.shared else "exclusive"
 
 
-class Request(ABC, Generic[T]):
+class Request[T](ABC):
     """One kind of request to the service. `T` is the result of a successful one."""
 
     method: ClassVar[str] = "POST"
@@ -419,7 +418,7 @@ def _validity(answer: object, sent: Instant) -> Validity:
 
 
 def _time(answer: object, name: str) -> float:
-    # In Python 3.10, `fromisoformat` does not accept the suffix Z.
+    # Without an offset, `fromisoformat` would read the text as a local time.
     text = _field(answer, name, str).removesuffix("Z") + "+00:00"
     try:
         return datetime.fromisoformat(text).timestamp()
@@ -434,7 +433,7 @@ def _number(answer: object, name: str, least: int = 0) -> int:
     return number
 
 
-def _field(answer: object, name: str, kind: type[T]) -> T:
+def _field[T](answer: object, name: str, kind: type[T]) -> T:
     value = answer.get(name) if isinstance(answer, dict) else None
     # `isinstance` would accept True as an int, and so as a token.
     if type(value) is not kind:

@@ -12,7 +12,6 @@ background thread.
 import contextlib
 import socket
 from collections.abc import Iterator, Sequence
-from typing import TypeVar
 
 from ._acquisition import Acquisition
 from ._call import Call
@@ -26,8 +25,6 @@ from ._requests import Acquire, GrantId, LockOptions, Release, Request, make_pro
 from ._steps import Flag, Steps, Wait, run_blocking
 from ._transport import Service
 from ._worker import run_async
-
-T = TypeVar("T")
 
 # The service's limit on the held grants that an acquire can declare for deadlock detection.
 HOLDING_MAX = 256
@@ -122,11 +119,11 @@ class Runtime:
         is_named = refusal.code in NOT_FREE and self._client_id in refusal.holders
         return is_named and self.keeper.has_work_under(resource)
 
-    def read(self, request: Request[T]) -> T:
+    def read[T](self, request: Request[T]) -> T:
         """Makes a call that needs no clean-up if it fails: a read, or a release by token."""
         return run_blocking(self._read(request, self._new_call()))
 
-    async def read_async(self, request: Request[T]) -> T:
+    async def read_async[T](self, request: Request[T]) -> T:
         call = self._new_call()
         try:
             return await run_async(self._read(request, call), self.process.calls.spawn)
@@ -167,7 +164,7 @@ class Runtime:
     def _new_call(self) -> Call:
         return Call(boot() + self._timeout, self.keeper.headers.for_caller())
 
-    def _read(self, request: Request[T], call: Call) -> Steps[T]:
+    def _read[T](self, request: Request[T], call: Call) -> Steps[T]:
         self.stopped.listen(call.abort)
         try:
             return (yield from self._service.call(request, call))

@@ -193,7 +193,7 @@ class Server:
             self._is_failing = False
             log.info("the server %s is back", self.url)
 
-    def watch(self, call: Call, waits: bool, servers: Sequence["Server"], move: Move) -> None:
+    def watch(self, call: Call, waits: bool, servers: Sequence[Server], move: Move) -> None:
         """Registers an open attempt until `unwatch`, so that the server is probed if it is quiet.
 
         `waits` says whether the attempt waits for a lock. One probing loop serves all attempts.
@@ -218,7 +218,7 @@ class Server:
     def _is_quiet(self) -> bool:
         return bool(self._attempts) and boot() >= self._silent_since + QUIET_AFTER
 
-    def _probe_while_quiet(self, others: Sequence["Server"], move: Move) -> Steps[None]:
+    def _probe_while_quiet(self, others: Sequence[Server], move: Move) -> Steps[None]:
         """Probes the server whenever it is quiet, until it has no open attempts."""
         while True:
             yield Wait(self._silent_since + QUIET_AFTER)
@@ -250,7 +250,7 @@ class Server:
             # such as a reset. Either way, the next probe waits for `QUIET_AFTER`.
             self._silent_since = boot()
 
-    def _ask_who_leads(self, other: "Server", move: Move) -> Steps[None]:
+    def _ask_who_leads(self, other: Server, move: Move) -> Steps[None]:
         """Moves all attempts to `other` if it has seen the leader change during our silence."""
         if other._is_asked or not self._is_quiet():
             return

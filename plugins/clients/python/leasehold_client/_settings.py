@@ -13,13 +13,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from datetime import timedelta
 from pathlib import Path
-from typing import TypeVar
 from urllib.parse import SplitResult, quote, unquote_to_bytes, urlsplit
 
 from ._clock import boot
 from ._log import log
 
-T = TypeVar("T")
 Duration = float | timedelta
 
 DEFAULT_SERVER = "http://127.0.0.1:7070"
@@ -36,7 +34,7 @@ FOREVER = 1e9
 CREDENTIAL_AGE_MAX = 5.0
 
 
-def unless_blank(value: T) -> T | None:
+def unless_blank[T](value: T) -> T | None:
     """None for a blank string, which is what a deployment template makes of an unset value."""
     return None if isinstance(value, str) and not value.strip() else value
 

@@ -44,7 +44,7 @@ def is_stale_token(error: BaseException | None) -> bool:
 def _errors_behind(error: BaseException) -> list[object]:
     # ORMs keep the driver's error in `orig`.
     behind: list[object] = [error.__cause__, getattr(error, "orig", None)]
-    # Python 3.10 has exception groups only from a library, so we recognise them by this attribute.
+    # Some libraries have exception groups of their own, so we recognise a group by this attribute.
     members = getattr(error, "exceptions", None)
     if isinstance(members, tuple | list):
         behind.extend(members)

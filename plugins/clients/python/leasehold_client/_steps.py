@@ -11,7 +11,7 @@ import select
 import socket
 import threading
 from collections.abc import Callable, Generator, Sequence
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from ._clock import boot
 from ._errors import Unavailable
@@ -98,8 +98,7 @@ class Wait(NamedTuple):
         return bool(self.flags) and any(flag.is_set for flag in self.flags)
 
 
-T = TypeVar("T")
-Steps = Generator[Wait, None, T]
+type Steps[T] = Generator[Wait, None, T]
 
 
 def as_steps(function: Callable[[], object]) -> Steps[None]:
@@ -108,7 +107,7 @@ def as_steps(function: Callable[[], object]) -> Steps[None]:
     function()
 
 
-def run_blocking(steps: Steps[T]) -> T:
+def run_blocking[T](steps: Steps[T]) -> T:
     """Drives the steps on the caller's thread, and returns their result.
 
     If a signal handler raises during a wait, the steps are closed. The exception is not thrown into

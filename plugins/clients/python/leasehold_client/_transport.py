@@ -26,7 +26,7 @@ import json
 import math
 import re
 from collections.abc import Callable
-from typing import NamedTuple, Protocol, TypeVar, cast
+from typing import NamedTuple, Protocol, cast
 
 from ._call import Call
 from ._clock import Instant, boot, now
@@ -40,8 +40,6 @@ from ._server import ATTEMPT_MAX, Server, TunnelRefused
 from ._settings import Settings
 from ._steps import Flag, Steps
 from ._turns import Turns
-
-T = TypeVar("T")
 
 # With several servers, the timeout of an attempt begins at this value, so that a frozen server
 # leaves time to try the others. It doubles with each round over the servers, up to `ATTEMPT_MAX`.
@@ -82,10 +80,10 @@ class Service(Protocol):
     def now(self) -> Instant:
         """The current time, on the clocks on which the validity of its grants is counted."""
 
-    def call(self, request: Request[T], call: Call) -> Steps[T]:
+    def call[T](self, request: Request[T], call: Call) -> Steps[T]:
         """Repeats the request until it is answered or the deadline has come."""
 
-    def attempt(
+    def attempt[T](
         self, request: Request[T], call: Call, timeout: float, on_silence: OnSilence
     ) -> Steps[T]:
         """Makes one attempt, which outlasts its timeout while `on_silence` returns True."""
@@ -159,10 +157,10 @@ class Transport:
         for server in self._servers:
             server.close_idle()
 
-    def call(self, request: Request[T], call: Call) -> Steps[T]:
+    def call[T](self, request: Request[T], call: Call) -> Steps[T]:
         return self._repeat(request, call, made=None)
 
-    def _repeat(self, request: Request[T], call: Call, made: MadeAttempt | None) -> Steps[T]:
+    def _repeat[T](self, request: Request[T], call: Call, made: MadeAttempt | None) -> Steps[T]:
         """Makes attempts until the service answers, the deadline comes, or no server can work.
 
         If `made` is given, it takes the place of the first attempt.
@@ -252,7 +250,7 @@ class Transport:
     def _was_found_held(self, resource: str) -> bool:
         return boot() < self._held_until.get(resource, -math.inf)
 
-    def _replay(self, made: MadeAttempt, request: Request[T], call: Call) -> T:
+    def _replay[T](self, made: MadeAttempt, request: Request[T], call: Call) -> T:
         """Returns or raises a call's outcome from a batch, as if it had been sent singly."""
         server, outcome = made
         if isinstance(outcome, ServerFailure):
@@ -271,7 +269,7 @@ class Transport:
         """An attempt's timeout. It is short only if there is another server to try."""
         return ATTEMPT_MAX if len(self._servers) == 1 else min(growth * ATTEMPT_FIRST, ATTEMPT_MAX)
 
-    def attempt(
+    def attempt[T](
         self, request: Request[T], call: Call, timeout: float, on_silence: OnSilence
     ) -> Steps[T]:
         server = self._current
@@ -287,7 +285,7 @@ class Transport:
         finally:
             call.keeps_waiting = None
 
-    def _attempt_at(
+    def _attempt_at[T](
         self, server: Server, request: Request[T], call: Call, timeout: float
     ) -> Steps[T]:
         """Makes one attempt at this server, and changes the current server if this one fails.
@@ -324,7 +322,7 @@ class Transport:
         finally:
             server.unwatch(call)
 
-    def _ask(
+    def _ask[T](
         self,
         server: Server,
         connection: Connection,
@@ -350,7 +348,7 @@ class Transport:
         finally:
             server.give_back(connection)
 
-    def _exchange(
+    def _exchange[T](
         self,
         server: Server,
         connection: Connection,
@@ -391,7 +389,7 @@ class Transport:
         connection.lacks_echo = "leasehold-correlation-id" not in response.headers
         return Exchange(correlation_id, credential, sent, response)
 
-    def _read(self, server: Server, request: Request[T], exchange: Exchange) -> T:
+    def _read[T](self, server: Server, request: Request[T], exchange: Exchange) -> T:
         """Returns the result in a response, or raises an error whose type says what to do next.
 
         ServerFailure asks for another server, Retryable for a retry, and NoSuchRoute for the
@@ -517,7 +515,7 @@ def _decode(exchange: Exchange) -> object:
         raise MisdirectedAnswer
     try:
         return json.loads(exchange.response.body.decode())
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise ForeignAnswer from None
 
 

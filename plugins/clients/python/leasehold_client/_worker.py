@@ -18,13 +18,10 @@ import threading
 from collections import deque
 from collections.abc import Callable
 from concurrent.futures import Future
-from typing import TypeVar
 
 from ._clock import boot
 from ._log import log
 from ._steps import Steps, Wait, Waker, poll
-
-T = TypeVar("T")
 
 # A round starts at most this many new steps, and then reads the responses that have arrived. If a
 # busy process started all acquires of a burst first, their grants would expire before it read them.
@@ -174,7 +171,7 @@ def start_thread(function: Callable[[], object], name: str | None = None) -> Non
     contextvars.Context().run(thread.start)
 
 
-def run_async(steps: Steps[T], spawn: Callable[[Steps[None]], None]) -> "asyncio.Future[T]":
+def run_async[T](steps: Steps[T], spawn: Callable[[Steps[None]], None]) -> asyncio.Future[T]:
     """Has a worker drive the steps, through `spawn`, and returns an asyncio future for the result.
 
     The steps keep running if the asyncio loop is blocked, or the future is cancelled.

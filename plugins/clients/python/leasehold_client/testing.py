@@ -11,7 +11,6 @@ import threading
 from collections import deque
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from typing import TypeVar
 
 from ._call import Call
 from ._client import Client
@@ -25,7 +24,6 @@ from ._transport import OnSilence, Service
 
 __all__ = ["FakeClient"]
 
-T = TypeVar("T")
 
 # The fake's grants are valid for far longer than any TTL. So no renewal is ever due, and a pause at
 # a breakpoint loses no lock.
@@ -128,11 +126,11 @@ class _MemoryService:
         """The time without the wall clock, so that a test that shifts that clock loses no lock."""
         return Instant(boot(), 0)
 
-    def call(self, request: Request[T], call: Call) -> Steps[T]:
+    def call[T](self, request: Request[T], call: Call) -> Steps[T]:
         answer = yield from self._answer(request, call)
         return request.read(answer, self.now())
 
-    def attempt(
+    def attempt[T](
         self, request: Request[T], call: Call, timeout: float, on_silence: OnSilence
     ) -> Steps[T]:
         return self.call(request, call)
@@ -163,7 +161,7 @@ class _MemoryService:
         detail = f"token {grant.token} does not hold {grant.resource}"
         raise NotAcquired(detail, make_problem(409, "not_holder", detail))
 
-    def _answer(self, request: Request[T], call: Call) -> Steps[Json]:
+    def _answer[T](self, request: Request[T], call: Call) -> Steps[Json]:
         if isinstance(request, Acquire):
             return (yield from self._acquire(request, call))
         if isinstance(request, Release):

@@ -83,7 +83,7 @@ def wait_until(is_so: Callable[[], bool]) -> None:
 class Handler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
     disable_nagle_algorithm = True
-    server: "Scripted"
+    server: Scripted
 
     def handle(self) -> None:
         with contextlib.suppress(OSError):

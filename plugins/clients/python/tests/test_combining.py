@@ -9,7 +9,7 @@ from collections.abc import Callable, Coroutine, Iterator
 from concurrent.futures import Future
 from contextvars import ContextVar
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 from leasehold_client import (
@@ -26,8 +26,6 @@ from leasehold_client._clock import boot
 from leasehold_client._steps import Flag, Steps, Wait
 from leasehold_client._worker import run_async
 from scripted import HOUR, TIMEOUT, Gate, Json, Rule, Scripted, Seen, altered, http, problem, reply
-
-T = TypeVar("T")
 
 ALONE = {"status": 307}
 HELD = {"status": 307, "held": True}
@@ -87,18 +85,18 @@ class Rig:
 
         asyncio.run_coroutine_threadsafe(round_trips(), self._loop).result(TIMEOUT)
 
-    def start(self, coroutine: Coroutine[Any, Any, T]) -> "Future[T]":
+    def start[T](self, coroutine: Coroutine[Any, Any, T]) -> Future[T]:
         future = asyncio.run_coroutine_threadsafe(coroutine, self._loop)
         self.settle()
         return future
 
-    def acquire(self, name: str, **options: Any) -> "Future[Guard]":
+    def acquire(self, name: str, **options: Any) -> Future[Guard]:
         return self.start(self.client.lock(name, ttl=HOUR, **options).acquire_async())
 
     def hold(self, name: str) -> Guard:
         return self.client.lock(name, ttl=HOUR).acquire()
 
-    def batch(self, *names: str, **options: Any) -> list["Future[Guard]"]:
+    def batch(self, *names: str, **options: Any) -> list[Future[Guard]]:
         self.plug()
         futures = [self.acquire(name, **options) for name in names]
         self.flush()
@@ -120,7 +118,7 @@ class Rig:
         return [[operation["resource"] for operation in body["operations"]] for body in bodies]
 
 
-def outcomes(futures: list["Future[Any]"]) -> list[type]:
+def outcomes(futures: list[Future[Any]]) -> list[type]:
     return [type(each.exception(TIMEOUT) or each.result()) for each in futures]
 
 

@@ -23,7 +23,7 @@ class Cluster:
         self.client = Client([self.first.url, self.second.url, self.third.url], timeout=TIMEOUT)
         self._threads = threads
 
-    def acquire(self, wait: float = 0) -> "Future[Guard]":
+    def acquire(self, wait: float = 0) -> Future[Guard]:
         return self._threads.submit(self.client.lock("a", ttl=HOUR, wait=wait).acquire)
 
     def acquires(self) -> list[int]:

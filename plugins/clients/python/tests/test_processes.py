@@ -17,7 +17,7 @@ NO_FORK_HOOKS = "import os; os.register_at_fork = lambda **_: None"
 
 
 @contextlib.contextmanager
-def running(server: Scripted, code: str, first: str = "") -> Iterator["subprocess.Popen[str]"]:
+def running(server: Scripted, code: str, first: str = "") -> Iterator[subprocess.Popen[str]]:
     lines = [
         first,
         "import asyncio, os, signal, sys, threading, time, leasehold_client",
@@ -37,7 +37,7 @@ def running(server: Scripted, code: str, first: str = "") -> Iterator["subproces
             process.kill()
 
 
-def output(process: "subprocess.Popen[str]") -> str:
+def output(process: subprocess.Popen[str]) -> str:
     return process.communicate("\n", TIMEOUT)[0].strip()
 
 

@@ -5,14 +5,13 @@ import contextlib
 import threading
 from collections.abc import AsyncIterator, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 from leasehold_client import Client, Guard, Lock, LockLost, MultiLock, NotAcquired, Reentered
 from leasehold_client.testing import FakeClient
 from scripted import TIMEOUT
 
-T = TypeVar("T")
 Request = Callable[[Client], Lock | MultiLock]
 
 CALLERS = 6
@@ -28,7 +27,7 @@ def fake() -> FakeClient:
     return FakeClient()
 
 
-def in_a_new_thread(function: Callable[..., T], *arguments: object) -> T:
+def in_a_new_thread[T](function: Callable[..., T], *arguments: object) -> T:
     with ThreadPoolExecutor(1) as pool:
         return pool.submit(function, *arguments).result()
 

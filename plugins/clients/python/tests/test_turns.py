@@ -20,7 +20,7 @@ def one_turn(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("leasehold_client._transport.HELD_FOR", HOUR)
 
 
-def start(client: Client, name: str, **options: Any) -> "asyncio.Task[Guard]":
+def start(client: Client, name: str, **options: Any) -> asyncio.Task[Guard]:
     return asyncio.create_task(client.lock(name, ttl=HOUR, **options).acquire_async())
 
 

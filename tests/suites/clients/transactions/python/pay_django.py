@@ -5,7 +5,7 @@ from leasehold_client import Client
 
 
 class Account(models.Model):
-    balance: "models.IntegerField[int, int]" = models.IntegerField()
+    balance: models.IntegerField[int, int] = models.IntegerField()
 
     class Meta:
         app_label = "billing"
@@ -14,9 +14,9 @@ class Account(models.Model):
 
 class Payment(models.Model):
     account_id: int
-    account: "models.ForeignKey[Account, Account]" = models.ForeignKey(Account, models.PROTECT)
-    amount: "models.IntegerField[int, int]" = models.IntegerField()
-    paid: "models.BooleanField[bool, bool]" = models.BooleanField()
+    account: models.ForeignKey[Account, Account] = models.ForeignKey(Account, models.PROTECT)
+    amount: models.IntegerField[int, int] = models.IntegerField()
+    paid: models.BooleanField[bool, bool] = models.BooleanField()
 
     class Meta:
         app_label = "billing"
