@@ -111,8 +111,8 @@ class AppServers(unittest.TestCase):
 
     def test_uwsgi_which_runs_no_fork_hooks(self) -> None:
         processes = f"--master --processes {WORKERS} --enable-threads"
-        app = "--plugin python3 --need-app --module served_app"
-        self.serve("uwsgi", f"{app} {processes} --http-socket {self.address}")
+        app = "--need-app --module served_app"
+        self.serve(TOOLS / "pyuwsgi", f"{app} {processes} --http-socket {self.address}")
         self.send_each_worker_a_request()
         self.assert_the_workers_take_turns()
 
