@@ -13,18 +13,18 @@
   <!-- Each Maven release has other defaults, so every plugin of `mvn install` is pinned. -->
   <properties>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
-    <resources.version>3.3.1</resources.version>
-    <compiler.version>3.14.1</compiler.version>
-    <surefire.version>3.5.4</surefire.version>
-    <jar.version>3.4.2</jar.version>
-    <install.version>3.1.4</install.version>
+    <resources.version>3.5.0</resources.version>
+    <compiler.version>3.16.0</compiler.version>
+    <surefire.version>3.7.0</surefire.version>
+    <jar.version>3.5.1</jar.version>
+    <install.version>3.2.0</install.version>
   </properties>
 
   <dependencies>
     <dependency>
       <groupId>org.junit.jupiter</groupId>
       <artifactId>junit-jupiter</artifactId>
-      <version>5.14.2</version>
+      <version>6.1.3</version>
       <scope>test</scope>
     </dependency>
   </dependencies>
@@ -39,7 +39,7 @@
         <artifactId>maven-compiler-plugin</artifactId>
         <version>${compiler.version}</version>
         <configuration>
-          <release>17</release>
+          <release>25</release>
           <showWarnings>true</showWarnings>
           <compilerArgs>
             <arg>-Xlint:all</arg>

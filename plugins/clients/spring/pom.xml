@@ -13,15 +13,16 @@
   <!-- Each Maven release has other defaults, so every plugin of `mvn install` is pinned. -->
   <properties>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
+    <!-- The starter supports Boot 3 and ShedLock 6 too, so it is compiled against those. -->
     <boot.version>3.5.16</boot.version>
-    <boot4.version>4.0.10</boot4.version>
+    <boot4.version>4.2.1</boot4.version>
     <shedlock.version>6.10.0</shedlock.version>
     <shedlock-tests.version>6.6.1</shedlock-tests.version>
-    <resources.version>3.3.1</resources.version>
-    <compiler.version>3.14.1</compiler.version>
-    <surefire.version>3.5.4</surefire.version>
-    <jar.version>3.4.2</jar.version>
-    <install.version>3.1.4</install.version>
+    <resources.version>3.5.0</resources.version>
+    <compiler.version>3.16.0</compiler.version>
+    <surefire.version>3.7.0</surefire.version>
+    <jar.version>3.5.1</jar.version>
+    <install.version>3.2.0</install.version>
   </properties>
 
   <dependencyManagement>
@@ -122,7 +123,7 @@
         <artifactId>maven-compiler-plugin</artifactId>
         <version>${compiler.version}</version>
         <configuration>
-          <release>17</release>
+          <release>25</release>
           <showWarnings>true</showWarnings>
           <parameters>true</parameters>
           <annotationProcessorPaths>

@@ -44,8 +44,8 @@
     <profile>
       <id>boot4</id>
       <properties>
-        <boot.version>4.0.10</boot.version>
-        <shedlock.version>7.2.0</shedlock.version>
+        <boot.version>4.2.1</boot.version>
+        <shedlock.version>7.12.0</shedlock.version>
       </properties>
     </profile>
     <profile>
@@ -67,7 +67,7 @@
     <plugins>
       <plugin>
         <artifactId>maven-dependency-plugin</artifactId>
-        <version>3.8.1</version>
+        <version>3.11.0</version>
       </plugin>
     </plugins>
   </build>

@@ -13,7 +13,7 @@ import org.springframework.transaction.support.TransactionTemplate;
 import org.springframework.web.bind.annotation.PostMapping;
 import org.springframework.web.bind.annotation.RequestBody;
 import org.springframework.web.bind.annotation.RestController;
-import org.springframework.web.client.RestTemplate;
+import org.springframework.web.client.RestClient;
 
 /**
  * Takes the orders that ../workers.py describes. Each becomes a web request, so that Boot's default
@@ -34,11 +34,11 @@ class Worker {
   public static void main(String[] arguments) {
     try (var application = SpringApplication.run(Worker.class, arguments)) {
       String port = application.getEnvironment().getProperty("local.server.port");
-      String url = "http://127.0.0.1:" + port;
-      var http = new RestTemplate();
+      var http = RestClient.create("http://127.0.0.1:" + port);
       var orders = new Scanner(System.in);
       while (orders.hasNextLine()) {
-        System.out.println("outcome: " + http.postForObject(url, orders.nextLine(), String.class));
+        String outcome = http.post().body(orders.nextLine()).retrieve().body(String.class);
+        System.out.println("outcome: " + outcome);
       }
     }
   }

@@ -116,7 +116,7 @@ final class EventLoop implements Executor {
     try {
       LockSupport.parkNanos(FAULT_PAUSE_NANOS);
       log.fault(fault);
-    } catch (OutOfMemoryError ignored) {
+    } catch (OutOfMemoryError _) {
       // The heap is still full, and the next turn tries again.
     }
   }

@@ -146,7 +146,7 @@ public final class Guard implements AutoCloseable {
   void closeUnused(Caller caller) {
     try {
       close(caller);
-    } catch (LockLostException ignored) {
+    } catch (LockLostException _) {
       // No work has run under the lock.
     }
   }

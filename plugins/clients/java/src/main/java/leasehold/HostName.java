@@ -52,7 +52,7 @@ final class HostName {
       }
     } catch (InterruptedException interrupt) {
       Thread.currentThread().interrupt();
-    } catch (IOException ignored) {
+    } catch (IOException _) {
       // The name is only a label, so a client works without it.
     }
     return Optional.empty();

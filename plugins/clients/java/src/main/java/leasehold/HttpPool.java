@@ -157,7 +157,7 @@ final class HttpPool {
     hasAnswered |= wasAnswered;
     openRequests--;
     if (isStopped()) {
-      stop();
+      http.shutdownNow();
     } else if (openRequests == 0) {
       cancelExpiry = network.loop().schedule(IDLE_MS, this::retire)::cancel;
     }
@@ -167,7 +167,7 @@ final class HttpPool {
   void retire() {
     cancelExpiry.run();
     if (openRequests == 0 && !isRetired) {
-      stop();
+      http.shutdownNow();
     }
     isRetired = true;
   }
@@ -237,16 +237,6 @@ final class HttpPool {
    */
   private static Response withoutBody(HttpResponse<Void> answer) {
     return new Response(answer.statusCode(), answer.headers(), new byte[0]);
-  }
-
-  private void stop() {
-    try {
-      HttpClient.class.getMethod("shutdownNow").invoke(http);
-    } catch (ReflectiveOperationException beforeJava21) {
-      // Before Java 21, only an interrupt of the selector thread stops an HttpClient. Without it,
-      // the thread and the connections of each retired pool would stay until a garbage collection.
-      selector.ifPresent(Thread::interrupt);
-    }
   }
 
   /**

@@ -58,7 +58,7 @@ final class Log {
       String line = message.replaceAll("\\p{Cc}", " ");
       Executor where = isOnLoop.get() ? writer : Runnable::run;
       where.execute(() -> log(level, line, cause));
-    } catch (RuntimeException | OutOfMemoryError ignored) {
+    } catch (RuntimeException | OutOfMemoryError _) {
       // A line that cannot be written must not cost a lock.
     }
   }

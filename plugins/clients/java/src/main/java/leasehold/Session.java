@@ -188,7 +188,7 @@ final class Session {
   private void changeExitHook(Consumer<Thread> change) {
     try {
       change.accept(exitHook);
-    } catch (IllegalStateException | SecurityException ignored) {
+    } catch (IllegalStateException _) {
       // The JVM is already ending, or allows no hooks. Locks work without this one.
     }
   }

@@ -102,7 +102,7 @@ public final class LeaseholdLockProvider implements ExtensibleLockProvider {
     // can overtake that release. So a delayed tick that nobody has run yet tries again for a while.
     Duration delayMax = tick.delay().plus(RELEASE_WAIT);
     while (run.isEmpty() && tick.delay().compareTo(delayMax) < 0 && admission.isOverdue()) {
-      Thread.sleep(RETRY_PAUSE.toMillis());
+      Thread.sleep(RETRY_PAUSE);
       run = tryBegin(resource, configuration, admission);
     }
     run.ifPresentOrElse(begun -> admission.logRun(), admission::logSkip);

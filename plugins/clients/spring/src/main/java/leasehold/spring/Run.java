@@ -38,11 +38,7 @@ final class Run {
   private final JobLock job;
   private final long startNanos = System.nanoTime();
 
-  /**
-   * Keeps the job's thread and the shutdown from both setting the marker. It is held during a call
-   * to the service, so a monitor would pin a virtual thread's carrier for as long as an outage
-   * lasts.
-   */
+  /** Keeps the job's thread and the shutdown from both setting the marker. */
   private final Lock markerMutex = new ReentrantLock();
 
   private volatile Duration atLeast;
