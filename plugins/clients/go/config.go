@@ -136,7 +136,7 @@ func (c Config) servers() ([]*url.URL, error) {
 		return nil, fmt.Errorf("the server %q must be a URL without a password", redact(list))
 	}
 	var servers []*url.URL
-	for _, server := range strings.Split(list, ",") {
+	for server := range strings.SplitSeq(list, ",") {
 		if server = strings.TrimSpace(server); server == "" {
 			continue
 		}

@@ -1,7 +1,3 @@
-//go:build go1.23
-
-// Before Go 1.23, package http ends a handshake with its request.
-
 package leasehold_test
 
 import (

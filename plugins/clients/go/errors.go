@@ -151,8 +151,7 @@ func isNotFree(err error) bool {
 
 // codeOf returns the service's code in an error, or "".
 func codeOf(err error) string {
-	var refusal *Error
-	if errors.As(err, &refusal) {
+	if refusal, ok := errors.AsType[*Error](err); ok {
 		return refusal.Code
 	}
 	return ""

@@ -1,3 +1,3 @@
 module leasehold.invalid/leasehold.git/plugins/clients/go
 
-go 1.22
+go 1.27

@@ -66,11 +66,9 @@ func (g *Guards) releaseEach(release func(*Guard) error) error {
 	losses := make([]error, len(g.sorted))
 	var releases sync.WaitGroup
 	for i, guard := range g.sorted {
-		releases.Add(1)
-		go func() {
-			defer releases.Done()
+		releases.Go(func() {
 			losses[i] = release(guard)
-		}()
+		})
 	}
 	releases.Wait()
 	return cmp.Or(losses...)

@@ -53,11 +53,9 @@ func TestADelayedTryRunsOnlyIfTheHistoryAllowsIt(t *testing.T) {
 			expect.Equal(t, ran, c.ran)
 			expect.Equal(t, len(node.seen(releasePath)) == 0, c.ran)
 		}
-		cases.Add(1)
-		go func() {
-			defer cases.Done()
+		cases.Go(func() {
 			t.Run(name, try)
-		}()
+		})
 	}
 }
 

@@ -1,6 +1,6 @@
 module released
 
-go 1.22
+go 1.27
 
 require leasehold.invalid/leasehold.git/plugins/clients/go v0.7.0
 

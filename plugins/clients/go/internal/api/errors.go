@@ -96,12 +96,7 @@ func ReleasedByToken() *Problem {
 
 // AsProblem finds a refusal in the error's chain.
 func AsProblem(err error) (*Problem, bool) {
-	if err == nil {
-		return nil, false
-	}
-	var problem *Problem
-	ok := errors.As(err, &problem)
-	return problem, ok
+	return errors.AsType[*Problem](err)
 }
 
 // NoAnswerError means that a request got no answer from Leasehold: the connection failed or timed
@@ -122,8 +117,7 @@ func RetryAfter(err error) time.Duration {
 	if problem, ok := AsProblem(err); ok {
 		return problem.RetryAfter.Duration()
 	}
-	var noAnswer *NoAnswerError
-	if errors.As(err, &noAnswer) {
+	if noAnswer, ok := errors.AsType[*NoAnswerError](err); ok {
 		return noAnswer.RetryAfter
 	}
 	return 0

@@ -262,8 +262,7 @@ func nothing(context.Context, *leasehold.Guard) error { return nil }
 func failure(err error) event {
 	code := ""
 	holders := []string{}
-	var answer *leasehold.Error
-	if errors.As(err, &answer) {
+	if answer, ok := errors.AsType[*leasehold.Error](err); ok {
 		code = answer.Code
 		for _, holder := range answer.Holders {
 			holders = append(holders, holder.ClientID)

@@ -36,8 +36,8 @@ func NoError(t testing.TB, err error) {
 // As returns the error of that type in the chain.
 func As[T error](t testing.TB, err error) T {
 	t.Helper()
-	var target T
-	if !errors.As(err, &target) {
+	target, ok := errors.AsType[T](err)
+	if !ok {
 		t.Fatalf("got the error %v, want a %T", err, target)
 	}
 	return target

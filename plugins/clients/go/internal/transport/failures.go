@@ -54,12 +54,11 @@ func isLasting(err error) bool {
 	if errors.Is(err, errProxyLogin) || errors.Is(err, errNoTLS) {
 		return true
 	}
-	var foreign *foreignError
-	if errors.As(err, &foreign) {
+	if foreign, ok := errors.AsType[*foreignError](err); ok {
 		return !api.IsTransientStatus(foreign.status)
 	}
-	var unverified *tls.CertificateVerificationError
-	return errors.As(err, &unverified) || isCertificateRefused(err)
+	_, isUnverified := errors.AsType[*tls.CertificateVerificationError](err)
+	return isUnverified || isCertificateRefused(err)
 }
 
 // saysRouteIsUnknown recognises the answers of a gateway that passes on only some routes.
@@ -85,8 +84,7 @@ func isRefused(failure error, status int) bool {
 // explain adds the remedy to a failure whose cause would not show it.
 func explain(err error) error {
 	// Conn is set only if the server's very first bytes were not TLS.
-	var record tls.RecordHeaderError
-	if errors.As(err, &record) && record.Conn != nil {
+	if record, ok := errors.AsType[tls.RecordHeaderError](err); ok && record.Conn != nil {
 		return fmt.Errorf("%w: %w", errNoTLS, err)
 	}
 	return err
@@ -95,10 +93,8 @@ func explain(err error) error {
 // isCertificateRefused reports whether the server has refused the client's certificate. It goes by
 // the error's text, because crypto/tls does not export the type of a peer's alerts.
 func isCertificateRefused(err error) bool {
-	var alert *net.OpError
-	return errors.As(err, &alert) &&
-		alert.Op == "remote error" &&
-		strings.Contains(alert.Err.Error(), "certificate")
+	alert, ok := errors.AsType[*net.OpError](err)
+	return ok && alert.Op == "remote error" && strings.Contains(alert.Err.Error(), "certificate")
 }
 
 // isServerFailure reports whether another server or connection may do better.

@@ -12,8 +12,8 @@ import (
 // keep answers a batch of the keeper, and returns what the keeper gets.
 func (r *rig) keep(status int, body string) (results []api.Result, err error) {
 	operations := []api.Operation{
-		{Verb: api.Renew, GrantID: api.GrantID{Resource: "a"}},
-		{Verb: api.Release, GrantID: api.GrantID{Resource: "b"}},
+		{Verb: api.Renew, Resource: "a"},
+		{Verb: api.Release, Resource: "b"},
 	}
 	attempt := inBackground(func() (err error) {
 		limits := api.Limits{Timeout: time.Hour, HangUpAfter: time.Hour}

@@ -1,8 +1,3 @@
-//go:build go1.25
-
-// Package synctest needs the timers of Go 1.23, which is newer than what go.mod names.
-//go:debug asynctimerchan=0
-
 package transport_test
 
 import (
