@@ -1,11 +1,10 @@
 // The Grafana files: generated, well typed and ready to provision.
 
 import assert from "node:assert/strict";
-import { execFileSync } from "node:child_process";
+import { execFileSync, spawnSync } from "node:child_process";
 import { readFileSync, readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import ts from "typescript";
 import { ROOT, temporaryDirectory } from "../browser/harness/process.js";
 import { dashboards, read, readYaml, rules, selectorsIn } from "./harness/shipped.js";
 
@@ -27,21 +26,23 @@ function typeErrors(texts) {
   const directory = temporaryDirectory();
   const types = JSON.stringify(join(ROOT, "tests/suites/monitoring/grafana.js"));
   const files = texts.map((text, index) => {
-    const file = join(directory, `${index}.mts`);
-    writeFileSync(file, `export const board: import(${types}).Dashboard = ${text}`);
+    const file = `${index}.mts`;
+    const source = `export const board: import(${types}).Dashboard = ${text}`;
+    writeFileSync(join(directory, file), source);
     return file;
   });
-  const program = ts.createProgram(files, {
-    strict: true,
-    module: ts.ModuleKind.NodeNext,
-    lib: ["lib.es2023.d.ts"],
-    types: [],
+  const options = ["--noEmit", "--strict", "--skipLibCheck", "--module", "nodenext"];
+  const tsc = join(ROOT, "tests/node_modules/.bin/tsc");
+  const { status, stdout, stderr } = spawnSync(tsc, [...options, "--pretty", "false", ...files], {
+    cwd: directory,
+    encoding: "utf8",
   });
-  return files.map((file) =>
-    program
-      .getSemanticDiagnostics(program.getSourceFile(file))
-      .map(({ messageText }) => ts.flattenDiagnosticMessageText(messageText, "\n")),
-  );
+  // An error starts with the name of its file, and its further lines are indented.
+  const errors = stdout.match(/^\S.*(\n .*)*/gm) ?? [];
+  const byFile = files.map((file) => errors.filter((error) => error.startsWith(`${file}(`)));
+  assert.equal(byFile.flat().length, errors.length, stdout);
+  assert.equal(status === 0, errors.length === 0, `tsc ended with ${status}: ${stderr}`);
+  return byFile;
 }
 
 test("the dashboards fit Grafana's types", () => {

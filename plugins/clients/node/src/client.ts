@@ -355,10 +355,8 @@ export class Client implements AsyncDisposable {
   async #awaitShutdown(timeoutMs: number): Promise<boolean> {
     // An aborted acquire starts its withdrawal as it ends, so the acquires are awaited first.
     const drained = Promise.allSettled(this.#acquires).then(() => this.#drain());
-    let stopTimer!: () => void;
-    const timedOut = new Promise<boolean>((resolve) => {
-      stopTimer = startTimer(timeoutMs, () => resolve(false));
-    });
+    const { promise: timedOut, resolve } = Promise.withResolvers<boolean>();
+    const stopTimer = startTimer(timeoutMs, () => resolve(false));
     const areAllFreed = await Promise.race([drained, timedOut]);
     stopTimer();
     this.#keeper.stop();

@@ -76,8 +76,7 @@ describe("a clean-up", () => {
   }
 
   test("that had no room for its first try still waits for its batch", async (t) => {
-    let endBatch!: () => void;
-    const batchEnded = new Promise<void>((resolve) => (endBatch = resolve));
+    const { promise: batchEnded, resolve: endBatch } = Promise.withResolvers<void>();
     const combiner = {
       call({ onAbandoned }: { onAbandoned(batchEnded: Promise<void>): void }) {
         onAbandoned(batchEnded);

@@ -16,10 +16,9 @@ import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { after, before, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
-import { fileURLToPath } from "node:url";
 
 const TIMEOUT_MS = 120_000;
-const HERE = fileURLToPath(new URL(".", import.meta.url));
+const HERE = import.meta.dirname;
 assert.ok(
   process.env.BINARY && process.env.BUILT,
   "set BINARY and BUILT, as tests/suites/clients/run does",
@@ -30,8 +29,6 @@ const BUILT = resolve(process.env.BUILT);
 const project = mkdtempSync(join(tmpdir(), "node-consumers-"));
 const env = { PATH: process.env.PATH, HOME: project, TMPDIR: project };
 env.NODE_PATH = join(HERE, "node_modules");
-// The oldest supported Node.js cannot `require` an ES module.
-if (process.features.require_module) env.NODE_OPTIONS = "--no-experimental-require-module";
 let server;
 
 function run(program, ...args) {
@@ -109,7 +106,7 @@ for (const name of ["sinon", "node:test"]) {
 }
 
 const TYPESCRIPT = [
-  { module: "commonjs", resolution: "node10", source: "commonjs.ts" },
+  { module: "commonjs", resolution: "bundler", source: "commonjs.ts" },
   { module: "node16", resolution: "node16", source: "node16.cts" },
   { module: "nodenext", resolution: "nodenext", source: "nodenext.mts" },
 ];

@@ -287,13 +287,13 @@ export class Acquisition {
     if (waitMs === 0 || this.#omitsWait) return body;
     const waitLeftMs = this.#waitEnds - steadyNow();
     this.#isLastPart = waitLeftMs <= PART_MAX_MS;
-    // This is not a spread, because in Node.js 20 a spread that adds fields takes microseconds.
-    return Object.assign(body, {
+    return {
+      ...body,
       wait_ms: Math.max(1, Math.round(Math.min(waitLeftMs, PART_MAX_MS))),
       keep_place: !this.#isLastPart,
       // The service would take the wait of an earlier part for the whole wait.
       shed_early: shedEarly && this.#isLastPart ? true : undefined,
-    });
+    };
   }
 
   #bodyWithoutWait(): AcquireBody {

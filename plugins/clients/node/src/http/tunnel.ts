@@ -45,7 +45,7 @@ export class TunnelAgent extends https.Agent {
       method: "CONNECT",
       path: this.#target,
       headers: { Host: this.#target, Connection: "keep-alive", ...this.#proxy.headers },
-      agent: new http.Agent({ noDelay: true }),
+      agent: new http.Agent(),
       lookup,
       autoSelectFamily,
     };
