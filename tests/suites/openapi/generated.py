@@ -16,7 +16,7 @@ TOOLS = HERE.parents[2] / "target/tools"
 VERSION = "7.27.0"
 GENERATOR = TOOLS / f"openapi-generator-cli-{VERSION}.jar"
 MAVEN = ("mvn", "-B", "-q", f"-Dmaven.repo.local={TOOLS / 'maven'}")
-DEPENDENCY_PLUGIN = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1"
+DEPENDENCY_PLUGIN = "org.apache.maven.plugins:maven-dependency-plugin:3.11.0"
 TOKEN = 5_000_000_001
 
 

@@ -1,7 +1,7 @@
 # Checks the dependencies in all languages against OSV, the database that includes GitHub's advisories.
 # cargo-deny reads only RustSec, which lacks some of GitHub's advisories about crates.
 
-MAVEN_TREE=org.apache.maven.plugins:maven-dependency-plugin:3.8.1:tree
+MAVEN_TREE=org.apache.maven.plugins:maven-dependency-plugin:3.11.0:tree
 
 # Prints all dependencies of a pom.xml in the form of Gradle's lock file. From the pom.xml itself, the
 # scanner would silently leave out each dependency whose version comes from Spring Boot's list.

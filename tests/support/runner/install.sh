@@ -111,14 +111,21 @@ install_packages() {
 conda_tool() {
     local packages program
     read -ra packages <<<"${CONDA_PACKAGES[$1]}"
-    "$python_tools/bin/python" tests/support/runner/conda_install.py "$2" "${packages[@]}" || return
+    "$tools/rattler/bin/python" tests/support/runner/conda_install.py "$2" "${packages[@]}" || return
     for program in "${@:3}"; do
         ln -sf "../$2/bin/$program" "$tools/bin/$program"
     done
+    # The shell may remember an older program of that name.
+    hash -r
 }
 
 install_tool() {
     case "$1" in
+        rattler)
+            python3 -m venv --clear "$tools/rattler" &&
+                "$tools/rattler/bin/pip" install -q --disable-pip-version-check "$RATTLER"
+            ;;
+        Python) conda_tool "$1" python python3 ;;
         "Python tools")
             python3 -m venv --clear "$python_tools" &&
                 "$python_tools/bin/pip" install -q --disable-pip-version-check --no-compile \
@@ -129,7 +136,9 @@ install_tool() {
         actionlint) conda_tool "$1" actionlint actionlint ;;
         osv-scanner) conda_tool "$1" osv-scanner osv-scanner ;;
         Node.js) conda_tool "$1" node node npm npx ;;
-        Go) conda_tool "$1" go go gofmt golangci-lint ;;
+        Go) conda_tool "$1" go go gofmt ;;
+        staticcheck) CGO_ENABLED=0 GOBIN=$tools/bin go install "$STATICCHECK" ;;
+        Java) conda_tool "$1" java java javac jar keytool mvn ;;
         etcd)
             # Without cgo, as its releases are built.
             CGO_ENABLED=0 go -C tests/benchmarks/etcd build -o "$tools/bin/etcd" go.etcd.io/etcd/server/v3
@@ -146,10 +155,11 @@ install_tool() {
 
 installer_of() {
     case "$1" in
+        rattler) echo venv ;;
         "Python tools") echo Python ;;
         "npm packages") echo Node.js ;;
-        etcd) echo Go ;;
-        *) echo "Python tools" ;;
+        staticcheck | etcd) echo Go ;;
+        *) echo rattler ;;
     esac
 }
 

@@ -4,7 +4,7 @@
 # Programs from apt. The tests check the distribution's own servers and packaging tools, and these
 # do not run from another directory. Of names joined by `|`, the first that apt knows is taken.
 declare -A PACKAGES=(
-    [Python]="python3 python3-venv ca-certificates"
+    [venv]="python3 python3-venv ca-certificates"
     [curl]=curl
     [jq]=jq
     [sqlite3]=sqlite3
@@ -26,10 +26,9 @@ declare -A PACKAGES=(
     [MariaDB]=mariadb-server-core
     [Prometheus]=prometheus
     [Chromium]=chromium-headless-shell
-    [Java]="default-jdk-headless maven libpostgresql-jdbc-java"
+    [JDBC]=libpostgresql-jdbc-java
     [Ruby]="ruby ruby-typhoeus"
     [PHP]="php-cli php-curl php-mbstring php-guzzlehttp-guzzle"
-    [uWSGI]="uwsgi-core uwsgi-plugin-python3"
     [packaging tools]="dpkg-dev lintian systemd adduser umoci skopeo"
     [nspawn]="systemd-container debootstrap"
     [Valgrind]=valgrind
@@ -37,14 +36,17 @@ declare -A PACKAGES=(
     [protoc]=protobuf-compiler
 )
 
-# Programs from conda-forge, which go into target/tools. Every machine gets the same versions.
+# Programs from conda-forge, which go into target/tools. A language is installed only if the
+# PATH lacks a recent enough release of it.
 declare -A CONDA_PACKAGES=(
     [nextest]="cargo-nextest=0.9.132"
     [Helm]="--no-deps kubernetes-helm=4"
     [actionlint]="--no-deps actionlint=1.7"
     [osv-scanner]="osv-scanner=2.2"
-    [Node.js]="nodejs=20"
-    [Go]="go-nocgo=1.26 golangci-lint=2.12"
+    [Python]="python=3.15"
+    [Node.js]="nodejs=26"
+    [Go]="go-nocgo=1.27"
+    [Java]="openjdk=25 maven"
     [MySQL]="mysql-server=9.6"
     [MongoDB]="mongodb=8.3"
     [MinIO]="minio-server=2025.01.20"
@@ -52,9 +54,13 @@ declare -A CONDA_PACKAGES=(
     [Rust for Wasm]="--no-deps rust=1.96 rust-std-$(uname -m)-unknown-linux-gnu=1.96 rust-std-wasm32-unknown-unknown=1.96"
 )
 
+# The conda project's library for installing packages.
+RATTLER=py-rattler==0.30.2
+STATICCHECK=honnef.co/go/tools/cmd/staticcheck@v0.8.2
+
 # All that is installed without root, each after what it is installed with.
-TOOLS=("Rust linters" "Python tools" nextest actionlint osv-scanner Helm Node.js "npm packages" Go etcd "Rust for Wasm"
-    MySQL MongoDB MinIO)
+TOOLS=("Rust linters" rattler Python "Python tools" nextest actionlint osv-scanner Helm Node.js "npm packages"
+    Go staticcheck etcd Java "Rust for Wasm" MySQL MongoDB MinIO)
 
 # What nobody can install, and why it may be missing.
 declare -A PRIVILEGES=(
@@ -71,6 +77,11 @@ on_path() {
     for program in "$@"; do
         command -v "$program" >/dev/null || return
     done
+}
+
+# is_at_least VERSION COMMAND...: compares the first version number that the command prints.
+is_at_least() {
+    [[ $("${@:2}") =~ [0-9]+(\.[0-9]+)* ]] && printf '%s\n' "$1" "${BASH_REMATCH[0]}" | sort --version-sort --check=quiet
 }
 
 # Ubuntu has Chromium only as a snap, so any installed build will do.
@@ -93,6 +104,8 @@ recipe() {
     case "$1" in
         "Python tools") cat tests/support/runner/requirements.txt plugins/clients/python/tests/requirements.txt ;;
         "npm packages") cat tests/package-lock.json ;;
+        rattler) echo "$RATTLER" ;;
+        staticcheck) echo "$STATICCHECK" ;;
         etcd) cat tests/benchmarks/etcd/go.mod ;;
         *) echo "${CONDA_PACKAGES[$1]}" ;;
     esac
@@ -106,7 +119,11 @@ is_installed() {
 
 probe() {
     case "$1" in
-        Python) python3 -c 'import ensurepip, tomllib' ;;
+        venv) python3 -c 'import ensurepip' ;;
+        Python) is_at_least 3.15 python3 --version ;;
+        Node.js) is_at_least 26 node --version && on_path npm ;;
+        Go) is_at_least 1.27 go version ;;
+        Java) is_at_least 25 javac --version && on_path mvn ;;
         curl | jq | sqlite3 | openssl | pgrep | mount | nginx | HAProxy | PgBouncer | protoc | Valgrind) on_path "${1,,}" ;;
         iproute2) on_path ip ;;
         nftables) on_path nft ;;
@@ -120,15 +137,14 @@ probe() {
         MariaDB) on_path mariadbd ;;
         Prometheus) on_path prometheus promtool ;;
         Chromium) [ -n "$(find_chromium)" ] ;;
-        Java) on_path javac mvn && [ -f /usr/share/java/postgresql.jar ] ;;
+        JDBC) [ -f /usr/share/java/postgresql.jar ] ;;
         Ruby) ruby -e 'require "typhoeus"' ;;
         PHP) php -r 'require "GuzzleHttp/autoload.php"; curl_version(); mb_strlen("");' ;;
-        uWSGI) on_path uwsgi && [ -f /usr/lib/uwsgi/plugins/python3_plugin.so ] ;;
         "packaging tools") on_path dpkg-shlibdeps lintian systemd-analyze adduser umoci skopeo ;;
         nspawn) on_path systemd-nspawn debootstrap ;;
         ZooKeeper) [ -f /usr/share/java/zookeeper.jar ] ;;
         "Rust linters") cargo fmt --version && cargo clippy --version ;;
-        "Python tools" | nextest | actionlint | osv-scanner | Helm | Node.js | Go | etcd | MySQL | MongoDB | MinIO)
+        rattler | "Python tools" | nextest | actionlint | osv-scanner | Helm | staticcheck | etcd | MySQL | MongoDB | MinIO)
             is_installed "$1"
             ;;
         "npm packages") is_installed "$1" && [ -d tests/node_modules ] ;;

@@ -2,7 +2,7 @@
 
 QUICK_PARTS=(tests clients browser monitoring openapi packaging lints)
 
-CLIENT_NEEDS="Python tools, Node.js, Go, Java, openssl, uWSGI"
+CLIENT_NEEDS="Python tools, Node.js, Go, staticcheck, Java, JDBC, openssl"
 BROWSER_NEEDS="Node.js, npm packages, Chromium, nginx, curl"
 MONITORING_NEEDS="Node.js, npm packages, Prometheus"
 PACKAGING_NEEDS="Python, packaging tools, strace, pgrep, Helm"
