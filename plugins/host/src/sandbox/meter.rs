@@ -177,14 +177,13 @@ pub(super) fn explain(error: &Error, limits: &Limits, Budget { fuel, .. }: Budge
         }
         Some(Trap::UnreachableCodeReached) => FailureKind::Trap
             .with("the policy trapped: it panicked or reached `unreachable`".to_owned()),
+        Some(Trap::HostcallFuelExhausted) => too_large(*result_bytes),
         Some(trap) => {
             FailureKind::Trap.with(trap.to_string().replace("wasm trap", "the policy trapped"))
         }
         None if error.is::<rustix::io::Errno>() || error.is::<std::io::Error>() => {
             Busy.with(format!("a system call failed while running the policy: {text}"))
         }
-        // Wasmtime does not export the type of this error.
-        None if text.contains("fuel allocated for hostcalls") => too_large(*result_bytes),
         None => BadValue.with(format!("the policy returned a malformed answer: {text}")),
     }
 }
