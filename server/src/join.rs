@@ -1,9 +1,10 @@
 //! Implements `--join`, which lists the addresses of a running cluster.
 //!
 //! An *empty* node, which has no data yet, calls `POST /v1/cluster/add` at those addresses until
-//! the cluster adds it. An address is the URL of a member's API, or a member's peer address, where
-//! the cluster key serves as the credential. A lost response does not matter, because the node has
-//! joined as soon as the leader sends it the Raft log.
+//! the cluster adds it. An address is the URL of a member's API, or a member's *peer address*, at
+//! which the other nodes connect to it. There the cluster key, the secret that all nodes share,
+//! serves as the credential. A lost response does not matter, because the node has joined as soon
+//! as the leader sends it the Raft log.
 //!
 //! A node that has data does not ask to be added. It only asks which cluster answers at those URLs
 //! (`ask_for_cluster`), so that it notices a second cluster that serves the same clients.

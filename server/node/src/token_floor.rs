@@ -1,8 +1,12 @@
 //! The token floor: a number that all new tokens exceed.
 //!
-//! If fenced storage has seen higher tokens from an earlier service, it refuses every new holder,
-//! and accepts the old ones. The [`clock_floor`] prevents that without any setting. The operator
-//! sets a [`TokenFloor`] if the earlier tokens were ahead of the clock, or the token jump is off.
+//! Fenced storage refuses tokens below the highest that it has seen. If it has seen higher tokens
+//! from an earlier service, it refuses every new holder, and accepts the old ones.
+//!
+//! The *token jump* prevents that by default. It raises the counter to at least the [`clock_floor`]
+//! at the first start, and at a *cold start*, which follows a time in which a majority of the
+//! voters was down. The operator sets a [`TokenFloor`] if the earlier tokens were above the clock
+//! floor, or if the jump is off.
 
 use crate::runtime;
 use leasehold_core::restore::{FLOOR_MAX, JUMP, JUMP_A_MS};
@@ -18,8 +22,8 @@ const REMEMBERED: Duration = Duration::from_secs(600);
 /// starts later gets a higher floor.
 const EPOCH_MS: u64 = 1_767_225_600_000;
 const RISE_PER_MS: u64 = 100;
-/// Caps the rise at [`RISE_PER_MS`], so that a clock which is far ahead cannot use up the tokens. A
-/// correct clock reaches the cap after 89 years.
+/// The most that an automatic floor gains from [`RISE_PER_MS`], so that a clock which is far ahead
+/// cannot use up the tokens. A correct clock reaches the cap after 89 years.
 const RISE_MAX: u64 = 1 << 48;
 /// Caps the [`clock_floor`], so that a clock which is far ahead can use up only half of the tokens.
 /// A correct clock reaches the cap after 142 years.

@@ -1,13 +1,16 @@
-//! The setting that says whether tokens jump after a cold start. `leader::prerequisites` makes the
+//! The setting that says whether the token counter jumps ahead after a *cold start*, which is a
+//! start of the cluster after a majority of its voters was down. `leader::prerequisites` makes the
 //! jump.
 
 use crate::cluster_id::{Lineage, has_jump_mark, with_jump_mark};
 use leasehold_core::{ClusterId, LockTable};
 
-/// The key of the catalog under which an operator's choice is stored.
+/// The key under which an operator's choice is stored in the catalog, the replicated map that also
+/// has the policies.
 pub(crate) const KEY: &str = "tokens/jump";
 
-/// Whether the first leader after a cold start raises the tokens by the age of the state.
+/// Whether the first leader after a cold start raises the token counter. The older the state that
+/// it starts from, the further the counter jumps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TokenJump {
     /// Tokens jump, so that nodes which restart on old copies of their data do not issue a token

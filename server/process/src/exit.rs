@@ -14,7 +14,8 @@ pub const OUTPUT: u8 = 74;
 /// `serve`: the storage has failed, for example in a sync. Nothing was acknowledged after the
 /// failure.
 pub const DISK: u8 = 74;
-/// The lock was not granted, because it is held, the wait has timed out, or the request was shed.
+/// The lock was not granted, because it is held, the wait has timed out, or the service refused the
+/// request because of load.
 pub const NOT_GOT: u8 = 75;
 /// The lock was lost, or had ended.
 pub const LOST: u8 = 76;

@@ -94,6 +94,7 @@ pub(super) struct Sender {
 impl Sender {
     pub(super) fn new(mut collector: Collector) -> Self {
         collector.headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        // Plain HTTP needs no certificate authorities, so do not load the machine's.
         let is_plain = collector.url.scheme_str() != Some("https");
         let connector =
             tls::connector(tls::client(is_plain.then(RootCertStore::empty)), ATTEMPT_MAX, |_| {});

@@ -9,9 +9,9 @@ use leasehold_util::{file, secret};
 use leasehold_wire::api::AuthMode;
 use std::time::Duration;
 
-/// How long a starting node may take to catch up with its cluster before its own state is believed.
-/// It is longer than an election. The limit is needed because a member that the others refuse never
-/// catches up.
+/// How long a starting node may take to catch up with its cluster. After that, its own state
+/// decides whether authentication is required, even if that state may be outdated. It is longer
+/// than an election. The limit is needed because a member that the others refuse never catches up.
 const CATCH_UP_WITHIN: Duration = Duration::from_secs(10);
 
 /// Returns once the cluster requires authentication while this node accepts peers that have no
@@ -29,8 +29,8 @@ pub(super) async fn peer_port_exposed(Settings { node: config, http, .. }: &Sett
         let is_exposed = match &http.access.cluster_keys {
             None => true,
             // The key file may allow peers without a key, with the line `none`. That counts only
-            // once the node has caught up, because its own state may date from before an admin ran
-            // `cluster reopen`.
+            // once the node has caught up, because its own state may date from before an admin
+            // turned authentication off with `cluster reopen`.
             Some(keys) => {
                 keys.get().accepts_plain()
                     && (node.waits_for().is_none() || began.elapsed() > CATCH_UP_WITHIN)

@@ -67,6 +67,8 @@ pub(super) async fn shut_down(
     let stopped = async {
         // Transfer leadership while still serving, so that clients do not wait for an election.
         node.hand_over().await;
+        // Fail the readiness probe, refuse new requests and end all waits, so that clients retry at
+        // another node.
         server.drain();
         node.refuse();
         logging::begin_stop();

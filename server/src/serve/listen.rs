@@ -54,6 +54,7 @@ pub(super) fn connections_possible(wanted: usize) -> usize {
     const OWN: usize = 128 + SURPLUS_CONNECTIONS;
     let limit = leasehold_process::descriptors::raise_limit();
     let Some(limit) = limit.and_then(|limit| usize::try_from(limit).ok()) else { return wanted };
+    // With a very low limit, reserve only half of it, so that the node can still serve.
     let possible = limit.saturating_sub(OWN).max(limit / 2);
     if possible < wanted {
         tracing::warn!(

@@ -23,6 +23,8 @@ pub(super) async fn open(settings: &mut Settings, metrics: Metrics) -> Result<No
     let node = Node::open(&settings.node, metrics).await.map_err(|error| {
         let code = match error {
             StartError::Open(OpenError::Outdated { .. }) => exit::OUTDATED,
+            // `--command-version-max` would keep old data below the lowest command version that
+            // this release serves.
             StartError::Open(OpenError::HeldBack { .. }) => exit::USAGE,
             StartError::Open(OpenError::Barred { .. }) => exit::DIVERGED,
             _ => exit::FAILED,

@@ -1,9 +1,13 @@
 //! Warns of, or refuses, settings that are given with an empty value.
 //!
 //! `--peers "$PEERS"` with an unset variable looks exactly like a template that leaves the setting
-//! empty on purpose. So an empty setting normally causes only a warning. It is an error if the node
-//! has no data yet, the empty value would make it run alone or without a protection, and its other
-//! settings suggest that this is not meant.
+//! empty on purpose. So an empty setting normally causes only a warning. It is an error if all of
+//! these hold:
+//!
+//! - The node has no data yet.
+//! - The empty value would make it run alone, or without TLS or a cluster key.
+//! - Something suggests a mistake: the empty value overrides a real one, or a node with an id other
+//!   than 1 would run alone.
 
 use super::keys;
 use super::resolve::Reader;

@@ -27,7 +27,8 @@ pub(super) struct Key {
 }
 
 pub(super) enum Kind {
-    /// Any other value. The module `resolve` has its own code to parse each such setting.
+    /// A value that is neither a switch nor a plain number. The module `resolve` has its own code
+    /// to parse each such setting.
     Text { default: &'static str },
     /// A flag without a value; `true` or `false` in a file or variable.
     Switch,

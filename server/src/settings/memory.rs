@@ -7,8 +7,8 @@ use leasehold_process::memory::{self, Group};
 
 /// The lowest value of `memory_max_bytes`. A busy node needs most of this before it holds any lock.
 pub(super) const LIMIT_BYTES_MIN: u64 = 64 << 20;
-/// Up to this limit, the allocator is set to keep less free memory. Its default reserves would take
-/// a large part of the memory that is left for locks.
+/// Up to this limit, the allocator is set to keep less free memory. What it keeps by default would
+/// be a large part of the memory that is left for locks.
 const SMALL_LIMIT_BYTES_MAX: u64 = 256 << 20;
 /// By default, one connection is allowed for each so many bytes of the memory limit. Connections
 /// then take at most half of the limit, and a node with 1 GiB gets the full default number.

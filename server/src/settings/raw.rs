@@ -45,6 +45,7 @@ impl Raw {
         let mut overridden = Origins::new();
         for (name, origin) in empty {
             match &sources.values[name] {
+                // A flag with a value wins over an empty variable.
                 (_, Origin::Flag) => continue,
                 (values, other) if *other != Origin::Default && !values.iter().all(is_blank) => {
                     overridden.insert(name, other.clone());

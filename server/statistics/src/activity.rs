@@ -1,8 +1,10 @@
-//! Counts the verdicts that the current revision of a binding has given since it was made.
+//! Counts the verdicts (allow, deny and so on) that a binding has given since it was last changed.
+//! A *binding* applies a policy to some locks, and each change of it makes a new *revision*.
 //!
 //! The counts come from the journal (the stored statistics of the last week), so they survive
 //! restarts. They may be incomplete, and the binding's *coverage* then says why. An operator who
-//! judges a binding in shadow mode must not take missing counts for an absence of denials.
+//! judges a binding in shadow mode, where verdicts are counted but not enforced, must not take
+//! missing counts for an absence of denials.
 
 use crate::journal::period::Grid;
 use crate::journal::store::View;

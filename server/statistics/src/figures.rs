@@ -62,7 +62,8 @@ pub(crate) struct Holds {
     pub(crate) times: Histogram,
     /// The sum of the samples of the number of holders.
     pub(crate) holder_seconds: u64,
-    /// In how many samples the domain's hold target limited the number of holders.
+    /// In how many samples the number of holders was limited, because they held their locks for
+    /// longer than the domain's hold target.
     pub(crate) limited_seconds: u64,
     /// The sum of the limits in those samples.
     pub(crate) limit_sum: u64,

@@ -1,4 +1,5 @@
-//! The latency of recent acquires, which policies get as input, for example to shed load.
+//! The latency of recent acquires, which policies get as input, for example to shed load (refuse
+//! requests).
 //!
 //! Samples expire by age, and not by the arrival of newer ones. So a policy that sheds every
 //! request sees a latency of 0 after ten seconds, and admits requests again. Unlike the latency on

@@ -38,7 +38,9 @@ impl Samples {
         node: u64,
     ) -> Gate {
         let step_ms = short_step_ms(window_ms).unwrap_or(MINUTE_MS);
+        // One more step, because the window begins and ends in the middle of one.
         let steps = window_ms.div_ceil(step_ms) as usize + 1;
+        // How many steps before the current one a sample lies.
         let back = |at_ms: u64| (now_ms / step_ms).saturating_sub(at_ms / step_ms) as usize;
         let steps = steps.min(self.0.front().map_or(0, |(at_ms, _)| back(*at_ms)) + 1);
         let (present, mut points) = ((now_ms, point(status)), vec![None::<&GatePoint>; steps]);

@@ -39,6 +39,7 @@ impl Statistics {
     pub(crate) async fn monitor_holders(&self) {
         let Self { node, recorder, .. } = self;
         loop {
+            // The grants of this step have tokens from this one on.
             let first_token = node.stats_in_memory().last_token.0 + 1;
             let was_leading = node.is_leading();
             tokio::time::sleep(Duration::from_millis(STEP_MS)).await;
@@ -65,8 +66,9 @@ impl Statistics {
         }
     }
 
-    /// The concerns about the domains in `scope` whose holders are slow, or are limited by a hold
-    /// target. Only the leader reports them.
+    /// The concerns about the domains in `scope` whose holders are slow, or are limited in number
+    /// because they exceed the *hold target*, the longest useful hold time of their domain. Only
+    /// the leader reports them.
     pub(crate) fn holder_concerns(&self, scope: &Scope) -> Vec<Concern<'static>> {
         let Some(commit) = self.own_commit() else { return Vec::new() };
         let mut slowdowns = BTreeMap::new();

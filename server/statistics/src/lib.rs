@@ -89,8 +89,9 @@ use verdicts::Revision;
 const SHARED_FOR: Duration = Duration::from_millis(1_800);
 /// The most results in one cache.
 const SHARED_MAX: usize = 16;
-/// For how long the history is searched for the client of a refusal that names none. A follower may
-/// learn only after a delay that the grant has ended.
+/// A refused request may name a token but no client. The client is then looked up in the history of
+/// ended grants, for up to this long, because a follower may learn only after a delay that the
+/// grant has ended.
 const NAMING_MS: u64 = 10_000;
 /// A read of the journal that takes longer than this is taken to hang on the disk. Members that do
 /// not answer delay a read by less.
@@ -100,7 +101,8 @@ const JOURNAL_TIMEOUT: Duration = Duration::from_secs(3);
 /// that concurrent readers do not repeat the work.
 type Results<T> = Mutex<VecDeque<((Period, Selection), Instant, Arc<T>)>>;
 
-/// When dropped, tells the recorder to expect no further tick.
+/// When dropped, tells the recorder to expect no further *tick*, the call that it gets once a
+/// second. It would otherwise take the missing ticks of a shutdown for a frozen process.
 struct NoMoreTicks<'a>(&'a Recorder);
 
 impl Drop for NoMoreTicks<'_> {

@@ -70,6 +70,8 @@ impl Merged {
             let Some(step) = merged.grid.step_of(from_ms) else { return Ok(()) };
             let figures = row.figures()?;
             let is_live = |run| round.drafts.iter().any(|draft| draft.span.run == run);
+            // A process that still runs has just sent a *draft*, a copy of its unfinished record. A
+            // row without a span is a sum over many processes, any of which may have ended.
             let has_ended = row.span.is_none_or(|span| !is_live(span.run));
             let had_requests = !figures.0.tallies.is_empty() || figures.1.has_evaluated();
             merged.has_ended_run |= has_ended && had_requests;
@@ -99,6 +101,7 @@ impl Merged {
                 continue;
             };
             merged.round.nodes.push(id);
+            // A report lists its steps newest first, so count back from the member's present.
             let times_ms = (0..).map(|back| report.now_ms.saturating_sub(back * step_ms));
             let indexes = times_ms.map_while(|at_ms| merged.grid.step_of(at_ms));
             for (step, index) in report.steps.iter().zip(indexes.clone()) {

@@ -52,7 +52,8 @@ struct Place<T> {
     form: u64,
     standing: Standing,
     spell: Spell,
-    /// Whether the domain has had a request since the last tick.
+    /// Whether the domain has had a request since the last *tick*, the periodic call that advances
+    /// the time.
     is_used: bool,
 }
 

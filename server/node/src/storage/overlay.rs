@@ -29,6 +29,7 @@ struct Changes {
     /// How many bytes of the real file are still visible. Shrinking the overlay lowers this, so
     /// that the part that was cut off reads as zeros if the overlay grows again.
     file_len: u64,
+    /// The blocks that have been written, by their offset divided by `BLOCK`.
     written: BTreeMap<u64, Block>,
 }
 

@@ -103,7 +103,8 @@ impl Reserve {
         self.status.incomplete.load(Ordering::Acquire)
     }
 
-    /// Whether acquires are refused: this node is short of space, or no quorum has any.
+    /// Whether acquires are refused: this node is short of space, or the voters that have enough
+    /// are no quorum.
     pub(crate) fn refuses(&self) -> bool {
         self.is_needed() || self.status.quorum_full.load(Ordering::Acquire)
     }

@@ -1,9 +1,9 @@
 //! The file `restored`, which tells whether a restored or recovered directory has granted anything.
 //!
-//! The file holds the last token as the restore has left it. While the table's last token still
-//! equals that number, nothing has been granted. If the file is missing or unreadable, the
-//! directory counts as used. That is the safe mistake, because an unused directory may be given up
-//! in favour of another cluster.
+//! The file holds the value of the token counter at the end of the restore. While the table's last
+//! token still equals that number, nothing has been granted. If the file is missing or unreadable,
+//! the directory counts as used. That is the safe mistake, because an unused directory may be given
+//! up in favour of another cluster.
 
 use crate::storage::open::{OpenError, directory, io_error};
 use leasehold_core::LockTable;
@@ -38,9 +38,9 @@ impl RestoreMark {
         *self.last_token.lock() == Some(table.last_token().0)
     }
 
-    /// Stores a new `last_token`, after a token jump or a token floor has raised it in an unused
-    /// directory. Neither is a grant, but without this update the directory would count as used.
-    /// Blocks the calling thread.
+    /// Stores a new `last_token`, after the counter of an unused directory has skipped ahead, by a
+    /// token jump or to a token floor. That is no grant, but without this update the directory
+    /// would count as used. Blocks the calling thread.
     pub(crate) fn follow_jump(&self, last_token: u64) {
         *self.last_token.lock() = Some(last_token);
         if let Err(error) = write(&self.dir, last_token) {

@@ -2,12 +2,17 @@
 //! whether the log has lost its end or is an older copy.
 //!
 //! The file is written after each sync of the log, before the acknowledgement. Syncing it each time
-//! would double the time of a commit, so it is synced only once a second, with each vote, and with
-//! each raised token floor. So it is exact as long as the machine keeps running, even if the
-//! process crashes. After a power cut only its vote is exact, and the rest is a lower bound.
+//! would double the time of a commit, so it is synced only once a second, with each vote, and when
+//! an entry makes the token counter skip ahead. So it is exact as long as the machine keeps
+//! running, even if the process crashes. After a power cut only its vote is exact, and the rest is
+//! a lower bound.
 //!
 //! The file has two copies of its content, the *marks*. Each commit overwrites the first. The
 //! second is written only while the first is synced, so a power cut never destroys both.
+//!
+//! The marks also hold upper bounds on the tokens and TTLs in the log. If entries are lost, the
+//! node needs those for a *grant pause*: it grants nothing until the lost leases must have expired,
+//! and raises its token counter to a *token floor* above the lost tokens.
 //!
 //! Source: the persist records of "Protocol-Aware Recovery" (Alagappan et al., FAST 2018).
 
@@ -56,9 +61,10 @@ pub(crate) struct Watermark {
     /// Whether the commit that is being written raises the token floor, so that `advance` must sync
     /// the marks.
     ///
-    /// If a power cut lost both that raise in the marks and the end of the log, the next start
-    /// would compute the floor of its grant pause from the old bound on tokens. That floor could
-    /// lie below the tokens already issued, and the pause would then count as already committed.
+    /// Otherwise a power cut could lose both the raise in the marks and the end of the log. The
+    /// next start would then compute its floor from the old bound, perhaps below the table's last
+    /// token. A grant pause counts as committed once the last token has reached its floor, so the
+    /// pause would be skipped.
     raises_floor: AtomicBool,
     /// The path of each open data file, with the device and inode that it had at the start. The log
     /// comes first.
@@ -112,6 +118,8 @@ impl Marks {
                     Basis::Single { ttl_ms, .. } => {
                         (self.token + 1, ttl_ms.min(acquire.ttl_cap_ms.unwrap_or(ttl_ms)))
                     }
+                    // This acquire uses an existing lease, whose TTL was counted when it was
+                    // opened.
                     Basis::Explicit { .. } => (self.token + 1, 0),
                 },
                 Command::OpenLease(open) => (0, open.ttl_ms),

@@ -6,7 +6,8 @@
 //! - A *ticket* is a waiter's place in the queue. It is *attached* while a connected request waits
 //!   on it. A *detached* ticket keeps its place, but gets no grant.
 //! - A ticket is *called* when its turn has come, but the policies must evaluate the request again
-//!   first. To *answer the call* is to do that. A *review* is such an evaluation during the wait.
+//!   first. The lock is kept free for it meanwhile. To *answer the call* is to run that evaluation.
+//!   A *review* is an evaluation during the wait, before the ticket's turn.
 //! - A *repeat* is a retry with the same request id, and each try is an *attempt*. After a hang-up,
 //!   a repeat can take over the ticket or grant for a short time, the *claim window*.
 //! - A grant *passes on* if it has not reached its client: the leader ends it, and the next waiter
@@ -21,7 +22,8 @@
 //! request that has a ticket does not just leave: it proposes a command, and the order of the log
 //! decides.
 //!
-//! A denial comes from a [`WaitReviewer`], when a binding has changed or the ticket is called.
+//! A denial comes from a [`WaitReviewer`], when a binding (which applies a policy to some locks)
+//! has changed, or the ticket is called.
 //!
 //! 1. The acquire is applied and gets a ticket. The request sleeps in [`Node::sleep_in_queue`].
 //! 2. When it wakes, it first answers a call or runs a review, then looks for a resolution from the
@@ -33,19 +35,20 @@
 //! 4. If that command is applied **before** a grant, the ticket has left or is detached, and gets
 //!    no grant. Only now does the client hear of the timeout (409) or the denial (403).
 //! 5. If the command is applied **after** a grant or another end of the ticket, it is refused with
-//!    `NotWaiting`, and the client is told of what came first. The log makes a grant only on a
-//!    verdict that holds, so it also beats a denial.
+//!    `NotWaiting`, and the client is told of what came first. A grant also beats a denial, because
+//!    the log grants only while the policies' earlier approval is still valid.
 //! 6. If the command cannot be committed, nobody knows which came first. The client gets a 503, and
 //!    the request ends like one whose client has hung up.
 //!
-//! A grant is *handed out* by [`PendingAcquire::mark_answered`], or in an independent batch by
-//! [`Granted::hand_out`]. Until then it can pass on.
+//! A grant is *handed out* when it goes into a response, and until then it can pass on.
+//! [`PendingAcquire::mark_answered`] records that, or [`Granted::hand_out`] if several independent
+//! operations share the response.
 //!
 //! A hang-up drops the future at any of these steps, and with it the [`PendingAcquire`]. Its `Drop`
-//! changes the request's `Cell`, and so does the hub when an entry is applied. Whichever comes
-//! second sees what the first has done. A ticket then leaves its queue, and a grant that was not
-//! handed out passes on. If the request has an id, its ticket or grant first stays for the claim
-//! window, in which a repeat can take it over.
+//! changes the request's `Cell`, the shared record of its progress, and so does the hub when an
+//! entry is applied. Whichever comes second sees what the first has done. A ticket then leaves its
+//! queue, and a grant that was not handed out passes on. If the request has an id, its ticket or
+//! grant first stays for the claim window, in which a repeat can take it over.
 //!
 //! A repeat may attach to the ticket while the first attempt is still ending. Each attachment has a
 //! number, which `Leave`, `Detach` and `PassOn` carry. So a late command of an earlier attempt is
@@ -54,10 +57,11 @@
 //! attempts. If the newer attempt ends first, the earlier one gets a 503, so that its client
 //! repeats it.
 //!
-//! Three rules protect a client that may have the grant after all. A grant that has reached a
-//! request with `claim_ms` does not pass on before that time is over, and a repeat can take it
-//! until then. A repeat that hangs up ends no grant that an earlier attempt may have handed out.
-//! And a grant for a ticket with several waiting attempts counts as handed out at once, because
+//! Three rules protect a client that may have the grant after all. First, a request may give
+//! `claim_ms`, the time within which its client will renew or release a grant. A grant that has
+//! reached such a request does not pass on before that time is over, and a repeat can take it until
+//! then. Second, a repeat that hangs up ends no grant that an earlier attempt may have handed out.
+//! Third, a grant for a ticket with several waiting attempts counts as handed out at once, because
 //! none of them knows what the others have answered.
 
 use crate::answer::{ANSWER_WITHIN, Call, Failure, Granted, Validity, Wait, WaitTimeout};

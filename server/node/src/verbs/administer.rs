@@ -125,7 +125,7 @@ impl Node {
         Ok(AtRevision { value, revision: entry.revision })
     }
 
-    /// Ends any client's lease, with its grants and tickets.
+    /// Ends any client's lease, with its grants and its places in queues.
     pub async fn revoke_lease(
         &self,
         call: Call,
@@ -164,7 +164,8 @@ impl Node {
         }
     }
 
-    /// Ends a grant pause early. Returns whether there was one.
+    /// Ends a grant pause early. That is the time without new grants after a restore or a loss of
+    /// log entries. Returns whether there was one.
     pub async fn resume_grants(&self, call: Call, operator: Operator) -> Result<bool, Failure> {
         self.inner.replica.check_leading()?;
         let entry = self.administer(call, operator, Action::ResumeGrants).await?;

@@ -64,8 +64,9 @@ impl Node {
         self.batcher().check(&asked)
     }
 
-    /// Checks an operation of an independent batch, which must not wait. Fails with
-    /// [`Failure::ContinueAlone`] if it would wait for its lock or in the gate.
+    /// Checks an operation of an *independent batch*, in which unrelated operations share one
+    /// response, so that none may wait. Fails with [`Failure::ContinueAlone`] if it would wait for
+    /// its lock or in the gate.
     ///
     /// Call this before the policies. The client will send the acquire again by itself, so they
     /// would otherwise evaluate it twice.

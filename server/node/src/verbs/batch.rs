@@ -94,6 +94,8 @@ impl Node {
             Operation::Acquire(request) => &request.holding[..],
             _ => &[],
         });
+        // `holding` lists the grants that a client says it has. If one has a token that this node
+        // does not know, check that it still leads before calling that a mistake.
         let highest_held = holding.map(|named| named.token).max();
         self.confirm_if_unknown(highest_held).await?;
         // Run the renewals whose place does not matter together, before or after all other
@@ -129,6 +131,8 @@ impl Node {
             }
             let follows = pending.iter().rev().any(|it| matches!(it, Pending::Acquire(_)));
             let begun = match operation {
+                // This release must not overtake the queued acquires, so it joins their queue. If
+                // admission control refuses it there, settle them and send it the usual way.
                 Operation::Release(grant) if follows => {
                     match self.begin_release(call, &grant, Some(&domain)) {
                         Err(Failure::Gate(_)) => {

@@ -66,7 +66,7 @@ impl Node {
         })
     }
 
-    /// The command version in use.
+    /// The version of the format in which the cluster writes its log entries.
     #[must_use]
     pub fn command_version(&self) -> u16 {
         self.table().command_version()
@@ -95,7 +95,7 @@ impl Node {
         self.write_and_rebind(call, expected, writes, audit, Vec::new()).await
     }
 
-    /// As [`Node::write_catalog`], for a write that changes the enforced policy bindings of the
+    /// As [`Node::write_catalog`], for a write that changes which policies are enforced on the
     /// locks whose names have these `prefixes`. Earlier verdicts on those locks become outdated, so
     /// their waiters are evaluated again.
     pub(super) async fn write_and_rebind(

@@ -24,7 +24,7 @@ pub type CatalogWrites = Vec<(Arc<str>, Option<Arc<[u8]>>)>;
 #[derive(Debug)]
 pub struct CatalogLock {
     node: Node,
-    /// The name prefixes of the locks whose enforced bindings the change alters.
+    /// The name prefixes of the locks on which the change alters the enforced policies.
     rebinds: Vec<Arc<str>>,
     _guard: OwnedMutexGuard<()>,
 }
@@ -47,8 +47,9 @@ impl Node {
 }
 
 impl CatalogLock {
-    /// Declares that the change alters the enforced bindings of the locks whose names have these
-    /// prefixes. Earlier verdicts on those locks become outdated with it.
+    /// Notes that the change alters the enforced policies of the locks whose names have these
+    /// prefixes. The policies' earlier verdicts on those locks become outdated, so their waiters
+    /// are evaluated again.
     #[must_use]
     pub fn rebinding(self, prefixes: Vec<Arc<str>>) -> Self {
         Self { rebinds: prefixes, ..self }

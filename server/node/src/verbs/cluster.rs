@@ -75,12 +75,13 @@ impl Node {
         self.inner.replica.leader_age().map(crate::runtime::ms)
     }
 
-    /// Waits until another node than `before` is elected; `None` if this node stops first.
+    /// Waits until a leader is elected whose id is not `before`; `None` if this node stops first.
     pub async fn successor_of(&self, before: u64) -> Option<u64> {
         self.inner.replica.successor_of(before).await
     }
 
-    /// An upper bound on the staleness of this node's state, if one is known.
+    /// How far this node's state is behind the cluster's at most. `None` until it has first been up
+    /// to date.
     #[must_use]
     pub fn age(&self) -> Option<Duration> {
         self.inner.replica.age()

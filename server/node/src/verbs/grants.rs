@@ -58,8 +58,8 @@ impl GrantsFilter {
             && self.to_ms.is_none_or(|to_ms| grant.granted_at_ms <= to_ms)
     }
 
-    /// If the scope or the prefix selects only a few locks, collects their grants in a [`Census`].
-    /// That is cheaper than scanning the grants of all other locks for them.
+    /// If the scope or the prefix selects only a few locks, collects their grants in a list, a
+    /// [`Census`]. That is cheaper than scanning the grants of all other locks for them.
     fn census(&self, table: &LockTable) -> Option<Census> {
         let (scope, prefix) = (self.scope.clone(), self.prefix.clone());
         let locks = LockFilter { scope, prefix, ..LockFilter::default() };

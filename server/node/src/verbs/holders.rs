@@ -50,9 +50,9 @@ impl Node {
             _ => None,
         });
         let new_holders = Vec::from_iter(new_holders);
-        // One acquire is checked for each domain: the one that declares the most locks which its
-        // client already holds. A client that holds a lock of the domain is always admitted, and
-        // that must hold for its other acquires too.
+        // One acquire is checked for each domain: the one with the longest `holding`, the list of
+        // the locks that its client already holds. A client that holds a lock of the domain is
+        // always admitted, and that must hold for its other acquires too.
         let mut speakers = Vec::from_iter(new_holders.iter().flatten());
         speakers.sort_by_key(|request| Reverse(request.holding.len()));
         let mut verdicts = BTreeMap::new();
@@ -78,8 +78,8 @@ impl Node {
         if !self.adds_holder(table, request) {
             return Ok(None);
         }
-        // The client libraries retry a refused request until its wait ends, unless it has
-        // `shed_early` or the refusal names no delay.
+        // The client libraries retry a refused request until its wait ends, unless the refusal
+        // names no delay, or the request has asked to fail fast with `shed_early`.
         let repeats = wait.is_some_and(|wait| wait.ms > 0 && !wait.shed_early);
         let asking = match wait {
             None => Asking::Judged,
@@ -137,8 +137,8 @@ impl Node {
         self.hub().memory().ages.census.of(domain)
     }
 
-    /// The ages of a domain's live grants from `token` on, oldest first. The winners of leader
-    /// elections are left out.
+    /// The ages of a domain's live grants whose token is at least `token`, oldest first. The
+    /// winners of leader elections are left out.
     #[must_use]
     pub fn holds_since(&self, domain: &str, token: Token) -> Vec<Duration> {
         let table = self.table();

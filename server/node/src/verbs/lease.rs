@@ -37,10 +37,14 @@ impl Node {
         let mut admission = self.batcher().offer(&asked, proposal)?;
         self.batcher().gather();
         let entry = await_commit(resolution, call.deadline).await;
+        // On a failure, try to take the command out of the queue. If that works, Raft never got it,
+        // so the outcome is not in doubt.
         let entry =
             entry.map_err(|it| if admission.withdraw() { Failure::DeadlinePassed } else { it })?;
         match entry.outcome {
             Outcome::LeaseOpened { ttl_ms } => {
+                // `full` is the end of a whole TTL. The hub (the leader's memory) has the deadline
+                // that is in force, unless the lease or the leadership has ended since.
                 let full = entry.handed + Duration::from_millis(ttl_ms);
                 let deadline = self.hub().deadline(lease).unwrap_or(full);
                 let value = Opened { validity: Validity::new(call, full, deadline), ttl_ms };

@@ -41,11 +41,12 @@ pub struct LocksFilter {
     pub client: Option<ClientId>,
     /// Only locks in this state.
     pub state: Option<LockState>,
-    /// Only elections, or only other locks.
+    /// With `true`, only the locks of clients' leader elections. With `false`, only the others.
     pub election: Option<bool>,
     /// Only names that contain this text, in upper or lower case.
     pub search: Option<String>,
-    /// The order. Without one, a search goes by name and other lists by their index.
+    /// The order. Without one, a search is sorted by name, and any other list keeps the order of
+    /// the table's index that it reads.
     pub sort: Option<LockOrder>,
     /// How many a page has at most.
     pub limit: usize,

@@ -4,8 +4,8 @@
 //! own state, and do not have a quorum confirm that it is current.
 //!
 //! A *ticket* is a waiter's place in a queue. It is *called* when its turn has come, and the lock
-//! is reserved for it while its policies are evaluated again. A *binding* applies a policy to a set
-//! of locks.
+//! is kept free for it while its policies are evaluated again. A *binding* applies a policy to a
+//! set of locks.
 
 use crate::answer::{Failure, Holder};
 use crate::node::Node;
@@ -97,7 +97,7 @@ impl Node {
     }
 
     /// The numbers of a client's grants and waiters. An acquire that is still on its way through
-    /// the log counts as what it is expected to become.
+    /// the log counts as a grant or as a waiter, whichever it is expected to become.
     #[must_use]
     pub fn client_load(&self, owner: &Owner) -> (u32, u32) {
         self.inner.leader.quota.held_and_queued(&self.table(), owner)

@@ -32,7 +32,8 @@ impl Node {
         let _ = self.inner.metrics.events.endings.0.set(Box::new(observer));
     }
 
-    /// As [`Node::observe_stages`], for the stale holders that this node sees as the leader.
+    /// As [`Node::observe_stages`], for the *stale holders* that this node sees as the leader:
+    /// clients that use a grant after it has ended.
     pub fn observe_stale_holders(&self, observer: Arc<dyn StaleObserver>) {
         let _ = self.inner.stale_observer.set(observer);
     }

@@ -1,4 +1,5 @@
-//! Finds the locks that have been held longest, for the health report and its concerns.
+//! Finds the locks that have been held longest, for `/v1/health` and the warnings about stuck
+//! holders.
 //!
 //! Only the leader measures the ages of grants. These reads use this node's own state, without a
 //! quorum round. A lock that serves a leader election among clients is meant to be held for long,

@@ -40,7 +40,7 @@ pub(crate) struct Unanswered {
 }
 
 /// The state of an acquire whose command has been applied: it waits in the queue, or has its final
-/// outcome.
+/// outcome. `attachment` numbers the attempts that have waited on the ticket, from 1.
 pub(super) enum Applied {
     Queued { ticket: TicketId, attachment: u32 },
     Resolved(Resolution),
@@ -85,8 +85,8 @@ impl PendingAcquire<'_> {
         self.admission.leave();
     }
 
-    /// Keeps only the guard against a hang-up. An operation of an independent batch needs that,
-    /// because its grant is delivered only with the response to the whole batch.
+    /// Keeps only the guard against a hang-up. That is needed if several independent operations
+    /// share one response, because the grant is delivered only when all of them are done.
     pub(super) fn into_unanswered(mut self) -> Unanswered {
         self.admission.leave();
         self.client
@@ -123,8 +123,9 @@ impl Drop for Unanswered {
                     if self.has_request_id { self.node.limits().claim_window_ms } else { 0 };
                 let at = now + Duration::from_millis(window_ms);
                 let mut memory = self.node.hub().memory();
-                // If the grant already has a timer, an earlier attempt may have been promised the
-                // time until then. The grant must not pass on before that.
+                // The grant may already have a timer for passing on, from an earlier attempt of
+                // this request. That attempt's client may count on the time until then, so keep the
+                // later of the two times.
                 let promised = memory.due.pass_on_of(pass_on.token).map(|(at, _)| at);
                 memory
                     .due

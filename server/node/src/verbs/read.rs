@@ -1,8 +1,8 @@
 //! Reads the state of one lock or lease, and checks a fencing token.
 //!
 //! Each read first has a quorum confirm that this node still leads, so that it sees every
-//! acknowledged write. Only the read of a lock can skip that, if the caller accepts a `stale`
-//! result. If a lock has no holder, its last token comes from the history.
+//! acknowledged write. Only the read of a lock can skip that, if the caller sets `stale` and so
+//! accepts an outdated result. If a lock has no holder, its last token comes from the history.
 
 use crate::answer::{AtRevision, Failure, FenceStatus, LeaseStatus, LockStatus, WaiterStatus};
 use crate::node::Node;
@@ -29,6 +29,7 @@ impl Node {
         let (view, prediction, highest, revision) = {
             let table = self.table();
             let view = table.lock_view(&resource, queue_shown);
+            // Predict the wait of an exclusive request that would join the end of the queue now.
             let prediction = self.predict(&table, &resource, Place::last(Mode::Exclusive, None));
             (view, prediction, table.highest_live_token(&resource), table.revision())
         };
@@ -56,7 +57,7 @@ impl Node {
         Ok(AtRevision { value, revision })
     }
 
-    /// A lease with its grants and tickets.
+    /// A lease with its grants and its waiting requests.
     pub async fn lease(&self, lease: LeaseId) -> Result<AtRevision<LeaseStatus>, Failure> {
         self.confirm_read(false).await?;
         let table = self.table();

@@ -15,8 +15,8 @@ use leasehold_core::outcome::{Outcome, Refusal, RequestState};
 use leasehold_core::{Command, Owner, RequestId};
 
 impl Node {
-    /// Releases a lock; a repeat returns [`Released::Before`]. Fails with [`Failure::Gone`] if the
-    /// grant ended another way or was never the caller's.
+    /// Releases a lock; a second release of the same grant returns [`Released::Before`]. Fails with
+    /// [`Failure::Gone`] if the grant ended another way or was never the caller's.
     pub async fn release(
         &self,
         call: Call,

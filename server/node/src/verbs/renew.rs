@@ -3,8 +3,8 @@
 //!
 //! The leader notes the renewal, has a quorum confirm its leadership in a *round* of heartbeats,
 //! and then checks the lease again. Without that round, a deposed leader could promise time that
-//! its successor does not know of. A follower answers the round without waiting for a sync that it
-//! is running.
+//! its successor does not know of. A follower answers the round even while it is syncing its log,
+//! so a slow disk does not delay renewals.
 //!
 //! A renewal that arrives before the deadline postpones the expiry until its round has ended. If
 //! the expiry has been proposed already, it cannot be withdrawn, so the renewal waits for its
@@ -101,7 +101,8 @@ impl Node {
             Err(CannotRenew::NotTimed | CannotRenew::Draining) => Ok(None),
             Err(CannotRenew::Expiring) => {
                 self.wait_for_end(call, lease).await?;
-                // If the lease survived, its expiry was void and it has a deadline again.
+                // If the lease survived, the command to expire it had no effect, and it has a
+                // deadline again.
                 Ok(self.hub().start_renewal(lease, call.received).ok())
             }
         }
@@ -119,6 +120,7 @@ impl Node {
         if !request.caller.is(&grant.owner) {
             return Err(Failure::Refused(Refusal::NotHolder));
         }
+        // An operator has ordered that this grant ends at its current deadline.
         if grant.draining {
             return Err(Failure::Refused(Refusal::Draining));
         }

@@ -58,12 +58,16 @@ impl Node {
             return Ok(false);
         }
         let records = self.read_history(|history| history.len()).await?;
+        // The `reserved` records are old ones that are kept beyond the limits, for example for a
+        // quiet domain. So they do not count towards `history_max`.
         Ok(records.saturating_sub(self.inner.history.reserved()) < self.limits().history_max)
     }
 
     /// Replaces [`NodeConfig::find_readers`](crate::NodeConfig::find_readers), the function that
-    /// finds the bindings whose policies read a lock's previous grant. Call this once the policies
-    /// themselves can be asked.
+    /// finds the bindings whose policies read a lock's previous grant. That function is used from
+    /// the node's start, and runs no policy, so it has to guess. Call this once the policy engine
+    /// runs, with a `find` that leaves out the policies which say that they do not read the
+    /// previous grant.
     pub fn find_readers_with(
         &self,
         find: impl Fn(&Catalog) -> Vec<PreviousReader> + Send + Sync + 'static,
@@ -71,8 +75,8 @@ impl Node {
         self.inner.history.find_readers_with(find);
     }
 
-    /// The bindings whose policies may have missed a previous grant, because this process has
-    /// dropped the newest record of one of their locks within the last `time`.
+    /// The bindings whose policies may have missed a lock's previous grant. A binding is listed if
+    /// this process has dropped the newest record of one of its locks, at most `time` ago.
     #[must_use]
     pub fn previous_dropped_within(&self, time: Duration) -> Vec<String> {
         let losses = self.inner.history.previous_dropped_at().into_iter();

@@ -5,8 +5,8 @@
 //! - A *review* happens during the wait, for example when a policy binding has changed. It may end
 //!   the wait.
 //! - The request's *ticket*, its place in the queue, is *called* when its turn has come but its
-//!   verdict no longer permits a grant. The lock is reserved meanwhile. If the policies allow the
-//!   request, it *answers the call* with the command `Approve`, which grants the lock.
+//!   verdict no longer permits a grant. Nobody else gets the lock meanwhile. If the policies allow
+//!   the request, it *answers the call* with the command `Approve`, which grants the lock.
 
 use crate::answer::Failure;
 use crate::leader::batcher::await_commit;
@@ -38,7 +38,7 @@ pub trait WaitReviewer: Send {
     /// request takes no grant while this runs.
     fn review(&mut self, ticket: Option<&Ticket>) -> impl Future<Output = Option<WaitEnd>> + Send;
 
-    /// Evaluates the request at its turn. The lock is reserved meanwhile, so this must end soon.
+    /// Evaluates the request at its turn. The lock stands idle meanwhile, so this must end soon.
     fn evaluate_turn(
         &mut self,
         ticket: &Ticket,
@@ -73,7 +73,9 @@ pub struct Approved {
 }
 
 impl Approved {
-    /// `until_counted` is dropped as soon as [`Node::client_load`] counts the request as a holder.
+    /// `until_counted` is a guard of the caller, which is dropped as soon as [`Node::client_load`]
+    /// counts the request as a holder. With it, a policy that limits a client's locks cannot miss
+    /// this request.
     pub fn new(request: Acquire, until_counted: impl Send + 'static) -> Self {
         Self { request, until_counted: Box::new(until_counted) }
     }
@@ -92,7 +94,7 @@ pub enum WaitEnd {
     ShuttingDown,
     /// A policy denies it.
     Denied,
-    /// A policy could not be evaluated. A repeat may be allowed.
+    /// A policy could not be evaluated. If the client retries, the request may still be allowed.
     NotEvaluated,
 }
 

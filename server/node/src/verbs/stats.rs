@@ -1,5 +1,5 @@
 //! Collects a node's counts, its usage of each *bound* (a limit such as the number of grants), and
-//! its signs of trouble. `GET /v1/stats` shows these figures, and the concerns of
+//! its signs of trouble. `GET /v1/stats` shows these figures, and the warnings of
 //! `leasehold attention` are derived from them.
 
 use crate::answer::Failure;
@@ -24,7 +24,8 @@ pub struct Stats {
     pub revision: u64,
     /// The newest token.
     pub last_token: Token,
-    /// The highest token that storage or a token floor is known to have; 0 if none is known.
+    /// The highest token that is known to exist outside this cluster, from the settings or from a
+    /// recent fence check; 0 if none is known.
     pub outside_token: u64,
     /// The oldest revision that a watcher can still read.
     pub oldest_change: Option<u64>,
@@ -35,7 +36,8 @@ pub struct Stats {
     pub storage_full: bool,
     /// Whether the disk has too little free space to set that whole reserve aside.
     pub reserve_incomplete: bool,
-    /// For how long a grant pause refuses all grants, in milliseconds.
+    /// For how many more milliseconds all grants are refused, after a restore or a loss of log
+    /// entries; 0 without such a *grant pause*.
     pub pause_ms: u64,
     /// The signs of a wall clock that is or was wrong.
     pub clock: ClockSigns,
@@ -62,8 +64,9 @@ pub struct ClockSigns {
     pub records_ahead_ms: u64,
     /// By how many milliseconds the cluster's clock was set back, if that was within the last day.
     pub set_back_ms: Option<u64>,
-    /// The token floor to use when an earlier backup is restored, if the automatic one may be too
-    /// low. That happens if the tokens have jumped while the clock was far ahead.
+    /// The `--token-floor`, a number that all new tokens exceed, with which to restore an earlier
+    /// backup. It is set if `auto` may be too low. That happens if a start has raised the token
+    /// counter by the time on a clock that was far ahead.
     pub floor_for_backups: Option<InterimFloor>,
 }
 

@@ -2,7 +2,8 @@
 //! have the same scope, and each team may use only a part of every limit.
 //!
 //! This crate knows nothing of credentials, so access control tells it the teams. The refusals at
-//! all quotas are recorded here, including those that the HTTP layer keeps.
+//! all quotas are recorded here, including the quotas that the HTTP layer enforces, such as the one
+//! on connections.
 
 use crate::answer::{Failure, OverQuota};
 use crate::node::Node;

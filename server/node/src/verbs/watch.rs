@@ -89,7 +89,8 @@ impl Watch {
         self.gap.map_or(self.at(), |(from, _)| from)
     }
 
-    /// The revision after which the next changes start.
+    /// The revision after which the next changes start. Unlike [`Watch::position`], it lies beyond
+    /// a gap that has not been reported yet.
     #[must_use]
     pub fn at(&self) -> u64 {
         self.idle.as_ref().map_or(self.at, |idle| idle.skipped_to().max(self.at))

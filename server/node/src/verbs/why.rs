@@ -30,8 +30,9 @@ pub struct WhyStatus {
     /// The predicted rest of the client's wait. If it does not wait, the predicted wait of a new
     /// exclusive request.
     pub prediction: Option<leasehold_gate::Prediction>,
-    /// The number of holders in the resource's domain, and their limit. `None` unless the domain
-    /// has a hold target, which sets that limit, and the caller may see the whole domain.
+    /// The number of holders in the resource's domain, and their limit. `None` if the caller may
+    /// not see the whole domain, or if the domain has no *hold target*, the longest useful hold
+    /// time from which that limit is derived.
     pub domain_holders: Option<leasehold_gate::HolderStatus>,
 }
 

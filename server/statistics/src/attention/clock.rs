@@ -65,8 +65,9 @@ fn was_set_back(by_ms: u64) -> Concern<'static> {
     Concern::new(Severity::Warning, "stamps_ahead", message, by_ms, 0)
 }
 
-/// A clock that was ahead may have made the tokens jump beyond the token floor that a restore of an
-/// earlier backup would choose by itself. Such a restore could issue tokens twice.
+/// The token counter jumps ahead at a start, by an amount that follows the clock. If the clock was
+/// ahead then, the tokens may be above the `--token-floor auto` at which a restore of an earlier
+/// backup would continue. Such a restore could issue tokens twice.
 fn backups_outrun(InterimFloor { floor, until_ms, .. }: InterimFloor) -> Concern<'static> {
     let message = format!(
         "If a leader started with its clock ahead, tokens have jumped further than `--token-floor \

@@ -20,16 +20,18 @@ pub(crate) struct Seen<'a> {
     pub(crate) storage_full: bool,
     /// Whether the disk is too full to reserve the space that releases may need.
     pub(crate) reserve_incomplete: bool,
-    /// How long the current grant pause lasts at most, or 0 without one.
+    /// For how long all grants are still refused at most, after a restore or a loss of log entries.
+    /// It is 0 without such a *grant pause*.
     pub(crate) pause_ms: u64,
     pub(crate) last_token: u64,
-    /// The highest token that storage or a token floor is known to have.
+    /// The highest token that is known to exist outside this cluster, for example in fenced
+    /// storage.
     pub(crate) outside_token: u64,
     /// Other members that do not answer.
     pub(crate) unreachable: &'a [u64],
     /// Other voters that answer and could not help to form a quorum, with the reason.
     pub(crate) unhealthy: &'a [(u64, &'static str)],
-    /// The id of a member as which a second process has connected, and that process's address.
+    /// The id of a member, and the address of a second process that claims to be that member.
     pub(crate) twin: Option<&'a (u64, String)>,
     pub(crate) panics: u64,
     pub(crate) oldest_waiter_ms: u64,
@@ -38,7 +40,8 @@ pub(crate) struct Seen<'a> {
     pub(crate) usage: &'a [Usage],
 }
 
-/// A bound is reported once this percentage of it is in use.
+/// A *bound*, a limit such as the number of grants, is reported once this percentage of it is in
+/// use.
 const NEAR: u64 = 80;
 
 /// A waiter is reported once it has waited longer than this. The Prometheus alert has the same
@@ -101,6 +104,7 @@ pub(crate) fn concerns(
 /// Concerns about whom that member can reach are left out too, because they say nothing about the
 /// cluster.
 pub(crate) fn add_remote<'a>(listed: &mut Vec<Concern<'a>>, node: u64, mut more: Vec<Concern<'a>>) {
+    // `Critical` sorts before `Warning`, so `<=` means at least as severe.
     let says = |old: &Concern<'_>, new: &Concern<'_>| {
         old.code == new.code
             && old.severity <= new.severity

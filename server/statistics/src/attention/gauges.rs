@@ -1,5 +1,5 @@
 //! Exports the concerns of `/v1/attention` (the problems that need an operator) and the usage of
-//! the bounds in `/v1/stats` as Prometheus gauges.
+//! the *bounds* in `/v1/stats` (limits such as the number of grants) as Prometheus gauges.
 //!
 //! Every concern has a series from the start, which is 0 until the concern is raised. So the lists
 //! below must have the code of every concern, and a debug assertion checks that.

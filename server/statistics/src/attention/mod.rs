@@ -2,7 +2,8 @@
 //!
 //! Each node computes its own concerns from its memory. The node that gets the request asks all
 //! members for theirs, and merges them. Once a second, each node also exports its own concerns to
-//! Prometheus, and notes them in the journal, so that they can be looked up later.
+//! Prometheus, and notes them in the journal (the stored events of the last week), so that they can
+//! be looked up later.
 //!
 //! A caller's *scope* is the locks that its credential covers. A *team* is a caller with a limited
 //! scope, and sees only some concerns.
@@ -28,7 +29,7 @@ use leasehold_wire::api;
 pub struct ServerFacts {
     /// The concerns about the server's bounds, about access control and about the policies.
     pub concerns: Vec<api::Concern<'static>>,
-    /// How much of the server's own bounds, such as the number of connections, is in use.
+    /// The usage of the server's own *bounds*, which are limits such as the number of connections.
     pub usage: Vec<Usage>,
     /// How many handlers have panicked.
     pub panics: u64,

@@ -34,6 +34,7 @@ const SHED_MIN: u64 = 100;
 /// Whether the streak is long enough and recent enough to be reported.
 pub(super) fn is_concern(trouble: Trouble, streak: &Streak, now_ms: u64) -> bool {
     let is_long = match trouble {
+        // For expiries, `STREAK_MIN` is enough.
         Trouble::Expired => true,
         Trouble::Denied | Trouble::Shed => streak.count >= BURST_MIN || streak.span_ms >= MINUTE_MS,
         Trouble::Held => streak.span_ms >= STUCK_MS,
@@ -158,8 +159,8 @@ fn always_shed(streak: &Streak) -> Concern<'static> {
     concern
 }
 
-/// The concern for a lock that keeps being refused, if its holder `grant` has had it for long, and
-/// is not expected to.
+/// The concern for a lock that keeps being refused. `None` if its oldest `grant` is younger than
+/// `STUCK_MS`, or if long holds are normal for this lock, as in a leader election.
 fn holder_stuck(streak: &Streak, grant: &OldestGrant) -> Option<Concern<'static>> {
     if grant.is_long_by_design || grant.held_ms < STUCK_MS {
         return None;

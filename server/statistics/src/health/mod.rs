@@ -4,11 +4,11 @@
 //! The leader sees every grant and every refusal, so it counts the *streaks*: the failures in a row
 //! that no success has interrupted. A long streak becomes a concern in `leasehold attention`. The
 //! streaks are not in the Raft log. The leader sends a copy, the [`Handover`], to the other members
-//! every few seconds, so that the next leader can continue them. The monitors that detect slow
-//! holders are copied in the same way.
+//! every few seconds, so that the next leader can continue them. The *monitors*, which learn the
+//! usual hold time of each domain to detect slow holders, are copied in the same way.
 //!
-//! The lists of `/v1/health` are added up from the journal's refusals instead, and the leader adds
-//! what only it knows.
+//! The lists of `/v1/health` are added up from the journal's refusals instead. The leader adds the
+//! longest holders and the domains whose acquires are all *shed* (refused because of load).
 
 mod concerns;
 mod lists;
@@ -112,8 +112,9 @@ impl Health {
     /// Counts the expiry of a grant that was `held` for this long.
     pub(super) fn expired(&self, resource: &ResourceName, client: &ClientId, held: Duration) {
         // One crash makes many grants expire, which must count as one failure. So an expiry counts
-        // only if its grant began after the previous expiry. We require only 90 % of the hold time
-        // to have passed, so that a waiter that got the lock through that very expiry counts.
+        // only if its grant began after the previous expiry. A waiter that got the lock through
+        // that very expiry is right at the border, and should count. So the previous expiry need
+        // only be 90 % of `held` ago.
         let apart_ms = held.as_millis() as u64 / 10 * 9;
         let event = Event { resource, client, binding: None, apart_ms };
         self.streaks.count(Trouble::Expired, &event, self.now_ms());

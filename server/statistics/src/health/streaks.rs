@@ -77,7 +77,8 @@ pub(super) struct Event<'a> {
     pub(super) resource: &'a ResourceName,
     pub(super) client: &'a ClientId,
     pub(super) binding: Option<&'a str>,
-    /// If a streak's last event is less than this long ago, this event is not counted in it.
+    /// If a streak's last event is less than this long ago, this event is not counted in it. So the
+    /// many expiries of one crash count as one failure. It is 0 for a refusal.
     pub(super) apart_ms: u64,
 }
 

@@ -15,15 +15,15 @@ use crate::keys::key;
 use leasehold_util::name_form::hash_form;
 use std::collections::{HashMap, HashSet};
 
-/// Extra room in [`Others`] for domains whose name differs from the known ones in more than numbers
-/// and ids. Without it, a flood of domains such as `job-1` and `job-2` would leave `payments` no
-/// count of its own.
+/// Extra room in [`Others`] for domains with a new *form*, which is a name without its numbers and
+/// ids. Without it, a flood of domains such as `job-1` and `job-2` would leave `payments` no count
+/// of its own.
 const DISTINCT_SPARE: usize = 8;
 /// The most entries that [`Others`] adds for spells that follow a calm.
 pub(super) const SPELLS_MAX: usize = 32;
 
-/// Counts the events of jobs that have more events than examples are kept. There is one entry for
-/// each cause (see `Entry::cause`), job and spell.
+/// Counts the events of the jobs that have too many to keep each with its names. There is one entry
+/// for each cause (see `Entry::cause`), job and spell.
 pub(super) struct Floods {
     pub(super) entries: Vec<Entry>,
     /// The indexes in `entries`, by a hash of the cause and the job.

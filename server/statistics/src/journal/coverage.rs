@@ -21,10 +21,10 @@ use std::ops::Range;
 /// The most spans that are kept. A node that crashes in a loop adds two spans each time, and the
 /// whole coverage must fit into one message to the other members.
 const SPANS_MAX: usize = 4_096;
-/// A follower notices within this time that its leader has gone. So a shorter time in which it
-/// followed a leader that has no record is not reported as a gap.
+/// A follower notices within this time that its leader has gone. So its record may name a leader
+/// for this long after the leader's own record ends. That is not reported as a gap.
 const FOLLOWS_ON_MS: u64 = 10_000;
-/// The time allowed for sealing and saving a segment after its end. The node goes on serving
+/// The time allowed for closing and saving a segment after its end. The node goes on serving
 /// meanwhile, so a crash can come this long after the unsaved segment was due.
 const SAVING_MS: u64 = 3_000;
 /// The shortest outage that is reported. A node samples its role once a second, so a shorter time
@@ -63,8 +63,9 @@ pub(crate) struct Span {
     pub(crate) role: Role,
     /// `None` if the run goes on, or has crashed.
     pub(crate) end: Option<End>,
-    /// When the run's next segment was due. It is encoded separately, after the row or the file's
-    /// table of contents, because release 0.7.0 ignores trailing bytes but not a new field.
+    /// How soon the run's next segment was due, which dates a crash. It is encoded separately,
+    /// after the row or the file's table of contents, because release 0.7.0 ignores trailing bytes
+    /// but not a new field.
     #[serde(skip)]
     pub(crate) pace: Pace,
 }

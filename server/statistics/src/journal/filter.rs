@@ -79,7 +79,8 @@ impl Filter {
         !self.has_name() && self.domain.is_none()
     }
 
-    /// Reads the entries in the period of `grid` that match this filter and are of a `wanted` kind.
+    /// Reads the entries that match this filter and whose kind passes `wanted`. `grid` gives the
+    /// period, and the length of rows (the *tier*) that suits it.
     ///
     /// With `is_detailed`, rows of two hours are read only where the shorter rows have been
     /// deleted. That is slower, but the shorter rows list each attempt of a job.
@@ -113,6 +114,7 @@ impl Filter {
         };
         // Rows of two hours are read for `middle_ms`, and shorter rows for the rest of the period.
         let long_ms = Tier::TwoHours.step_ms();
+        // The rows of a quarter of an hour have been deleted before this time.
         let quarters_from_ms = view.contents.floors_ms[Tier::Quarter.index()];
         let middle_ms = match (grid.tier, is_detailed) {
             (Tier::Minute, _) | (Tier::Quarter, true) => 0..0,

@@ -74,7 +74,7 @@ impl Room {
 /// the entry's cause.
 #[derive(Clone, Copy)]
 struct Groups {
-    /// The repeats of one event within one spell.
+    /// The repeats of one event (the same cause and names) within one spell.
     subject: u64,
     resource: u64,
     client: u64,

@@ -135,6 +135,8 @@ fn outages(coverage: &Coverage, grid: &Grid, round: &Round) -> Vec<JournalEntry>
     let members = round.nodes.len() + round.missing_nodes.len();
     let may_be_cut_off = 2 * round.missing_nodes.iter().filter(may_run).count() > members;
     let entry = |time: &Range<u64>| {
+        // A *draft* is the unfinished record of a member that has just answered, and ends at the
+        // present. So an outage that reaches its end is not over.
         let goes_on = round.drafts.iter().any(|draft| draft.span.to_ms <= time.end);
         let mut outage = lasting(JournalKind::Outage, time);
         outage.reason = (goes_on && may_be_cut_off).then(|| "unconfirmed".to_owned());

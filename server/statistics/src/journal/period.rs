@@ -43,7 +43,7 @@ pub struct Forgotten {
 /// segments go straight into the store, so they are not in here.
 #[derive(Clone, Default)]
 pub(crate) struct Round {
-    /// A copy of the segment that each member is still recording into.
+    /// A *draft* from each member: a copy of the segment that it is still recording into.
     pub(crate) drafts: Vec<Segment>,
     /// The members that have answered.
     pub(crate) nodes: Vec<u64>,

@@ -70,8 +70,9 @@ pub(crate) struct Row<'a> {
     pub(crate) others_in: Vec<Option<String>>,
     pub(crate) entry_bytes: &'a [u8],
     figure_bytes: &'a [u8],
-    /// The bytes after the row: the verdicts since release 0.7.0, and then the pace of the span
-    /// since 0.8.0. They are empty in a row of an earlier release.
+    /// The bytes after the row: the counts of the policies' verdicts (added in release 0.7.0), and
+    /// then the *pace*, which says when the node's next segment was due (added in 0.8.0). They are
+    /// empty in a row of an earlier release.
     #[serde(skip)]
     later_bytes: &'a [u8],
 }

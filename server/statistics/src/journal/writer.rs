@@ -87,6 +87,7 @@ impl Writer {
         self.store.saved(&contents);
         self.store.mark_unsaved_time();
         self.contents = Some(contents);
+        // Have the room measured again before the next write.
         self.room = 0;
     }
 

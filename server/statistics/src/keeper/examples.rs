@@ -1,5 +1,6 @@
-//! Builds two lists from the journal's entries: the recent refusals of `/v1/refusals`, and the
-//! grants of `/v1/stale-holders`, which are grants that a client has used after their end.
+//! Builds two lists from the entries of the journal (the stored events of the last week): the
+//! recent refusals of `/v1/refusals`, and the grants of `/v1/stale-holders`, which are grants that
+//! a client has used after their end.
 
 use crate::journal::entry::{Entry, Kind};
 use crate::journal::filter::{Filter, Found};
@@ -100,7 +101,9 @@ pub(crate) fn stale_holders(
     answer.missing_nodes.clone_from(&round.missing_nodes);
     let chosen = choose(grants.values().map(|(sum, _)| sum.clone()).collect(), filter.limit);
     answer.items.extend(chosen.iter().filter_map(|sum| Some(grants.remove(&sum.token?)?.1)));
-    // `started_nodes` tells the reader whose record lacks a part of the period.
+    // `started_nodes` lists the nodes whose record lacks a part of the period, because it began
+    // later or they crashed as leader. If that part belongs to no particular node, all nodes that
+    // have answered are listed.
     answer.started_nodes.extend(grid.gaps.iter().filter(|gap| gap.leader).filter_map(|it| it.node));
     let is_unrecorded =
         from_ms < grid.kept_since_ms || grid.gaps.iter().any(|gap| gap.node.is_none());

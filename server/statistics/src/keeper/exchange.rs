@@ -59,7 +59,8 @@ impl Shared {
             Message::Offer(bytes) => {
                 let segment = Segment::received(bytes)?;
                 // A follower counts only the requests that it refuses, so it may look idle in a
-                // busy cluster. It keeps its segments short for as long as the leader does.
+                // busy cluster. A busy node seals every 5 s instead of every minute, and `note_use`
+                // makes this node do so for as long as the leader does.
                 let Span { role, pace, run, .. } = segment.span;
                 if role == Role::Leader && pace == Pace::Busy && run.node != self.id {
                     self.recorder.note_use();

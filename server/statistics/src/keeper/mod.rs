@@ -141,7 +141,8 @@ impl Keeper {
             .read(period, move |view, grid, round| Merged::of_rows(view, grid, round, &selected))
             .await?;
         // If the journal is only minutes old, the short steps cover all of it, so they are used for
-        // a longer period too.
+        // a longer period too. `short_step_ms` and `Question::new` return `None` for a window that
+        // is too long for short steps.
         let kept_ms =
             merged.grid.to_ms.saturating_sub(merged.grid.kept_since_ms).max(Window::MIN_MS);
         if let Period::Last(asked_ms) = period

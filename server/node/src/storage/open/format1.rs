@@ -28,6 +28,7 @@ fn convert(db: &Database) -> Result<Image, AnyError> {
     if let Some(node) = meta.get("node")? {
         image.add(Record::Node(u64::from_be_bytes(node.value().try_into()?)))?;
     }
+    // This key is present once the node has seen itself in the membership of its cluster.
     if meta.get("member")?.is_some() {
         image.add(Record::Member)?;
     }

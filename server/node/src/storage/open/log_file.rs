@@ -23,8 +23,8 @@ pub(crate) fn read(dir: &Path, format: Format) -> Result<Found, OpenError> {
     found.map_err(|cause| probe::refused(&path, "the Raft log (WAL) is damaged", cause))
 }
 
-/// Refuses a log that has commands of a higher version than `knows`, the highest that this release
-/// can apply.
+/// Refuses a log that has commands of a higher version than this release can apply. `knows` is the
+/// highest version that it can.
 pub(crate) fn check_command_version(
     dir: &Path,
     found: &Found,
@@ -45,6 +45,7 @@ pub(crate) fn check_command_version(
 pub(super) fn migrate(dir: &Path, format: Format, mut found: Found) -> Result<Found, OpenError> {
     let old = dir.join(Format::First.log_file());
     if format == Format::First {
+        // `found` is a converted copy of the log in memory. Free it before `convert` makes another.
         drop(found);
         found = convert(dir, &old).map_err(|cause| {
             let doing = "could not migrate to data format 2, which needs room for a copy of this \

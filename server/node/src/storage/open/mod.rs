@@ -60,10 +60,11 @@ pub(crate) struct Setup {
     /// The node's id. With [`NodeConfig::AUTO_ID`], the id in the log is used, or else a random
     /// one.
     pub(crate) node: u64,
-    /// The highest command version that this release knows. Files that need a higher one are
-    /// refused.
+    /// The highest command version (format of log entries) that this release knows. Files that need
+    /// a higher one are refused.
     pub(crate) commands: u16,
-    /// The setting `--command-version-max`.
+    /// The setting `--command-version-max`, which keeps the cluster's command version from rising
+    /// above it.
     pub(crate) command_version_max: Option<u16>,
     /// The limits for a new, empty lock table. A table from a snapshot has its own limits.
     pub(crate) seed: Limits,
@@ -76,8 +77,11 @@ pub(crate) struct Setup {
     /// How many audit records the history keeps.
     pub(crate) keep_audits: u64,
     pub(crate) history_budget: Option<history::BudgetSetup>,
+    /// Finds the policy bindings that read the previous grant of a lock, so that the history keeps
+    /// that record.
     pub(crate) find_readers: FindReaders,
-    /// The number of log entries between two digests of the state. 0 turns digests off.
+    /// The number of log entries between two digests, the hashes of the lock table that the nodes
+    /// compare. 0 turns digests off.
     pub(crate) digest_every: u64,
 }
 
@@ -119,12 +123,14 @@ impl Sizes {
 #[derive(Clone)]
 pub(crate) struct Opened {
     pub(crate) node: u64,
+    /// A random id that was created with the log. A node that has lost its log gets a new one.
     pub(crate) incarnation: u128,
     pub(crate) log: LogStore,
     pub(crate) watermark: Arc<Watermark>,
     pub(crate) machine: StateMachine,
     pub(crate) shared: Arc<Shared>,
     pub(crate) history: History,
+    /// The writes to the two redb files that wait in memory while the disk is full.
     pub(crate) backlog: Backlog,
     /// The lock on the data directory. It is the last field, so it is released only after the
     /// others have been dropped.

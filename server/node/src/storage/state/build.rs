@@ -36,8 +36,9 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
             last_membership: self.position.membership.clone(),
         };
         let building = crate::runtime::blocking(move || {
-            // Flush the history before the snapshot becomes valid (S2). The log may be purged after
-            // that, and unwritten records could then not be rebuilt after a crash.
+            // Flush the history before the snapshot becomes valid (invariant S2 of the parent
+            // module). The log may be purged after that, and unwritten records could then not be
+            // rebuilt after a crash.
             let upto = meta.last_log_id.map_or(0, |id| id.index);
             write(&frozen, meta, &slots, || history.flush(upto))?;
             slots.current()
@@ -69,6 +70,7 @@ fn write(
     let totals = || {
         let cutter = cutter.borrow();
         let (rows, bytes, digest) = (cutter.count, cutter.bytes, frozen.digest());
+        // `SlotStore::write` counts the chunks itself, and ignores this 0.
         Totals { chunks: 0, rows, bytes, digest, command_version: frozen.command_version() }
     };
     slots.write(meta, || Ok(cutter.borrow_mut().next()), totals, flush_history)

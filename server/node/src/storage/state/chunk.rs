@@ -1,4 +1,5 @@
-//! Rows as a byte stream, cut into chunks that are checked one by one.
+//! Encodes the *rows* of a snapshot, which are the records of the lock table, as a byte stream. The
+//! stream is cut into *chunks*, which are stored, sent and verified one by one.
 //!
 //! A row is stored as its length (four bytes, little-endian) and its postcard encoding. A chunk is
 //! a version byte, the CRC-32 of its payload, and as that payload the next piece of the stream. A
@@ -63,6 +64,7 @@ impl<I: Iterator<Item = Row>> Iterator for Cutter<I> {
     }
 }
 
+/// Makes a chunk of `piece`, by putting the version byte and the checksum in front of it.
 pub(super) fn seal(piece: &[u8]) -> Vec<u8> {
     let mut chunk = Vec::with_capacity(HEAD_BYTES + piece.len());
     chunk.push(ROW.version);

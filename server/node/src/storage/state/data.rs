@@ -78,7 +78,8 @@ impl SnapshotData {
         self.history.as_ref()
     }
 
-    /// Reads the first row, which holds the counters. Blocks the calling thread.
+    /// Reads the snapshot's first row, which holds the counters of the lock table, such as its last
+    /// token. Blocks the calling thread.
     pub(crate) fn head(&self) -> Result<Head, SnapshotError> {
         let mut rows = Rows { data: self, joiner: Joiner::default(), next: 0 };
         match rows.advance()? {

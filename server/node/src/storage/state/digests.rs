@@ -42,8 +42,9 @@ impl Digests {
     /// Starts computing a digest if `index` is a multiple of the interval. It is called after every
     /// entry, under the table's lock.
     ///
-    /// To keep that lock short, this only freezes the table, and another thread computes the
-    /// digest. A digest is skipped if the previous one is still being computed.
+    /// To keep that lock short, this only takes a copy-on-write copy of the table (`freeze`), and
+    /// another thread computes the digest. A digest is skipped if the previous one is still being
+    /// computed.
     pub(crate) fn applied(self: &Arc<Self>, index: u64, table: &LockTable) {
         if self.every == 0 || !index.is_multiple_of(self.every) {
             return;

@@ -1,7 +1,8 @@
 //! Spools an incoming snapshot to a file until it is complete.
 //!
 //! The file is anonymous, so no crash leaves it behind. Each chunk is verified on arrival, before
-//! openraft sees the snapshot. The totals are verified when the table is rebuilt.
+//! openraft sees the snapshot. The *totals*, which are the counts, the size and the hash that the
+//! sender has announced, are verified when the lock table is rebuilt from the chunks.
 
 use super::chunk;
 use super::data::{SnapshotData, SnapshotError, Totals};

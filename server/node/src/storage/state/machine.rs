@@ -75,9 +75,12 @@ impl StateMachine {
         if items.len() > INLINE_MAX || !self.shared.table.is_free_within(SHORT_READ) {
             inline::leave().await;
         }
+        // Wait while the history has too many unwritten records. Do so before locking the table, so
+        // that a slow disk does not block its readers.
         self.history.room().await;
         let mut responders = Vec::with_capacity(items.len());
         {
+            // Stops the node if applying panics, because the table may then be half changed.
             let _sentinel = Sentinel { fatal: self.fatal.clone(), file: FILE };
             let mut table = self.shared.table.write();
             for (entry, responder) in items {
@@ -118,6 +121,8 @@ impl StateMachine {
         let history_max = table.limits().history_max;
         let catalog_version = table.catalog().version();
         let applied = table.apply(Header { term, at_ms: batch.at_ms }, &batch.commands);
+        // Each domain with settings, and some policy bindings, *claim* a share of the history that
+        // other traffic cannot push out. Update these claims if either may have changed.
         let changes_domain =
             applied.events.iter().any(|it| matches!(it.kind, EventKind::DomainChanged { .. }));
         if changes_domain || table.catalog().version() != catalog_version {
@@ -128,6 +133,8 @@ impl StateMachine {
         if table.limits().history_max != history_max {
             self.history.keep_at_most(table.limits().history_max, id.index);
         }
+        // If the limit has risen, enforce the old one once more. A node that is catching up would
+        // otherwise keep records that the other nodes have deleted.
         if table.limits().history_max > history_max {
             self.history.finish_limit(history_max, id.index);
         }

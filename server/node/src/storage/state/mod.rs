@@ -70,11 +70,12 @@ pub(crate) struct Shared {
     /// (S1).
     position: Mutex<Position>,
     pub(crate) digests: Arc<Digests>,
-    /// A copy of the catalog in `table`, which readers can get and watch without locking the table.
-    /// It changes only under the table's write lock.
+    /// A copy of the catalog (the stored policies, bindings and credentials) in `table`. Readers
+    /// can get and watch it without locking the table. It changes only under the table's write
+    /// lock.
     pub(crate) catalog: watch::Sender<Catalog>,
     /// The term of the last batch of commands that this process has applied, or 0. Blank and
-    /// membership entries do not count.
+    /// membership entries do not count, because they do not set the table's time stamp.
     pub(crate) stamped_term: AtomicU64,
 }
 
@@ -99,7 +100,8 @@ impl Shared {
         }
     }
 
-    /// Publishes the calendar and the catalog of `table`, for readers that do not lock the table.
+    /// Publishes the catalog and the calendar of `table`, for readers that do not lock the table.
+    /// The calendar converts the time stamps of records into wall-clock dates.
     fn publish(&self, table: &LockTable) {
         dates::publish(table);
         let published = self.catalog.borrow().version();

@@ -71,8 +71,9 @@ pub(crate) fn head(db: &impl ReadableDatabase) -> Result<Option<SlotHead>, State
     Ok(Some(head))
 }
 
-/// Like [`load`], but first checks that this release can read the snapshot. If the snapshot's
-/// command version is higher than `knows`, returns that version as the inner error.
+/// Like [`load`], but first checks that this release can read the snapshot. `knows` is the highest
+/// command version (format of log entries) that it supports. If the snapshot's version is higher,
+/// returns that version as the inner error.
 pub(crate) fn load_known(
     db: &impl ReadableDatabase,
     knows: u16,
@@ -133,7 +134,8 @@ impl SlotStore {
         Self { db, active: Mutex::new(active), writing: Mutex::new(()), backlog, fatal }
     }
 
-    /// Sets the backlog for which a snapshot must wait before it becomes valid.
+    /// Sets the *backlog*, the queue of writes that wait in memory while the disk is full. A
+    /// snapshot becomes valid only after the queued writes have reached the disk.
     ///
     /// This is required if the snapshot file or the history was opened through a backlog, because
     /// their commits may then be only in memory.

@@ -1,4 +1,6 @@
-//! A frame holds the bytes of one commit. Integers are little-endian.
+//! A *frame* is the unit in which the write-ahead log is written, and holds the bytes of one
+//! commit. Its *position* is its byte offset in the endless stream of all frames. Integers are
+//! little-endian.
 //!
 //! ```text
 //! tag     u64   the frame's position, xor the salt of the file
@@ -42,6 +44,7 @@ impl Frame {
         &self.bytes[HEAD_BYTES..self.bytes.len() - self.padding]
     }
 
+    /// Fills in the head for the position `at`, pads the frame, and returns its bytes.
     pub(super) fn seal(&mut self, at: u64, salt: u64) -> io::Result<&[u8]> {
         let length = u32::try_from(self.body().len()).map_err(io::Error::other)?;
         self.bytes[..8].copy_from_slice(&tag(at, salt));
@@ -53,7 +56,7 @@ impl Frame {
         Ok(&self.bytes)
     }
 
-    /// Appends the end mark `mark` to the sealed frame, and returns all the bytes to write.
+    /// Appends the end mark `mark` to the frame after `seal`, and returns all the bytes to write.
     pub(super) fn ending_in(&mut self, mark: [u8; ALIGN]) -> &[u8] {
         self.padding += ALIGN;
         self.bytes.extend_from_slice(&mark);

@@ -18,13 +18,14 @@ const COPY_BYTES: u64 = RING_OFFSET / 2;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Header {
-    /// A random number that is mixed into the tag of every frame, so that a client cannot send
-    /// bytes that look like a tag.
+    /// A random number that is mixed into the *tag*, the first 8 bytes of every frame, so that a
+    /// client cannot send bytes that look like a tag.
     pub(super) salt: u64,
     /// All frames before this position are durable.
     pub(super) end: u64,
     pub(super) ring: Ring,
-    /// What the caller of the last checkpoint gave as its summary of the freed frames.
+    /// The caller's summary of the frames that are gone. It is given at a *checkpoint*, which frees
+    /// the oldest frames, and is handed back at a restart.
     pub(super) note: Vec<u8>,
 }
 

@@ -2,7 +2,7 @@
 //!
 //! The file has two copies of a `header`, followed by a `ring` that holds a stream of `frame`s. A
 //! *position* is a byte count in that stream. Positions only rise, while the space in the file is
-//! reused.
+//! reused. A frame begins with a *tag*, 8 bytes that are derived from its position.
 //!
 //! Invariants:
 //!
@@ -14,16 +14,18 @@
 //!   power cut never destroys both.
 //! - **W4** After a failed write or sync, nothing is written, because the content of the file is
 //!   unknown.
-//! - **W5** An end mark follows the last frame. The next frame's tag overwrites that mark, and is
-//!   written after the rest of the frame. So a log that ends in the mark has lost no synced frame,
-//!   and a killed process always leaves such a log.
+//! - **W5** An *end mark* of 8 bytes follows the last frame. The next frame's tag overwrites that
+//!   mark, and is written after the rest of the frame. So a log that ends in the mark has lost no
+//!   synced frame, and a killed process always leaves such a log.
 //!
 //! Frames share sectors. So a power cut during a write must not harm the bytes of a sector that the
 //! write did not change.
 //!
-//! The header is rewritten only at start and stop, when the ring grows, and when a purge frees a
-//! part of it. A rewrite takes up to three syncs, for which it uses the syncs of the next commits.
-//! A commit waits for extra syncs only if two rewrites overlap, or if its frame does not fit.
+//! The header is rewritten only at start and stop, when the ring grows, and at a *checkpoint*,
+//! which frees the oldest frames after Raft has purged their entries. The header then keeps a
+//! *note*, the caller's summary of those frames. A rewrite takes up to three syncs, for which it
+//! uses the syncs of the next commits. A commit waits for extra syncs only if two rewrites overlap,
+//! or if its frame does not fit.
 //!
 //! Now and then a commit also fills new space ahead with zeros, so that later syncs write no
 //! metadata of the file. The ring's spare space is the reserve for a full disk. The crate

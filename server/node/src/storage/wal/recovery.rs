@@ -18,6 +18,7 @@ const WINDOW_BYTES: usize = 256 << 10;
 /// A log whose header has been read, and whose frames are to be read next.
 pub(crate) struct Replay {
     wal: Wal,
+    /// The bytes that have been read ahead, from the position `window_at` on.
     window: Vec<u8>,
     window_at: u64,
     /// The position after the last frame that has been read.
@@ -55,7 +56,7 @@ impl Replay {
         Ok(Self { wal, window: Vec::new(), window_at: 0, at, synced })
     }
 
-    /// The summary of the freed frames, as stored by the last checkpoint.
+    /// The caller's summary of the frames that it has freed, as stored in the header.
     pub(crate) fn note(&self) -> &[u8] {
         &self.wal.header.note
     }

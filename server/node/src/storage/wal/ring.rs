@@ -54,6 +54,7 @@ impl Ring {
         self.push(from..from + bytes.next_multiple_of(STEP_MIN).max(self.step()));
     }
 
+    /// Frees the positions before `start`, by moving their space to the end of the ring.
     pub(super) fn free_before(&mut self, start: u64) {
         let old = std::mem::replace(self, Self { start, extents: Vec::new() });
         let extents = old.locate(start..old.limit()).chain(old.locate(old.start..start));
