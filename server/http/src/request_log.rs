@@ -112,6 +112,7 @@ impl Spans {
         if exported {
             context.span = trace_context::span_id();
         }
+        // Health probes and scrapes of the metrics (`is_ops`) are neither logged nor traced.
         let record = ((exported || self.log) && !route.is_some_and(Route::is_ops)).then(|| {
             let cut = |text: &str| text[..text.floor_char_boundary(TEXT_BYTES_MAX)].to_owned();
             let state: Vec<_> =
@@ -142,7 +143,8 @@ impl Span<'_> {
     pub(crate) fn describe(&mut self, request: &Request<'_>) {
         let Some(record) = &mut self.record else { return };
         if request.call.shares_answer {
-            // An operation of an independent batch is recorded under the path of its own route.
+            // This is one operation of a batch whose operations are served separately. Record it
+            // under the path of its own route, not that of the batch.
             record.path = request.route.path.to_owned();
         }
         let query = Query::<Names>::from_query(head::query(request.head));

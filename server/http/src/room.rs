@@ -52,6 +52,7 @@ impl Room {
     /// this node has no room. The body is parsed only if room is short, so that normally it costs
     /// nothing.
     pub(crate) fn admit(&self, request: &Request<'_>) -> Result<Option<Acquiring<'_>>, ApiError> {
+        // Of the routes that grant locks, leave out the batch (`ClassByContent`).
         let may_wait = request.route.is(Mark::Grants) && !request.route.is(Mark::ClassByContent);
         if !may_wait {
             return Ok(None);
@@ -81,6 +82,7 @@ impl Room {
                 let is_crowded = self.connections.get() as usize > self.waiters_max;
                 !is_crowded && !self.is_memory_short()
             }
+            // At the worst level of memory, keep only the connections of probes and metrics.
             _ => route.is_ops() || self.node.memory_level() < MemoryLevel::Exhausted,
         }
     }

@@ -48,8 +48,9 @@ pub struct Settings {
     pub stuck_after: Duration,
     /// The maximum number of open watch streams on this node.
     pub watch_streams_max: usize,
-    /// The percentage of each shared limit that is reserved for the teams, in equal parts. A team
-    /// is all callers with the same scope. 0 turns the quotas off.
+    /// The percentage of each shared limit, such as `connections_max`, that is split equally among
+    /// the teams, so that no other team can take that part. A team is all callers whose credentials
+    /// are limited to the same resources. 0 turns the quotas off.
     pub team_reserve_percent: u32,
     /// How long a connection may be idle between requests.
     pub idle_timeout: Duration,
@@ -58,13 +59,15 @@ pub struct Settings {
     pub linger: Duration,
     /// The proxies whose `X-Forwarded-For` header is trusted to name the client's address.
     pub trusted_proxies: Vec<ipnet::IpNet>,
-    /// Whether policies of the large tier are accepted and run.
+    /// Whether large policies, with a Wasm file of up to 32 MiB instead of 1 MiB, are accepted and
+    /// run.
     pub large_policies: bool,
     /// Where the compiled code of large policies is kept.
     pub policy_cache_dir: Option<PathBuf>,
     /// The maximum size of the cache in `policy_cache_dir`. 0 turns the cache off.
     pub policy_cache_max_bytes: u64,
-    /// How many recent requests are recorded for back-tests of policies.
+    /// How many recent requests are recorded for *back-tests*, which run a policy on past requests
+    /// to show what it would have decided.
     pub policy_recording_max: usize,
     /// What is removed from the requests that are recorded for back-tests.
     pub policy_redact: Redaction,

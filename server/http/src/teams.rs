@@ -31,8 +31,9 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// A team may write its reserve of audit records once in this period. The audit log has a fixed
-/// size, so without this limit one team could quickly push out the records of the others.
+/// In this period, a team may write as many audit records as its reserve of the audit log holds.
+/// The audit log has a fixed size, so without this limit one team could quickly push out the
+/// records of the others.
 const AUDIT_PERIOD: Duration = Duration::from_secs(30 * 24 * 3_600);
 /// The number of list requests in progress that the teams' quotas divide. Lists are served in
 /// order, so this limits how many of one team's lists can be ahead of another team's.
@@ -59,10 +60,15 @@ pub(crate) struct Teams {
     /// Requests in progress. `connections` alone would not do, because a request that waits for a
     /// lock occupies its connection before it has a response.
     requests: TeamQuota,
+    /// Requests in progress for a page of a list, or for another large response.
     lists: TeamQuota,
+    /// The bytes of large responses that clients have not read yet.
     answers: TeamQuota,
+    /// The dashboard's page loads in progress.
     pages: TeamQuota,
+    /// The dashboard's form submissions in progress.
     actions: TeamQuota,
+    /// The dashboard's CSV downloads in progress.
     exports: TeamQuota,
 }
 

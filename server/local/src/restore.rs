@@ -4,7 +4,8 @@
 //!
 //! The old cluster may have made grants that the data does not include, so the user must choose two
 //! things. The *token floor* is a number that all new fencing tokens exceed, so that none is issued
-//! twice. The *grant pause* (`--wait`) lets the unknown leases run out before anything is granted.
+//! twice. The *grant pause* (`--wait`) is a time after the start in which nothing is granted, so
+//! that the leases of those grants run out first.
 //!
 //! A restore writes its floor to a file beside the backup, the *note*, so that a second restore of
 //! the same backup can choose a higher one.

@@ -7,8 +7,8 @@
 //! - A grant *passes on* if it has not reached its client: the leader ends it, and the next waiter
 //!   gets the lock.
 //! - An operator *drains* a grant by forbidding its renewal, so that it ends at its deadline.
-//! - A *team* is all callers whose credentials have the same scope. Each team has a quota of every
-//!   *bound*, which is a limit such as the number of grants.
+//! - A *team* is all callers whose credentials are limited to the same resources. Each team has a
+//!   quota of every *bound*, which is a limit such as the number of grants.
 //! - The *catalog* is the replicated map that stores policies, bindings and credentials.
 //! - The *revision* is the sequence number of a change to the cluster's state.
 
@@ -42,8 +42,8 @@ pub struct Call {
     pub deadline: Option<Instant>,
     /// The team whose quota a new grant or lease counts against.
     pub team: Option<Team>,
-    /// Whether the call is one operation of an independent batch, whose operations share one HTTP
-    /// response.
+    /// Whether the call is one operation of an *independent batch*, whose operations are served
+    /// separately but share one HTTP response.
     ///
     /// Such a call must not delay that response, so it fails with [`Failure::ContinueAlone`] where
     /// it would have to wait. If it gets a grant, the caller must call [`Granted::hand_out`].

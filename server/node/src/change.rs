@@ -22,7 +22,7 @@ pub struct Change {
     /// The sequence number of the change.
     #[serde(skip)]
     pub revision: u64,
-    /// When it happened, by the proposer's wall clock.
+    /// When it happened, by the wall clock of the *proposer*, the leader that put it into the log.
     pub at_ms: u64,
     /// What changed.
     pub kind: ChangeKind,
@@ -44,7 +44,8 @@ pub enum ChangeKind {
         /// The new TTL, in milliseconds.
         ttl_ms: u64,
     },
-    /// A lease has too many grants and waiters to end at once, and one step of its end is done.
+    /// A lease that is ending has too many grants and waiters to drop at once, and one batch of
+    /// them is gone.
     LeaseEnding,
     /// A lease for many grants ended.
     LeaseEnded {
@@ -79,7 +80,8 @@ pub enum ChangeKind {
         grant: Named,
         /// The TTL of its lease, in milliseconds.
         ttl_ms: u64,
-        /// The verdicts of the policies. The codec stores them in the tail of a block.
+        /// The verdicts of the policies. serde skips them, because they were added to the format
+        /// later. `codec::history` stores them after each block of changes.
         #[serde(skip)]
         policies: Option<Arc<[PolicyVerdict]>>,
     },

@@ -1,9 +1,9 @@
 //! What the id of a cluster tells about its origin.
 //!
-//! Like a UUID, a cluster id has fields. These facts are in the id, and not in the catalog, for two
-//! reasons. A cluster may grant locks before it can write to the catalog. And nodes of every
-//! release already tell their cluster id to anybody who asks, both at their URL and at their peer
-//! address.
+//! Like a UUID, a cluster id has fields. These facts are in the id, and not in the catalog (the
+//! replicated store of policies and credentials), for two reasons. A cluster may grant locks before
+//! it can write to the catalog. And nodes of every release already tell their cluster id to anybody
+//! who asks, both at their URL and at their peer address.
 //!
 //! | bytes | hold |
 //! | --- | --- |
@@ -12,6 +12,10 @@
 //! | 8 | the generation: the number of those restores and recoveries |
 //! | 9–11 | the mark of the [`Founder`] |
 //! | 12–15 | the mark of a cluster that begins with the token jump on, or else random bits |
+//!
+//! A *mark* is a fixed value by which a field is recognised. The *founder* is the first cluster of
+//! a family. With the *token jump* on, fencing tokens leap ahead when the nodes may have restarted
+//! on old data.
 //!
 //! An id that an earlier release drew has random bits in bytes 9–11. Such a cluster counts as the
 //! first of its own family, with an unknown founder.

@@ -27,6 +27,7 @@ pub(crate) enum Asked {
 /// the lock. Some failures of such an acquire are routine, and are not counted as refusals.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct WaitKind {
+    /// Whether the acquire keeps its place in the queue after a timeout, for the next part.
     pub(crate) keep_place: bool,
     /// Whether the acquire is that of a candidate in a leader election.
     pub(crate) is_candidacy: bool,
@@ -111,7 +112,8 @@ impl Asked {
     /// Classifies a problem for the statistics. Returns `None` for these routine steps of a long
     /// wait, which are no refusals:
     ///
-    /// - One part of a wait with `keep_place` has timed out.
+    /// - One part of a wait with `keep_place` has timed out, unless a policy has cut the wait
+    ///   short.
     /// - The client itself has cancelled the wait.
     /// - A candidate in a leader election has found the lock's queue full.
     pub(crate) fn refused_by<'a>(&self, problem: &'a Problem<'a>) -> Option<Cause<'a>> {

@@ -80,7 +80,8 @@ pub(crate) fn is_proxied(head: &RequestHead) -> bool {
 }
 
 /// Reads the header `Idempotency-Key`, which is an alternative to `request_id` in the body. Quotes
-/// around the value are removed, unless the id `in_body` has the same quotes.
+/// around the value are removed, unless `in_body`, the id from the body, equals the value with its
+/// quotes. The quotes are then part of the id.
 pub(crate) fn idempotency_key<'h>(
     head: &'h RequestHead,
     in_body: Option<&str>,

@@ -70,8 +70,8 @@ pub(crate) fn in_head(
     }
     warnings.dedup();
     warnings.extend(in_query(route, head::query(head)));
-    // The only warning of a probe is about an unknown host name. It does not apply to a node that
-    // requires credentials, because such a node accepts every name.
+    // The only warning of a health probe is about an unknown host name. It does not apply to a node
+    // that requires credentials, because such a node accepts every name.
     if !(route.is_ops() && mode == leasehold_wire::api::AuthMode::Required) {
         warnings.extend(route.warning.and_then(|warning| warning(head, settings)));
     }

@@ -77,7 +77,8 @@ impl<'a> Request<'a> {
         Self { route, head, segments, body, caller, call, trace, via, asked }
     }
 
-    /// Turns one operation of this independent batch into a request to the operation's own route.
+    /// Turns one operation of this batch into a request to the operation's own route. This is for
+    /// an *independent* batch, whose operations are each served as if they had come alone.
     pub(crate) fn part(
         &self,
         route: &'static Route,
@@ -117,8 +118,9 @@ impl<'a> Request<'a> {
         self.segments.get(index).map_or("", String::as_str)
     }
 
-    /// The request's class, which is that of its route, except that a batch without an acquire
-    /// counts as a release. This may parse the body, so call it only where the result matters.
+    /// The request's class, which decides how it is treated under load. It is the class of the
+    /// route, except that a batch without an acquire counts as a release, and so goes first. This
+    /// may parse the body, so call it only where the result matters.
     pub(crate) fn class(&self) -> Class {
         let is_of_holder =
             |batch: Batch<'_>| batch.operations.iter().all(|it| it.op != Verb::Acquire);
@@ -161,6 +163,7 @@ pub(crate) const TIMEOUT_MS_MAX: u64 = 86_400_000;
 pub(crate) fn call(headers: &HeaderMap, received: Instant) -> Result<Call, Invalid> {
     let Some(value) = headers.get(head::TIMEOUT_MS) else { return Ok(Call::new(received, None)) };
     let ms = value.to_str().ok().filter(|text| text.len() <= 20).and_then(query::digits);
+    // A value that is not a number becomes 0, which `timeout` refuses.
     Ok(Call::new(received, Some(received + timeout(TIMEOUT, ms.unwrap_or(0))?)))
 }
 

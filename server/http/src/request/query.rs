@@ -85,7 +85,8 @@ impl Query {
         Err(wrong_value(name, text, &format!("one of {allowed}"), allowed))
     }
 
-    /// Whether the query asks for a stale read.
+    /// Whether the query asks for a *stale* read, which a node answers from its own state without
+    /// asking the leader.
     pub(crate) fn stale(&self) -> Result<bool, Invalid> {
         let words = [("linearizable", false), ("stale", true)];
         Ok(self.choice("consistency", &words)?.unwrap_or(false))

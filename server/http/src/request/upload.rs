@@ -36,6 +36,7 @@ pub(crate) async fn read(
     payload: &mut impl Chunks,
 ) -> Result<Bytes, ApiError> {
     let read = within_limits(settings, bounds, kind, headers, payload).await;
+    // After a 400 or 408 the body has broken off or stalled, so there is nothing to drain.
     let cut_off = |error: &ApiError| matches!(error.problem.status, 400 | 408);
     if read.as_ref().is_err_and(|error| !cut_off(error)) {
         // Many clients send their whole body before they read the response. If the connection were
@@ -52,6 +53,8 @@ async fn within_limits(
     headers: &HeaderMap,
     payload: &mut impl Chunks,
 ) -> Result<Bytes, ApiError> {
+    // `uploads` limits how many such bodies are in memory. `fields_max` is the room for a form's
+    // fields beside the file, and so is 0 for a bare file.
     let (uploads, fields_max) = match kind {
         Body::Form => {
             return body::read(headers, payload, FORM_MAX, settings.body_timeout).await;
@@ -63,6 +66,7 @@ async fn within_limits(
     let (size, size_max) = (body::announced(headers), tier.limits().upload_bytes);
     let mib = size.unwrap_or(size_max).min(size_max) >> 20;
     let within = settings.body_timeout + TIME_A_MIB * mib as u32;
+    // Take a place in `uploads`. `hold` ties it to the bytes, so it is freed only with them.
     let in_flight = uploads.take()?;
     match body::read(headers, payload, size_max + fields_max, within).await {
         Err(error) if error.problem.code == Code::TooLarge => {

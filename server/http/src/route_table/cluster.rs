@@ -1,9 +1,11 @@
-//! Declares the routes that show and change the cluster: its members, its leader, the grant pause
-//! and the token jump.
+//! Declares the routes that show and change the cluster: its members, its leader, the *grant pause*
+//! (no lock is granted while unknown ones may still be held), and the *token jump* (fencing tokens
+//! leap ahead when the nodes may have restarted on old data).
 //!
 //! The texts in a declaration appear in the OpenAPI document. A route's [`Class`] says how it is
 //! treated under load and at shutdown. The leader answers a route, unless `here()` leaves that to
-//! the node that is asked. [`Mark`] explains the other properties.
+//! the node that is asked. `revised()` documents whether the response has the header
+//! `Leasehold-Revision`. [`Mark`] explains the other properties.
 
 use crate::app::Row;
 use crate::handlers::{cluster, lift_hold};

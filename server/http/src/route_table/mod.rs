@@ -81,8 +81,8 @@ fn dashboard() -> [Row; 7] {
         page("GET /", Class::Read, Gives::Html, Body::None),
         page("GET /ui", Class::Read, Gives::Dashboard, Body::None),
         page("GET /ui/upload", Class::Read, Gives::Dashboard, Body::None),
-        // The exception is the upload form. Only a few uploads are read at a time, and a caller
-        // that may not upload must not be able to use up that limit.
+        // Unlike the other pages, the upload needs a permission of its own. Only a few uploads are
+        // read at a time, and a caller that may not upload must not be able to use up that limit.
         Row { route: Route { permission: Permission::Administer, ..upload.route }, ..upload },
         page("GET /ui/{page:.*}", Class::Read, Gives::Dashboard, Body::None),
         page("POST /ui/{page:.*}", Class::Release, Gives::Dashboard, Body::Form),

@@ -1,9 +1,11 @@
 //! Declares the routes that report on a period of time: the journal of events, latencies, refusals,
-//! the verdicts of policies, stale holders and admission control.
+//! the verdicts of policies, stale holders (clients that used a grant after its end) and admission
+//! control.
 //!
 //! The texts in a declaration appear in the OpenAPI document. A route's [`Class`] says how it is
 //! treated under load and at shutdown. The leader answers a route, unless `here()` leaves that to
-//! the node that is asked. `scoped()` admits callers whose credential is limited to some resources,
+//! the node that is asked. `revised()` documents whether the response has the header
+//! `Leasehold-Revision`. `scoped()` admits callers whose credential is limited to some resources,
 //! and obliges the handler to enforce that limit.
 
 use super::parameters::{client_id, domain, limit, name_part, query, resource, text, words};

@@ -1,8 +1,10 @@
-//! Declares the routes of policies, and of the bindings that apply them to resources.
+//! Declares the routes of policies, and of the bindings that apply them to resources. A policy is a
+//! Wasm program that decides whether a request for a lock is allowed.
 //!
 //! The texts in a declaration appear in the OpenAPI document. A route's [`Class`] says how it is
 //! treated under load and at shutdown. The leader answers a route, unless `here()` leaves that to
-//! the node that is asked. `scoped()` admits callers whose credential is limited to some resources,
+//! the node that is asked. `revised()` documents whether the response has the header
+//! `Leasehold-Revision`. `scoped()` admits callers whose credential is limited to some resources,
 //! and obliges the handler to enforce that limit. [`Mark`] explains the other properties.
 
 use super::parameters::{binary, cursor, if_match, if_none_match, limit, reason};
@@ -24,6 +26,7 @@ pub(super) fn rows() -> Vec<Row> {
             .with([version()])
             .fails(CALL)
     };
+    // A route that changes a binding. Unlike a change of a policy, it needs only an operator.
     let rebind = |line, name| {
         Route { permission: Permission::Operate, ..change(line, name, Class::Release) }
             .scoped()
@@ -31,6 +34,7 @@ pub(super) fn rows() -> Vec<Row> {
             .with([if_match()])
             .fails([(412, Code::PreconditionFailed), (428, Code::PreconditionRequired)])
     };
+    // A route that returns a binding, with its revision as the `ETag`.
     let tagged = |route: Route| {
         route.gives::<api::Binding>().header("ETag", true, "The revision of the binding.")
     };

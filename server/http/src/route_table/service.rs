@@ -3,7 +3,8 @@
 //!
 //! The texts in a declaration appear in the OpenAPI document. A route's [`Class`] says how it is
 //! treated under load and at shutdown. The leader answers a route, unless `here()` leaves that to
-//! the node that is asked. `scoped()` admits callers whose credential is limited to some resources,
+//! the node that is asked. `revised()` documents whether the response has the header
+//! `Leasehold-Revision`. `scoped()` admits callers whose credential is limited to some resources,
 //! and obliges the handler to enforce that limit. [`Mark`] explains the other properties.
 
 use super::parameters::query;

@@ -60,8 +60,8 @@ pub(crate) struct About {
     pub(crate) request: Option<Shape>,
     pub(crate) request_optional: bool,
     pub(crate) answer: Option<Shape>,
-    /// Whether a successful response has the header `Leasehold-Revision`. That of a stale read
-    /// never has it.
+    /// Whether the document lists the header `Leasehold-Revision`, the sequence number of the
+    /// cluster's state, for a successful response. The response to a stale read never has it.
     pub(crate) revised: bool,
     /// Further headers of a successful response: the name, whether it is always sent, and the
     /// description.

@@ -78,7 +78,7 @@ pub(crate) enum Mark {
     NotWhileDraining,
     /// The body is a batch. If the batch has no acquire, the request has the class `Release`.
     ClassByContent,
-    /// The route is served even on a connection beyond `connections_max`.
+    /// The route is served even on one of the few spare connections beyond `connections_max`.
     OnSurplus,
     /// Operators need the route to learn why a node finds no leader. So a restarted member serves
     /// it before it has caught up with the cluster, using the last credentials that it knows.

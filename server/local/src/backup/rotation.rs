@@ -56,6 +56,7 @@ pub(super) fn prune(new: &Path, cluster: Option<&str>, keep: usize) -> io::Resul
 /// neither is a newer one that could not be checked.
 pub(super) fn make_room(new: &Path, cluster: Option<&str>, keep: usize) -> io::Result<()> {
     let mut has_good = false;
+    // The list is newest first, so `newer` counts the backups in it that are newer than `path`.
     for (newer, path) in older_of_cluster(new, cluster)?.iter().enumerate() {
         if !has_good {
             let checked = check(path);

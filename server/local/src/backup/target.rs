@@ -31,6 +31,7 @@ impl Target {
                 Ok(Self::Stdout)
             };
         }
+        // Under root, refuse a path through a symbolic link that another user owns.
         owner::refuse_foreign_links(path).map_err(|error| refuse(&error.to_string()))?;
         if path.is_dir() {
             return Ok(Self::Directory);

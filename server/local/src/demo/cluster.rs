@@ -19,7 +19,7 @@ pub(super) const DASHBOARD_NODE: u64 = 1;
 const NODES: [u64; 3] = [1, 2, 3];
 
 /// Flags for every node. The limits keep three nodes small on one machine, however long they run.
-/// Without the token jump, fencing tokens are small numbers that are easy to read.
+/// `--token-jump=off` keeps fencing tokens from leaping ahead, so they are small and easy to read.
 const FLAGS: [&str; 7] = [
     "--cluster-name=demo",
     "--token-jump=off",
@@ -77,8 +77,9 @@ impl Cluster {
         Ok(Client::builder().servers(urls).budget(TIMEOUT).build()?)
     }
 
-    /// A client that talks only to the node `id`. A node counts the refusals that it sends in its
-    /// own memory, so the scenes use this for the node that is never killed.
+    /// A client that talks only to the node `id`. The scenes use it for the node that is never
+    /// killed, because a node keeps the count of its refusals in memory, and the dashboard should
+    /// still show them later.
     pub(super) fn client_of(&self, id: u64) -> Result<Client, Failure> {
         Ok(Client::builder().server(self.url(id)).budget(TIMEOUT).build()?)
     }

@@ -2,7 +2,7 @@
 //! showing activity.
 //!
 //! Workers keep making payments, and two harmless scenes of the story are repeated in turn without
-//! output: the worker that pauses, and the request that a policy denies.
+//! output: the worker that stalls until its lock has expired, and the request that a policy denies.
 //!
 //! By now the user is invited to experiment with the cluster. So the scenes are skipped while a
 //! node is down or after the user has changed a policy binding, and a scene that fails does not end

@@ -1,9 +1,10 @@
 //! `leasehold demo`: starts three nodes, and shows with a fictional company what the service is
 //! for.
 //!
-//! The company's workers make payments into a *ledger*, a small database behind a fence. The demo
-//! plays a scripted *story* of several *scenes* and narrates it on standard output. The nodes are
-//! ordinary `serve` processes, and the demo is their client.
+//! The company's workers make payments into a *ledger*, a small database behind a *fence*, which
+//! refuses a write from a worker whose lock has since gone to another. The demo plays a scripted
+//! *story* of several *scenes* and narrates it on standard output. The nodes are ordinary `serve`
+//! processes, and the demo is their client.
 //!
 //! | file | does |
 //! | --- | --- |

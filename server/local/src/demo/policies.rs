@@ -8,7 +8,8 @@ use leasehold_client::Client;
 use leasehold_client::api::Error;
 use leasehold_wire::api::{BindingMode, SetBinding, SettingValue};
 
-/// The name of the binding that requires the metadata `ticket` on every payment.
+/// The name of the binding that requires every payment to name a work ticket, such as `PAY-42`, in
+/// its metadata `ticket`.
 const TICKETS: &str = "payment-tickets";
 /// The name under which the example policy is uploaded.
 const UPLOADED: &str = "ticket-and-ttl";
@@ -34,6 +35,7 @@ pub(super) async fn bind(operator: &Client, narrator: &Narrator) -> Result<(), F
 
     let message = "A payment above 1,000 needs an approver";
     let is_approved = r#"int(metadata.?amount.orValue("0")) <= 1000 || has(metadata.approver)"#;
+    // In shadow mode, a binding records its verdicts but refuses nothing.
     set("large-payments", rule("payments/**", is_approved, message), BindingMode::Shadow, message)
         .await?;
 

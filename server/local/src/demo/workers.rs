@@ -60,7 +60,8 @@ impl Worker {
     }
 }
 
-/// Asks for the lock of an account, with the ticket that the policy requires.
+/// Asks for the lock of an account, with the metadata `ticket` (the id of a work item), without
+/// which the demo's policy denies a payment.
 pub(super) fn lock(client: &Client, account: &str) -> Acquire {
     client.acquire(account).wait(TIMEOUT).metadata("ticket", "PAY-42")
 }

@@ -24,7 +24,8 @@ pub(super) fn is_file_of_bindings(path: &Path) -> bool {
     path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("toml"))
 }
 
-/// Reads the file, compiles its policies, and checks and binds each binding.
+/// Reads the file, compiles its policies, and checks each binding and adds it to the catalogue. A
+/// `Declared` is one binding as the file states it.
 pub(super) fn load(flags: &Test) -> Result<Offline, Failure> {
     if input::has_settings(&flags.policy) {
         return Err(input::wrong(&flags.policy.file, "write settings and rules into this file"));

@@ -35,6 +35,7 @@ struct Case {
     #[serde(default)]
     settings: Settings,
     request: Value,
+    /// The simulated load that the policy sees, such as the length of the lock's queue.
     #[serde(default)]
     load: Map<String, Value>,
     #[serde(default)]
@@ -150,6 +151,8 @@ fn try_one(policy: &Policy, mut case: Case, asked: &PolicyInput) -> Tried {
         Ok(Ok(answer)) => {
             let PolicyOutcome { ttl_ms, wait_ms, priority, .. } = answer.outcome;
             let is_within_cap = ttl_ms.is_some_and(|cap_ms| asked.request.ttl_ms <= cap_ms);
+            // The policy has only capped the TTL, and the request is within the cap. A node counts
+            // that as allowed, so a case that expects `allow` passes on this `adjust`.
             if is_within_cap && wait_ms.is_none() && priority.is_none() {
                 accept_cap_for_allow(&mut case.expect);
             }

@@ -6,7 +6,8 @@
 //! recovery records its floor here, and the next one chooses a higher floor whatever its clock
 //! says.
 //!
-//! The file has two lines: `token_floor N` and `at_ms N`.
+//! The file has two lines: `token_floor N`, and `at_ms N` with the time at which that floor was
+//! chosen.
 
 use super::new_directory::RestoreFailed;
 use crate::runtime;

@@ -23,9 +23,13 @@
 //! | 3 | a piece of the history: ended grants, audit records, changes | 1 or more |
 //! | 4 | end: counts, the digest of the state, CRC-32 of all bytes before this frame | 1 |
 //!
-//! Each content is a version byte followed by postcard. The tests compare the encoding with
-//! `server/node/golden/backup.hex`. A frame is at most 1 MiB, which bounds the memory needed beside
-//! the state itself.
+//! The *revision* is the sequence number of the state's last change, and the *digest* is a hash of
+//! the state. The *command version* numbers the set of commands that a release must know to restore
+//! the file.
+//!
+//! Each content is a version byte followed by postcard, a compact binary format for serde. The
+//! tests compare the encoding with `server/node/golden/backup.hex`. A frame is at most 1 MiB, which
+//! bounds the memory needed beside the state itself.
 //!
 //! Invariants:
 //!

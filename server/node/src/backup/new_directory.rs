@@ -2,8 +2,9 @@
 //! of a new cluster that starts from an existing lock table.
 //!
 //! The old cluster may have granted locks after its data was saved. So the new cluster issues only
-//! tokens above a *token floor*, and pauses grants for a while. The floor is recorded in a small
-//! file, the *note*, so that a later restore can choose a higher one.
+//! tokens above a *token floor*, and grants nothing for a time that the operator chooses, so that
+//! those locks run out first. The floor is recorded in a small file, the *note*, so that a later
+//! restore can choose a higher one.
 //!
 //! The new Raft log is empty, and the table is stored as a snapshot. The node is the only member,
 //! so it leads as soon as it starts. It gets a new *incarnation*, the random id of a data
@@ -45,7 +46,7 @@ pub enum FloorChoice {
     At(u64),
     /// Above `seen`, and above any token that the old cluster can have issued since.
     Auto {
-        /// The highest token that any storage has seen.
+        /// The highest token found in the databases that the locks protect (`--fence-url`).
         seen: u64,
     },
 }
@@ -63,7 +64,7 @@ pub struct Restored {
     pub token_floor: u64,
     /// The newest token that was on record.
     pub last_token: u64,
-    /// The revision before the restore.
+    /// The revision, which is the sequence number of the last change, before the restore.
     #[serde(serialize_with = "as_text")]
     pub revision_before: u64,
     /// The revision after the restore.

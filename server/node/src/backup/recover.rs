@@ -110,6 +110,8 @@ fn make(
     history.flush(upto)?;
 
     let marks = marks.unwrap_or_default();
+    // The last entry that the watermark knows of, including one that an earlier start found
+    // missing.
     let marked =
         marks.end.last.max(marks.end.possible_loss.and_then(|possible_loss| possible_loss.upto));
     // `upto` is the last entry that was replayed. If the history or the watermark knows of a later
@@ -118,6 +120,8 @@ fn make(
     if index == 0 && last.is_none() && losses.is_empty() {
         return Err(RestoreFailed::Nothing { path: dir.clone() });
     }
+    // The cluster id comes from the snapshot or from the start of the log. Without it both are
+    // lost, and with them the settings.
     if table.cluster().is_none() && !settings.may_forget_settings {
         return Err(RestoreFailed::SettingsLost { path: dir.clone() });
     }
@@ -133,8 +137,9 @@ fn make(
         table.apply(Header { term, at_ms: 0 }, &[Command::RaiseTokenFloor { floor: marks.token }]);
         needed_ms = needed_ms.max(marks.recent_ttl_ms());
     }
-    // If the table has lost the cluster id, take it from the watermark. The id tells the new
-    // cluster's ancestry, and the initial setting of the token jump.
+    // If the table has lost the cluster id, take it from the watermark. The id encodes which
+    // cluster the new one descends from, and whether that began with the token jump on (tokens leap
+    // ahead when the nodes may have restarted on old data).
     match (table.cluster(), marks.cluster) {
         (Some(_), _) => {}
         (None, Some(cluster)) => {

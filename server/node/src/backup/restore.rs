@@ -55,7 +55,8 @@ pub struct PlannedRestore<'a> {
     settings: &'a RestoreSettings,
     reader: Reader<BufReader<File>>,
     table: LockTable,
-    /// The first parcel of the history, which was read to find the end of the state.
+    /// The first *parcel* (batch of records) of the history, which was read to find the end of the
+    /// state.
     next: Option<Piece>,
     restore: Restore,
     warnings: Vec<String>,
@@ -68,7 +69,8 @@ impl std::fmt::Debug for PlannedRestore<'_> {
 }
 
 impl<'a> PlannedRestore<'a> {
-    /// Reads the state, chooses the token floor and notes it beside the backup.
+    /// Reads the state, chooses the token floor, and records it in a file beside the backup, so
+    /// that a second restore can choose a higher one.
     pub fn read(settings: &'a RestoreSettings, backup: File) -> Result<Self, RestoreFailed> {
         let RestoreSettings { file, floor, pause_ms, .. } = settings;
         let unusable = |cause| refused(settings, cause);
@@ -143,8 +145,8 @@ fn refused(settings: &RestoreSettings, cause: BackupError) -> RestoreFailed {
 
 /// How long grants must pause so that every holder in `table` has lost its lock.
 ///
-/// If the table is itself in a grant pause, that pause counts too. It covers the holders that an
-/// earlier restore has forgotten.
+/// If the backup was taken while grants were paused, as after an earlier restore, that pause counts
+/// too. It covers holders that the table has no record of.
 pub(super) fn needed_pause_ms(table: &LockTable) -> u64 {
     table.longest_ttl_ms().max(table.pause_ms())
 }

@@ -2,9 +2,9 @@
 //! changes no file.
 //!
 //! A node that starts refuses a directory with any damage. Here each of the four files is read by
-//! itself instead: the Raft log, the watermark, the snapshot and the history. A damaged log is used
-//! up to the damage. Any other file is left out if it is missing or damaged, and so is a file that
-//! belongs to another node.
+//! itself instead: the Raft log, the watermark (a small file that records how far the log went),
+//! the snapshot and the history. A damaged log is used up to the damage. Any other file is left out
+//! if it is missing or damaged, and so is a file that belongs to another node.
 
 use crate::codec::{Marks, SlotHead};
 use crate::storage::log::{self, Found};
@@ -38,8 +38,11 @@ impl Salvage {
     /// Reads the files in `dir`. Fails on problems other than damage, such as missing permissions
     /// or the data of a newer release. Skipping such a file would discard intact data.
     pub(super) fn read(dir: &Path) -> Result<Self, OpenError> {
+        // Refuse a directory that has the file `barred`, as after an interrupted recovery.
         Barrier::check(dir)?;
         let mut losses = Vec::new();
+        // A missing or damaged format file is no loss of data. Assume the current format then, and
+        // also if the log of the stated format does not exist.
         let format = usable(directory::read_format(dir), &mut Vec::new())?;
         let format = format.filter(|format| dir.join(format.log_file()).exists());
         let log = usable(log_file::read(dir, format.unwrap_or(Format::Current)), &mut losses)?;

@@ -4,8 +4,9 @@
 //! lets expire. So a request waits for a round of heartbeats that began after the request arrived.
 //! Concurrent requests share a round.
 //!
-//! The round uses Raft's ReadIndex, and never the leader's lease. That lease depends on clocks, and
-//! a leadership transfer or an early election (`failover`) elects a successor before it ends.
+//! The round uses Raft's ReadIndex, and never Raft's *leader lease*, the time after a heartbeat in
+//! which followers vote for nobody else. That lease depends on clocks, and a leadership transfer or
+//! an early election (`failover`) elects a successor before it ends.
 
 use crate::answer::Failure;
 use crate::coalesce::{Round, Rounds};
@@ -14,7 +15,8 @@ use openraft::ReadPolicy;
 use openraft::errors::{ForwardReason, LinearizableReadError, RaftError};
 use std::time::Duration;
 
-/// The most attempts while Raft reports an expired leader lease.
+/// The most attempts, 10 ms apart, while Raft refuses the round because its leader lease has
+/// expired. The next heartbeat that a quorum answers renews that lease.
 const TRIES: u32 = 500;
 
 /// The term in which a quorum has confirmed this node as the leader.
@@ -47,7 +49,8 @@ impl Round<()> for ByQuorum {
 
     async fn run(&mut self, (): ()) -> Confirmed {
         // Raft may never answer a request that reaches it during its shutdown. Without the second
-        // branch, the lease timer would wait here for ever, and keep the node's files open.
+        // branch, the task that expires clients' leases would wait here for ever, and keep the
+        // node's files open.
         tokio::select! {
             biased;
             confirmed = self.ask_quorum() => confirmed,

@@ -1,4 +1,4 @@
-//! Compares digests of the state between nodes.
+//! Compares *digests*, which are hashes of the lock table, between nodes.
 //!
 //! The same log must give the same state. A node that diverges through a memory, disk or program
 //! fault would issue grants that the others have not. So each node compares its digest with the

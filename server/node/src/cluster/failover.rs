@@ -2,9 +2,10 @@
 //!
 //! A voter that sees that the leader is gone ([`Replica::sees_gone`]) asks the other voters for
 //! pre-votes. Raft would refuse these while the leader's lease runs, but a voter that also sees the
-//! leader gone grants them here. The election starts only with a quorum of pre-votes, and the vote
-//! guard and Raft decide it as always. A pre-vote changes nothing in Raft, so a single voter that
-//! is mistaken cannot disturb a healthy leader.
+//! leader gone grants them here. The election starts only with a quorum of pre-votes, and is then
+//! an ordinary one: Raft decides it, and `vote_guard` still limits the votes of a node that may
+//! have lost log entries. A pre-vote changes nothing in Raft, so a single voter that is mistaken
+//! cannot disturb a healthy leader.
 //!
 //! A *pre-vote* asks a voter whether it would vote for the candidate, without starting a new term.
 //! The leader's *lease* is the time after its last heartbeat in which Raft lets no follower vote
@@ -94,6 +95,8 @@ impl Failover {
         Some(VoteResponse::new(vote, last, true))
     }
 
+    /// This node's Raft vote, if it names an elected leader (`committed`) that now seems to be
+    /// gone.
     fn vote_of_gone_leader(&self) -> Option<Vote> {
         let vote = self.replica.raft.server_metrics().borrow_watched().vote;
         (vote.committed && self.replica.sees_gone(vote.leader_id.voted_for)).then_some(vote)

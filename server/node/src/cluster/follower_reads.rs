@@ -78,7 +78,8 @@ async fn until_applied(replica: &Replica, index: u64) -> Result<(), Failure> {
 /// does so again whenever it stops being a witness. Never returns.
 ///
 /// A witness is a process that has had all committed entries. In a later election, it can therefore
-/// vouch that the winner's log is not an old copy.
+/// vouch that the winner's log is not an old copy. It stops being a witness when a leader truncates
+/// or replaces its log.
 pub(crate) async fn stay_witness(replica: &Replica) {
     /// The pause after a failed attempt. It is short, because a starting node is not ready until it
     /// is a witness.

@@ -12,11 +12,11 @@
 //!    an election may have started (`replica`). After the time of two elections without contact,
 //!    the node ends its clients' watches. The bound that it reports on the staleness of its state
 //!    assumes nothing about network delay (`peers::append_age`).
-//! 4. A leader is confirmed for a request only when a quorum answers a message that was sent after
-//!    the request arrived (`confirm`).
-//! 5. Only members of the newest membership may forward requests and ask for a read index
-//!    (`peers::identity`). Any node of the same cluster may send Raft messages, because a node that
-//!    was away may not know a new member yet.
+//! 4. Before it answers a renewal or a linearizable read, a leader checks that it still leads: a
+//!    quorum must answer a message that was sent after the request arrived (`confirm`).
+//! 5. Only members of the newest membership may forward requests, and ask the leader which log
+//!    index a read must wait for (`peers::identity`). Any node of the same cluster may send Raft
+//!    messages, because a node that was away may not know a new member yet.
 //! 6. A leader pauses its proposals before it transfers the leadership (`leader::succession`). If
 //!    the target does not take over within the time of an election, the leader steps down, because
 //!    openraft refuses all new entries once a transfer has begun.

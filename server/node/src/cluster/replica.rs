@@ -3,7 +3,8 @@
 //!
 //! `Replica` bundles the handles that the rest of the node shares, and answers these questions from
 //! Raft's metrics and from the node's recent contact with its peers. An elected leader *serves*
-//! only after it has committed what must precede its first grant, such as a token jump.
+//! only after it has committed what must precede its first grant, such as a jump of the fencing
+//! tokens after the whole cluster has restarted.
 
 use crate::answer::Failure;
 use crate::cluster::membership_state::MembershipState;
@@ -41,8 +42,8 @@ pub(crate) struct Replica {
     pub(crate) witnesses: Arc<Witnesses>,
     pub(crate) restored: Arc<RestoreMark>,
     /// If this process has bootstrapped a new cluster, the last token right after the bootstrap,
-    /// and otherwise 0. A new cluster's tokens can start at a floor, so only a last token above
-    /// this value shows that the cluster has granted a lock.
+    /// and otherwise 0. The operator can make a new cluster's tokens start above 0, so only a last
+    /// token above this value shows that the cluster has granted a lock.
     pub(crate) first_floor: AtomicU64,
     pub(crate) network: SharedNetworkState,
     pub(crate) timing: Timing,
@@ -61,7 +62,8 @@ pub(crate) struct Replica {
     /// When this node last knew a leader, and that leader's id. The id is cleared once the loss of
     /// the leader has been logged.
     pub(crate) last_leader: Mutex<Option<(Instant, Option<u64>)>>,
-    /// The last leader that this node has known, and when it saw that leader replace another.
+    /// The last leader that this node has known, and when it saw that leader replace another. The
+    /// time is `None` for the first leader that this process has known.
     pub(crate) leader_change: Mutex<Option<(u64, Option<Instant>)>>,
 }
 
@@ -114,7 +116,7 @@ impl Replica {
     }
 
     /// The facts that this node gives to a node of another cluster, so that both can decide which
-    /// cluster gives way. `None` while this node has no cluster.
+    /// cluster stops, since both might grant the same locks. `None` while this node has no cluster.
     pub(crate) fn standing(&self) -> Option<Standing> {
         let has_quorum = self.is_sole_voter() || self.leader().is_some();
         let has_started = self.membership.waits_for().is_none();

@@ -32,6 +32,8 @@ pub(crate) trait Connections: Send + Sync {
     /// For how long this node has been unable to call `member`. `None` if calls work.
     fn uncallable_for(&self, member: u64) -> Option<Duration>;
 
+    /// The addresses at which this node reaches other members, and the admin who has confirmed a
+    /// move of the cluster to new addresses, if any.
     fn notes(&self) -> Notes;
 }
 
@@ -107,6 +109,7 @@ impl Reporter {
             |leader| leader == raft.id || self.contact.hears(runtime::now(), leader, within);
         let health = Health {
             led: raft.current_leader.is_some_and(hears),
+            // The disk space set aside for a full disk is nearly used up too.
             spent: self.reserve.is_spent(),
             stalled: self.log.busy_for() > STALLED_AFTER,
             led_term: self.guard.led_term(),
@@ -133,7 +136,7 @@ pub enum Topic {
     Attention = 2,
     /// Which callers were denied, and which send requests without a credential.
     Access = 3,
-    /// The version of the catalog.
+    /// The version of the catalog, the replicated store of policies, bindings and credentials.
     Catalog = 4,
     /// A node's `--auth` setting and its cluster keys.
     Auth = 5,

@@ -1,9 +1,9 @@
 //! Sends a question from a higher layer, such as the statistics, to all members, and collects their
 //! reports. This module treats both as opaque bytes.
 //!
-//! It has connections of its own, so that these questions never delay the status survey. A member
-//! whose last call timed out is still asked, but callers wait only briefly for it until it has
-//! answered again. So a member that is down does not slow every request.
+//! It has connections of its own, so that these questions never delay the polls for the members'
+//! status. A member whose last call timed out is still asked, but callers wait only briefly for it
+//! until it has answered again. So a member that is down does not slow every request.
 
 use crate::cluster::peers::{PeerClient, PeerError};
 use crate::cluster::replica::Replica;

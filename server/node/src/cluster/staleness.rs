@@ -119,8 +119,8 @@ impl Contact {
     }
 
     /// Records that a quorum has acknowledged a message sent at `at`, and that the state was up to
-    /// date then. Call this only on a leader that has applied everything from earlier terms, and
-    /// `touch` before that.
+    /// date then. Call this only on a leader that has applied everything from earlier terms. Until
+    /// it has, call `touch` instead, which does not claim that the state is up to date.
     pub(crate) fn note_quorum(&self, at: Instant) {
         let mut heard = self.heard.lock();
         heard.touched = heard.touched.max(at);

@@ -101,8 +101,9 @@ pub enum StartError {
         /// Where that node is.
         address: String,
     },
-    /// The node was restored from a backup, has granted nothing since, and gives way to another
-    /// cluster that it has met. The reason is also in the file `barred`, which prevents a restart.
+    /// The node was restored from a backup, has granted nothing since, and stops because it has met
+    /// another cluster that might grant the same locks. The reason is also in the file `barred`,
+    /// which prevents a restart.
     #[error("{0}")]
     Barred(String),
     /// Peers refuse the handshake for a permanent reason.

@@ -10,8 +10,9 @@ const HEAD: Format = Format { what: "backup header", version: 1 };
 const PIECE: Format = Format { what: "history frame of a backup", version: 1 };
 const END: Format = Format { what: "backup trailer", version: 1 };
 
-/// A piece of the history in a backup. Its fields are those of a `Parcel`. The rows stay encoded as
-/// they are in the history file, each with its own version byte.
+/// A piece of the history in a backup. The history consists of ended grants, audit records and
+/// changes, and `Parcel` explains the fields. The rows stay encoded as they are in the history
+/// file, each with its own version byte.
 #[derive(Serialize, Deserialize)]
 struct StoredPiece<'a> {
     dropped_ms: u64,

@@ -1,12 +1,16 @@
 //! Encodes the commands in a log entry: each is a numeric tag, followed by its fields in postcard.
 //!
-//! The tags 0 to 18 belong to the commands of command version 1, and equal the variant's position
-//! in [`Command`]. The later tags are the constants in this file. Some stand for a new command. The
-//! others stand for an old command with fields that were added later, which serde skips and this
-//! file writes after the old fields. A command that does not use the new fields keeps its old tag
-//! and bytes, so that older releases can still read it.
+//! A *command version* numbers the set of commands that a release can apply. The tags 0 to 18
+//! belong to the commands of command version 1, and equal the variant's position in [`Command`].
+//! The later tags are the constants in this file. Some stand for a new command. The others stand
+//! for an old command with fields that were added later, which serde skips and this file writes
+//! after the old fields. A command that does not use the new fields keeps its old tag and bytes, so
+//! that older releases can still read it.
 //!
-//! The tags that end in `_FROM` add the address from which the client's request came.
+//! The tags that end in `_FROM` add the address from which the client's request came. `_PERMIT`
+//! adds a semaphore's limit on holders, and `_APPROVED` adds which bindings of policies allowed the
+//! request. `_REBINDING` adds the prefixes of the locks whose bindings change. `_SHARE` and
+//! `_HOLD_TARGET` add a domain's settings for admission control.
 
 use super::{DecodeError, Reader};
 use leasehold_core::Command;
@@ -38,6 +42,8 @@ pub(crate) fn command_bytes(command: &Command) -> usize {
 }
 
 fn encode<F: Flavor>(command: &Command, out: F) -> F::Output {
+    // Where a command has several tags, the newest comes first, because it also carries the fields
+    // of the older ones.
     let written = match command {
         Command::Acquire(acquire) if !acquire.approval.is_default() => write(
             &(ACQUIRE_APPROVED, acquire, acquire.address, acquire.permits, acquire.approval),
@@ -141,6 +147,8 @@ pub(super) fn read_command(reader: &mut Reader<'_>) -> Result<Command, DecodeErr
             }
             Command::Administer(order)
         }
+        // A command of version 1. Its tag is serde's own variant number, so read from the tag
+        // again.
         _ => {
             *reader = at_tag;
             reader.read()?

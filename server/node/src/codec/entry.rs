@@ -5,8 +5,8 @@
 //! payload in postcard. The CRC is checked whenever the entry is decoded, so that a flipped bit is
 //! never applied.
 //!
-//! The command version precedes the commands, so that a node whose release is too old reports that,
-//! instead of misreading them.
+//! A *command version* numbers the set of commands that a release can apply. It precedes the
+//! commands, so that a node whose release is too old reports that, instead of misreading them.
 
 use super::command::{read_command, write_command};
 use super::raft::{StoredMembers, log_id_in, log_id_out, members_in, members_out};
@@ -29,6 +29,8 @@ pub(crate) struct Peeked {
 }
 
 /// The start of an entry's payload, which follows the log id. After `Batch` come `count` commands.
+/// `proposer` is a random id of the process that proposed the batch, `seq` counts that process's
+/// batches, and `at_ms` is its wall clock.
 #[derive(Serialize, Deserialize)]
 enum StoredPayload {
     Blank,

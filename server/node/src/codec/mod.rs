@@ -134,7 +134,8 @@ pub(crate) fn versioned(format: Format, bytes: &[u8]) -> Result<&[u8], DecodeErr
     Ok(rest)
 }
 
-/// Refuses a command version above `knows`.
+/// Refuses a value that `needs` a higher command version than this binary `knows`. A *command
+/// version* numbers the set of commands that a release can apply.
 fn check_command_version(format: Format, needs: u16, knows: u16) -> Result<(), DecodeError> {
     match needs > knows {
         true => Err(DecodeError::Commands { what: format.what, needs, knows }),

@@ -5,6 +5,9 @@
 //! A snapshot is a stream of rows that is cut into *chunks*. The *history* consists of the records
 //! of ended grants, the audit records, and the changes that watchers read. It is sent to a peer or
 //! a backup in *parcels*.
+//!
+//! A *digest* is a hash of the lock table, and a *revision* is the sequence number of a change. A
+//! *command version* numbers the set of commands that a release can apply.
 
 use leasehold_core::ClusterId;
 use serde::{Deserialize, Serialize};

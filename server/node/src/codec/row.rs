@@ -1,5 +1,6 @@
-//! Encodes the rows of a snapshot. A row has no version byte of its own, because the chunk that
-//! contains it has one.
+//! Encodes the rows of a snapshot. Each is one item of the lock table, such as a lease, a grant or
+//! a *ticket* (a waiter's place in a queue). A row has no version byte of its own, because the
+//! chunk that contains it has one.
 //!
 //! The derived encoding of a row skips the fields that later releases have added. This file writes
 //! them after the row, as its *tail*, in the order in which they were added. Unset fields at the
@@ -19,10 +20,14 @@ pub(crate) fn encode_row(row: &Row, out: &mut Vec<u8>) {
             write_tails(&settings.limits.share, settings.limits.hold_target_ms, out);
         }
         Row::Head(head) => {
+            // The calendar lists when the wall clock was set back, and is left out if it never was.
             let calendar = Some(head.calendar).filter(|calendar| !calendar.is_plain());
             write_tails(&head.has_used_permits, calendar, out);
         }
         Row::Grant(grant) => write_tails(&grant.address, grant.permit, out),
+        // The newest fields of a ticket. `called` means that its turn has come, and the lock is
+        // held for it while its policies are evaluated again. `approval` is what they saw when the
+        // request arrived.
         Row::Ticket(ticket) if ticket.called || !ticket.approval.is_default() => {
             write_bare(&(ticket.address, ticket.permits, ticket.approval, ticket.called), out);
         }

@@ -45,7 +45,9 @@ struct SentRequest<'a> {
     principal: &'a str,
     role: &'a str,
     source: Option<SocketAddr>,
+    /// The time since the first node received the request.
     elapsed_us: u64,
+    /// The time left until the client's deadline, if it has set one.
     remaining_us: Option<u64>,
     body_bytes: u64,
 }

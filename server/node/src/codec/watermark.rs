@@ -24,13 +24,15 @@ pub(crate) const MARKS_BYTES: usize = 256;
 /// others.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Marks {
+    /// The random id of the data directory that this file belongs to.
     #[serde(with = "leasehold_core::stored::be_bytes")]
     pub(crate) incarnation: u128,
     pub(crate) node: u64,
     /// No entry of the log issues a higher token.
     pub(crate) token: u64,
     /// The longest TTL in the log during the current period of an hour, and during the period
-    /// before. A grant pause after a loss of entries takes its length from these.
+    /// before. After a loss of entries, new grants wait until leases of this length would have run
+    /// out.
     pub(crate) ttl_ms: [u64; 2],
     /// Identifies the boot of the machine during which this was written, or is 0 if that is
     /// unknown. If the machine has not rebooted since, even unsynced writes have survived, so the
@@ -53,6 +55,12 @@ pub(crate) struct Marks {
     pub(crate) cluster: Option<ClusterId>,
 }
 
+/// A `LogEnd` as it is encoded: the last synced entry, the possible loss, and the grant pause that
+/// this node must commit before it serves as the leader.
+///
+/// A *grant pause* raises the tokens and delays new grants, so that lost grants do no harm. The
+/// possible loss consists of the last entry that may be lost, whether the node still knows its
+/// vote, and the pause that is needed (`cost`) if no member has the lost entries.
 pub(super) type StoredLogEnd =
     (Option<StoredLogId>, Option<(Option<StoredLogId>, bool, GrantPause)>, GrantPause);
 

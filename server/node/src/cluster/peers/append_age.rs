@@ -1,5 +1,5 @@
-//! Gives a follower an upper bound on the age of an append, without assumptions about network
-//! delay.
+//! Gives a follower an upper bound on the age of an *append* (the leader's message with log
+//! entries, or a heartbeat), without assumptions about network delay.
 //!
 //! The arrival of an append says nothing about its age, and the nodes' clocks cannot be compared.
 //! So each append carries the number of responses that the leader had received on this connection.

@@ -52,7 +52,7 @@ enum Head {
     Answer(ForwardedAnswer),
 }
 
-/// The bytes that a session has reserved.
+/// Counts how many bytes of [`SESSION_BYTES_MAX`] a session's messages take now.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Room {
     taken: Arc<AtomicU64>,

@@ -57,8 +57,9 @@ impl Occupant {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Introduction {
     WithAddress,
-    /// The greeting has no address. A node of another cluster then cannot call back, and so does
-    /// not treat the caller as a rival to which it might give way.
+    /// The greeting has no address. When two clusters find each other, one of them may stop, so
+    /// that both do not grant the same locks. A node that cannot call back never stops because of
+    /// this caller.
     WithoutAddress,
 }
 
@@ -67,7 +68,7 @@ pub(crate) enum Introduction {
 pub(crate) struct PeerClient {
     us: Arc<Identity>,
     peer: u64,
-    /// The address with which this client was created.
+    /// The address with which this client was created. For a member, newer addresses are tried too.
     entered: String,
     /// The address that worked last.
     address: String,

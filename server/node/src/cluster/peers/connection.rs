@@ -72,8 +72,9 @@ impl PeerError {
 
     /// Whether the peer's process may still be running despite this error.
     ///
-    /// That is so if the peer is silent, as a frozen process is, if it has no free connection slot,
-    /// or if its original was found beside a copy. It is also so if this node has run out of file
+    /// That is so if the peer is silent, as a frozen process is, or if it has no free connection
+    /// slot. It is so if we reached a process on a copy of the member's data directory, and the
+    /// real member still runs elsewhere. It is also so if this node has run out of file
     /// descriptors, and so could not even try.
     pub(crate) fn peer_may_run(&self) -> bool {
         match self {
@@ -109,7 +110,7 @@ impl PeerError {
 pub(super) struct Connection {
     pub(super) frames: Frames,
     pub(super) address: String,
-    /// The process at the other end, once it has answered the greeting.
+    /// The id of the process at the other end, or 0 until it has answered the greeting.
     pub(super) process: u64,
     pub(super) opened: Instant,
     appends: LeaderSide,
@@ -145,8 +146,8 @@ impl Connection {
         }
     }
 
-    /// Returns the timing for the next append, from which the follower bounds the append's age. See
-    /// `append_age`.
+    /// Returns the timing for the next *append* (log entries or a heartbeat), from which the
+    /// follower bounds the append's age. See `append_age`.
     pub(super) fn date(&mut self, quorum_age: Option<Duration>) -> AppendTiming {
         self.appends.date_append(quorum_age)
     }

@@ -6,7 +6,7 @@
 //!
 //! - **C1** A process that calls as a member for the first time is admitted only if no other
 //!   process answers at that member's known address. Otherwise the caller is told that it is a
-//!   copy, bars its directory and exits.
+//!   copy, *bars* its directory (writes a file that keeps any node from starting there) and exits.
 //! - **C2** A node accepts only one process as each member: the one that it last admitted, or last
 //!   reached by dialling.
 //! - **C3** A node that was started with new addresses for the whole cluster never dials the old

@@ -45,6 +45,7 @@ pub(crate) struct Identity {
     pub(super) keys: super::link::Keys,
     pub(crate) pools: Pools,
     info: RwLock<NodeInfo>,
+    /// The operator's cap on the cluster's command version (`--command-version-max`).
     command_version_max: Option<u16>,
     /// A checksum of the configured initial members. Two empty nodes talk only if their checksums
     /// agree.
@@ -66,9 +67,11 @@ pub(crate) struct Identity {
     /// For each member, the one process that this node currently accepts as that member (C2 in
     /// `copies`).
     processes: Mutex<BTreeMap<u64, Process>>,
-    /// The addresses that the members had before the whole cluster was moved or copied.
+    /// The addresses that the members had before the whole cluster was moved or copied. They are
+    /// never dialled, because the original cluster may still run there.
     left_behind: OnceLock<BTreeMap<u64, String>>,
-    /// See [`Hello::moved_from`].
+    /// If the whole cluster has moved: the log id of the membership before the move, and a checksum
+    /// of its addresses. See [`Hello::moved_from`].
     moved_from: OnceLock<(LogId, u32)>,
     /// The last time that a second process claimed to be a member which was already running: when,
     /// the member's id, and the second process's address.
@@ -77,6 +80,8 @@ pub(crate) struct Identity {
     foreign_caller: Mutex<Option<(Instant, String)>>,
     dir: PathBuf,
     fatal: Fatal,
+    /// Lets `stop_barred` act only once. It stops the node, and writes the file `barred`, which
+    /// prevents a restart on this data directory.
     barred: Once,
     /// Raft's metrics, from which the newest membership is read. Set once Raft runs.
     raft: OnceLock<RaftMetrics>,

@@ -1,7 +1,8 @@
 //! The byte stream that carries the frames between two peers.
 //!
-//! The stream uses TLS if the node has a cluster key. It fails as soon as the other end's key is
-//! removed from the key file, even on a connection that is already open.
+//! The stream uses TLS if the node has a *cluster key*, the shared secret with which nodes
+//! authenticate each other. It fails as soon as the other end's key is removed from the key file,
+//! even on a connection that is already open.
 
 use super::{HANDSHAKE_WITHIN, framed};
 use crate::keys::{ClusterKeys, JOIN};

@@ -1,10 +1,10 @@
 //! Accepts connections on the peer port, performs the handshake, and passes each accepted
 //! connection to `serve`.
 //!
-//! The handshake first checks the cluster key, if this node has one. The caller then sends a
-//! greeting (`Hello`) that says who it is, and this node answers with a welcome or a refusal. A
-//! *probe* is a greeting that only asks who answers, and its connection is closed after the answer.
-//! A caller may also ask to join the cluster instead of greeting.
+//! The handshake first checks the cluster key (the secret that the nodes share), if this node has
+//! one. The caller then sends a greeting (`Hello`) that says who it is, and this node answers with
+//! a welcome or a refusal. A *probe* is a greeting that only asks who answers, and its connection
+//! is closed after the answer. A caller may also ask to join the cluster instead of greeting.
 
 use super::copies::find_twin;
 use super::identity::Caller;
@@ -37,8 +37,9 @@ const CONNECTIONS_MAX: usize = 256;
 /// How many connections the kernel queues until this process accepts them.
 ///
 /// While a node is frozen, its kernel still completes connections, which tells its peers that the
-/// process exists and that no copy may replace it (`copies`). That works only until the queue is
-/// full, and the peers' retries would fill the usual 128 places within five seconds.
+/// process exists and that no process on a copy of its data directory may replace it (`copies`).
+/// That works only until the queue is full, and the peers' retries would fill the usual 128 places
+/// within five seconds.
 const BACKLOG: i32 = 1_024;
 /// The pause after a failed accept, for example when descriptors run out.
 const ACCEPT_AGAIN: Duration = Duration::from_millis(100);
@@ -49,8 +50,9 @@ pub(crate) struct PeerListener {
     listener: TcpListener,
 }
 
-/// Grants a pre-vote if the leader is gone, although Raft would refuse it because that leader's
-/// lease still runs. Returns `None` to leave the answer to Raft. See `cluster::failover`.
+/// Grants a pre-vote (a trial vote before an election) if the leader is gone. Raft would refuse it
+/// until some time after that leader's last heartbeat. Returns `None` to leave the answer to Raft.
+/// See `cluster::failover`.
 type EarlyPreVote = Arc<dyn Fn(&VoteRequest) -> Option<VoteResponse> + Send + Sync>;
 
 /// The parts of the node that serve peers.
@@ -69,7 +71,7 @@ pub(crate) struct Host {
     pub(crate) leading: watch::Receiver<Option<CommittedLeader>>,
     pub(crate) early_pre_vote: EarlyPreVote,
     /// Returns the facts that this node gives to a node of another cluster, so that both can decide
-    /// which cluster gives way.
+    /// which cluster stops. Otherwise both might grant the same locks.
     pub(crate) standing: Arc<dyn Fn() -> Option<Standing> + Send + Sync>,
     pub(crate) metrics: Metrics,
     pub(crate) answers: Answers,
@@ -119,8 +121,8 @@ async fn accept(listener: TcpListener, host: Host, stop: watch::Receiver<bool>) 
             }
         };
         let (host, room, stop) = (host.clone(), Arc::clone(&room), stop.clone());
-        // The task runs on the inline executor. When the log's thread has synced an append, it then
-        // sends the response itself, without waking another thread.
+        // An *inline* task can run on the thread that wakes it. When the log's thread has synced an
+        // append, it then sends the response itself, without waking another thread.
         runtime::inline::spawn(async move {
             tokio::select! {
                 ended = connection(stream, from, host, &room) => match ended {

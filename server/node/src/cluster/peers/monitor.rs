@@ -119,9 +119,12 @@ impl Monitor {
         loop {
             let abandoned = connection.abandoned.clone();
             connection = match self.check(connection).await {
+                // All connections to the member were given up during the check, so dial anew.
                 Some(old) if old.abandoned.is_set() => self.dial_until_reached().await,
                 None if abandoned.is_set() => self.dial_until_reached().await,
+                // Swap it for an idle connection, so that all of them are pinged in turn.
                 Some(alive) => self.pool.exchange(alive),
+                // This connection has failed, so assume that the others are dead too.
                 None => {
                     self.pool.abandon_connections();
                     self.pool.note_failure(Reach::Silent);

@@ -44,8 +44,9 @@ const SAVES_LEFT: u32 = 3;
 const CONNECTED_WITHIN: Duration = Duration::from_secs(2);
 /// The pause before dialling an unreachable peer again.
 const CONNECT_AGAIN: Duration = Duration::from_millis(200);
-/// How often a leader checks whether it may now send to a voter's new process (W4 in
-/// `cluster::witness`). It may as soon as a quorum has acknowledged the next heartbeat.
+/// How often a leader checks whether it may now send to a voter that has restarted since the
+/// election. That voter may run on old data, so the leader first waits until a quorum has
+/// acknowledged a later heartbeat (W4 in `cluster::witness`).
 const ADMIT_AGAIN: Duration = Duration::from_millis(10);
 
 type RpcError = RPCError<TypeConfig>;

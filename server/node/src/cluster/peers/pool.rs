@@ -44,7 +44,7 @@ impl Pools {
 
     /// Returns the pool of a member, and creates it if needed, because Raft may dial a new member
     /// before the member's monitor has started. `None` if the existing pool belongs to another
-    /// incarnation of that id.
+    /// *incarnation* of that id, which means a node with another data directory.
     pub(super) fn of_member(&self, id: u64, incarnation: u128) -> Option<Arc<Pool>> {
         let mut members = self.members.lock();
         let pool = members.entry(id).or_insert_with(|| Arc::new(Pool::new(incarnation)));
@@ -163,6 +163,8 @@ struct State {
     /// The IP address and the process from which the member last made an accepted call.
     caller: Option<(IpAddr, u64)>,
     round_trips: VecDeque<Duration>,
+    /// Is set to make the users of all current connections give them up. A new latch then takes its
+    /// place, for later connections.
     abandoned: Latch,
 }
 

@@ -37,8 +37,8 @@ const WINDOW: usize = 64;
 /// all appends, heartbeats included, so that the leader stops counting it towards its quorum.
 const SYNC_MAX: Duration = Duration::from_secs(10);
 
-/// How long a request for a read index waits for this node, newly elected, to begin serving. That
-/// takes at most one commit.
+/// How long a follower's request for a *read index* (the log index that its read must wait for)
+/// waits for this node, newly elected, to begin serving. That takes at most one commit.
 const SERVES_WITHIN: Duration = Duration::from_millis(500);
 
 type Appended = Result<AppendResult, Fatal<TypeConfig>>;
@@ -47,6 +47,7 @@ struct Serving {
     host: Host,
     caller: Caller,
     appends: Option<Appends>,
+    /// When the recent responses were sent. That bounds the age of each append (`append_age`).
     clock: FollowerSide,
     snapshot: Option<Arriving>,
     /// Is dropped when the connection closes. `Contact` keeps a weak reference to it, and so can

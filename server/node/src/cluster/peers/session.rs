@@ -1,10 +1,10 @@
 //! A session multiplexes the requests that a follower forwards to the leader over one connection.
 //!
 //! Each end sends a frame at least every [`HEARTBEAT`], and ends the session after [`IDLE_TIMEOUT`]
-//! of silence. The leader then cancels the requests, so their waiters count as disconnected. The
-//! follower reports their outcome as unknown. If the leader has missed two heartbeats and Raft no
-//! longer names it as the leader, the follower ends the session at once, so that its clients can
-//! retry at the new leader sooner.
+//! of silence. The leader then cancels the requests, so clients that wait for a lock through them
+//! count as disconnected. The follower reports their outcome as unknown. If the leader has missed
+//! two heartbeats and Raft no longer names it as the leader, the follower ends the session at once,
+//! so that its clients can retry at the new leader sooner.
 //!
 //! Both ends bound requests in number and in bytes (`bodies`). An excess request is refused as
 //! `overloaded`, and the session continues.

@@ -10,6 +10,9 @@
 //!                               <-  Snapshot(vote), once all of it is in place
 //! ```
 //!
+//! The *history* is the record of ended grants, audit records and changes. It is sent in batches
+//! called *parcels*, and the snapshot itself in *chunks*.
+//!
 //! If a transfer breaks, the receiver keeps the history that has arrived, and the next attempt
 //! continues from there.
 

@@ -1,4 +1,5 @@
-//! Decides whom a node may vote for, from its start until a leader has confirmed its log.
+//! Decides whom a node may vote for, from its start until its log is *confirmed*: until the log has
+//! caught up with an entry that a leader has committed in its own term.
 //!
 //! Raft is safe only if every voter remembers its votes and the entries that it has acknowledged. A
 //! node that starts may have forgotten some: the end of its log may be damaged, or its whole
@@ -11,15 +12,17 @@
 //!   before and forgotten the vote.
 //! - **V2** The node supports no candidate, itself included, whose log is behind the log of a voter
 //!   that answers and could become the leader.
-//! - **V3** A node with a [`PossibleLoss`] supports only a candidate whose log has every entry that
-//!   the node may have acknowledged. If the node does not know how far those entries go, it
-//!   supports nobody. It can learn a bound from the log of its last leader, unless that leader has
-//!   restarted too.
+//! - **V3** A node with a [`PossibleLoss`], which has found at its start that the end of its log
+//!   may be lost, supports only a candidate whose log has every entry that the node may have
+//!   acknowledged. If the node does not know how far those entries go, it supports nobody. It can
+//!   learn a bound from the log of its last leader, unless that leader has restarted too.
 //! - **V4** Once all voters answer, no voter can supply more than the longest of their logs, so the
-//!   node may settle for that log. A committed entry can be missing from it only if a quorum may
-//!   have lost entries beyond its end. In that case every voter stores a
-//!   [`GrantPause`](crate::log_end::GrantPause) before any voter settles, so that whichever of them
-//!   is elected commits the pause before it grants.
+//!   node may *settle* for that log: give up the entries beyond it, and support a candidate with
+//!   that log. A committed entry can be missing from it only if a quorum may have lost entries
+//!   beyond its end. In that case every voter stores a [`GrantPause`](crate::log_end::GrantPause)
+//!   before any voter settles, so that whichever of them is elected commits the pause before it
+//!   grants. The pause raises the tokens above those of the lost grants, and delays new grants
+//!   until the lost leases have run out.
 //!
 //! Source: "Protocol-Aware Recovery" (Alagappan et al., FAST 2018).
 

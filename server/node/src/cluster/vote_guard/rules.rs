@@ -2,9 +2,16 @@
 //! every case.
 //!
 //! The guard protects elections from a node that has lost the end of its log. The rules are stated
-//! in the parent module. A *possible loss* says that a node may have acknowledged entries that its
-//! log lacks, and its `upto` is the last such entry, if that is known. A *grant pause* stops new
-//! grants until any leases in lost entries have run out, and raises the tokens above theirs.
+//! in the parent module. In short, a node votes for no log that is behind that of a voter which
+//! could lead (V2), or that lacks entries which the node may have acknowledged (V3). Once all
+//! voters answer, it may *settle* for the longest of their logs, and give up the entries beyond it
+//! (V4).
+//!
+//! A *possible loss* says that a node may have acknowledged entries that its log lacks, and its
+//! `upto` is the last such entry, if that is known. A *grant pause* stops new grants until any
+//! leases in lost entries have run out, and raises the tokens above its `floor`, the highest token
+//! that those entries can have issued. The `cost` of a loss is the pause that is needed if no voter
+//! has its entries.
 
 use crate::log_end::{GrantPause, LogEnd, PossibleLoss};
 use crate::quorum::Quorum;
@@ -102,6 +109,7 @@ impl Logs<'_> {
         }
         let longest = self.all().filter_map(|(_, end)| end.last).max();
         let pause = self.pause_beyond(longest);
+        // Every stored floor is at least 0, so this holds for all voters if no pause is needed.
         let has_stored_pause = |end: &LogEnd| end.required_pause.floor >= pause.floor;
         let others = || self.others.values().flatten();
         // A voter with an intact log stores the pause only after another voter has done so. The

@@ -2,9 +2,10 @@
 //! data.
 //!
 //! If a majority restarts on old disk snapshots, its leader would issue tokens that were already
-//! issued. So after a cold start the leader makes the tokens jump (`leader::prerequisites`). A
-//! process cannot know what its directory once held, but it forgets nothing while it runs. An
-//! election is therefore a mere failover if enough voters have kept running:
+//! issued. So after a cold start the leader makes the tokens jump far ahead
+//! (`leader::prerequisites`). A process cannot know what its directory once held, but it forgets
+//! nothing while it runs. An election is therefore a mere failover if enough voters have kept
+//! running:
 //!
 //! - **W1** A process becomes a *witness* once it has every entry that a serving leader had
 //!   committed. It stops being a witness when a leader truncates its log or replaces the log with a

@@ -3,6 +3,8 @@
 //! The caller sends a *greeting* ([`Hello`]) that says who it is and which node it wants. The other
 //! node answers with a [`Welcome`], which accepts or refuses the connection. The fields with
 //! `serde(skip)` were added in later releases, and are encoded in a *tail* after the other fields.
+//!
+//! A *command version* numbers the set of commands that a release can apply.
 
 use super::frame::{HELLO, WELCOME, message, open_kind, read_head};
 use crate::codec::{DecodeError, write_tail};

@@ -48,7 +48,8 @@ pub(crate) enum PeerRequest {
     TransferVote(VoteRequest),
     PreVote(VoteRequest),
     Transfer(TransferRequest),
-    /// Starts a snapshot transfer. History parcels follow, then chunks, one per message.
+    /// Starts a snapshot transfer. The lock history follows in *parcels*, and then the snapshot in
+    /// *chunks*, one per message.
     Snapshot(SnapshotRequest),
     Parcel(Parcel),
     Chunk(Vec<u8>),
@@ -58,7 +59,8 @@ pub(crate) enum PeerRequest {
     ReadIndex,
     /// Requests the node's status.
     Status(StatusRequest),
-    /// Requests the state digests that the node remembers.
+    /// Requests the *digests* (hashes of the lock table at recent log indexes) that the node
+    /// remembers.
     Digests,
     /// Requests a report from a higher layer, such as the statistics. It holds the number of the
     /// topic, and a question that only that layer can decode.
@@ -81,7 +83,8 @@ pub(crate) fn encode_report_request(topic: u8, question: &[u8]) -> Vec<u8> {
     message(REPORT, &(topic, question), &[])
 }
 
-/// Decodes a request unless it needs a command version above `knows`.
+/// Decodes a request. Refuses one with log entries or a snapshot from a newer release: `knows` is
+/// the highest version of the set of commands that this node can apply.
 pub(crate) fn decode_peer_request(bytes: &[u8], knows: u16) -> Result<PeerRequest, DecodeError> {
     let (kind, rest) = open(bytes)?;
     Ok(match kind {

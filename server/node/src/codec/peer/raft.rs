@@ -97,6 +97,8 @@ pub(crate) fn encode_transfer(ask: &TransferRequest) -> Vec<u8> {
     message(TRANSFER, &sent, &[])
 }
 
+/// Decodes an append. Fails if an entry has commands of a version above `knows`, the highest that
+/// this node can apply.
 pub(super) fn append_in(
     bytes: &[u8],
     knows: u16,

@@ -54,6 +54,8 @@ pub(crate) fn encode_chunk(chunk: &[u8]) -> Vec<u8> {
     message(CHUNK, &(), chunk)
 }
 
+/// Decodes the announcement of a snapshot. Fails if the snapshot needs a version of the commands
+/// above `knows`, the highest that this node can apply.
 pub(super) fn snapshot_in(bytes: &[u8], knows: u16) -> Result<SnapshotRequest, DecodeError> {
     const SNAPSHOT: Format = Format { what: "snapshot", version: MESSAGE.version };
     let (vote, meta, totals): (_, _, Totals) = read_all(bytes)?;

@@ -90,10 +90,12 @@ impl Identity {
     ///
     /// The caller says that its whole cluster has moved, and names the membership that it had
     /// before: its log id `from`, and a `checksum` of its addresses. A real member that is late for
-    /// a move names a membership that this cluster once had. If this node runs at the address that
-    /// its own log gives it, it has taken part in every move, and so has had every such membership.
-    /// A membership that it never had must then come from a copy. A node that is itself moving
-    /// cannot tell, and returns false.
+    /// a move names a membership that this cluster once had. So one that this cluster never had
+    /// must come from a copy.
+    ///
+    /// This node can judge that only if it runs at the address that its own log gives it (`stays`).
+    /// It has then taken part in every move, and has had every such membership. A node that is
+    /// itself moving cannot tell, and returns false.
     pub(super) fn is_fork(&self, (from, checksum): (LogId, u32)) -> bool {
         let Some(raft) = self.raft.get() else { return false };
         let ours = raft.borrow_watched().membership_config.clone();
