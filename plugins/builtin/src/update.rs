@@ -1,10 +1,11 @@
 //! Recognises a stored policy as an older edition of a built-in policy, and tells the operator how
 //! to update it.
 //!
-//! A cluster stores a copy of a built-in policy when the policy is first bound. An upgrade never
-//! replaces that copy, so that it cannot change what a binding allows. An *edition* is the Wasm
-//! file that one release ships under a policy's name. A *version* is the number that the cluster
-//! gives to each file that it stores under that name.
+//! A cluster stores a copy of a built-in policy when the policy gets its first *binding*, a rule
+//! that applies it to some locks. An upgrade never replaces that copy, so that it cannot change
+//! what a binding allows. An *edition* is the Wasm file that one release ships under a policy's
+//! name. A *version* is the number that the cluster gives to each file that it stores under that
+//! name.
 
 use leasehold_wire::api::{Policy, PolicyAbout, PolicyVersion};
 use sha2::{Digest as _, Sha256};
@@ -26,14 +27,14 @@ static OWN: LazyLock<BTreeMap<String, (String, Vec<u64>)>> = LazyLock::new(|| {
 /// the same settings, both editions read the same inputs and give the same verdicts.
 ///
 /// Without its entry here, a stored edition would count as an uploaded policy, whose verdict may
-/// change at any time. Each hand-over of a lock to a waiter would then need a new evaluation and a
-/// second commit. And a cluster that lacks the edition would refuse a file of bindings that names
-/// its digest.
+/// change at any time. Before a waiter got its lock, the policy would then have to run again, at
+/// the price of a second Raft commit. And a cluster that lacks the edition would refuse a file of
+/// bindings that names its digest.
 pub const EARLIER_EDITIONS: [(&str, &str); 1] =
     [("cel", "ecd7279382f13876dc52cba598a24892c4ca12bff7150a1fc812065011df4d66")];
 
-/// Whether the file with the digest `found` may be used where a file of bindings asks for the
-/// digest `pinned`. That is so if `found` is this release's edition, and `pinned` is in
+/// Whether the file with the digest `found` may be used where a configuration file of bindings asks
+/// for the digest `pinned`. That is so if `found` is this release's edition, and `pinned` is in
 /// [`EARLIER_EDITIONS`].
 #[must_use]
 pub fn replaces(name: &str, found: &str, pinned: &str) -> bool {

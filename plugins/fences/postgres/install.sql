@@ -37,7 +37,7 @@ DECLARE
     -- The objects that existed before this run.
     relations pg_catalog.oid[];
     functions pg_catalog.oid[];
-    -- Whether the trigger `keep` was altered.
+    -- Whether the trigger `keep`, which refuses the deletion of tokens, was altered.
     another boolean := false;
     -- Every table privilege except SELECT.
     deeds pg_catalog.text := 'INSERT, UPDATE, DELETE, TRUNCATE, REFERENCES, TRIGGER';
@@ -129,9 +129,11 @@ BEGIN
     -- - home: the schema.
     -- - place: its two tables and its view. `fits` says that each is the right kind of relation.
     -- - made: the expected columns, with their table, name, type, collation and NOT NULL, and the
-    --   SQL that recreates a missing one.
+    --   SQL that recreates a missing one. The column `used` serves a strict guard, which accepts
+    --   each token only once.
     -- - call: the expected functions. known: those of them that exist.
-    -- - age: the installed version, and whether it is newer than this script.
+    -- - age: the installed version (2 stands for anything but 3 or 4), and whether it is newer than
+    --   this script.
     -- - other: the foreign objects. gone: the missing parts.
     FOR one IN
         -- Begin: what the kit has not made, and what it has made and is gone.

@@ -23,16 +23,19 @@ DECLARE
     unprotect boolean;
     forget boolean;
     owner pg_catalog.oid;
+    -- Whether the role that logged in owns the schema and the table of tokens.
     ours boolean;
     tables pg_catalog.regclass[];
     one pg_catalog.record;
-    -- The functions (without `keep`) and the tables of the kit that exist.
+    -- The functions and the tables of the kit that exist. The function `keep`, which refuses the
+    -- deletion of tokens, is left out, because it stays for as long as the tokens do.
     calls pg_catalog.regprocedure[];
     places pg_catalog.regclass[];
     -- Whether leasehold.fence, the table of tokens, existed at the start.
     fenced boolean;
     -- The number of resources that have a token, if they could be counted.
     kept bigint;
+    -- Two pieces of the final notice.
     told pg_catalog.text;
     resources pg_catalog.text;
 BEGIN

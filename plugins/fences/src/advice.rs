@@ -30,6 +30,8 @@ pub(crate) struct RaceContext<'a> {
     pub(crate) schema: &'a str,
     pub(crate) isolation: Option<&'static str>,
     pub(crate) race: Race,
+    /// Whether the race tests the fence, or is a *control*: a deliberately unsafe race that must
+    /// lose writes, to show that the test can detect a loss.
     pub(crate) weight: Weight,
     pub(crate) has_seal: bool,
     /// The race `paused-holder` refused every stale write, so the write does compare tokens.
@@ -60,8 +62,9 @@ pub(crate) fn of(context: RaceContext<'_>, count: &Count, remedies: &Remedies) -
     found
 }
 
-/// The finding for a fence that fails in only some rounds of `token-widths`, which suggests that it
-/// stores tokens in an unsuitable type.
+/// The finding for a fence that fails in only some rounds of the race `token-widths`, which tries
+/// larger tokens in each round. That suggests that the fence stores tokens in an unsuitable type.
+/// `count.crossing` is the pair of tokens of the first failed round, and is `None` for other races.
 fn narrow(context: RaceContext<'_>, count: &Count) -> Option<Finding> {
     let (older, newer) = count.crossing?;
     let always = count.wrong >= count.rounds && count.through == 0;

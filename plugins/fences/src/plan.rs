@@ -60,8 +60,8 @@ pub struct Own {
 }
 
 impl TestPlan {
-    /// The names of the resources to race on, each paired with `token_before`. Unless the user has
-    /// named them, they are `PREFIX/1`, `PREFIX/2` and so on.
+    /// The names of the resources to race on, each with the token just below `token_from`. Unless
+    /// the user has named them, they are `PREFIX/1`, `PREFIX/2` and so on.
     pub(crate) fn raced(&self, prefix: &str) -> Vec<(String, u64)> {
         let names: Vec<String> = if self.resources.is_empty() {
             (1..=self.lanes.max(1)).map(|lane| format!("{prefix}/{lane}")).collect()

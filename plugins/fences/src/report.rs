@@ -1,9 +1,10 @@
 //! The report of `leasehold fence test`, and the findings that `fence status` shares with it.
 //!
 //! The test runs *races*, in which stale and current lock holders compete to write. Each race runs
-//! through a *schema*, which here means one set of statements for sealing, reading and writing.
-//! Most races must lose no write. A *control* is a deliberately unsafe race that must lose writes,
-//! to show that the test could detect a faulty fence.
+//! through a *schema*, which here means one set of statements for *sealing* (recording a new
+//! holder's token), reading and writing. Most races must lose no write. A *control* is a
+//! deliberately unsafe race that must lose writes, to show that the test could detect a faulty
+//! fence.
 
 use crate::races::Race;
 use crate::races::count::Count;

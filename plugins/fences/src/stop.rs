@@ -1,8 +1,9 @@
 //! Cancels `fence test` in a way that still lets it clean up.
 //!
-//! After a stop is requested, the test starts no new rounds. The running rounds get [`GRACE`] to
-//! finish, so that their counts are complete. If the store hangs, they are aborted, and after twice
-//! that time so is any other step of the test. The caller then runs the cleanup.
+//! The test repeats short contests between lock holders, called *rounds*. After a stop is
+//! requested, it starts no new rounds. The running rounds get [`GRACE`] to finish, so that their
+//! counts are complete. If the store hangs, they are aborted, and after twice that time so is any
+//! other step of the test. The caller then runs the cleanup.
 
 use crate::error::Error;
 use serde::Serialize;

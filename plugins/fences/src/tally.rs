@@ -2,10 +2,10 @@
 //! recording their results, and retrying the cleanup.
 //!
 //! A *race* lets stale and current lock holders compete to write. It runs through a *schema*, which
-//! here means one set of statements for sealing, reading and writing. A *judged* race must lose no
-//! write. A *control* is deliberately unsafe, and must lose writes to show that the test can detect
-//! a fault. The rounds of a race are spread over several [`Lane`]s, each of which is one resource
-//! with its own connections.
+//! here means one set of statements for *sealing* (recording a new holder's token), reading and
+//! writing. A *judged* race must lose no write. A *control* is deliberately unsafe, and must lose
+//! writes to show that the test can detect a fault. The rounds of a race are spread over several
+//! [`Lane`]s, each of which is one resource with its own connections.
 
 use crate::advice::{self, RaceContext, Remedies};
 use crate::error::Error;
@@ -36,7 +36,7 @@ pub(crate) struct RaceSet<'a> {
     pub(crate) rounds: u64,
     pub(crate) has_seal: bool,
     pub(crate) remedies: &'a Remedies,
-    /// The number of steps in a write.
+    /// The number of steps in a write: its statements, and its commit if it has one.
     pub(crate) steps: usize,
     /// The number of rounds of the race `token-widths`. It is 0 if the test has no resource for
     /// that race.
@@ -159,6 +159,8 @@ pub(crate) async fn run<S: Session>(
             Weight::Control => races::control(lanes, race, race_set.rounds, stop).await,
         };
         // Remember what this race has shown, because the diagnosis of later races depends on it.
+        // `compares`: stale writes are refused, so the write compares tokens. `sinks`: a seal with
+        // an older token lowers the recorded token.
         compares |= race == Race::Paused && count.through == 0 && count.refused > 0;
         sinks |= race == Race::Seals && count.through > 0 && compares;
         let context = RaceContext {

@@ -1,8 +1,9 @@
 //! The TCP connection to a client, with two additions.
 //!
-//! - A write to the socket fails if the client accepts no data for the length of a timeout.
-//!   Otherwise a client that never reads its response would keep its write in flight, and block the
-//!   holders of newer tokens.
+//! - A write to the socket fails if the client accepts no data for the length of a timeout. The
+//!   proxy counts a request that changes data as in flight until its whole response has been read,
+//!   and requests with newer fencing tokens wait for that. Without the timeout, a client that never
+//!   reads its response would block them.
 //! - If a response that has neither a length nor chunks (HTTP/1.0) breaks off, the connection is
 //!   reset. After a normal close, the client would take the truncated response for a complete one.
 

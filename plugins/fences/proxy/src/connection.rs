@@ -1,13 +1,15 @@
 //! One HTTP/1 connection to the upstream, and the task that drives it.
 //!
 //! The connection carries one request at a time, which an [`Exchange`] tracks. If that request is a
-//! fenced write, the task *cuts* it, by closing the socket, in two cases: the write has exceeded
-//! its time limit, or the *gate* has closed. The gate closes when the proxy is about to lose the
-//! lock that makes it the only proxy of its upstream.
+//! *fenced write* (a write that was admitted with a fencing token), the task *cuts* it, by closing
+//! the socket, in two cases: the write has exceeded its time limit, or the *gate* has closed. The
+//! gate closes when the proxy is about to lose the lock that makes it the only proxy of its
+//! upstream.
 //!
-//! The task keeps its reference to the exchange until the socket is closed. Dropping the last
-//! reference starts the countdown after which an unfinished write counts as over, and that
-//! countdown must not start while bytes can still be sent.
+//! The task keeps its reference to the exchange until the socket is closed. The upstream may go on
+//! executing a write that was cut, so requests with newer tokens wait for a further
+//! `--upstream-settle`. That time starts when the last reference is dropped, and must not start
+//! while bytes can still be sent.
 
 use crate::exchange::{Cut, Exchange};
 use crate::request_body::RequestBody;
@@ -25,7 +27,8 @@ use tokio::time::{Instant, sleep_until};
 #[derive(Debug)]
 pub(crate) struct UpstreamConnection {
     pub(crate) sender: SendRequest<RequestBody>,
-    /// Aborts the task that drives the connection.
+    /// Aborts the task that drives the connection. `None` after `let_finish`, so that the task
+    /// outlives this handle.
     driver: Option<AbortHandle>,
     slot: Arc<ExchangeSlot>,
     /// When the connection was opened, or last returned to the pool.

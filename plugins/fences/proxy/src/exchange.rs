@@ -1,7 +1,9 @@
 //! Tracks one request to the upstream, and decides when a fenced write is over.
 //!
-//! A request with a newer token must wait until all writes with older tokens are over. The fence
-//! counts a write as in flight for as long as its [`Pass`] exists, and the exchange owns that pass.
+//! A *fenced write* is one that the *fence*, the proxy's record of the highest tokens, has
+//! admitted. A request with a newer token must wait until all writes with older tokens are over.
+//! The fence counts a write as in flight for as long as its [`Pass`] exists, and the exchange owns
+//! that pass.
 //!
 //! A write is over when its whole body was sent and its whole response was read, or if it was never
 //! sent. If it ends in any other way, the upstream may still be executing it. The pass is then kept
@@ -56,7 +58,8 @@ pub(crate) struct Write {
 /// The progress of one request to the upstream.
 #[derive(Debug)]
 pub(crate) struct Exchange {
-    /// `None` for a read or an unprotected write, as are `ends` and `admission`.
+    /// `None` for a read, or for a write on a path that needs no token. So are `ends` and
+    /// `admission`.
     write: Mutex<Option<Write>>,
     /// A copy of the write's deadline, which can be read without the mutex.
     ends: Option<Instant>,

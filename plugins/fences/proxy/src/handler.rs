@@ -1,7 +1,8 @@
 //! Handles one request: decides whether it may reach the upstream, and forwards it.
 //!
-//! The [`Rules`] say whether a request needs fencing. A protected write, or a read that carries a
-//! token (a *seal*), then has to get past three checks:
+//! The [`Rules`] say whether a request needs fencing. Two kinds do: a write on a path that
+//! `--protect` covers, and a *seal*, which is a read that carries a token so that no older holder
+//! can change what is read. Both have to get past three checks:
 //!
 //! 1. The [`Gate`] refuses it unless this proxy holds the lock that makes it the only proxy of its
 //!    upstream.

@@ -105,8 +105,8 @@ pub(crate) fn to_upstream(headers: &mut HeaderMap, seen: &Forwarded<'_>) {
 }
 
 /// Rewrites the headers of a response. `Content-Length` is normally left for hyper to set from the
-/// body. With `length` it is kept, for responses that describe a body without carrying it (to
-/// `HEAD`, and status 304).
+/// body. If the argument `length` is true, the header is kept. That is for responses that describe
+/// a body without carrying it (to `HEAD`, and status 304).
 pub(crate) fn to_client(headers: &mut HeaderMap, length: bool) {
     strip(headers);
     let declared = headers.get(CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse().ok());

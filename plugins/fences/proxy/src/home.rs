@@ -22,7 +22,8 @@ use std::time::{Duration, UNIX_EPOCH};
 const CLIENT_ID: &str = "client-id";
 /// The last request for the proxy's own lock: see [`LastRequest`].
 const REQUEST_ID: &str = "request-id";
-/// A bound on the tokens that must be verified: see [`Home::suspect_below`].
+/// Tokens below this number must be verified with the lock service, because another proxy may have
+/// seen newer ones: see [`Home::suspect_below`].
 const SUSPECT_BELOW: &str = "suspect-below";
 /// The name of the proxy's own lock, which ties the directory to one upstream.
 const LOCK: &str = "lock";
@@ -33,7 +34,8 @@ const TENURE: &str = "tenure";
 /// The id of the cluster that issued the grant in [`TENURE`].
 const CLUSTER: &str = "cluster";
 const FENCE: &str = "fence.redb";
-/// Files that exist only once a start has created the fence's file.
+/// Files that exist only once a start has created the fence's file. A directory with none of them
+/// has never held a token.
 const FROM_LATER: [&str; 5] = [FENCE, FENCE_IDENTITY, LOCK, REQUEST_ID, TENURE];
 /// The process that uses the directory holds a file lock on this file.
 const IN_USE: &str = "in-use";

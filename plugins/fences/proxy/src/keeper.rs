@@ -37,6 +37,7 @@ pub(crate) async fn keep(
         let why = guard.lost().await;
         tracing::error!(%why, lock = %lock.resource, "the proxy's lock on the upstream is \
             lost: writes are refused until the proxy has acquired the lock again");
+        // Writes that were admitted under the lost grant must not be sent under the next one.
         handler.gate.end_tenure();
         drop(guard);
         guard = tokio::select! {
@@ -44,7 +45,8 @@ pub(crate) async fn keep(
             _ = &mut stop => return None,
         };
         // Another proxy may have served meanwhile, in which case newer tokens must wait for its
-        // writes. `true` says that this process still tracks its own earlier writes.
+        // writes. `true` says that this process still tracks its own earlier writes, and `None`
+        // that no crashed process has left a grant behind.
         Takeover::assess(&lock, guard.token(), true, None).await.apply(&handler, &lock.home).await;
         tracing::warn!(token = guard.token(), lock = %lock.resource, "the proxy's lock on the \
             upstream is held again");

@@ -1,8 +1,12 @@
 //! The proxy's Prometheus metrics.
 //!
 //! Every series is exported from the start, with the value 0. If a counter first appeared with the
-//! value 1, `rate` and `increase` would miss its first event. The fence keeps its own statistics,
-//! which are copied into the metrics at each scrape.
+//! value 1, `rate` and `increase` would miss its first event.
+//!
+//! The *fence*, which records the highest token of each resource, keeps its own statistics. They
+//! are copied into the metrics at each scrape. To bound its size, the fence drops (*folds*) the
+//! resources with the lowest tokens. The highest dropped token, the *floor*, then applies to every
+//! resource that it does not track.
 
 use crate::problem::Code;
 use crate::settings::{Bound, Limits};

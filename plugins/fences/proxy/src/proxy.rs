@@ -36,8 +36,8 @@ use tokio::time::{Instant, timeout_at};
 /// [`LOCK_PREFIX`] within the 512 bytes that a lock's name may have.
 const UPSTREAM_NAME_BYTES_MAX: usize = 494;
 
-/// The proxy aborts its writes when no more than its lock's TTL divided by this number is left, so
-/// that they have stopped before another proxy can get the lock.
+/// The proxy aborts its writes when only a fifth of its lock's TTL is left (2 s of 10 s), so that
+/// they have stopped before another proxy can get the lock.
 const MARGIN_SHARE: u32 = 5;
 
 /// A running proxy.

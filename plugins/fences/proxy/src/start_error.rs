@@ -24,11 +24,10 @@ pub enum StartError {
         /// The name of that upstream.
         upstream: String,
     },
-    /// The service refused, or was unreachable.
+    /// The lock service refused the request for the proxy's own lock, or was unreachable.
     #[error(
         "the proxy could not acquire the lock that makes it the only proxy of its upstream: {0}"
     )]
-    /// The lock service refused the request for the proxy's own lock, or was unreachable.
     Service(Box<leasehold_client::api::Error>),
     /// The data directory could not be read or written.
     #[error("{0}")]

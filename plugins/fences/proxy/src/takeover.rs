@@ -8,8 +8,9 @@
 //!
 //! A takeover is *clean*, and free of both dangers, only if all of these hold:
 //!
-//! - This data directory was left in order: its fence was closed cleanly, and its grant released. A
-//!   process that regains a lost lock still tracks its own writes, so that counts as in order too.
+//! - This data directory was left in order: its *fence* (the file of the highest tokens) was closed
+//!   cleanly, and its grant released. A process that regains a lost lock still tracks its own
+//!   writes, so that counts as in order too.
 //! - The lock service is still the same cluster.
 //! - The previous grant of the lock was this directory's own. Or the directory is new, and the
 //!   service knows of no previous grant.
@@ -91,8 +92,9 @@ impl Takeover {
         let predecessor = identify(lock, cluster.as_deref(), earlier.first().copied(), now).await;
 
         let (mut ttl, mut settle) = (lock.ttl.max(last_ttl.unwrap_or_default()), lock.settle);
-        // Look beyond the last grant. If that tenure was short, the writes of the proxy before it
-        // may still be running.
+        // The latest earlier grant (`age` 0) always counts. If its tenure was short, the writes of
+        // the proxy before it may still be running. So an older grant counts too, unless it is
+        // `settled`: it ended more than its TTL plus its settle time ago.
         for (age, grant) in earlier.iter().enumerate() {
             let its_ttl = lock.ttl.max(announced_time(grant, TTL_MS));
             let its_settle = lock.settle.max(announced_time(grant, SETTLE_MS));

@@ -42,8 +42,9 @@ impl UpstreamLock {
         self.check_home()?;
         let mut last_ttl = None;
         if let Some(last) = self.home.last_request().map_err(StartError::Home)? {
-            // Even if no live grant is found, a saved request that is not marked as unused means
-            // that the last process did not release its grant.
+            // A release deletes the saved request. So if one is left, the last process did not
+            // release its grant, even if that grant has expired since. The exception is a request
+            // that is marked `unused`, because its process gave up on it and never served.
             last_ttl = self.end_last_grant(&last).await?.or((!last.unused).then_some(last.ttl));
         }
         Ok((self.acquire_anew(Duration::ZERO).await?, last_ttl))
@@ -131,7 +132,7 @@ impl UpstreamLock {
             .request_id(&request.id)
             .await;
         if let Err(Error::Held(_)) = &guard {
-            // Otherwise the next start would take the refused request for an abandoned grant.
+            // Delete the saved request, or the next start would take it for an abandoned grant.
             self.home.forget();
         }
         guard

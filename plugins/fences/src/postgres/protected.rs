@@ -49,6 +49,8 @@ impl std::fmt::Display for Protected {
 
 /// Lists the tables in trigger mode. Reads only the catalog, and calls no installed function.
 pub(super) async fn all(client: &Client) -> Result<Vec<Protected>, Error> {
+    // `PROTECTED` yields a row `p` for each table, with the name that its resource column had when
+    // the table was protected. `JUDGED` adds `judges`, the present name of that column.
     let sql = format!(
         "SELECT p.target::text, coalesce(c.judges, p.resource_column), \
          CASE WHEN c.misnamed THEN p.resource_column END, p.strict, p.enabled, \

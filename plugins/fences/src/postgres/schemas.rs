@@ -50,6 +50,8 @@ pub(crate) fn of_the_kit(table: &str, trigger_table: &str) -> Vec<Schema> {
     let conditional = "UPDATE {t} SET value = :value, last_token = :token \
          WHERE resource = :resource AND last_token <= :token";
     let strict = ["SELECT leasehold.guard(:resource::text, :token::bigint, true)", WRITE];
+    // A control is a race that must lose writes. A judged race must lose none. `judged(once)` lists
+    // the usual races, where `once` says that each token may write only once.
     let control = [(Race::Paused, Weight::Control), (Race::Updates, Weight::Control)];
     let whole = [(Race::Updates, Weight::Judged)];
     let mut schemas = vec![

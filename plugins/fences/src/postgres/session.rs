@@ -80,8 +80,8 @@ impl Connection {
     }
 
     /// Runs `filled`, which is `statement` with its parameters filled in, and returns the first
-    /// column of its first row. `what` names the step in error messages. For `of_rows`, see
-    /// [`judge`].
+    /// column of its first row. `what` names the step in error messages. If `of_rows` is set,
+    /// finding no row or returning false counts as a refusal.
     async fn run(
         &self,
         what: &str,
@@ -136,6 +136,8 @@ impl Connection {
         judged: bool,
     ) -> Result<StepResult<Option<String>>, Error> {
         let whole = self.script.transactions == Transactions::Whole;
+        // Whether this seal or read needs a transaction of its own. A single statement is one
+        // already.
         let own = self.script.transactions == Transactions::Parts && statements.len() > 1;
         if (own || whole) && !self.open {
             self.begin().await?;

@@ -1,5 +1,6 @@
 //! The counters of one race of `fence test`, in which stale and current lock holders compete to
-//! increment a number in the store.
+//! increment a number in the store. A race repeats the same contest for many *rounds*. To *seal* is
+//! to record a new holder's token in the store before that holder reads.
 
 use std::ops::AddAssign;
 

@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 /// How many times in a row the store may ask for a retry before the test gives up.
 const AGAIN_MAX: u32 = 1_000;
 
+/// The bounds of the sleep between a holder's read and its write.
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 const PAUSE_MAX: Duration = Duration::from_millis(250);
 
@@ -124,7 +125,9 @@ pub(crate) async fn write(
     finish(session, holder, value, 0, count).await
 }
 
-/// Resumes a write at step `from`; a retry starts at step 0. Returns whether it was accepted.
+/// Resumes a write at the step `from`. The steps are the write's statements and its commit, so that
+/// a race can pause a holder between two of them. A retry starts at step 0 again, because its
+/// transaction was rolled back. Returns whether the write was accepted.
 pub(crate) async fn finish(
     session: &mut impl Session,
     holder: Holder<'_>,

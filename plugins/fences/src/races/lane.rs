@@ -3,7 +3,7 @@
 //! The resource's value is a counter. A lock holder *seals* (records its token in the store), reads
 //! the counter, and writes it back plus one. These three steps are its *turn*. A round gives rising
 //! tokens to up to three holders, and interleaves their steps. The holder with the highest token is
-//! the current one, and must never be refused.
+//! the current one, and must never be refused: `expect_accepted` counts such a refusal as a fault.
 //!
 //! With a correct fence, the counter rises by exactly the number of accepted writes. Any difference
 //! is counted as writes that *got through*, and so is a write that is accepted after a newer
@@ -76,6 +76,8 @@ impl<S: Session> Lane<S> {
         let after = read(&mut self.newer, new, count).await?;
         count.balance(accepted, before, after);
         count.through = u64::from(stale).max(count.through);
+        // A stale write that is accepted even after the newer holder has written shows that the
+        // write does not compare tokens at all.
         count.unchecked = u64::from(stale && newer_first && accepted > 0);
         Ok(())
     }
@@ -122,6 +124,9 @@ impl<S: Session> Lane<S> {
         let [old, new] = next_holders(&self.resource, &mut self.token);
         expect_accepted(seal(&mut self.older, old, count).await?, count);
         let before = read(&mut self.older, old, count).await?;
+        // In odd rounds, the third session takes the locks of all steps of a write. In even rounds
+        // it takes only those of the last statement, so that the older write blocks after its token
+        // check.
         let wholly = !number.is_multiple_of(2);
         let held = self.third.hold(old, before, wholly).await?;
         let mut newer_count = Count::default();

@@ -18,11 +18,6 @@ use crate::error::Error;
 /// - 2^24, above which a real cannot hold odd numbers.
 ///
 /// The last pair is near the largest token, 2^53 - 1. It leaves a hundred tokens for the cleanup.
-///
-/// - one more digit, which text compares wrongly: `"9" > "10"`;
-/// - past signed and unsigned integers of 16 and 32 bits;
-/// - past 2^24, where a real has no odd numbers;
-/// - near 2^53, which needs sixteen digits to print. A hundred tokens remain for cleanup.
 const CROSSINGS: [(u64, u64); 21] = [
     (9, 10),
     (99, 100),
@@ -72,9 +67,9 @@ impl WidthsResource {
 }
 
 impl<S: Session> Lane<S> {
-    /// Plays the round for one crossing. The older holder, with the lower token, seals, reads and
-    /// pauses. The newer holder seals, reads and writes. Then the older holder writes, which must
-    /// be refused.
+    /// Plays the round for one crossing. The older holder, with the lower token, seals (records its
+    /// token in the store), reads and pauses. The newer holder seals, reads and writes. Then the
+    /// older holder writes, which must be refused.
     pub(super) async fn widths(&mut self, number: u64, count: &mut Count) -> Result<(), Error> {
         let at = usize::try_from(number).unwrap_or(usize::MAX);
         let Some(&(t, u)) = self.widths_resource.crossings.get(at) else { return Ok(()) };

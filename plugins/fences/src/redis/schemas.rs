@@ -36,6 +36,7 @@ pub(crate) fn of_the_library() -> Result<Vec<Schema>, Error> {
     let value = |name, write: &str, once| built(name, [SET, SEAL, GET, write], once);
     let mut none = value("none", "SET {:resource}/number :value", false)?;
     none.script.seal.clear();
+    // A control is a race that must lose writes.
     none.races = vec![(Race::Paused, Weight::Control), (Race::Updates, Weight::Control)];
     Ok(vec![
         value(

@@ -32,7 +32,8 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    /// Runs one command. `what` names the step in error messages. For `judged`, see `judge`.
+    /// Runs one command. `what` names the step in error messages. `judged` is set for the commands
+    /// of a write, where a reply such as null counts as a refusal too.
     async fn run(
         &mut self,
         what: &str,

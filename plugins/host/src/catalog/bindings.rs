@@ -5,9 +5,9 @@
 //! the writes of a change; the caller commits them.
 //!
 //! A binding has the *rank* of whoever changed it last: an admin, an operator without a scope, or a
-//! *team* (operators whose credentials have the same scope). Nobody can change a binding whose rank
-//! is above their own. The limits apply to *pools* of ranks, so that teams cannot use up the room
-//! that admins and operators need.
+//! *team* (operators whose credentials have the same *scope*, the lock names that they may use).
+//! Nobody can change a binding whose rank is above their own. The limits apply to *pools* of ranks,
+//! so that teams cannot use up the room that admins and operators need.
 //!
 //! One limit bounds the *chain* of a resource: the bindings that match it, all of which run for
 //! each acquire. No list of all resources exists, so [`check_chain`] works on the patterns instead,
@@ -28,7 +28,8 @@ const REVISIONS_MAX: usize = 10;
 /// The most bindings of admins and teams that may match one resource, in each of the modes
 /// `enforce` and `shadow`. Operators without a scope have a pool of their own.
 const CHAIN_MAX: usize = 16;
-/// How many bindings of teams one domain may have, so that one team leaves room for the others.
+/// How many bindings of teams one domain (the first segment of a lock's name) may have, so that one
+/// team leaves room for the others.
 const TEAM_DOMAIN_MAX: usize = 32;
 /// The most pairs of patterns that one search for overlapping bindings compares. The search can
 /// take exponential time, so beyond this number the new binding is refused.
@@ -78,7 +79,8 @@ impl Catalog {
         let Some(bound) = self.bindings.get(name) else { return false };
         let Binding { current, earlier, .. } = &bound.binding;
         // If the binding still has all its revisions, any lower number is a deleted binding's.
-        // Prefer this test, because `retired` remembers only a limited number of names.
+        // Otherwise ask `retired`, which has the last revision numbers of deleted bindings. That is
+        // the second choice, because it remembers only a limited number of names.
         if earlier.len() + 1 < REVISIONS_MAX {
             return revision < earlier.last().unwrap_or(current).revision;
         }
@@ -105,6 +107,7 @@ impl Catalog {
         author: &Author,
         rank: Rank,
     ) -> Result<Change<Binding>, Refusal> {
+        // `mark` is the write that stores the binding's rank, if that changes.
         let (key, mark) = (key(BINDING, name)?, self.mark(name, author, rank)?);
         let pattern = Pattern::parse(&wanted.pattern).map_err(wrong)?;
         prepare(&wanted.settings)?;
@@ -113,6 +116,7 @@ impl Catalog {
         let except =
             wanted.except.take().or(before.map(|before| before.except.clone())).unwrap_or_default();
         pattern.exceptions(&except).map_err(wrong)?;
+        // `offered` is a built-in policy that is not stored yet.
         let offered = self.offered(&wanted.policy, wanted.version);
         let stored = offered
             .map(|(ready, file)| self.upload(&wanted.policy, file, &ready.about, author))
@@ -148,9 +152,10 @@ impl Catalog {
 
     /// Makes a new revision that equals a kept one; by default the one before the current one.
     ///
-    /// It restores the rank too. With the author's rank, a team's binding would run before the
-    /// team's other bindings, and the team could no longer change it. But it restores no rank above
-    /// the author's, or a team could put its binding before those of an operator.
+    /// It restores that revision's rank too, because bindings of a higher rank run first. Suppose
+    /// that an admin rolls back a team's binding. With the admin's rank, it would run before the
+    /// team's other bindings, and the team could no longer change it. But no rank above the
+    /// author's is restored, or a team could put its binding before those of an operator.
     pub fn rollback(
         &self,
         name: &str,

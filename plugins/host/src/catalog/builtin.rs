@@ -1,9 +1,9 @@
 //! Makes the built-in policies of this release available before the cluster has stored them.
 //!
 //! A built-in policy is *offered* while no policy of its name is stored: it is listed, and can be
-//! tested and bound. Its first binding stores the Wasm file in the catalog like an upload. From
-//! then on the cluster uses that copy, so an upgrade of the binary does not change what the binding
-//! does.
+//! tested and bound. Its first *binding*, the rule that applies it to some locks, stores the Wasm
+//! file like an upload in the *catalog*, the replicated store of policies. From then on the cluster
+//! uses that copy, so an upgrade of the binary does not change what the binding does.
 
 use super::Catalog;
 use super::stored::{POLICY, StoredVersion};
@@ -65,6 +65,7 @@ impl Catalog {
             return None;
         }
         let (builtin, file) = BUILTIN.get(name)?;
+        // If a policy of this name was deleted, go on from its last version number.
         let version = self.retired.last(&format!("{POLICY}{name}")) + 1;
         asked
             .is_none_or(|asked| asked == version)

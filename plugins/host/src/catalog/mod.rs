@@ -59,16 +59,17 @@ pub struct Change<T> {
 /// Who makes a change, and when.
 #[derive(Debug, Clone)]
 pub struct Author {
-    /// The author's principal.
+    /// The author's authenticated identity.
     pub name: String,
-    /// Whether the author is an admin, an operator without a scope, or a member of a team. The rank
-    /// decides which bindings the author can change, and how many it can create.
+    /// Whether the author is an admin, an operator whose credential covers all locks, or a member
+    /// of a team, whose credential covers only some. The rank decides which bindings the author can
+    /// change, and how many it can create.
     pub rank: Rank,
     /// Milliseconds since 1970.
     pub now_ms: u64,
 }
 
-/// A binding, with the patterns and the settings of its current revision parsed for evaluation.
+/// A binding, with its current patterns and settings parsed for evaluation.
 #[derive(Debug)]
 pub(crate) struct ParsedBinding {
     pub binding: Binding,
@@ -99,8 +100,9 @@ impl ParsedBinding {
 }
 
 /// Says which locks count together in `client_held` and `client_queued`, the counts that a quota
-/// policy reads. The binding's `count_by` chooses that. The default, `Service`, needs no groups,
-/// because it uses the node's own counts for each client.
+/// policy reads. Locks with the same group number do. The binding's `count_by` chooses the groups:
+/// with `Domain`, for example, all matching locks of one domain count together, whoever holds them.
+/// The default, `Service`, needs no groups, because it uses the node's own counts for each client.
 impl Grouping for ParsedBinding {
     fn group(&self, lock: Names<'_>) -> Option<u64> {
         let name = match self.binding.current.count_by {

@@ -1,6 +1,10 @@
 //! The keys and values under which the catalog, a replicated map, stores policies and bindings.
 //! Later releases must be able to read them, so a test compares this format with `golden.txt`.
 //!
+//! A *binding* applies a policy to some locks. Its *rank* says who changed it last: an admin, an
+//! operator whose credential has no scope (it covers all locks), or a *team*, whose credentials
+//! cover only some locks.
+//!
 //! | key | value |
 //! | --- | --- |
 //! | `policy/NAME` | [`StoredPolicy`] as JSON |

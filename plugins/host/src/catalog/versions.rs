@@ -3,8 +3,9 @@
 //! A *version* is one Wasm file of a policy, with a number that is never used again under that
 //! policy's name. The file is stored in chunks under its SHA-256, so versions with the same bytes
 //! share their chunks. An upload also *prunes* (deletes) the policy's oldest versions, unless a
-//! binding could still be rolled back to them. A version's *tier* is its size class, standard or
-//! large, and each tier has its own limits.
+//! *binding* (a rule that applies the policy to some locks) uses them or could still be rolled back
+//! to them. A version's *tier* is its size class, standard or large, and each tier has its own
+//! limits.
 //!
 //! The methods here only compute the writes of a change; the caller commits them.
 
@@ -21,8 +22,9 @@ use std::sync::Arc;
 /// all their chunks and for the new list of versions, even if the files are large.
 const PRUNED_MAX: usize = 2;
 /// The limit on a version's description, as JSON. The descriptions of all versions of a policy
-/// share one catalog value, which must have room for a different version in each kept revision of a
-/// binding, and for a new upload.
+/// share one catalog value. A binding keeps its last few states (*revisions*) for rollbacks, and
+/// each may use another version. The value must have room for all those versions, and for a new
+/// upload.
 const ABOUT_BYTES_MAX: usize = 11 << 10;
 /// The most bindings that are named in the error about deleting a version that is in use.
 const USERS_NAMED_MAX: usize = 8;
@@ -100,6 +102,7 @@ impl Catalog {
         policy.versions.push(new.clone());
         commit.extend(set(&key, &policy));
         let mut change = self.change(self.show_version(name, &new), commit)?;
+        // First delete the chunks that no version uses, such as those of an interrupted upload.
         change.prepare = self.sweep(Some(&new));
         for (key, chunk) in new.chunk_keys().zip(bytes.chunks(CHUNK_BYTES)) {
             let is_stored = self.entries.get(&key).is_some_and(|stored| **stored == *chunk);

@@ -1,12 +1,16 @@
 //! Evaluates one request with its *chain*: the bindings that match its resource.
 //!
-//! Each binding in a chain is a [`Link`]. The links run by rank, role, order and name. The first
-//! enforced binding that refuses the request decides it, and the later enforced bindings are
-//! skipped. Bindings in shadow mode, whose verdicts are only counted, run in any case.
+//! A *binding* applies a policy to the locks that match a pattern. Each binding in a chain is a
+//! [`Link`]. Those of admins run first, then those of operators, then those of teams. Within each
+//! group they run by `role` (validation before admission), `order` and name. The first enforced
+//! binding that refuses the request decides it, and the later enforced bindings are skipped.
+//! Bindings in shadow mode, whose verdicts are only counted, run in any case.
 //!
-//! If no binding refuses, the adjustments are combined into [`Terms`]. Every policy sees the TTL
-//! and the wait that the client asked for, and the priority that the enforced bindings before it
-//! have set. Finally, the request and its verdicts are recorded for back-tests.
+//! A policy may also *adjust* a request: cap its TTL, shorten its wait, or set its priority. If no
+//! binding refuses, the adjustments are combined into [`Terms`]. Every policy sees the TTL and the
+//! wait that the client asked for, and the priority that the enforced bindings before it have set.
+//! Finally, the request and its verdicts are recorded for *back-tests*, which try another policy on
+//! past requests.
 //!
 //! The other methods of [`Chain`] tell the caller beforehand what the chain needs, so that the
 //! caller can skip costly work such as looking up the lock's previous grant.
@@ -95,9 +99,11 @@ impl Chain {
         self.links().any(|link| link.enforced() && link.reads.counts)
     }
 
-    /// The parts of the load that the caller must gather for this request. These are the parts that
-    /// its policies read, or all parts if the recording wants them for later back-tests. A call may
-    /// use up some of the recording's allowance for this second.
+    /// The parts of the *load* (the figures of how busy the client, the lock and the node are) that
+    /// the caller must gather for this request. These are the parts that its policies read, or all
+    /// parts if the recording wants them for later back-tests. It always wants them if an uploaded
+    /// policy is stored, and otherwise for a limited number of requests a second. A call may count
+    /// against that number.
     #[must_use]
     pub fn wanted_load(&self, now_ms: u64) -> LoadParts {
         let read = self.links().map(|link| link.reads).fold(LoadParts::NONE, LoadParts::union);
@@ -106,8 +112,9 @@ impl Chain {
         if records_all { LoadParts::ALL } else { read }
     }
 
-    /// Whether an enforced binding of this chain is newer than this version of the catalog. Also
-    /// true if the catalog is unreadable.
+    /// Whether an enforced binding of this chain was made or changed after the catalog (the
+    /// replicated policies and bindings) had the given `version`. Also true if the catalog is
+    /// unreadable, so that the request is evaluated again and refused.
     #[must_use]
     pub fn changed_since(&self, version: u64) -> bool {
         self.links().any(|link| link.enforced() && link.since > version) || self.readable().is_err()

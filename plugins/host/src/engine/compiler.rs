@@ -135,6 +135,7 @@ fn work(queue: &Mutex<Queue>, changed: &Condvar, loader: &Loader) {
     loop {
         let now = Instant::now();
         let modules = queue.modules.iter().filter_map(Weak::upgrade);
+        // Each module that is not compiled yet, with the time until its next attempt (`pause`).
         let left = modules.filter_map(|module| Some((module.due_in(now)?, module)));
         // Among the modules that are due, one that was never tried goes first. Otherwise modules
         // that fail slowly, and are due again each time, could keep it waiting for ever.

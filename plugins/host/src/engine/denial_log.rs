@@ -1,6 +1,8 @@
 //! Logs the requests that a policy has denied or failed on, with a rate limit so that a flood of
 //! denials does not flood the log. The next line that is written says how many were left out. The
 //! journal (the node's statistics) counts all of them.
+//!
+//! A *binding* applies a policy to some locks. Each binding has a rate limit of its own.
 
 use leasehold_wire::api::{BindingRevision, RefusedRequest};
 use parking_lot::Mutex;
@@ -47,8 +49,8 @@ impl Period {
 }
 
 impl DenialLog {
-    /// Logs one denial or failure, if the rate limits allow. The caller must have redacted
-    /// `denied`.
+    /// Logs one denial or failure, if the rate limits allow. The caller must have removed from
+    /// `denied` the fields that the operator does not want logged.
     pub(super) fn write(
         &self,
         binding: &Arc<str>,

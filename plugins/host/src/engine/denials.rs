@@ -1,5 +1,6 @@
 //! Keeps the full inputs of the requests that one revision of a binding has recently denied or
-//! failed on, so that `leasehold policy case` can turn a wrong denial into a test case.
+//! failed on, so that `leasehold policy case` can turn a wrong denial into a test case. A *binding*
+//! applies a policy to some locks, and each change of it makes a new *revision*.
 //!
 //! The list is small. When it is full, it evicts from the largest group of similar denials (see
 //! [`Likeness`]), so that a busy client does not push out the denial of a rare job.
@@ -9,8 +10,8 @@ use crate::catalog::json;
 use leasehold_wire::api::DeniedRequest;
 
 const DENIALS_MAX: usize = 20;
-/// The limit on the list's size as JSON. A member's report to the leader has the lists of two
-/// revisions and their refusal lists, and all must fit into one message.
+/// The limit on the list's size as JSON. A node sends the leader this list and the summary of whom
+/// it refused (`refused.rs`), each for two revisions, and all four must fit into one message.
 const BYTES_MAX: usize = 24 << 10;
 
 /// The recent denials, oldest first.
@@ -28,8 +29,9 @@ impl StoredDenial {
     /// Sets the denial's id, which is a hash of the request.
     ///
     /// The hash leaves out what changes between retries, such as the time and the load, so that a
-    /// retry replaces the earlier entry. It also leaves out the locks that the caller holds,
-    /// because a reader who may not see their names could test guesses against the id.
+    /// retry replaces the earlier entry. It also leaves out the names of the locks that the client
+    /// holds. Somebody who may see the id but not those names could otherwise guess a name, hash
+    /// it, and compare.
     pub(super) fn new(mut denial: DeniedRequest) -> Self {
         let request = &denial.request;
         let code = denial.outcome.as_ref().map(|outcome| &outcome.code);

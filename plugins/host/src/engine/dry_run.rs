@@ -1,8 +1,10 @@
 //! Runs a policy outside any real request: to check the settings of a new binding, and to test it
-//! on a made-up request.
+//! on a made-up request. A *binding* applies a policy, with settings, to some locks, and each
+//! change of it makes a new *revision*.
 //!
 //! These calls are not recorded, do not appear in the metrics of evaluations, and cannot get a
-//! binding quarantined. The methods that run a policy block the thread.
+//! binding quarantined (not run for a while because it uses too much CPU time). The methods that
+//! run a policy block the thread.
 
 use super::Policies;
 use crate::catalog::prepare;
@@ -21,9 +23,11 @@ impl Policies {
 
     /// Whether the policy must check the settings of a new revision.
     ///
-    /// No check is needed to switch a binding off, or for shadow mode with a version and settings
-    /// that are already running. So an operator can stop enforcing a binding even while its policy
-    /// is broken.
+    /// An operator must be able to stop enforcing a binding even while its policy is broken. So
+    /// switching a binding off needs no check. Nor does shadow mode, in which verdicts are only
+    /// counted, if some binding already runs the same version with the same settings. If the new
+    /// revision skips renewals, that binding must skip them too, because some settings work only at
+    /// a renewal.
     #[must_use]
     pub fn must_check(&self, new: &BindingRevision) -> bool {
         let running = self.catalog().bindings().any(|Binding { current: old, .. }| {
@@ -105,6 +109,8 @@ impl Policies {
     ) -> Result<(Arc<Policy>, Prepared, Needs), Refusal> {
         let settings = prepare(settings)?;
         let snapshot = self.snapshot();
+        // `offered` finds a built-in policy that the cluster has not stored, which must be compiled
+        // here.
         let compiled = match snapshot.catalog.offered(name, Some(version)) {
             Some((_, file)) => self
                 .load(file)

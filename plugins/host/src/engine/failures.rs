@@ -1,5 +1,7 @@
 //! Counts the recent requests on which a binding's policy failed, and decides when that becomes a
-//! *concern*: a problem that `leasehold attention` shows to the operator.
+//! *concern*: a problem that `leasehold attention` shows to the operator. A *binding* applies a
+//! policy to some locks. The policy *fails* if it gives no verdict, for example because it traps or
+//! runs out of time.
 //!
 //! The counts cover one *spell*: a series of failures without a long gap between any two.
 
@@ -16,7 +18,7 @@ const FAILED_MIN: u64 = 3;
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Failures {
     pub failed: u64,
-    /// How many of the failed requests were allowed without a verdict.
+    /// How many of the failed requests were allowed without a verdict, as with `on_failure = open`.
     pub let_through: u64,
     /// How many requests the binding had evaluated before the spell began.
     pub requests_before: u64,

@@ -1,15 +1,16 @@
 //! Counts one verdict for each binding and each *attempt* (one request of a client), however often
-//! the attempt is evaluated.
+//! the attempt is evaluated. A *binding* applies a policy to some locks, and a [`Link`] is one
+//! *revision* of it: its state between two changes.
 //!
 //! A waiter is evaluated when it arrives and again when the lock becomes available to it. An
 //! acquire is also evaluated again if its verdict is outdated before the commit. Counting each
 //! evaluation would inflate the statistics, so only the last verdict counts, when the attempt ends.
 //! There are two exceptions:
 //!
-//! - An `allow` does not replace an `adjust` of the same revision, because the adjustment still
-//!   applies.
-//! - A refusal by a binding in shadow mode counts at once and is final, because the attempt would
-//!   have ended there if the binding were enforced.
+//! - An `allow` does not replace an `adjust` (such as a shorter TTL) of the same revision, because
+//!   the adjustment still applies.
+//! - A refusal by a binding in shadow mode, whose verdicts have no effect, counts at once and is
+//!   final, because the attempt would have ended there if the binding were enforced.
 
 use super::link::Link;
 use leasehold_wire::api::Verdict;
@@ -42,6 +43,8 @@ impl LastVerdicts {
         let is_same_revision = Arc::ptr_eq(&last.link, link);
         let stays_adjusted = is_same_revision
             && (last.verdict, verdict) == (Some(Verdict::Adjust), Some(Verdict::Allow));
+        // The binding has changed during the attempt. The new revision's verdict must be counted
+        // even if the old one's already was.
         if !is_same_revision {
             last.link = Arc::clone(link);
             last.is_settled = false;

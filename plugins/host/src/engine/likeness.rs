@@ -6,8 +6,10 @@
 //! their *form*, which ignores words that look generated: `web/4711` and `web/4712` have the same
 //! form.
 //!
-//! A request's [`Likeness`] consists of five hashes, its *traits*. A request is as common as the
-//! sum of how often each of its traits occurs in the list.
+//! A request's [`Likeness`] consists of five hashes, its *traits*: of its principal (the
+//! authenticated identity), its client id, its domain (the lock's name up to the first slash), its
+//! lock, and one further detail. A request is as common as the sum of how often each of its traits
+//! occurs in the list.
 
 use leasehold_util::name_form::hash_form;
 use std::collections::HashMap;

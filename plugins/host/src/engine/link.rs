@@ -1,7 +1,9 @@
 //! Runs one binding's policy on a request, and turns the result into a response.
 //!
-//! A [`Link`] is one revision of a binding as it runs on this node: one element of a *chain*, the
-//! bindings that match a request. It works in two steps:
+//! A *binding* applies a policy to some locks. It is either *enforced*, or in *shadow mode*, in
+//! which its verdicts are only counted. Each change of it makes a new *revision*. A [`Link`] is one
+//! revision of a binding as it runs on this node: one element of a *chain*, the bindings that match
+//! a request. It works in two steps:
 //!
 //! - [`Link::ask`] calls the policy, and updates the metrics, the log and the lists of refused
 //!   requests. This step is the same in shadow mode, so shadow mode shows what enforcing would do.
@@ -42,7 +44,8 @@ pub struct Ruling {
     pub policy: Arc<str>,
     /// The policy's version number, as text.
     pub version: Arc<str>,
-    /// `allow`, `adjust` or `failed_open`.
+    /// `allow`, `adjust`, or `failed_open` if the policy gave no verdict and the request passed
+    /// anyway.
     pub verdict: Arc<str>,
     /// What the policy noted for operators.
     pub notes: Vec<String>,
@@ -79,7 +82,8 @@ pub(super) struct Link {
     /// What the recording of requests stores about this binding.
     pub recorded: Arc<RecordedBinding>,
     pub module: Arc<Module>,
-    /// The parts of the load that the policy may read.
+    /// Which figures of the load (how busy the client, the lock and the node are) the policy may
+    /// read.
     pub reads: LoadParts,
     /// What the policy's verdict can depend on.
     pub nature: Nature,
@@ -152,8 +156,8 @@ impl Link {
         self.nature.varies && self.rule().on_turn
     }
 
-    /// Counts a request's final verdict in the metrics, the tally and the journal. `None` stands
-    /// for a failure.
+    /// Counts a request's final verdict in the metrics, the tally and the journal (the statistics
+    /// for the dashboard). `None` stands for a failure.
     pub(super) fn count(&self, verdict: Option<Verdict>) {
         self.series.count(verdict);
         self.tally.count(verdict);
@@ -162,8 +166,9 @@ impl Link {
         }
     }
 
-    /// Calls the policy, and notes a refusal or a failure for operators. A policy above the tier
-    /// `up_to` is not called, and fails as busy.
+    /// Calls the policy, and notes a refusal or a failure for operators. `up_to` is the largest
+    /// size class of policy that may run on this thread. A larger policy is not called, and fails
+    /// as busy.
     ///
     /// `clock` must be the current time. It is advanced to the end of the call, so that the next
     /// link of the chain need not read the clock again.

@@ -12,7 +12,8 @@ use leasehold_wire::api::policy::{SettingValue, Settings};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LoadParts {
-    /// The numbers of locks that the client holds and waits for, or those of its `count_by` group.
+    /// The numbers of locks that the client holds and waits for, or those of a wider group, such as
+    /// its domain, if the binding's `count_by` says so.
     pub counts: bool,
     /// The lock's queue depth and holders, and the node's requests in flight, latency and Raft lag.
     pub pressure: bool,
@@ -32,8 +33,8 @@ impl LoadParts {
 
     /// The parts that the policy file with this digest may read with these settings.
     ///
-    /// `ttl-limits` reads the holders only in its export for interface version 0.1.0, which this
-    /// host never calls for it.
+    /// `ttl-limits` counts as reading nothing. Its function for interface version 0.1.0 does read
+    /// the lock's holders, but this host always calls its function for version 0.2.0.
     pub(crate) fn read_by(sha256: &str, settings: &Settings) -> Self {
         match builtin_name(sha256) {
             Some(

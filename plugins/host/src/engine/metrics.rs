@@ -1,7 +1,8 @@
 //! The Prometheus metrics of policy evaluations.
 //!
-//! Labels come from the catalog and from fixed lists, never from a policy's output, so a policy
-//! cannot create series. The series of a deleted version or binding are removed.
+//! A *binding* applies a version of a policy to some locks. Labels come from the names of stored
+//! policies and bindings and from fixed lists, never from a policy's output, so a policy cannot
+//! create series. The series of a deleted version or binding are removed.
 
 use crate::sandbox::FailureKind;
 use leasehold_util::declare_metrics;
@@ -21,9 +22,11 @@ pub(super) enum Cause {
     Call(FailureKind),
     /// The policy is still compiling, or did not compile.
     NotReady,
-    /// The binding is not run for a while, because too many calls used up their CPU time or fuel.
+    /// The binding is not run for a while, because too many calls used up their CPU time or their
+    /// fuel (their budget of instructions).
     Quarantined,
-    /// The binding is not run for this caller for a while, because of the caller's own such calls.
+    /// The binding is not run for this caller for a while, because too many of the calls for this
+    /// caller used up their CPU time or fuel.
     Blocked,
 }
 

@@ -1,11 +1,12 @@
 //! Runs the policies on one node: compiles them, evaluates requests, and keeps what operators need
 //! to see of the results.
 //!
-//! The *catalog* is the replicated store of policies and bindings. Whenever it changes,
-//! [`Policies::sync`] builds an immutable [`Snapshot`] of it and swaps that in. A request takes the
-//! current snapshot, finds its [`Chain`] (the bindings that match its resource), and evaluates it.
-//! So a request sees one state of the catalog throughout, and does not wait while the next snapshot
-//! is built. Background threads compile the policies that a new snapshot needs.
+//! The *catalog* is the replicated store of policies and of *bindings*, each of which applies a
+//! policy to the locks that match a pattern. Whenever it changes, [`Policies::sync`] builds an
+//! immutable [`Snapshot`] of it and swaps that in. A request takes the current snapshot, finds its
+//! [`Chain`] (the bindings that match its resource), and evaluates it. So a request sees one state
+//! of the catalog throughout, and does not wait while the next snapshot is built. Background
+//! threads compile the policies that a new snapshot needs.
 
 mod backtest;
 mod chain;
@@ -66,7 +67,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 /// The most compiled policies that are cached before the catalog has stored them.
 const UPLOADS_MAX: usize = 8;
 
-/// The node's settings for the recording of requests, on which back-tests run.
+/// The node's settings for recording requests. A *back-test* tries a candidate policy on them.
 #[derive(Debug, Clone, Default)]
 pub struct Options {
     /// How many requests are kept for back-tests.

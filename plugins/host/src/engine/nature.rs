@@ -1,9 +1,10 @@
 //! Classifies what a policy's denial or TTL cap can depend on, without running the policy.
 //!
-//! The leader uses this [`Nature`] to skip work, such as evaluating a waiter a second time when the
-//! lock becomes available to it. A wrong `false` would let a request escape a rule, while a wrong
-//! `true` only costs time. So only built-in policies are classified, by the digest of their file,
-//! and an uploaded policy gets `true` for everything.
+//! A *cap* is an upper limit that a policy sets on a grant's TTL. The leader uses this [`Nature`]
+//! to skip work, such as evaluating a waiter a second time when the lock becomes available to it. A
+//! wrong `false` would let a request escape a rule, while a wrong `true` only costs time. So only
+//! built-in policies are classified, by the digest of their file, and an uploaded policy gets
+//! `true` for everything.
 
 use crate::catalog::builtin_name;
 use leasehold_wire::api::policy::{SettingValue, Settings};
@@ -39,9 +40,10 @@ impl Nature {
         }
     }
 
-    /// Classifies a binding of `cel` by the words in its expressions. An expression can read a
-    /// variable only by naming it. The same word in a string literal is counted too, which errs on
-    /// the safe side.
+    /// Classifies the built-in policy `cel`, whose settings are expressions in the Common
+    /// Expression Language, by the words in those expressions. An expression can read a variable
+    /// only by naming it. The same word in a string literal is counted too, which errs on the safe
+    /// side.
     fn of_rules(settings: &Settings) -> Self {
         let expressions = ["rules", "not_before", "max_ttl"].into_iter().flat_map(|key| {
             match settings.get(key) {
@@ -55,6 +57,7 @@ impl Nature {
         let reads_moment =
             ["now", "load", "previous", "waited"].iter().any(|it| words.contains(it));
         Self {
+            // `not_before` is compared with the present time, even if no expression names `now`.
             varies: reads_moment || settings.contains_key("not_before"),
             limits_ttl: settings.contains_key("max_ttl") || words.contains(&"ttl"),
             reads_previous: words.contains(&"previous"),

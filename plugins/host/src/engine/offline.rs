@@ -1,6 +1,7 @@
 //! Evaluates requests against a file of bindings without a node, for `leasehold policy test`.
 //!
-//! It applies each upload and binding to a catalog in memory, and evaluates with the same code as a
+//! A *binding* applies a policy to the locks that match a pattern. This module applies each upload
+//! and binding to a *catalog* (the store of both) in memory, and evaluates with the same code as a
 //! node. So the test refuses the bindings that a node would refuse, and runs them in the same
 //! order.
 
@@ -31,8 +32,9 @@ pub struct Judged {
     pub in_shadow: Vec<String>,
     /// The bindings of `in_shadow` that would have refused the request, or whose policy failed.
     pub refused_in_shadow: Vec<String>,
-    /// Whether the verdict is `adjust` only because of a TTL cap that the request is within. A node
-    /// reports that as `allow`.
+    /// Whether the verdict is `adjust` only because a policy has set a limit on the TTL that the
+    /// request keeps anyway, such as a limit of 60 s for a request of 30 s. A node reports that as
+    /// `allow`.
     pub is_only_capped: bool,
     /// No binding matches the request.
     pub is_unbound: bool,
@@ -66,8 +68,8 @@ impl Offline {
         value
     }
 
-    /// Evaluates one request. It starts with empty counts and no quarantine, so the result does not
-    /// depend on earlier requests.
+    /// Evaluates one request. It starts with empty counts, and with no binding stopped for earlier
+    /// failures, so the result does not depend on earlier requests.
     #[must_use]
     pub fn judge(&self, question: Question) -> Judged {
         let snapshot = Arc::new(self.policies.snapshot().afresh(&self.policies.metrics));
@@ -75,7 +77,8 @@ impl Offline {
         let chain = Chain::find(Arc::clone(&snapshot), &request.resource, request.operation);
         let terms = chain.map_or(Ok(Terms::default()), |it| it.evaluate(question, Instant::now()));
 
-        // The tallies were empty, so they show what each binding did with this request.
+        // The bindings' counts of verdicts (their tallies) were empty, so they show what each
+        // binding did with this request.
         let asked = snapshot.links.iter().filter(|link| link.tally.verdicts().total() > 0);
         let is_unbound = asked.clone().count() == 0;
         let shadows = asked.filter(|link| !link.enforced());
@@ -101,7 +104,8 @@ impl Offline {
 /// that a client would get (`told`).
 fn refusal(row: RefusedRequest, told: Option<Refusal>) -> Result<PolicyOutcome, String> {
     let mut outcome = row.outcome.ok_or(row.failure.unwrap_or_default())?;
-    // The row omits a reason that may quote a held lock, but the client does get that reason.
+    // The list, which is for operators, omits a reason that may quote the name of a lock that the
+    // client holds. The client itself does get that reason.
     if let Some(told) = told.filter(|_told| outcome.verdict == Verdict::Deny) {
         outcome.reason = told.reason.map(Into::into).or(outcome.reason);
     }

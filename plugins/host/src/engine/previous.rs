@@ -1,5 +1,5 @@
 //! Finds the bindings whose policy reads the input `previous`: how and when a lock's last grant
-//! ended.
+//! ended. A *binding* applies a policy to the locks that match a pattern.
 //!
 //! That input comes from the node's history of grants, in which busy locks push out older records.
 //! So the history has a *reserve*, which keeps the last grant of each lock that such a binding
@@ -45,8 +45,9 @@ impl ReadsPrevious {
 }
 
 impl Policies {
-    /// Like [`ReadsPrevious::all_in`], but asks each compiled policy, and leaves out those that do
-    /// not need `previous` with their settings. Blocks the thread.
+    /// Like [`ReadsPrevious::all_in`], but asks each compiled policy whether it needs `previous`
+    /// with the binding's settings, and leaves out those that do not. A policy that is not compiled
+    /// yet, or fails, stays in. Blocks the thread.
     #[must_use]
     pub fn reading_previous(&self, catalog: &Catalog) -> Vec<ReadsPrevious> {
         let snapshot = self.snapshot();

@@ -1,13 +1,14 @@
-//! Protects the node from policy calls that use up their CPU time or fuel.
+//! Protects the node from policy calls that use up their CPU time or their *fuel*, which is their
+//! budget of instructions.
 //!
 //! In this module, a *failure* is only such a call. Any other fault of a policy, such as a trap,
 //! affects just its own request, and is not counted.
 //!
-//! A caller whose requests keep failing is *blocked*: the binding does not run for that caller for
-//! a while. The whole binding is *quarantined* only if it fails for many callers with no success in
-//! between, or if it fails very often. So one caller's bad requests do not stop the binding for
-//! everybody. Each revision of a binding has its own record, so a rollback ends a quarantine at
-//! once.
+//! A caller whose requests keep failing is *blocked*: the *binding* (the rule that applies the
+//! policy to some locks) does not run for that caller for a while. The whole binding is
+//! *quarantined* only if it fails for many callers with no success in between, or if it fails very
+//! often. So one caller's bad requests do not stop the binding for everybody. Each revision of a
+//! binding has its own record, so a rollback ends a quarantine at once.
 
 use parking_lot::Mutex;
 use std::collections::HashMap;

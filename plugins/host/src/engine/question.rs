@@ -3,7 +3,11 @@
 //!
 //! The same request can be evaluated several times, for example when it arrives and again while it
 //! waits. The [`Occasion`] says which evaluation this is. A *cap* is an upper limit that a policy
-//! sets on a grant's TTL, and a *raise* is a renewal that asks for a longer TTL.
+//! sets on a grant's TTL, and a *raise* is a renewal that asks for a longer TTL. A policy *sheds* a
+//! request if it refuses it for now, with a time to retry.
+//!
+//! A *binding* applies a policy to some locks. It is either *enforced*, or in *shadow mode*, in
+//! which its verdicts are only counted.
 
 use super::last_verdicts::LastVerdicts;
 use super::load_parts::LoadParts;
@@ -27,8 +31,8 @@ pub enum Occasion {
     /// A waiter is evaluated again because an enforced binding has changed. It is treated like
     /// [`Self::Waiting`].
     Review,
-    /// The lock has become available to a waiter, and is reserved for it. It is treated like
-    /// [`Self::Waiting`].
+    /// The lock has become available to a waiter, and is kept free for it until the verdict is
+    /// known. It is treated like [`Self::Waiting`].
     Turn,
     /// A renewal asks for a longer TTL. The enforced bindings evaluate it as if it were an acquire
     /// with that TTL.
@@ -45,7 +49,8 @@ impl Occasion {
     }
 
     /// Whether this is a further evaluation of a request that is already queued or granted. Such an
-    /// evaluation is not recorded for back-tests. [`Self::LongerTtl`] is not one of them.
+    /// evaluation is not recorded for back-tests, which try another policy on past requests.
+    /// [`Self::LongerTtl`] does not count as one, so it is recorded.
     pub(super) fn is_later(self) -> bool {
         !matches!(self, Self::Arrival | Self::LongerTtl)
     }
@@ -54,7 +59,8 @@ impl Occasion {
 /// One evaluation of a request by the bindings that match it.
 #[derive(Debug, Clone, Default)]
 pub struct Question {
-    /// The request and the load, which every policy sees.
+    /// The request and the load (how busy the client, the lock and the node are), which every
+    /// policy sees.
     pub input: PolicyInput,
     /// The further inputs for policies that implement version 0.2.0 of the interface.
     pub facts: PolicyFacts,
@@ -129,7 +135,8 @@ impl Question {
     }
 
     /// Whether this is a raise that stays within the grant's cap, under unchanged bindings. Those
-    /// bindings have then allowed the TTL in advance.
+    /// bindings have then allowed the TTL in advance. A raise has an `earlier_cap_ms` only in that
+    /// case.
     pub(super) fn is_within_earlier_cap(&self) -> bool {
         self.occasion == Occasion::Raise && self.earlier_cap_ms.is_some()
     }

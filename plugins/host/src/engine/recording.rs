@@ -26,12 +26,12 @@ use std::sync::{Arc, OnceLock};
 pub(super) const REDACTED: &str = "[redacted]";
 /// The most samples. It is a tenth of the ring's default size.
 const SAMPLES_MAX: usize = 1_000;
-/// The most names that a record keeps of the request's list of held locks. A full list could be a
-/// hundred times as large as the rest of the record.
+/// A request can list the locks that its client holds. A record keeps at most this many of them. A
+/// full list could be a hundred times as large as the rest of the record.
 pub(super) const HOLDING_MAX: usize = 16;
-/// For this many requests a second, all figures of the load are gathered even if no binding reads
-/// them, so that a back-test can use them. Doing so for more would slow a busy node, for records
-/// that are soon evicted.
+/// For this many requests a second, all figures of the load (how busy the client, the lock and the
+/// node are) are gathered even if no policy reads them, so that a back-test can use them. Doing so
+/// for more would slow a busy node, for records that are soon evicted.
 const WHOLE_LOADS_PER_SECOND: u32 = 1_000;
 
 /// The fields of a request that are replaced with `[redacted]` before it is stored or logged. Its
@@ -66,7 +66,8 @@ impl fmt::Display for Redaction {
 }
 
 impl Redaction {
-    /// Builds the redacted row of the refusal list for one request.
+    /// Builds the redacted row for one request in the list that shows operators whom a policy has
+    /// refused.
     ///
     /// `said` is the policy's outcome, or for a failure, the sandbox's message and the policy's own
     /// panic message. If a field was redacted, all texts that the policy wrote are left out,
@@ -138,7 +139,7 @@ pub(super) fn hide_words(outcome: &mut PolicyOutcome) {
     (outcome.reason, outcome.notes) = (None, Vec::new());
 }
 
-/// What one binding did with a recorded request.
+/// What one binding (a rule that applies a policy to some locks) did with a recorded request.
 #[derive(Debug, Clone)]
 pub(super) enum StepOutcome {
     /// A plain `allow` without notes. It is the commonest outcome, and this variant needs no

@@ -1,8 +1,9 @@
-//! The refusal list, which shows an operator whom a binding or a back-test has refused.
+//! The refusal list, which shows an operator whom a policy has refused, either on real requests or
+//! in a *back-test*, a trial on recorded requests.
 //!
-//! The list has one row for each combination of principal, client id and reason. A row has a count
-//! and the details of its latest request. The list is small, and must still show a rare job when a
-//! busy application is refused all the time. Two rules achieve that:
+//! The list has one row for each combination of principal (authenticated identity), client id and
+//! reason. A row has a count and the details of its latest request. The list is small, and must
+//! still show a rare job when a busy application is refused all the time. Two rules achieve that:
 //!
 //! - Rows that are *alike* are merged once there are too many of them. Rows are alike if they have
 //!   the same principal and reason, and their client ids and lock names differ only in generated

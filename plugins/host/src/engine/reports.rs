@@ -1,5 +1,8 @@
 //! The two destinations that all bindings of a node report to: the log of denials, and the journal,
 //! which keeps the counts of verdicts for the dashboard. They outlive each change of the bindings.
+//!
+//! A *binding* applies a policy to some locks, and each change of it makes a new *revision*. In
+//! *shadow mode*, its verdicts are only counted.
 
 use super::denial_log::DenialLog;
 use leasehold_wire::api::Verdict;

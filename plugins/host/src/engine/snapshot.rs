@@ -1,11 +1,12 @@
 //! One state of the catalog (the replicated policies and bindings), arranged for evaluating
-//! requests.
+//! requests. A *binding* applies a policy to the locks that match a pattern, and each change of it
+//! makes a new *revision*.
 //!
 //! A [`Snapshot`] has a [`Module`] with the compiled code of each Wasm file, a [`Link`] for each
 //! binding that is not off, and an index from resource names to links. Each change of the catalog
 //! builds a new snapshot from the old one. Unchanged files and revisions keep their modules and
 //! links, so a change of one binding does not recompile the others, reset their counts or end their
-//! quarantines.
+//! *quarantines* (the times for which they are not run after using too much CPU time).
 
 use super::link::Link;
 use super::metrics::Metrics;
@@ -28,11 +29,12 @@ pub(super) struct Snapshot {
     pub links: Vec<Arc<Link>>,
     /// Whether any link has `on_renew`.
     pub evaluates_renewals: bool,
-    /// Whether any stored version is not a built-in policy. Such a policy may read any part of the
-    /// load, so all parts are then recorded for its back-tests.
+    /// Whether any stored version is not a built-in policy. Such a policy may read any figure of
+    /// how busy the client, the lock and the node are. So all figures are then recorded with each
+    /// request, so that the policy can be tried on past requests.
     pub has_upload: bool,
     pub recording: Arc<Recording>,
-    /// By binding name, the number and the tally of the latest earlier revision that refused a
+    /// By binding name, the number and the statistics of the latest earlier revision that refused a
     /// request on this node. With this, an operator can still see whom a revision refused after
     /// rolling it back.
     pub earlier: BTreeMap<String, (u64, Arc<Tally>)>,

@@ -1,5 +1,7 @@
 //! Reports whether this node can run each policy: a version is compiling, ready, failed to compile,
-//! or quarantined (not run for a while because it kept using up its CPU time).
+//! or quarantined (not run for a while because it kept using up its CPU time). A *binding*, here a
+//! [`Link`], applies a version to some locks. It is either *enforced*, or in *shadow mode*, in
+//! which its verdicts are only counted.
 //!
 //! The states have four uses:
 //!

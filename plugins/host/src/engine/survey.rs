@@ -1,5 +1,6 @@
-//! Collects from all members of the cluster whom a binding has refused, and when they have recorded
-//! requests.
+//! Asks all members of the cluster two things: whom a *binding* (a rule that applies a policy to
+//! some locks) has refused, and when they last recorded a request. Requests are recorded for
+//! *back-tests*, which try another policy on them.
 //!
 //! Only the leader evaluates policies, and it keeps its refusal lists and recorded requests in its
 //! own memory. After a change of leader, that data is spread over several nodes. So the leader
@@ -106,8 +107,9 @@ impl Survey {
         let parts = self.reports.values().filter_map(|report| report.bindings.get(&binding.name));
         let (_, refused) = sum(parts, binding.current.revision);
         activity.refused = refused.rows();
-        // The verdict counts come from the journal and survive a restart, but the rows do not. So
-        // the counts tell how many refused requests are missing from the list.
+        // The verdict counts come from the journal, the node's stored statistics, and survive a
+        // restart, but the rows do not. So the counts tell how many refused requests are missing
+        // from the list.
         let listed = activity.refused.iter().map(|row| row.count).sum();
         let unlisted = activity.verdicts.refused().saturating_sub(listed);
         let coverage = binding.coverage.get_or_insert_default();

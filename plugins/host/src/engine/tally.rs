@@ -1,6 +1,7 @@
 //! The statistics of one revision of a binding on this node: its verdicts, the duration of its
 //! calls, and the requests that it has refused or failed on. They are only in memory, so a restart
-//! clears them.
+//! clears them. A *binding* applies a policy to some locks, and each change of it makes a new
+//! *revision*.
 
 use super::denials::Denials;
 use super::failures::Failures;
@@ -22,6 +23,7 @@ pub(super) struct Tally {
     verdicts: Mutex<VerdictCounts>,
     /// A histogram of the calls' durations, with logarithmic buckets.
     times: [AtomicU64; BUCKETS],
+    /// Who was refused, summed up in one row for each client and reason.
     refused: Mutex<RefusalList>,
     /// The full inputs of recent denials, from which an operator can make test cases.
     pub inputs: Mutex<Denials>,
@@ -50,8 +52,8 @@ impl Tally {
         self.verdicts.lock().count(verdict);
     }
 
-    /// Notes a failure when it happens. [`Self::count`] counts its request later, when the request
-    /// ends.
+    /// Notes a failure when it happens. `is_let_through` says that the request passes without a
+    /// verdict. [`Self::count`] counts its request later, when the request ends.
     pub(super) fn note_failure(&self, is_let_through: bool, now: Instant) {
         let requests_before = self.verdicts().total();
         self.failures.lock().count(is_let_through, requests_before, now);

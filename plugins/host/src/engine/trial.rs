@@ -1,5 +1,6 @@
-//! Sets up a [`Trial`]: a candidate binding that a back-test tries out. It has a policy version,
-//! settings and a pattern, but is not stored and affects no request.
+//! Sets up a [`Trial`]: a candidate *binding*, which is a policy version with settings and a
+//! pattern of lock names. A *back-test* tries it out to show what it would do. It is not stored,
+//! and affects no request.
 //!
 //! `backtest.rs` runs a trial on the recorded requests. [`Trial::affects`] runs it on a current
 //! holder or waiter.
@@ -22,7 +23,8 @@ use std::sync::Arc;
 pub struct Trial {
     /// The optional inputs (facts) that the policy reads with these settings.
     pub needs: Needs,
-    /// The parts of the load that the policy may read.
+    /// Which figures of the load (how busy the client, the lock and the node are) the policy may
+    /// read.
     pub reads: LoadParts,
     /// The name of the policy.
     pub(super) name: String,
@@ -57,6 +59,7 @@ impl Policies {
         if let Some(on_renew) = on_renew {
             check_renewals(name, version, needs, on_renew)?;
         }
+        // `offered` finds a built-in policy that the cluster has not stored.
         let sha256 = match snapshot.catalog.offered(name, Some(version)) {
             Some((offered, _)) => offered.sha256,
             None => snapshot.module(name, version)?.sha256.clone(),
@@ -105,13 +108,15 @@ impl Trial {
     }
 
     /// Evaluates a current holder or waiter, and describes it if the policy would deny it, cap its
-    /// TTL or fail on it. A `shed` verdict is ignored, because holders and waiters cannot be shed.
+    /// TTL or fail on it. The verdict `shed` (refused for now, retry later) is ignored, because it
+    /// does not apply to holders and waiters.
     ///
     /// Fails only if the node was too busy to run the policy.
     pub fn affects(&self, question: &Question) -> Result<Option<Affected>, Failure> {
         let Question { input, facts, needs_ttl_ms, .. } = question;
         let said = match self.policy.evaluate(input, facts, &self.settings) {
             Err(failure) if failure.kind == FailureKind::Busy => return Err(failure),
+            // `settle` turns a cap into a denial if the TTL cannot be shortened to meet it.
             said => said.map(|said| settle(said.outcome, &input.request, *needs_ttl_ms)),
         };
         let ttl_ms = input.request.ttl_ms;

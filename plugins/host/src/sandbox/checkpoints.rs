@@ -1,5 +1,5 @@
-//! Rewrites a policy's code so that its time and fuel limits are also checked when functions
-//! return. This runs in the child process that compiles the policy.
+//! Rewrites a policy's code so that its limits on time and on fuel (the number of instructions) are
+//! also checked when functions return. This runs in the child process that compiles the policy.
 //!
 //! Wasmtime checks those limits only where a function or a loop begins. A policy that recurses
 //! deeply and does its work on the way back could run for seconds without passing a check. So in

@@ -1,11 +1,13 @@
-//! Links a policy's compiled code, and runs each call in an instance with limits on time, fuel and
-//! memory.
+//! Links a policy's compiled code, and runs each call in an instance with limits on time, fuel (the
+//! number of instructions) and memory.
 //!
 //! An evaluation takes the fastest of three paths that the policy allows:
 //!
 //! - A built-in policy runs in an instance that is reset and reused ([`Reused`]).
-//! - An upload that is a single core module runs in a new instance of that module ([`Direct`]).
-//! - Any other upload runs in a new instance of its WebAssembly component.
+//! - An upload that is a single *core module* (plain WebAssembly) runs in a new instance of that
+//!   module ([`Direct`]).
+//! - Any other upload runs in a new instance of its *component*, which wraps core modules in a
+//!   typed interface.
 //!
 //! The rarer calls, such as `describe` and `check`, always use a new instance of the component.
 
@@ -117,7 +119,7 @@ impl Code {
         self.run(budget, |store| export(self.linked.instantiate(&mut *store)?, store))
     }
 
-    /// Runs `work` in a new store.
+    /// Runs `work` in a new store, which is wasmtime's owner of the instances of one call.
     pub(super) fn run<T>(
         &self,
         budget: Budget,
@@ -136,6 +138,7 @@ impl Code {
         budget: Budget,
         attempt: impl Fn() -> Result<T, Stopped>,
     ) -> Result<T, Failure> {
+        // Keeps the thread running that makes a policy check its time limits.
         let _awake = self.runtime.ticker.wake();
         let attempts = AssertUnwindSafe(|| {
             let answer = attempt().or_else(|stopped| match stopped.timed_out {

@@ -146,7 +146,8 @@ const STANDARD: Limits = Limits {
 /// them.
 pub(super) const IDLE_INSTANCES_MAX: usize = 16;
 
-/// The standard limits, with a pool that also has room for the idle instances.
+/// The standard limits, with further `slots` for the idle instances that the built-in policies keep
+/// for reuse.
 pub(super) const BUILT_IN: Limits = Limits {
     slots: STANDARD.slots + IDLE_INSTANCES_MAX * leasehold_builtin_policies::ALL.len(),
     reuses_instances: true,

@@ -15,7 +15,7 @@ use wasmtime::Result;
 pub(super) const WIDE: usize = 8;
 /// The alignment of a string or list, which is an address and a length.
 const POINTER: usize = 4;
-/// Room for the arguments of either version.
+/// Room for the arguments of either version of the policy interface, 0.1.0 or 0.2.0.
 const ARGUMENTS_BYTES: usize = 256;
 
 /// A buffer for consecutive fields of records. It pads each number to its alignment.
@@ -61,6 +61,8 @@ impl Writer<'_> {
         let mut out = Fields(Vec::with_capacity(ARGUMENTS_BYTES));
         self.request(&mut out, &input.asked.request)?;
         self.load(&mut out, &input.asked.load)?;
+        // Only version 0.2.0 takes `facts` (further inputs, such as the lock's previous grant) and
+        // `data` (the bytes that the policy's `prepare` function has returned).
         if let Some(facts) = input.facts {
             self.facts(&mut out, facts)?;
         }

@@ -44,8 +44,8 @@ struct Guest {
 }
 
 impl Direct {
-    /// Looks up the module's memory, its allocator and the function named `evaluate`. Returns
-    /// `None` if one is missing, and the policy is then called as a component.
+    /// Looks up the module's memory, its allocator, and the function whose name is in the argument
+    /// `evaluate`. Returns `None` if one is missing, and the policy is then called as a component.
     pub(super) fn link(module: &Module, evaluate: &str) -> Option<Self> {
         Some(Self {
             linked: Linker::new(module.engine()).instantiate_pre(module).ok()?,
