@@ -57,6 +57,7 @@
     });
   }
 
+  // The rest refreshes the page. The server marks the pages that need no refresh, such as forms.
   if (document.body.hasAttribute("data-static")) return;
 
   const { htmx, trustedTypes } = /** @type {any} */ (window);

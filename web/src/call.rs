@@ -7,7 +7,8 @@
 //! `consistency=stale`, which this node answers from its own copy of the state. The page then says
 //! that it may be out of date.
 //!
-//! A `Block<T>` is a `Result` with the `Failure` that a page shows.
+//! A `Block<T>` is the data for one part of a page, or the `Failure` that the page shows in its
+//! place.
 
 use crate::failure::{Block, Failure};
 use crate::format;
@@ -115,6 +116,7 @@ impl<'a> Client<'a> {
 struct Body {
     status: u16,
     bytes: Bytes,
+    /// Whether the request may have changed something.
     writes: bool,
 }
 

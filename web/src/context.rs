@@ -8,8 +8,9 @@
 //! `Context::run_if_posted`, and redirects if that succeeds. Otherwise it renders the form, which
 //! shows the failure and what was typed.
 //!
-//! A *scope* is the set of locks to which a credential is limited. A page's *period* is the time
-//! that it shows, given in the query as `window_ms`, or as `from` and `to`.
+//! A `Block<T>` is the data for one part of a page, or the `Failure` to show in its place. A
+//! *scope* is the set of locks to which a credential is limited. A page's *period* is the time that
+//! it shows, given in the query as `window_ms`, or as `from` and `to`.
 
 use crate::call::{Call, Client};
 use crate::failure::{Block, Failure};
@@ -141,6 +142,7 @@ impl Context<'_> {
     }
 
     /// Whether the node refuses the visitor's credential, or cannot check it for lack of a leader.
+    /// The latter is a 503 with the reason `credentials`.
     pub(crate) fn is_signed_out(&self) -> bool {
         self.who
             .as_ref()

@@ -17,7 +17,7 @@ pub(crate) struct Failure {
     pub(crate) detail: String,
     /// The name of the invalid field, which the form then marks.
     pub(crate) field: Option<String>,
-    /// A word that refines `code`, such as `forgotten`.
+    /// A word that refines `code`, such as `forgotten` for a record that is no longer kept.
     pub(crate) reason: Option<String>,
     pub(crate) trace_id: Option<String>,
 }

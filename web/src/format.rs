@@ -22,6 +22,7 @@ pub(crate) fn number(value: u64) -> String {
 
 /// A number with its noun in the right form: `1 lock`, `2 locks`, `2 policies`, `2 standbys`.
 pub(crate) fn count(value: u64, noun: &str) -> String {
+    // The `y` stays after `a`, `e` and `b`, as in `days`, `keys` and `standbys`.
     match noun.strip_suffix('y').filter(|stem| !stem.ends_with(['a', 'b', 'e'])) {
         _ if value == 1 => format!("1 {noun}"),
         Some(stem) => format!("{} {stem}ies", number(value)),

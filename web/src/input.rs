@@ -146,6 +146,7 @@ fn trim(text: &str) -> &str {
 /// repaired name would be the name of another lock.
 pub(crate) fn decode(encoded: &[u8]) -> Block<Vec<(String, String)>> {
     let pairs = encoded.split(|byte| *byte == b'&').filter(|pair| !pair.is_empty());
+    // Check the length first, so that the fields of an oversized text are not even counted.
     check_size(0, encoded.len())?;
     check_size(pairs.clone().count(), 0)?;
     let read = |text: &str| utf8(percent_decode(text.as_bytes()).collect());

@@ -56,16 +56,22 @@ impl Subject {
 /// Why a request was shed, that is, refused because of load.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Shed {
+    /// The lock has as many waiters as its domain allows.
     QueueFull,
+    /// The client has too many waiters.
     Client,
+    /// The service has too many grants, leases or waiters, or too little memory.
     Capacity,
     Connections,
     Policy,
+    /// The domain has exceeded its share of the Raft log's throughput.
     Domain,
+    /// The request could not have been completed within its client's deadline.
     Timeout,
+    /// The predicted wait for the lock is longer than the client would wait.
     Wait,
-    /// The domain's hold target limits its holders. So the database behind the locks is slow, and
-    /// not this service.
+    /// The domain's holders keep their locks for longer than its setting `hold_target_ms`, so their
+    /// number is limited. The database behind the locks is then slow, and not this service.
     Holders,
     /// Any other 429.
     Unspecified,
@@ -92,11 +98,13 @@ impl Shed {
 
     fn of(problem: &Problem<'_>) -> Option<Self> {
         let otherwise = match problem.code {
-            // A policy's pause ("not yet") is a denial. It only has the form of shedding so that
-            // clients retry.
+            // A policy that tells the client to come back later ("not yet") has denied the request.
+            // It only has the form of shedding so that clients retry.
             _ if problem.is_not_yet() => return None,
             Code::Shed => Some(Self::Unspecified),
             Code::Overloaded => Some(Self::Overloaded),
+            // This counts as shedding only if its `reason` is in `ALL`, as `connections` is.
+            // Otherwise the node is unavailable, for example because it is starting.
             Code::NotReady => None,
             _ => return None,
         };

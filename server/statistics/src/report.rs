@@ -1,8 +1,8 @@
 //! The figures (counts and latencies) of the last minutes, in steps of seconds.
 //!
-//! The journal's shortest step is a minute. Each node keeps shorter steps only in its memory, in
-//! one ring buffer for each step length. To chart a short period, a node sends a [`Question`] to
-//! all members, and adds up their [`Report`]s.
+//! The journal, the week of statistics that every node stores, has no step shorter than a minute.
+//! Each node keeps shorter steps only in its memory, in one ring buffer for each step length. To
+//! chart a short period, a node sends a [`Question`] to all members, and adds up their [`Report`]s.
 //!
 //! These types are sent with postcard, so do not reorder their fields.
 
@@ -26,8 +26,8 @@ pub(crate) struct Selection {
     /// Whether the reader wants the latencies or the counts of refusals. Both together would not
     /// fit into one message.
     pub(crate) timings: bool,
-    /// Whether the reader wants the verdicts of bindings. This is not sent, because another kind of
-    /// message asks for verdicts.
+    /// Whether the reader wants the verdicts of policies (allow, deny and so on). This is not sent,
+    /// because another kind of message asks for verdicts.
     #[serde(skip)]
     pub(crate) verdicts: bool,
 }
@@ -43,7 +43,9 @@ pub(crate) struct Question {
 /// The figures of one step, for the domain in question or for all.
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct Step {
+    /// The counts and latencies of requests.
     pub(crate) tally: Tally,
+    /// The figures that belong to no domain, such as the durations of disk syncs.
     pub(crate) service: Service,
 }
 

@@ -1,9 +1,10 @@
 //! The Prometheus metrics of operations on locks and leases, in total and by domain. Only the
 //! recorder updates them.
 //!
-//! Clients choose the names of domains, and each name would create dozens of series. So only
-//! [`DOMAINS_MAX`] domains get a label of their own, as [`Places`] decides, and the rest share the
-//! label `other`. A domain's series are removed when it loses its label.
+//! A *domain* is the part of a lock's name before the first slash. Clients choose these names, and
+//! each name would create dozens of series. So only [`DOMAINS_MAX`] domains get a label of their
+//! own, as [`Places`] decides, and the rest share the label `other`. A domain's series are removed
+//! when it loses its label.
 
 use crate::places::{Configured, Places};
 use crate::refusal::Shed;
@@ -126,16 +127,17 @@ impl Operations {
         }
     }
 
-    /// Records a hold time under its domain's label, or under `other`. It claims no label, because
-    /// the grant's acquire has tried that already.
+    /// Records a hold time under its domain's label, or under `other`. It does not try to get the
+    /// domain a label, because `count` has tried that for the grant's acquire.
     pub(crate) fn count_hold(&self, domain: &str, held: Duration) {
         let mut domains = self.domains.lock();
         let series = domains.get_mut(domain).map_or(&self.other, |series| series);
         series.hold.iter().for_each(|hold| hold.observe(held.as_secs_f64()));
     }
 
-    /// Sets the gauges of each domain's holders, and of the limit that its hold target puts on
-    /// them. `holders` returns the count for one domain, or for all domains if given `None`.
+    /// Sets the gauges of each domain's holders, and of the limit on their number that applies
+    /// while they are slower than the domain's `hold_target_ms`. `holders` returns the count for
+    /// one domain, or for all domains if given `None`.
     pub(crate) fn set_holders(
         &self,
         holders: &impl Fn(Option<&str>) -> u64,

@@ -53,7 +53,8 @@ pub(crate) struct HoldMonitor {
     /// The recent steps that did not look slow, newest first.
     history: VecDeque<Step>,
     /// The first token of the last step that did not look slow. Grants with lower tokens were held
-    /// while all was well, so they may be long by design and never count as stuck.
+    /// while all was well, so they may be long by design. They never count as *stuck*, which a live
+    /// grant otherwise does once it has been held for long enough to be slow.
     pub(crate) since_token: u64,
     /// How many steps in a row have looked slow.
     slow_steps: u32,
@@ -101,6 +102,8 @@ impl HoldMonitor {
             self.slowdown = (is_sure && self.slow_steps >= 2).then_some(slowdown);
             return;
         }
+        // Learn afresh after a step without releases, since only unbroken use counts, and after an
+        // hour of slow steps.
         if released.count() == 0 || self.slow_steps >= SLOW_STEPS_MAX {
             self.history.clear();
         }

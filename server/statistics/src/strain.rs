@@ -34,7 +34,8 @@ impl Strain<'_> {
         [self.slow_disk(), self.expiries(), shedding].into_iter().flatten().collect()
     }
 
-    /// The newest expiry of the client that has had the most expiries.
+    /// The newest expiry of the client that has had the most expiries. Entries that only count
+    /// events, without naming a lock or client (`is_others`), are skipped.
     fn typical_expiry(&self) -> Option<&Entry> {
         let is_named_expiry = |entry: &&Entry| entry.kind == Kind::Expiry && !entry.is_others();
         let expiries = self.entries.iter().copied().filter(is_named_expiry);

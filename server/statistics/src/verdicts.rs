@@ -2,6 +2,9 @@
 //! in a span of time. The counts can be merged, over time and over nodes.
 //!
 //! The journal stores these types with postcard, so do not reorder their fields.
+//!
+//! A *binding* applies a policy to a set of locks, and each change of it makes a new *revision*. In
+//! *shadow* mode its verdicts are counted, but affect no request.
 
 use leasehold_wire::api::{self, BindingVerdicts, VerdictCounts, Window};
 use serde::{Deserialize, Serialize};
@@ -36,7 +39,8 @@ impl Revision {
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Verdicts {
     pub(crate) counts: BTreeMap<Revision, VerdictCounts>,
-    /// Whether an earlier release, which counts no verdicts, has evaluated requests in this time.
+    /// Whether a node with an earlier release of Leasehold, which counts no verdicts, has evaluated
+    /// requests in this time.
     pub(crate) has_uncounted: bool,
 }
 
@@ -89,8 +93,8 @@ impl Verdicts {
     }
 }
 
-/// The verdicts of all bindings in each step of a period. It is not filtered, so readers with
-/// different scopes can share one cached copy.
+/// The verdicts of all bindings in each step of a period. It is not filtered, so readers who may
+/// see different locks can share one cached copy.
 #[derive(Debug)]
 pub struct VerdictHistory {
     pub(crate) window: Window,

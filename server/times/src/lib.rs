@@ -25,6 +25,7 @@ pub fn read(text: &str, now: Time, zone: &Zone) -> Option<Time> {
     if let Some(age) = text.strip_suffix("AGO") {
         return now.0.checked_sub(read_age(age)?).map(Time);
     }
+    // Unix time has 10 digits in seconds, and 13 in milliseconds.
     match (text.parse::<u64>(), text.len()) {
         (Ok(seconds), 10) => return Some(Time(seconds * 1_000)),
         (Ok(ms), 13) => return Some(Time(ms)),
@@ -55,6 +56,8 @@ pub fn read(text: &str, now: Time, zone: &Zone) -> Option<Time> {
 pub fn read_end(text: &str, start: Option<Time>, now: Time, zone: &Zone) -> Option<Time> {
     let is_clock = text.chars().all(|c| c.is_ascii_digit() || ":.".contains(c));
     let start = start.filter(|_start| is_clock);
+    // `read` finds the last occurrence up to the time that it is given. Up to just under a day
+    // after `start`, that is also the first occurrence from `start` on.
     read(text, start.map_or(now, |start| Time(start.0 + DAY_MS - 1)), zone)
 }
 

@@ -42,6 +42,7 @@ pub async fn race<T, E>(attempts: Vec<BoxFuture<'_, Result<T, E>>>) -> Result<T,
         if let Some((nth, attempt)) = waiting.next() {
             running.push(async move { (nth, attempt.await) });
         }
+        // `Some(None)` means that all attempts have failed, and `None` that the head start is over.
         match tokio::time::timeout(HEAD_START, running.next()).await.ok() {
             Some(Some((_, Ok(success)))) => return Ok(success),
             Some(Some((nth, Err(failure)))) => failures.push((nth, failure)),
@@ -83,6 +84,7 @@ impl Dialer {
         let default_port = if url.scheme_str() == Some("https") { 443 } else { 80 };
         let port = url.port_u16().unwrap_or(default_port);
         let address = format!("{}:{port}", url.host().ok_or("the URL has no host")?);
+        // An IP address needs no lookup and no race. A host in brackets is an IPv6 address.
         let Some((host, port)) = host_and_port(&address).filter(|_| !address.starts_with('['))
         else {
             return Ok(self.sockets.call(url).await?);

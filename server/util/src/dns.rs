@@ -137,6 +137,7 @@ impl Record {
         let timeout = if self.is_older_than(OLD_AFTER) { TIMEOUT_IF_OLD } else { TIMEOUT };
         match self.asked {
             Some(at) if !self.addresses.is_empty() => timeout.saturating_sub(at.elapsed()),
+            // There is no earlier answer to fall back on, or the lookup is already done.
             _ => Duration::MAX,
         }
     }

@@ -1,10 +1,10 @@
-//! The interface through which the node counts grants and waiters in groups, for the quotas of
-//! policies.
+//! The interface through which the node counts grants and waiters in groups, for policies that
+//! enforce a quota such as "at most 10 locks for each client".
 //!
 //! A *binding*, which applies a policy to a pattern of resources, can have locks counted by client,
-//! principal, domain or pattern. The policy host implements [`Grouping`] for each binding, and the
-//! node keeps the counts. The trait is here because neither of those two crates depends on the
-//! other.
+//! principal, domain or pattern. The policy host, which is the crate that runs policies, implements
+//! [`Grouping`] for each binding, and the node keeps the counts. The trait is here because neither
+//! of those two crates depends on the other.
 
 /// The names by which a grant or a waiter can be grouped.
 #[derive(Debug, Clone, Copy)]

@@ -82,6 +82,7 @@ impl<T: Send + Sync + 'static> Reloaded<T> {
             if !is_at_rest && !is_requested {
                 continue;
             }
+            // After a failure, the load is tried again even if the files are unchanged.
             if now == seen && this.failure().is_none() {
                 if is_requested {
                     tracing::info!(files = ?paths, "unchanged");

@@ -14,8 +14,9 @@
 //! Any struct may gain a field, so programs build one with its constructor where it has one, and
 //! match it with `..`. For the types of the common calls, `#[non_exhaustive]` enforces that.
 //!
-//! [`Code`] and [`Verdict`] have no catch-all variant, so a client of the last release cannot read
-//! an answer with a new one. Send the nearest existing word, and say the rest in a new field.
+//! The error [`Code`] and a policy's [`Verdict`] have no catch-all variant, so a client of the last
+//! release cannot read an answer with a new one. Send the nearest existing word, and say the rest
+//! in a new field.
 
 pub mod api;
 

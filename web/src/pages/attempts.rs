@@ -51,6 +51,7 @@ pub(super) struct Attempt {
     pub(super) words: String,
     /// The policy binding that refused the attempt.
     pub(super) binding: Option<String>,
+    /// How many attempts this row stands for.
     pub(super) count: u64,
 }
 
@@ -73,7 +74,8 @@ struct Job<'a> {
     attempts: Attempts,
 }
 
-/// The page `job`. A job that has a new client id for each run is selected by its lock instead.
+/// The page `job`, which shows the runs of a scheduled job as its attempts to get its lock. The
+/// query names the job by its client id, or by its lock if each run has a new client id.
 pub(super) async fn page(cx: &Context<'_>) -> Reply {
     let name = cx.required("client_id").or_else(|_| cx.required("resource"))?;
     let period = Period::read(cx, Journal::KEPT_MS)?;
@@ -109,7 +111,8 @@ fn is_refused_attempt(entry: &JournalEntry) -> bool {
     let is_refused_acquire = match entry.operation {
         Some(operation) => operation == JournalOperation::Acquire,
         // Entries about waits have no operation, nor have the refusals that release 0.7.0 has
-        // stored. The kind `Wait` ended in a grant, and `GrantEnded` answers a late use of a grant.
+        // stored. They count as refused acquires, with two exceptions: a `Wait` ended in a grant,
+        // and `GrantEnded` is the answer to a late renewal or release.
         None => entry.kind != JournalKind::Wait && !has_code(entry, Code::GrantEnded),
     };
     is_refused_acquire && !entry.others

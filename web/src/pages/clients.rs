@@ -58,6 +58,7 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
         attempts::read(cx, period, ATTEMPTS_SHOWN),
     );
     match locks {
+        // The query itself is invalid, so the whole page fails.
         Err(failure) if failure.status == 400 => Err(failure),
         _ => cx.page(Client { cx, name, summaries, locks, leases, period, attempts }),
     }

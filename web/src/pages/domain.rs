@@ -22,13 +22,15 @@ struct Domain<'a> {
     period: Period,
     /// The few locks with the longest waits and holds.
     holders: Block<Holders<'a>>,
-    /// The domain's hold target, and the limit that it puts on holders at present.
+    /// The domain's *hold target*, the hold time above which the number of its holders is limited,
+    /// and that limit at present.
     protection: Block<Protection>,
     /// `None` if the domain has no settings of its own.
     settings: Block<Option<api::Domain<'a>>>,
     /// The latencies, refusals and outages of the period.
     figures: Block<Figures>,
     journal: Block<Journal>,
+    /// The bindings (policies applied to a pattern of locks) that can match the domain's locks.
     bindings: Block<Vec<api::Binding>>,
 }
 

@@ -27,8 +27,8 @@ struct Domains<'a> {
 
 /// The domains that had requests in the period.
 struct Active {
-    /// The domains that are throttled or limited come first, and then the busiest. In the order of
-    /// names, many generated domain names could hide both.
+    /// The domains with `is_throttled` or a `holders_limit` come first, and then the busiest.
+    /// Sorted by name, both could be buried among many generated domain names.
     rows: Vec<(String, Row)>,
     window: api::Window,
 }
@@ -38,13 +38,14 @@ struct Row {
     acquires: u64,
     wait_p99_us: Option<u64>,
     hold_p50_us: Option<u64>,
-    /// The requests that were shed or denied. Those that a policy only told to come back later
-    /// (`not_yet`) are not counted, because that policy works as intended.
+    /// The requests that were shed (refused because of load) or denied by a policy. Those that a
+    /// policy only told to come back later (`not_yet`) are not counted, because that policy works
+    /// as intended.
     refused: u64,
     /// Whether admission control (`/v1/gate`) is throttling the domain now.
     is_throttled: bool,
-    /// The present limit on the number of holders, if they are slower than the domain's hold
-    /// target.
+    /// The present limit on the number of holders, if they keep their locks for longer than the
+    /// domain's setting `hold_target_ms`.
     holders_limit: Option<u64>,
 }
 
@@ -55,8 +56,9 @@ pub(super) async fn list(cx: &Context<'_>) -> Reply {
 }
 
 async fn active(cx: &Context<'_>, period: Period) -> Block<Active> {
-    // A visitor with a scope must name a domain in that scope. Whichever one it names, the rows of
-    // the response cover all domains in the scope.
+    // A visitor whose credential has a *scope*, which limits it to some locks, must name a domain
+    // in that scope. Whichever one it names, the rows of the response cover all domains in the
+    // scope.
     let own = cx.own_domains().next().unwrap_or_default();
     let get = |path| period.get(cx, path).query("domain", own);
     let present = Period::Last(api::Window::MIN_MS).get(cx, "/v1/performance").query("domain", own);

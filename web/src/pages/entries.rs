@@ -24,8 +24,8 @@ pub(super) const READ: u64 = 50;
 pub(super) const CHANGES: &str = "outage,crash,member,action,binding,leader,stop,start";
 /// The filter for the kinds of entry in which a client was refused or did not get its lock.
 pub(super) const REFUSALS: &str = "timeout,gave_up,denial,access,shed,refusal";
-/// The prefixes of the operators' actions that hurt clients: forced releases, revocations, and the
-/// pause of all grants (`hold`).
+/// The prefixes of the operators' actions that hurt clients: forced releases, revocations, and
+/// `hold`, which stops all new grants for a time and is unrelated to a policy's pause.
 const HARSH_ACTIONS: [&str; 3] = ["force_release", "revoke", "hold"];
 /// A link to an event shows this much time on each side of it.
 const MARGIN_MS: u64 = 120_000;
@@ -85,7 +85,8 @@ pub(super) fn is_pause(entry: &JournalEntry) -> bool {
 
 /// Chooses at most `rows` entries for a summary, worst first. Each kind gets one row before any
 /// kind gets a second, so that a frequent kind does not hide a rare one. Only outages may take up
-/// to half of the rows at once. The journal must have been through `Journal::merged`.
+/// to half of the rows at once. Call `Journal::merged` first, or the operators' actions, which the
+/// API lists separately, are missing.
 pub(super) fn worst(journal: &Journal, rows: usize) -> Vec<JournalEntry> {
     let mut entries = floods::folded(&journal.entries);
     entries.retain(|entry| !is_routine(entry));

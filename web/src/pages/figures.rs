@@ -16,8 +16,8 @@ use std::ops::Range;
 /// The largest `limit` that the API accepts.
 const OUTAGES_READ: usize = 1_000;
 /// A crash of the leader normally leaves a shorter gap than this. An idle node saves its record
-/// less often, and leaves a longer gap, which may hide an outage. Unless an outage is on record,
-/// the downtime is then shown as unknown.
+/// less often, so its crash leaves a longer gap, which may hide an outage. If a period has such a
+/// gap and no recorded outage, its downtime is shown as unknown, and not as none.
 const CRASH_GAP_MS_MAX: u64 = 10_000;
 
 /// The figures of the domain that the page shows, or of all domains.
@@ -66,6 +66,7 @@ impl Figures {
         let journal: Journal = journal?;
         let outages = outages_within(&journal, &performance.window);
         let is_crowded = performance.window.domains_capped && !domain.is_empty();
+        // A domain that has settings keeps figures of its own, however many domains there are.
         let is_crowded_out = is_crowded && !has_settings(cx, domain).await;
         Ok(Self { performance, refusals: refusals?, journal, outages, is_crowded_out })
     }
@@ -82,9 +83,10 @@ impl Figures {
         format::percent(*count as f64 / self.refusals.requests.max(*count) as f64)
     }
 
-    /// Formats `count` shed requests as a percentage of all acquires, granted or refused. Renewals
-    /// and releases are spared from shedding, so counting them would understate it: refusing every
-    /// second acquire would show as a third of all requests at most.
+    /// Formats `count` requests that were *shed* (refused because of load) as a percentage of all
+    /// acquires, granted or refused. Renewals and releases are spared from shedding, so counting
+    /// them would understate it: refusing every second acquire would show as a third of all
+    /// requests at most.
     fn share_of_acquires(&self, count: u64) -> String {
         let kinds = [RefusalKind::Shed, RefusalKind::Policy, RefusalKind::Contention];
         let refused = self.refusals.reasons.iter().filter(|it| kinds.contains(&it.kind));

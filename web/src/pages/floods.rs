@@ -1,4 +1,5 @@
-//! Folds each flood of similar events in the journal into one row.
+//! Folds each flood of similar events in the journal, the week of events that every node keeps,
+//! into one row.
 //!
 //! So that a flood does not push out rare events, the journal keeps only a few of its events as
 //! *examples*, and adds one *counting entry* for the rest. If all counted events belong to one

@@ -1,15 +1,16 @@
 //! Reads and describes the records of grants in the history, for the pages of locks, clients and
 //! the history itself.
 //!
-//! The history drops old grants. Its *reserve* keeps the newest grants of each domain that has
-//! settings for longer. A *tone* is the CSS class that gives a word its colour: `ok`, `info`,
-//! `warn`, `bad` or none.
+//! The history drops old grants. If a domain has settings of its own, its newest grants are kept
+//! longer, in the history's *reserve*. A *tone* is the CSS class that gives a word its colour:
+//! `ok`, `info`, `warn`, `bad` or none.
 
 use super::period::Period;
 use super::prelude::*;
 use api::{EndedHow, GrantRecord, JournalEntry, Page, Time};
 
-/// How many grants are read when the search cannot name any time. It is the largest page that the
+/// How many grants are read if even the end of the period is older than the history. The search
+/// then names no time, and the period may lie far down its list. This is the largest page that the
 /// API returns.
 const RESERVED_READ: usize = 1_000;
 /// The metadata that marks a lock with which an application elects its own leader.
@@ -88,6 +89,8 @@ impl Grants<'_> {
         }
         let Page { mut items, next_cursor, .. } = page?;
         let is_earlier = |it: &GrantRecord<'_>| it.ended_at.is_some_and(|end| end < from);
+        // Ended grants are listed newest first. Once the list has reached a grant from before the
+        // period, its further pages are taken to have nothing of the period.
         let goes_on = next_cursor.is_some() && !items.iter().any(is_earlier);
         items.retain(|it| !is_earlier(it) && to.is_none_or(|to| it.granted_at <= to));
         let has_more = goes_on || items.len() > limit;

@@ -26,8 +26,8 @@ use api::{EndedHow, GrantRecord, Page, Time};
 const NAMES: &[&str] = &["resource", "prefix", "client_id"];
 const TIMES: Fields = Fields { start: "at", end: "until" };
 /// People mean a whole minute by `03:12`, and a whole second by `03:12:07`, and many grants begin
-/// or end within such a span. So a time that is a multiple of one of these units stands for that
-/// unit.
+/// or end within such a span. So a time without seconds stands for its whole minute, and a time
+/// without milliseconds for its whole second.
 const UNITS: [(u64, &str); 2] = [(60_000, "minute"), (1_000, "second")];
 /// The grants that began this soon after an instant are listed too.
 const NEARBY_MS: u64 = 60_000;
@@ -70,6 +70,8 @@ pub(super) async fn list(cx: &Context<'_>) -> Reply {
     }
     let [from, until] = ["at", "until"].map(|key| TIMES.time(cx, key).unwrap_or_default());
     let token = cx.number("token").unwrap_or_default();
+    // With `until` or `how`, the field `at` is the start of a period and not an instant. A token is
+    // always checked at an instant.
     let at = from.filter(|_| token.is_some() || !cx.has_any(&["until", "how"]));
     let grants = async { search(cx)?.list::<GrantRecord<'_>>().await }.await;
     let blocker = match grants.as_ref().map(|list| list.items.as_slice()) {
@@ -92,6 +94,8 @@ pub(super) async fn list(cx: &Context<'_>) -> Reply {
         known: true,
         too_early: false,
     };
+    // The checks of an empty result, and the nearby grants, apply only to a successful search for a
+    // time without a token.
     let (Some(end), None, Ok(found)) = (at.or(until), token, &page.grants) else {
         return cx.page(page);
     };

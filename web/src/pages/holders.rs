@@ -2,8 +2,8 @@
 //! the longest waits, and then those that have been held longest.
 //!
 //! Sorting is costly on a large cluster, and these pages refresh every two seconds. So the locks
-//! are first read unsorted. If they all fit, they are sorted here, and only otherwise is the API
-//! asked to sort.
+//! are first read unsorted. If there are no more than the page shows, they are sorted here, and
+//! only otherwise is the API asked to sort.
 //!
 //! An *election* is a lock with which an application chooses its own leader, and its waiters are
 //! *standbys*. Such locks are held and waited for indefinitely by design, so they come last, and

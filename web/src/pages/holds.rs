@@ -2,7 +2,8 @@
 //!
 //! A *hold time* is the time from a grant to its release, so it shows how fast the resource behind
 //! the locks is. A *hold target* is a setting of a domain that protects that resource: while
-//! holders take longer than the target, the leader limits their number and sheds further acquires.
+//! holders take longer than the target, the leader limits their number and refuses (*sheds*)
+//! further acquires.
 
 use super::figures::Figures;
 use super::performance::latency;
@@ -34,8 +35,8 @@ pub(super) async fn protection(cx: &Context<'_>, domain: &str) -> Block<Protecti
         settings => settings?.hold_target_ms,
     };
     let figures = figures?;
-    // The window has one step for each second. The newest step may not have its sample yet, so the
-    // one before it is used.
+    // The leader samples the number of holders once a second, and this window has one step for each
+    // second. The newest step may not have its sample yet, so the one before it is used.
     let sampled = figures.window.steps.saturating_sub(2);
     let shed = refusals?.reasons.into_iter().find(|it| it.reason == Problem::HOLDERS);
     Ok(Protection {

@@ -12,9 +12,9 @@
 //! Each row joins an incident that explains it (`Incident::explains`). Failing that, it joins an
 //! incident with the same `Topic` that ended shortly before, or begins a new one.
 //!
-//! Two rules keep a line from claiming of one row what happened in another. An incident never spans
-//! a *calm*, which is more than five minutes without one of its events. And the line quotes only
-//! the reasons and messages on which its rows agree.
+//! Two rules keep a line from suggesting that something is true of all its rows when it is true of
+//! only some. An incident never spans a *calm*, which is more than five minutes without one of its
+//! events. And the line quotes only the reasons and messages on which its rows agree.
 
 use super::audit;
 use super::entries::{self, EntryText, is_pause};
@@ -28,7 +28,8 @@ const CLUSTER_PAUSE_MS: u64 = 15_000;
 /// Nodes only sample whether they have a leader, so the times of an outage can be wrong by this
 /// much.
 const SAMPLED_MS: u64 = 1_500;
-/// The most names that a line lists. The story of an incident lists up to twice as many steps.
+/// The most names that a line lists. The *story* of an incident, such as "Node 1 crashed → Node 2
+/// became the leader", lists up to twice as many steps.
 const NAMES_SHOWN: usize = 3;
 
 /// What the rows of an incident have in common.
@@ -39,7 +40,7 @@ enum Topic<'a> {
     /// A row that counts events which lie far apart. It always stays alone, because its long span
     /// would join rows across the calms between them.
     Scattered,
-    /// The pauses of one binding.
+    /// The pauses of one *binding*, which applies a policy to a set of locks.
     Pause(Option<&'a str>),
     /// A lock that a client went on using after it had lost it.
     LostLock(&'a str),

@@ -1,4 +1,5 @@
-//! The list of leases, and the revocation of one.
+//! The list of leases, and the form with which an operator revokes one. A *lease* is the time to
+//! live that keeps one or more locks held, so revoking it ends all its grants.
 
 use super::prelude::*;
 
@@ -37,6 +38,8 @@ pub(super) async fn revoke(cx: &Context<'_>) -> Reply {
         return cx.done(link("leases"), Notice::Revoked);
     }
     let lease = cx.get(&path).send().await;
+    // With these statuses the id is invalid or the lease is gone. After any other failure, such as
+    // a missing leader, the lease may still exist.
     let revocable = !matches!(lease, Err(Failure { status: 400 | 404 | 405 | 410, .. }));
     cx.page(Revoke { cx, lease, revocable })
 }

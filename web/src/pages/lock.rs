@@ -18,8 +18,7 @@ const TIMELINE_ROWS: usize = 20;
 /// How many grants the page shows if the visitor has chosen a period.
 const PERIOD_ROWS: usize = 100;
 const HOLDERS_SHOWN: usize = 50;
-/// How many of the contended locks that the holder holds or waits for are read, to find those that
-/// it waits for.
+/// The `limit` of the search in `waits_of`, which finds the other locks that the holder waits for.
 const WAITS_SEARCHED: usize = 20;
 
 #[derive(Template)]
@@ -39,6 +38,7 @@ struct Lock<'a> {
     /// Whether the visitor has chosen the period. If not, the timeline's picture spans only the
     /// time of its grants, and not the default period of a week.
     is_chosen: bool,
+    /// The bindings (policies applied to a pattern of locks) that match this lock.
     bindings: Block<Vec<api::Binding>>,
     /// If the lock has a single holder, the other locks that this holder waits for. They may reveal
     /// a deadlock.
@@ -58,8 +58,8 @@ impl Lock<'_> {
         Timeline::of(self.cx, &sources).to_string()
     }
 
-    /// The link to this lock's older grants on the History page. It keeps the chosen period if the
-    /// history still covers that period.
+    /// The link to this lock's older grants on the History page. It keeps the chosen period, unless
+    /// the history has dropped grants of that period (`is_thinned`).
     ///
     /// This page cannot show them itself, because only the History page uses the API's cursor.
     /// Paging by time would never get past many grants of one millisecond, or past those that are
@@ -73,6 +73,7 @@ impl Lock<'_> {
         history.with("at", self.cx.zone.pinned(from)).with("until", self.cx.zone.pinned(to))
     }
 
+    /// Whether an application chooses its own leader with this lock.
     fn is_election(&self) -> bool {
         self.lock.as_ref().is_ok_and(|lock| lock.election)
     }

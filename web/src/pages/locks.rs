@@ -31,6 +31,7 @@ impl Locks<'_> {
             ("oldest", "Longest held"),
             ("newest", "Newest"),
         ];
+        // If the default order is by name, "Name" would otherwise be listed twice.
         orders.dedup_by_key(|(_, label)| *label);
         orders
     }
@@ -61,6 +62,7 @@ pub(super) async fn list(cx: &Context<'_>) -> Reply {
         cx.get("/v1/attention").send_with_short_timeout::<api::Attention<'_>>(),
     );
     let concerns = attention.map(|attention| attention.items).unwrap_or_default();
+    // The API lists locks by name, except for one client's locks without a `search`.
     let is_by_name = cx.has_any(&["search"]) || !cx.has_any(&["client_id"]);
     let order = if is_by_name { "Name" } else { "Unsorted" };
     cx.page(Locks { cx, locks, concerns, order, filtered: cx.has_any(FILTERS) })

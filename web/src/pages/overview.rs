@@ -89,8 +89,8 @@ impl Overview<'_> {
         Quorum::of(cluster, |node| node.voter).words()
     }
 
-    /// Whether the cluster has a leader, but neither clients nor a history. The page then shows how
-    /// to acquire a first lock.
+    /// Whether the cluster has a leader, but no clients and no record of an ended grant. The page
+    /// then shows how to acquire a first lock.
     fn is_unused(&self) -> bool {
         let Ok(stats) = &self.cx.stats else { return false };
         let has_no_history = stats.usage.iter().any(|it| it.name == "history_max" && it.used == 0);

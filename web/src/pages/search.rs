@@ -73,8 +73,8 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
 }
 
 /// Finds the lock and the client that have exactly this name, now or in the history or the journal.
-/// The search for a part of a name cannot tell that, because its first matches may all be longer
-/// names.
+/// The search for a part of a name could miss them: a search for `job` may fill its page with
+/// `a-job-1`, `a-job-2` and so on.
 async fn named<'a>(cx: &Context<'_>, name: &'a str) -> Vec<Exact<'a>> {
     if name.is_empty() {
         return Vec::new();

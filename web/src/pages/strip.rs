@@ -1,10 +1,10 @@
 //! The *strip* on the Journal page: a bar that spans the period, and is coloured where there was
 //! trouble.
 //!
-//! Each entry of the journal gives *marks*, which are the times at which it is known to have
-//! happened. The bar is divided into equal *cells*, and a cell takes the colour of the worst mark
-//! that touches it. The colour is a *tone*, the CSS class `bad` or `warn`. Marks with any other
-//! tone colour no cell.
+//! Each entry of the journal, the week of events that every node keeps, gives *marks*, which are
+//! the times at which it is known to have happened. The bar is divided into equal *cells*, and a
+//! cell takes the colour of the worst mark that touches it. The colour is a *tone*, the CSS class
+//! `bad` or `warn`. Marks with any other tone colour no cell.
 
 use super::entries::EntryText;
 use super::prelude::*;
@@ -56,12 +56,13 @@ pub(super) fn cells(cx: &Context<'_>, journal: &Journal, refusals: Option<&Refus
 }
 
 /// The marks at the start and the end of an entry. Only a single outage or crash also marks the
-/// time in between.
+/// time in between. An entry with `others` counts several events, which may lie far apart.
 fn marks_of_row(row: &JournalEntry) -> [Mark; 2] {
     let (from, to) = (row.at, row.until);
     let fills_its_time =
         matches!(row.kind, JournalKind::Outage | JournalKind::Crash) && !row.others;
-    // A concern can stay open long after the trouble that raised it, so only its start counts.
+    // A concern (a warning for operators) can stay open long after the trouble that raised it, so
+    // only its start counts.
     let last = if row.kind == JournalKind::Concern { from } else { to };
     [(from, if fills_its_time { to } else { from }, row.title()), (last, last, row.title())]
 }

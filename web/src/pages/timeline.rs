@@ -120,6 +120,8 @@ impl<'a> Sources<'a> {
             let bars = vec![Bar::wait(now, waiter.waiting_ms, " so far", "")];
             attempts.push(Attempt { client: &waiter.client_id, bars, mark: None });
         }
+        // An entry of the kind `Wait` ended in a grant, and is drawn with that grant above. An
+        // entry that counts several waits lacks their single times, and goes into `undrawn`.
         let is_in_vain = |it: &&JournalEntry| it.kind != JournalKind::Wait && it.count == 1;
         for entry in self.entries.iter().filter(is_in_vain) {
             let (Some(client), Some(waited_ms)) = (&entry.client_id, entry.waited_ms) else {

@@ -1,6 +1,7 @@
 //! Records what happens on this node: its *figures* (counts and latency histograms) and its notable
-//! events. The recorder feeds the journal, the Prometheus metrics and the health of workloads, so
-//! each fact is reported to it only once.
+//! events. The recorder feeds the *journal* (the week of statistics and events that every node
+//! keeps), the Prometheus metrics, and [`Health`], which finds the locks and clients that keep
+//! failing. So each fact is reported to it only once.
 //!
 //! A request only adds to the figures of the running second, under a short lock. Once a second, and
 //! before each read, a *flush* moves those figures into [`Past`]. That holds the last minutes in
@@ -57,7 +58,9 @@ pub(crate) struct Recorder {
     /// Whether the node is idle, so that its next segment is due only at the end of the minute.
     is_idle: AtomicBool,
     running: Mutex<Running>,
+    /// The figures that belong to no domain, such as the durations of disk syncs.
     service: Mutex<Service>,
+    /// The counts of what the policies have answered: allow, deny and so on.
     verdicts: Mutex<Verdicts>,
     fresh: Mutex<Fresh>,
     metrics: Operations,

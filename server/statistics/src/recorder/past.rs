@@ -38,7 +38,8 @@ use std::sync::atomic::Ordering::Relaxed;
 
 /// A node counts as idle after so long without a request.
 const IDLE_AFTER_MS: u64 = MINUTE_MS;
-/// If the tick of each second is this late, the process is taken to have been frozen.
+/// The recorder gets a *tick* once a second. If a tick is this late, the process is taken to have
+/// been frozen.
 const FROZEN_AFTER_MS: u64 = 2_000;
 /// If a node still runs this long after its removal began, the removal is taken to have failed.
 const REMOVAL_MS: u64 = 30_000;
@@ -59,7 +60,7 @@ pub(super) struct Past {
     /// The content of the open segment.
     sum: Sum,
     /// The events of the segments that were sealed in the last [`WINDOW_MS`], so that the current
-    /// concerns can be computed without reading the file.
+    /// concerns (warnings for an operator) can be computed without reading the file.
     sealed_entries: Vec<Entry>,
     /// Why the run has ended, once it has.
     end: Option<End>,
@@ -69,7 +70,8 @@ pub(super) struct Past {
     busy_until_ms: u64,
     /// The node counts as being removed from the cluster until this time.
     leaving_until_ms: u64,
-    /// When the next tick is expected. It is `None` if a late tick must not count as a freeze.
+    /// When the next tick is expected. It is `None` if a late tick must not count as a time without
+    /// a leader: during a shutdown, and on a lone node, which leads even if frozen.
     next_tick_ms: Option<u64>,
     /// The hold times by domain since the last call of [`Recorder::take_hold_times`].
     hold_times: BTreeMap<String, Histogram>,

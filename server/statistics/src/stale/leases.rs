@@ -1,5 +1,6 @@
-//! Finds the grants that belonged to a lost lease, after its client has tried to use that lease.
-//! Each of those grants is then recorded as having a stale holder.
+//! Finds the grants that belonged to a *lost* lease, one that has ended without its owner asking
+//! for that, after a client has tried to use the lease. Each of those grants is then recorded as
+//! having a *stale holder*: a client that uses a grant after its end.
 //!
 //! The history of grants has no index by lease, so we read all grants that ended in the same
 //! millisecond as the lease. One request may name many leases, so the search runs in a background
@@ -43,6 +44,8 @@ async fn note_grants(node: &Node, notes: &Notes, ended_at_ms: u64, leases: &[Use
     for UsedLease { lease, uses } in leases {
         for record in &records {
             let is_its_own = record.grant.lease == lease.id && record.how == lease.how;
+            // Whoever named the lease need not be its owner. Only the owner's use makes a stale
+            // holder.
             if is_its_own && lease.caller.is(&record.grant.owner) {
                 notes.add(record, *uses);
             }

@@ -1,9 +1,9 @@
 //! Tracks *stale holders*: clients that use a grant after it has ended, in a renewal, a release or
-//! a fence check.
+//! a *fence check*, in which storage asks whether the grant's token is still current.
 //!
-//! The leader notes each such use in the journal (`notes`). If the client has named only a lease,
-//! its grants are looked up first (`leases`). The functions in this file turn the journal's entries
-//! back into the items of `/v1/stale-holders`.
+//! The leader notes each such use in the journal, the week of events that every node keeps
+//! (`notes`). If the client has named only a lease, its grants are looked up first (`leases`). The
+//! functions in this file turn the journal's entries back into the items of `/v1/stale-holders`.
 
 mod leases;
 mod notes;
@@ -40,6 +40,7 @@ pub(crate) fn holder_of(entry: &Entry) -> Option<StaleHolder> {
 
 /// Adds the uses that `entry` counts to `holder`.
 pub(crate) fn count_uses(holder: &mut StaleHolder, entry: &Entry) {
+    // In such an entry, `took_ms` is how long after the grant's end it was last used.
     holder.late_ms = holder.late_ms.max(entry.took_ms.unwrap_or_default());
     let count = if entry.reason == word(StaleUse::Renewal) {
         &mut holder.renewals

@@ -1,8 +1,10 @@
-//! Records each use of a grant that has already ended, in the journal and in a Prometheus counter.
+//! Records each use of a grant that has already ended, in a Prometheus counter and in the journal,
+//! the week of events that every node keeps.
 //!
 //! The node reports such uses on the thread of the request. A use of a grant is recorded at once. A
-//! use of a lost lease is only queued here, because its grants must first be searched in the
-//! history, which a background task does (see `leases.rs`).
+//! use of a *lost* lease, one that has expired or otherwise ended without its owner asking, is only
+//! queued here, because its grants must first be searched in the history, which a background task
+//! does (see `leases.rs`).
 
 use super::word;
 use crate::journal::entry::{Entry, Kind, Names};

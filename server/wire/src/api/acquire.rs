@@ -4,6 +4,10 @@
 //! An acquire either opens a lease of its own with `ttl_ms`, or names an open one with `lease_id`.
 //! The grant's *fencing token* is higher than that of every earlier grant, so that storage can
 //! refuse the writes of an earlier holder.
+//!
+//! To detect a deadlock, the service must know which locks a waiting client holds. It knows those
+//! on the same lease, and the client *declares* any others by listing them in `holding`. To *shed*
+//! a request is to refuse it because of load, so that the client can retry later.
 
 use crate::api::id::HexId;
 use crate::api::metadata::Metadata;

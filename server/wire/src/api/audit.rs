@@ -1,5 +1,9 @@
 //! `GET /v1/audit`: the log of administrative actions. Each record says who did what, when, from
 //! where, and with what result.
+//!
+//! A *principal* is an authenticated identity, and its *scope* is the resources that it may see. A
+//! *revision* is the sequence number of a change. A *binding* applies a policy to a set of
+//! resources. To *drain* a grant is to stop its renewals, so that it ends at its deadline.
 
 use crate::api::schema;
 use crate::api::time::Time;

@@ -3,7 +3,8 @@
 //!
 //! An *ordered* batch runs its operations one after the other. An *independent* batch serves each
 //! as if it had come alone, so a client library can combine unrelated calls in it. An acquire in it
-//! that would have to wait gets the status 307, and must be sent again by itself.
+//! may *declare its wait*, which means that it keeps its `wait_ms`. It still does not wait in the
+//! batch: if it would have to, it gets the status 307, and must be sent again by itself.
 //!
 //! An operation is first read as a [`RawOperation`], which has the fields of all three *verbs*. It
 //! is then converted to an [`Operation`], which refuses the fields that its verb does not take.
@@ -107,7 +108,8 @@ pub struct RawOperation<'a> {
     /// The [`Acquire::shed_early`] of an acquire in an independent batch.
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub shed_early: Option<bool>,
-    /// The operation's own `Leasehold-Timeout-Ms` in an independent batch.
+    /// The deadline of this operation in an independent batch. A single request would give it in
+    /// the header `Leasehold-Timeout-Ms`.
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
 }

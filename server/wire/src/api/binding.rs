@@ -1,11 +1,15 @@
 //! `/v1/bindings`: which policies evaluate the requests for which resources.
 //!
-//! A *policy* is a sandboxed program that allows, denies, sheds or adjusts a request. That answer
-//! is its *verdict*. A *binding* applies one version of a policy, with its settings, to the
-//! resources that match a pattern. In *shadow mode* its verdicts are only counted.
+//! A *policy* is a sandboxed program that allows a request, denies it, *sheds* it (tells the client
+//! to retry later) or adjusts it. That answer is its *verdict*. A *binding* applies one version of
+//! a policy, with its settings, to the resources that match a pattern. In *shadow mode* its
+//! verdicts are only counted.
 //!
 //! Every change of a binding creates a new *revision*. Earlier revisions are kept, so that a change
 //! can be rolled back.
+//!
+//! A waiter's *turn* comes when the lock becomes available to it. A caller's *scope* is the
+//! resources to which its credential is limited, and its *principal* is its authenticated identity.
 
 use crate::api::denial::DeniedRequest;
 use crate::api::parse::{Field, Kind, Shape, given};

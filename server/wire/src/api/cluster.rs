@@ -7,6 +7,9 @@
 //!
 //! Some names were released under older terms: `hold` is the grant pause, `founded` means
 //! bootstrapped, and `unfit` means unhealthy.
+//!
+//! A node's *reserve* is the disk space that it sets aside for its Raft log, so that it can still
+//! release locks and vote when the disk is full.
 
 use crate::api::parse::{Field, Kind, Shape, given, text};
 use crate::api::schema;

@@ -3,6 +3,10 @@
 //!
 //! Each row of the table below has the code's meaning as its doc comment, its name in JSON, and its
 //! title. The macro makes the enum [`Code`] and its methods from those rows.
+//!
+//! Two of our terms occur in the table. The disk's *reserve* is the space that a node sets aside
+//! for its Raft log. A repeat *settles* an unknown outcome: the service recognises the
+//! `request_id`, and does not carry the request out twice.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

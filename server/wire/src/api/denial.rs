@@ -2,7 +2,12 @@
 //! operator can pass that input to a policy test, to reproduce the denial or to try a fix.
 //!
 //! A *binding* applies a policy to a set of resources. In *shadow mode* its denials are recorded,
-//! but not enforced.
+//! but not enforced. Each change of a binding makes a new *revision*.
+//!
+//! The input has three parts: the request, the *load* (such as the length of the lock's queue), and
+//! further *facts* (such as how the lock's previous grant ended). A request can be evaluated on
+//! several *occasions*: at its `arrival`, again while it is queued (`wait`), when the lock becomes
+//! available to it (`turn`), at a `renewal`, and at a renewal that asks for a longer TTL (`raise`).
 
 use crate::api::facts::PolicyFacts;
 use crate::api::policy::{PolicyInput, PolicyLoad, PolicyOutcome, PolicyRequest};

@@ -1,6 +1,10 @@
 //! `/v1/domains`: the settings of a *domain*, which is all resources whose names share the part
 //! before the first `/`. They limit its queues and its slow holders, and set its share of the
 //! service in an overload.
+//!
+//! A *hold time* is the time from a grant to its release. *Standby* workers wait for a lock in
+//! order to take over from its holder. A *concern* is a warning for operators, which
+//! `/v1/attention` lists.
 
 use crate::api::parse::{Field, Kind, Shape, given};
 use schemars::JsonSchema;

@@ -4,6 +4,9 @@
 //! Each event of the stream has the revision as its `id:`, its kind as `event:`, and an [`Event`]
 //! as `data:`. If the service no longer has the changes between two revisions, it sends the kind
 //! [`Gap::EVENT`] with a [`Gap`] as the data.
+//!
+//! A *lease for many grants* is one that a client has opened itself, to renew many locks together.
+//! A *binding* applies a policy to a set of resources.
 
 use crate::api::acquire::PolicyVerdict;
 use crate::api::mode::Mode;

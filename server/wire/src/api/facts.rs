@@ -1,6 +1,9 @@
 //! The *facts*: the inputs that a policy gets besides the request and the load, since version 0.2.0
 //! of the policy interface. These are the types of `plugins/wit/0.2.0/policy.wit` as JSON, for
 //! policy tests and for the records of denials.
+//!
+//! A caller *declares* the locks that it holds by listing them in the field `holding` of its
+//! acquire. A *team* is all callers whose credentials are limited to the same resources.
 
 use crate::api::parse::{Field, Kind, Shape, given};
 use schemars::JsonSchema;

@@ -1,8 +1,9 @@
 //! `GET /v1/gate`: the state of admission control, which the API calls the *gate*.
 //!
 //! The gate limits how many acquires and new leases may be on their way through the leader's Raft
-//! log, and refuses (*sheds*) the rest. In an overload it throttles the domains that exceed their
-//! share. The field `held_back` means throttled.
+//! log, and refuses (*sheds*) the rest. In an overload it throttles each *domain* (the part of a
+//! lock's name before the first slash) that exceeds its share of the log's throughput. The field
+//! `held_back` means throttled.
 
 use crate::api::performance::Window;
 use schemars::JsonSchema;

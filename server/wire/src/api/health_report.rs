@@ -3,6 +3,9 @@
 //!
 //! A request is *denied* if a policy forbids it. It is *shed* if it is refused because of load, and
 //! may be retried later. A *binding* applies a policy to a set of resources.
+//!
+//! An *election* is a lock with which an application chooses its own leader, and has nothing to do
+//! with Raft's elections. A *concern* is a problem that needs an operator's attention.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -4,7 +4,8 @@
 //! is stored in time *steps*, so a period is rounded to those. Its size is bounded: similar events
 //! share one [`JournalEntry`], and in a flood some are counted without their lock or client. A
 //! *concern* is a problem that `/v1/attention` lists, and a *stale holder* is a client that uses a
-//! grant after its end.
+//! grant after its end. A *binding* applies a policy to a set of resources. A *shed* request was
+//! refused because of load.
 
 use crate::api::schema;
 use crate::api::time::Time;

@@ -1,5 +1,9 @@
 //! `GET /v1/lock` and `GET /v1/locks`: a lock with its holders and its queue, as any reader may see
 //! it. These types never have a lease's id, which is a secret of its owner.
+//!
+//! A *stale read* is one that a node answers from its own copy of the state. Only the leader times
+//! the leases (its *lease clock*), so a follower cannot say when one expires. A lock is used for
+//! *leader election* if an application chooses its own leader with it.
 
 use crate::api::metadata::Metadata;
 use crate::api::mode::Mode;

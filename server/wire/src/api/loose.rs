@@ -1,6 +1,7 @@
 //! Reads a request body leniently, when serde's strict parse into the request's type (the *typed
-//! parse*) has refused it. The result is either the body in its *plain* form, which the typed parse
-//! accepts, or an error that names the wrong field.
+//! parse*) has refused it. The result is either the body in its *plain* form, such as
+//! `{"ttl_ms":10000}` for `{"ttl_ms":1e4}`, which the typed parse accepts, or an error that names
+//! the wrong field.
 //!
 //! The body is first read into a tree of [`Loose`] values, which keeps the order of keys and any
 //! repeated keys. A [`Trail`] follows the reader's position, so that even a fault in the text

@@ -1,4 +1,5 @@
-//! The patterns with which a policy binding selects resources, such as `payments/**`.
+//! Patterns of resource names, such as `payments/**`. A *binding* applies a policy to the resources
+//! that match its pattern.
 //!
 //! A *segment* is a part of a name between slashes. `*` matches any text within one segment. The
 //! segment `**` matches any number of segments, and at the end of a pattern at least one. A pattern
@@ -58,8 +59,8 @@ impl Pattern {
         Self::in_field("pattern", text)
     }
 
-    /// Parses the field `except` of a binding that has this pattern. An exception that overlaps
-    /// nothing of this pattern is refused.
+    /// Parses the field `except` of a binding that has this pattern. Each *exception* is a pattern
+    /// of resources that the binding leaves out. One that would leave out nothing is refused.
     pub fn exceptions(&self, texts: &[String]) -> Result<Vec<Self>, Invalid> {
         // The size is limited because a binding is stored with all its kept revisions in one value
         // of the catalog, the replicated store of policies.

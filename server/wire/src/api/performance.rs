@@ -4,6 +4,11 @@
 //! series has one value for each step. The other routes for statistics use the same type. If the
 //! leader crashes, the statistics that it had not yet saved are lost. The rates of a window
 //! therefore divide by the *recorded* time, which leaves out those gaps.
+//!
+//! An *election* is usually a lock with which an application chooses its own leader, and its
+//! waiters are *standbys*. They hold and wait for long by design, so most figures leave them out.
+//! Only in a [`Change`] does the word mean Raft's election. A domain's *hold target* is the hold
+//! time above which the number of its holders is limited.
 
 use crate::api::time::Time;
 use schemars::JsonSchema;

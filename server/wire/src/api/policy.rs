@@ -1,5 +1,6 @@
 //! The input and the result of a policy, as JSON. A *policy* is a sandboxed WebAssembly program
-//! that the leader runs on a request, and its answer is a *verdict*.
+//! that the leader runs on a request, and its answer is a *verdict*. A *binding* applies a policy,
+//! with its settings, to a set of resources.
 //!
 //! These types mirror those of the policy interface, `plugins/wit/policy.wit`. The API uses them to
 //! describe policies, to test them on sample input, and to show what they have decided.

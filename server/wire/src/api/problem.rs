@@ -1,5 +1,8 @@
 //! The body of every error response: a *problem* in the format of RFC 9457,
 //! `application/problem+json`. Programs branch on its `code`, and people read its `detail`.
+//!
+//! To *shed* a request is to refuse it because of load, so that the client can retry later. A
+//! *binding* applies a policy to a set of resources.
 
 use crate::api::code::Code;
 use crate::api::lock::Holder;

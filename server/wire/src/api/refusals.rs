@@ -1,6 +1,10 @@
 //! `GET /v1/refusals`: which requests for locks and leases were refused, over all nodes. The
 //! response has counts by reason and by domain, and a sample of single refusals. To *shed* a
 //! request is to refuse it because of load, so that the client can retry later.
+//!
+//! In a policy's *pause*, the policy denies a request for now and tells the client when to come
+//! back. A *bound* is a limit on a count, such as that of waiters. A *domain* is the part of a
+//! lock's name before the first slash.
 
 use crate::api::code::Code;
 use crate::api::performance::Window;

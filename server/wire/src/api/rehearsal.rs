@@ -5,9 +5,10 @@
 //!   verdicts with the original ones. It also evaluates the present holders and waiters.
 //! - *Shadow mode* runs it on live requests, and only counts the verdicts.
 //!
-//! The last two can miss requests, for example when a node restarts. A [`Coverage`] says so, lest a
-//! policy seem harmless only because little was seen. A *binding* applies a policy to a set of
-//! resources.
+//! The last two can miss requests, for example when a node restarts. A [`Coverage`] says so.
+//! Otherwise a policy could seem harmless only because it saw few requests. A *binding* applies a
+//! policy to a set of resources. Its `count_by` says whose locks count towards a quota, such as
+//! those of the client or of the domain.
 
 use crate::api::binding::{Binding, SetBinding};
 use crate::api::facts::PolicyFacts;

@@ -3,7 +3,8 @@
 //!
 //! A lease can have many grants. So the response also names those that the client has lost, and
 //! those that are *draining*: an operator has force-released them, and they end at their old
-//! deadline.
+//! deadline. A grant is lost as `passed_on` if its client did not confirm it within the `claim_ms`
+//! of its acquire.
 
 use crate::api::parse::{Field, Kind, Shape, given, text};
 use crate::api::schema;

@@ -1,6 +1,7 @@
 //! `GET /v1/stale-holders`: the clients that have used a grant after its end, over all nodes. Such
 //! a *stale holder* has typically paused for longer than its lease. The service notices it by a
-//! late renewal, release or fence check.
+//! late renewal or release, or by a *fence check*, in which storage asks whether the grant's token
+//! is still current.
 
 use crate::api::history::EndedHow;
 use crate::api::schema;

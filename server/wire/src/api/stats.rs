@@ -1,6 +1,9 @@
 //! `GET /v1/stats`, `GET /v1/attention` and `GET /v1/config`: what the service reports about
 //! itself. These are its counts and usage of limits, its *concerns* (problems that need an
 //! operator's attention), and a node's effective settings.
+//!
+//! A *revision* is the sequence number of a change to the service's state. A *binding* applies a
+//! policy to a set of resources.
 
 use crate::api::why::Usage;
 use schemars::JsonSchema;

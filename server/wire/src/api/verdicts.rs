@@ -2,7 +2,7 @@
 //!
 //! A *binding* applies a policy to a set of resources, and a *verdict* is the policy's answer to
 //! one request. The verdicts of a binding in *shadow mode* affect no request, so they are counted
-//! separately.
+//! separately. Each change of a binding makes a new *revision*.
 
 use crate::api::performance::Window;
 use crate::api::rehearsal::VerdictCounts;

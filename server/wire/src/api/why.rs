@@ -1,5 +1,8 @@
 //! `GET /v1/lock/why`: explains why a client waits for a lock, or would have to. The response has a
 //! sentence for people, and the holders, waiters and limits behind it.
+//!
+//! A waiter has an *open request* while its HTTP request is still waiting for the response. Between
+//! two such requests it can keep its place in the queue, and is then *detached*.
 
 use crate::api::acquire::PolicyVerdict;
 use crate::api::code::Code;

@@ -1,6 +1,8 @@
 //! The forms that change a binding: create or edit it, switch its mode, roll it back, and remove
 //! it. A *binding* applies a version of a policy, with settings, to the locks that match a pattern.
-//! Each change gives it a new *revision*. In this file, a `rule` is the whole content of a binding.
+//! Each change gives it a new *revision*. Its *mode* says whether the policy is enforced, is off,
+//! or runs in *shadow*, where its verdicts are only counted. In this file, a `rule` is the whole
+//! content of a binding.
 //!
 //! Every form has the hidden field `seen`, with the number of the revision that it showed. The
 //! change is sent on the condition that this revision is still current, so that nobody overwrites
@@ -56,6 +58,7 @@ async fn change(
 
 /// Creates or replaces the form's binding, and returns its name.
 pub(super) async fn save<'a>(cx: &'a Context<'_>, rule: &api::SetBinding) -> Block<&'a str> {
+    // The form of an existing binding names it in `binding`. A new binding gets the typed `name`.
     let name = cx.required("binding").or_else(|_| cx.required("name"))?;
     put(cx, name, rule).await.map(|()| name)
 }

@@ -33,7 +33,8 @@ pub(super) fn between(old: &BindingRevision, new: &BindingRevision) -> Vec<Diffe
         compare("Role", &|of| Some(of.role.to_string())),
         compare("Order", &|of| Some(of.order.to_string())),
     ];
-    // A revision that a release up to 0.7.0 has stored has no rank, which is not a difference.
+    // A revision that a release up to 0.7.0 has stored has no *rank*, the level of the caller who
+    // set the binding (team, operator or admin). That is not a difference.
     if old.rank.is_some() && new.rank.is_some() {
         all.push(compare("Rank", &|of| of.rank.map(|rank| rank.to_string())));
     }

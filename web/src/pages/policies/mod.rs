@@ -132,9 +132,9 @@ fn is_pause(outcome: &api::PolicyOutcome) -> bool {
     outcome.verdict == api::Verdict::Deny && outcome.retry_after_ms.is_some()
 }
 
-/// Whether the binding has denied every request, which suggests a wrong rule. A policy that only
-/// pauses requests works as intended, but has the same counts, so the outcomes of the refused
-/// requests are checked too.
+/// Whether the binding has denied every request, which suggests a wrong rule. Pauses count as
+/// denials too, although they are intended. So at least one of the recorded refusals must be
+/// something other than a pause.
 fn denies_all(did: &api::BindingActivity) -> bool {
     let mut outcomes = did.refused.iter().filter_map(|row| row.outcome.as_ref());
     did.verdicts.deny > 0 && did.verdicts.deny == did.verdicts.total() && !outcomes.all(is_pause)

@@ -4,8 +4,8 @@
 //! A rule is a condition in the expression language CEL that a request must meet, with an optional
 //! message for the denied client. The settings store the rules as three parallel lists: `rules`,
 //! `messages` and `message_expressions`. The editor has one row for each rule, with the fields
-//! `rule-N`, `message-N` and `computed-N`. Both also have the two single expressions `not_before`
-//! and `max_ttl`.
+//! `rule-N`, `message-N` and `computed-N`. The settings and the editor also have the two single
+//! expressions `not_before` and `max_ttl`.
 
 use super::mistakes::Mistake;
 use crate::pages::prelude::*;
@@ -116,6 +116,7 @@ impl Rules {
             ("message_expressions", |rule| &rule.computed.source),
         ];
         for (key, text) in columns {
+            // Empty texts keep the lists aligned, but are left out at the end of a list.
             if let Some(last) = self.list.iter().rposition(|rule| !text(rule).is_empty()) {
                 settings.insert(
                     key.into(),

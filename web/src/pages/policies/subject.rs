@@ -25,7 +25,8 @@ pub(super) struct Subject {
     pub(super) policy: api::Policy,
     pub(super) version: u64,
     pub(super) summary: String,
-    /// Whether the version is a large policy, for which `leasehold policy test` needs `--large`.
+    /// Whether the version runs under the larger limits for policies that include an interpreter,
+    /// for which `leasehold policy test` needs `--large`.
     pub(super) is_large: bool,
     /// Each setting, and the text in its field.
     pub(super) fields: Vec<(api::SettingHelp, String)>,

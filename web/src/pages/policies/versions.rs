@@ -14,7 +14,8 @@ const STEPS: [&str; 7] = ["size", "parse", "structure", "component", "compile", 
 struct Upload<'a> {
     cx: &'a Context<'a>,
     uploaded: Option<api::PolicyUploaded>,
-    /// The bindings that have another version of the uploaded policy.
+    /// The bindings (the policy applied to a pattern of locks) that use another version of it. An
+    /// upload does not move them to the new one.
     behind: Vec<api::Binding>,
     /// The index in `STEPS` of the check that failed, and its message.
     rejected: Option<(usize, &'a str)>,
