@@ -22,6 +22,7 @@ impl Digest {
         self.bytes(text.as_bytes())
     }
 
+    /// Adds an optional number. A leading 1 or 0 tells `Some(0)` from `None`.
     fn maybe(&mut self, number: Option<u64>) -> &mut Self {
         match number {
             Some(number) => self.word(1).word(number),
@@ -38,6 +39,7 @@ impl Digest {
     }
 
     fn metadata(&mut self, metadata: Option<&Metadata>) -> &mut Self {
+        // The length is stored plus one, so that an empty list differs from `None`, which is 0.
         self.word(metadata.map_or(0, |pairs| pairs.len() as u64 + 1));
         for (key, value) in metadata.iter().flat_map(|pairs| pairs.iter()) {
             self.text(key).text(value);
@@ -60,6 +62,8 @@ impl Digest {
         })
     }
 
+    /// Adds one row. The literal numbers are tags, which mark a kind of row or a field that was
+    /// added later. Changing one would change the digest.
     pub(crate) fn row(&mut self, row: &Row) {
         match row {
             Row::Head(head) => {

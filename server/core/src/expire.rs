@@ -1,8 +1,9 @@
 //! Applies the timeouts that the leader has detected on its clock.
 //!
 //! There are three: a lease was not renewed in time; a grant that an operator is *draining*, by
-//! refusing its renewals, has reached its deadline; or a client has not received or claimed its new
-//! grant in time.
+//! refusing its renewals, has reached its deadline; or a new grant has not reached its client, or
+//! was not claimed, in time. A client that sets `claim_ms` must *claim* its grant within that time,
+//! by renewing or releasing it.
 
 use crate::command::EndedHow;
 use crate::ids::{LeaseId, Token};
@@ -12,9 +13,9 @@ use crate::outcome::{Outcome, Refusal};
 impl Step<'_> {
     /// Ends the leases whose deadlines have passed.
     ///
-    /// One step removes only a limited number of grants and tickets. The leases that it cannot
-    /// finish are marked as ending, so none of them can be renewed any more, and `Continue`
-    /// commands remove the rest.
+    /// One step removes only a limited number of grants and tickets (places in queues). The leases
+    /// that it cannot finish are marked as ending, so none of them can be renewed any more, and
+    /// `Continue` commands remove the rest.
     pub(crate) fn expire(&mut self, leases: &[LeaseId]) -> Outcome {
         // Skip the leases that are gone or already ending, so that a lease keeps its original
         // reason for ending.
@@ -37,6 +38,9 @@ impl Step<'_> {
 
     /// Ends a grant that its client has not received or not claimed in time, and gives the lock to
     /// the next waiter.
+    ///
+    /// A grant's `attachment` counts how often the client has sent its request. The argument is the
+    /// count that the leader saw when it decided to end the grant.
     pub(crate) fn pass_on(&mut self, token: Token, attachment: u32) -> Outcome {
         match self.state.grants.get(&token).cloned() {
             // A repeat of the request has received the grant since the leader decided to pass it

@@ -6,7 +6,8 @@
 //! The rows must come in the order in which a snapshot writes them, beginning with the *head*,
 //! which holds the state's counters. Everything that can be derived, such as the queues, the
 //! indexes and the counts per client, is not in the rows and is rebuilt here. A *single* lease is
-//! one that was opened for one grant, and an *item* is a grant or a ticket.
+//! one that was opened for one grant, and an *item* is a grant or a *ticket*, which is a waiter's
+//! place in a queue. The *catalog* is the replicated map that stores policies and credentials.
 
 use crate::command::Mode;
 use crate::ids::{LeaseId, TicketId, Token};

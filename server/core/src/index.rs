@@ -3,8 +3,9 @@
 //!
 //! Snapshots omit them and an import rebuilds them. [`sound`](crate::LockTable::sound) checks them.
 //!
-//! An *item* is a grant or a ticket. A *single* lease has one item and ends with it, and an
-//! *explicit* lease can have many. An *owner* is a principal together with a client id.
+//! An *item* is a grant or a *ticket*, which is a waiter's place in a queue. A *single* lease has
+//! one item and ends with it, and an *explicit* lease can have many. An *owner* is a principal
+//! together with a client id.
 //!
 //! The indexes of items and leases by client ignore the principal, so a list can find them by the
 //! client id alone. Their keys begin with a checksum of the client id, which is faster to compare
@@ -52,6 +53,8 @@ pub(crate) struct Index {
 pub struct Piece(u64);
 
 impl Piece {
+    /// Set for an item of an explicit lease. The next bit is set for a grant, and the other bits
+    /// are the token or the ticket's id.
     const ON_MANY: u64 = 1 << 63;
     const GRANT: u64 = 1 << 62;
     const NUMBER: u64 = Self::GRANT - 1;
@@ -79,8 +82,9 @@ impl Piece {
         self.0 & Self::ON_MANY == 0
     }
 
-    /// Parses the text that [`fmt::Display`] writes, such as `sg42`. Any other spelling of the same
-    /// value, such as `sg042`, is rejected.
+    /// Parses the text that [`fmt::Display`] writes, such as `sg42`: `s` or `m` for a single or an
+    /// explicit lease, `t` or `g` for a ticket or a grant, and the number. Any other spelling of
+    /// the same value, such as `sg042`, is rejected.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let (kind, digits) = text.split_at_checked(2)?;

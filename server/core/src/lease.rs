@@ -1,4 +1,5 @@
-//! Opens and ends leases, and tracks their *items*, which are their grants and tickets.
+//! Opens and ends leases, and tracks their *items*, which are their grants and their *tickets*
+//! (places in the queues of locks).
 //!
 //! A *single* lease is opened by an acquire, has that one item, and ends with it. An *explicit*
 //! lease is opened by a command of its own, and can have thousands of items. Removing all of them
@@ -47,6 +48,7 @@ impl Step<'_> {
         let (state, limits) = (&*self.state, &self.state.limits);
         let full = |bound, max| Err(Refusal::Full { bound, max, queue_length: 0 });
         self.check_ttl(request.ttl_ms)?;
+        // The id belongs to a lease that is open, or that has ended and is still remembered.
         if state.knows_lease(request.lease) {
             return Err(Refusal::Void);
         }

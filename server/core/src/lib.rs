@@ -19,7 +19,9 @@
 //! | [`sound`](LockTable::sound) | the invariants as a function |
 //!
 //! A *single* lease is opened by an acquire and ends with that grant. An *explicit* lease holds
-//! many grants and tickets. A ticket is *attached* while a live request waits on it.
+//! many grants and tickets. A *ticket* is a waiter's place in a lock's queue, and is *attached*
+//! while a connected request waits on it. A *row* is one record of a snapshot, such as a lease or a
+//! grant.
 //!
 //! `ARCHITECTURE.md` lists the invariants that these rules keep.
 

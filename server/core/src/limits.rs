@@ -1,6 +1,10 @@
 //! The limits of the service. They are replicated, so that all nodes refuse the same requests. A
 //! node's own settings only provide the values with which a new cluster starts.
 //!
+//! A *ticket* is a waiter's place in a lock's queue. A *domain* is the part of a lock's name before
+//! the first slash. The *command version* is the version of the format in which the cluster writes
+//! its log.
+//!
 //! The order of fields is the stored format: see [`crate::stored`].
 
 use crate::ids::Revision;
@@ -43,9 +47,10 @@ pub struct Limits {
     pub overtaken_max: u32,
     /// How long a ticket keeps its place in the queue after its client has disconnected.
     pub claim_window_ms: u64,
-    /// How long an ended request is remembered.
+    /// How long an ended request is remembered, so that a delayed copy of it is refused instead of
+    /// getting the lock again.
     pub remember_ms: u64,
-    /// The most records that the history keeps.
+    /// The most records that the history of ended grants keeps.
     pub history_max: u64,
     /// How long history records are kept.
     pub history_ms: u64,

@@ -3,12 +3,14 @@
 //! Each list uses the most selective index and filters the rest. A page scans a bounded number of
 //! entries and then ends early with a cursor, so it never holds the table's lock for long.
 //!
-//! A cursor must not reveal a name outside of the caller's scope. So a scan of locks skips from one
-//! part of the scope to the next, and a page of leases or clients ends at an item that is shown.
+//! A caller's *scope* is the names and prefixes that it may see, and a cursor must not reveal any
+//! other name. So a scan of locks skips from one name or prefix of the scope to the next, and a
+//! page of leases or clients ends at a lease or client that it shows.
 //!
-//! An *item* of a client or a lease is one of its grants or tickets. A [`Piece`] is the sort key of
-//! an item in the index by client. A *single* lease has one item and ends with it, and an
-//! *explicit* lease can have many.
+//! An *item* of a client or a lease is one of its grants or *tickets* (places in queues). An
+//! *owner* is a principal together with a client id. A [`Piece`] is the sort key of an item in the
+//! index by client. A *single* lease has one item and ends with it, and an *explicit* lease can
+//! have many.
 
 use crate::ids::{LeaseId, TicketId, Token};
 use crate::index::Piece;
@@ -162,6 +164,8 @@ impl LockTable {
         };
         self.locks_of(client, filter, Page::new(limit), |name, lock, item| {
             let mut view = view(name, lock);
+            // Only the holders with the lowest tokens are shown. If the client's grant is not among
+            // them, it replaces the last one.
             if let Item::Grant(token) = item
                 && let Some(last) = view.holders.last_mut().filter(|last| last.token < token)
             {

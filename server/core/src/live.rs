@@ -57,8 +57,9 @@ impl LockTable {
         cut(tokens.map(|token| (token, self.state.grants.get(&token))), limit, wanted)
     }
 
-    /// A page of a client's live grants below the cursor `before`. Grants on explicit leases come
-    /// first, then those on single leases, each kind with the highest token first.
+    /// A page of a client's live grants below the cursor `before`. Grants on explicit leases, which
+    /// can hold many locks, come first. Then come the grants that have a lease of their own. Within
+    /// each kind, the highest token is first.
     pub fn newest_grants_of(
         &self,
         client: &ClientId,

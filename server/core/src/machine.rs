@@ -48,8 +48,8 @@ pub(crate) struct Step<'a> {
     /// When each lease was last renewed, as this entry's [`Command::NoteRenewals`] has told. The
     /// times go into the history records of the grants that end in this entry.
     pub(crate) renewals: BTreeMap<LeaseId, u64>,
-    /// The tickets that this entry has called: their turn has come, and the leader must evaluate
-    /// their policies again.
+    /// The waiters whose turn has come in this entry, but whose policies the leader must evaluate
+    /// again before they get the lock. Until then, nobody else can take their turn.
     pub(crate) called: Vec<TicketId>,
 }
 
@@ -99,6 +99,7 @@ impl<'a> Step<'a> {
         }
     }
 
+    /// Records a change as an event, and numbers it with the next revision.
     pub(crate) fn emit(&mut self, kind: EventKind) {
         self.state.head.revision += 1;
         let revision = Revision(self.state.head.revision);

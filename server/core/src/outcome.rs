@@ -1,5 +1,9 @@
 //! Outcomes and events. A refusal is an ordinary outcome: applying a command never fails.
 //!
+//! A *ticket* is a waiter's place in a lock's queue. A *stamp* is a time that follows the wall
+//! clock, but never goes back. The *catalog* is the replicated map that stores policies and
+//! credentials.
+//!
 //! Where a type derives `Serialize`, the order of fields and variants is the stored format: see
 //! [`crate::stored`].
 
@@ -28,8 +32,9 @@ pub struct Grant {
     pub mode: Mode,
     /// The ticket with which the request waited, or `None` if it was granted at once.
     pub ticket: Option<TicketId>,
-    /// The number of the request's latest attempt: 1 for the first, and one more for each repeat. A
-    /// `PassOn` command that names an earlier attempt has no effect.
+    /// The number of the request's latest attempt: 1 for the first, and one more for each repeat.
+    /// The leader takes back a grant that has not reached its client with a `PassOn` command, which
+    /// has no effect if it names an earlier attempt.
     pub attachment: u32,
     /// The id of the acquire request, if the client gave one.
     pub request_id: Option<RequestId>,
@@ -86,7 +91,7 @@ pub struct GrantRecord {
     /// When the grant was last renewed, as far as the leader that ended it knew, by that leader's
     /// wall clock.
     pub renewed_at_ms: Option<u64>,
-    /// The metadata of the grant's lease, if that is an explicit lease.
+    /// The metadata of the grant's lease, unless that lease was opened for this grant alone.
     pub lease_metadata: Option<Metadata>,
 }
 

@@ -1,7 +1,9 @@
-//! Counts the grants, tickets, leases and metadata of each principal.
+//! Counts the grants, tickets (places in queues), leases and metadata of each *principal*, which is
+//! the identity that a client proves with its credential.
 //!
 //! The counts are derived from the rest of the state, and no lock rule reads them. The leader uses
-//! them to enforce the quotas of teams.
+//! them to enforce the quota of each *team*: the callers whose credentials are limited to the same
+//! resources.
 
 use crate::command::Metadata;
 use crate::name::{Owner, Principal};

@@ -6,13 +6,14 @@
 //! ticket is *called* if its turn has come but its policies must be evaluated again, and the lock
 //! is reserved for it meanwhile.
 //!
-//! A ticket is *detached* while no request waits on it: between two parts of a long wait, and after
-//! a change of leader. It gets no grant then, because its client may be gone.
+//! A ticket is *detached* while no request waits on it: between the requests with which a client
+//! continues a long wait, and after a change of leader. It gets no grant then, because its client
+//! may be gone.
 //!
-//! If the holders would admit a detached ticket, it is skipped, so that the lock or permit does not
-//! stand idle. If it conflicts with the holders, no later request may pass it. Otherwise new
-//! readers would join the current ones whenever a waiting writer is detached, and could keep that
-//! writer out for ever.
+//! The holders *admit* a ticket if it could hold the lock beside them. If they would admit a
+//! detached ticket, it is skipped, so that the lock or permit does not stand idle. If it conflicts
+//! with the holders, no later request may pass it. Otherwise new readers would join the current
+//! ones whenever a waiting writer is detached, and could keep that writer out for ever.
 
 use crate::command::{Command, EndedHow, LeftHow, Mode};
 use crate::ids::TicketId;
@@ -87,7 +88,8 @@ impl Step<'_> {
     }
 
     /// Whether this ticket would get its turn at once if a request attached to it. That is so if it
-    /// is already called, or if no waiter that counts is ahead of it and the holders admit it.
+    /// is already called, or if the holders admit it and every uncalled ticket ahead of it is
+    /// skipped.
     pub(crate) fn would_be_next(&self, ticket: &Ticket) -> bool {
         let Some(lock) = self.state.locks.get(&ticket.resource) else { return false };
         let is_first = self.state.next_in_turn(lock).is_none_or(|next| next >= queue_key(ticket));
@@ -95,6 +97,8 @@ impl Step<'_> {
     }
 
     pub(crate) fn join_queue(&mut self, ticket: Arc<Ticket>) {
+        // For deadlock detection: `behalf` has the leases of the locks that the waiter says it
+        // already holds.
         for lease in ticket.behalf.iter().flat_map(|leases| leases.iter()) {
             self.state.on_behalf.insert((*lease, ticket.id), ());
         }
@@ -129,8 +133,8 @@ impl Step<'_> {
         self.state.change_client(&ticket.owner, |client| client.tickets -= 1);
     }
 
-    /// Notes that a request with this `priority` and the place `arrival` gets the lock before the
-    /// attached waiters that arrived earlier.
+    /// Notes that a request with this `priority` gets the lock before the attached waiters that
+    /// arrived earlier, which are those with a ticket id below `arrival`.
     ///
     /// Each of those waiters counts how often it was overtaken, and eventually rises in priority.
     /// So a stream of requests with a high priority cannot starve it.

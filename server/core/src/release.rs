@@ -73,8 +73,9 @@ impl Step<'_> {
         self.take_off_lease(grant.lease, Item::Grant(grant.token));
         self.note_loss(grant, how);
         self.end_request(&grant.owner, grant.request_id.as_ref(), Some(grant.token), how);
-        // Include the lease's metadata only from command version 2 on. Members send history records
-        // to each other, and an older release could not read a record that has it.
+        // Include the lease's metadata only from command version 2 on, which the cluster reaches
+        // once all members support it. Members send history records to each other, and an older
+        // release could not read a record that has it.
         let with_lease = !grant.single && self.state.head.command_version >= Command::SECOND;
         let lease = with_lease.then(|| self.state.leases.get(&grant.lease)).flatten();
         let record = GrantRecord {
@@ -87,8 +88,9 @@ impl Step<'_> {
         self.emit(EventKind::Ended(Arc::new(record)));
     }
 
-    /// Adds a grant to its lease's list of lost grants, if it was forced or passed on while the
-    /// lease lives on.
+    /// Adds a grant to its lease's list of lost grants, if the grant was taken away while the lease
+    /// lives on. An operator has then `Forced` it to end, or it was `PassedOn` because its client
+    /// withdrew the request or did not take up the grant in time.
     ///
     /// Renewals of that lease still succeed, so the client would believe that it holds the lock
     /// unless they report the loss. The other ways to lose a grant, such as an expiry, end the

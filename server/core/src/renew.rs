@@ -1,4 +1,6 @@
-//! Changes the TTL of a lease, and forgets the lost grants that renewals have reported.
+//! Changes the TTL of a lease, and forgets its *lost* grants once renewals have reported them to
+//! the client. A grant is lost if it was taken from a lease that lives on, for example by an
+//! operator.
 //!
 //! An ordinary renewal does not come here, because it bypasses the log. The leader keeps the
 //! deadlines in its memory, and replicates only what its successor needs, such as the TTL.
@@ -36,9 +38,11 @@ impl Step<'_> {
         approved_in: Option<u64>,
     ) -> Result<LeaseId, Refusal> {
         let grant = self.live_grant(request)?;
+        // The lease was not opened for this grant alone, so one grant may not change its TTL.
         if !grant.single {
             return Err(Refusal::LeaseIsExplicit);
         }
+        // An operator has ordered the grant to end at its current deadline.
         if grant.draining {
             return Err(Refusal::Draining);
         }
@@ -51,11 +55,13 @@ impl Step<'_> {
 
     /// Checks that the policies allow a grant's TTL to be raised to `ttl_ms`.
     ///
-    /// If the leader has evaluated the new TTL, `approved_in` is the catalog version that it used.
-    /// Otherwise the cap from the grant's acquire decides. Either verdict holds only while the
-    /// lock's bindings are unchanged. After a change the raise is refused as `Outdated`, and the
-    /// leader evaluates it with the new bindings. So a holder cannot escape a cap that was added
-    /// later.
+    /// If the leader has run the policies on the new TTL, `approved_in` is the version of the
+    /// catalog (the stored policies) that it used. Otherwise the limit is the *cap*, the longest
+    /// TTL that the policies allowed at the acquire.
+    ///
+    /// Either verdict holds only while the lock's *bindings*, which say which policies apply to it,
+    /// are unchanged. After a change the raise is refused as `Outdated`, and the leader evaluates
+    /// it with the new bindings. So a holder cannot escape a cap that was added later.
     fn check_raise(
         &self,
         grant: &Grant,
@@ -84,6 +90,7 @@ impl Step<'_> {
         Ok(())
     }
 
+    /// Removes the grants with these `tokens` from the lease's list of lost grants.
     pub(crate) fn confirm_ended(&mut self, id: LeaseId, tokens: &[Token]) -> Outcome {
         if let Err(refusal) = self.state.live_lease(id) {
             return Outcome::Refused(refusal);

@@ -1,9 +1,9 @@
 //! Makes acquires idempotent, by remembering their request ids.
 //!
 //! A client that gets no response sends its acquire again with the same request id. Such a *repeat*
-//! finds the ticket or grant of the first attempt, instead of making a second one. The id is still
-//! remembered for a while after the request has ended, so that a delayed copy is refused instead of
-//! getting a lock that nobody would release.
+//! finds the grant or the *ticket* (place in the queue) of the first attempt, instead of making a
+//! second one. The id is still remembered for a while after the request has ended, so that a
+//! delayed copy is refused instead of getting a lock that nobody would release.
 //!
 //! The records of ended requests, and those of ended leases, are numbered in the order of their
 //! end. Their number is limited for each client and for the whole cluster, and the oldest are
@@ -23,8 +23,9 @@ use crate::row::{EndedRow, EndedWhat, Got};
 use crate::state::{Request, RequestKey};
 use std::sync::Arc;
 
-/// The fingerprint that is stored for a request that was withdrawn before it arrived. We never saw
-/// its content, so this fingerprint matches any request with that id.
+/// A *fingerprint* is a hash of what an acquire asks for, which tells a repeat from another request
+/// with the same id. This one is stored for a request that was withdrawn before it arrived. We
+/// never saw its content, so this fingerprint matches any request with that id.
 pub(crate) const UNSEEN: u64 = 0;
 
 /// How many of the cluster's newest records of ended requests and leases are exempt from the limit
@@ -40,8 +41,8 @@ impl Step<'_> {
     /// Answers an acquire whose request id is already known, so that it has no second effect.
     /// Returns `None` for a new request.
     ///
-    /// If an operator is draining the request's grant, the repeat still gets that grant, and the
-    /// node must not renew it.
+    /// If an operator has ordered the request's grant to end at its deadline, the repeat still gets
+    /// that grant, and the node must not renew it.
     pub(crate) fn repeat(
         &mut self,
         key: &RequestKey,
@@ -62,11 +63,12 @@ impl Step<'_> {
                     self.attach_again(&ticket)
                 } else if !self.would_be_next(&ticket) {
                     // This repeat does not wait, and it is not the ticket's turn. Refuse it without
-                    // attaching it, or it would displace the earlier attempt that is still waiting.
+                    // making it the request that waits on the ticket, or it would displace the
+                    // earlier attempt that is still waiting.
                     Outcome::Refused(Refusal::Held(self.blockers(&ticket.resource)))
                 } else if self.needs_call(&ticket) {
-                    // It is the ticket's turn, but the policies must evaluate it again first. Only
-                    // a waiting request can do that for a called ticket, so refuse this repeat as
+                    // It is the ticket's turn, but the policies must evaluate it again first. The
+                    // leader does that only for a request that waits, so refuse this repeat as
                     // outdated.
                     outdated(request)
                 } else {
@@ -78,7 +80,7 @@ impl Step<'_> {
 
     /// Gives a repeat the grant of its first attempt, unless the grant's lease is ending.
     ///
-    /// The grant's attempt number rises. So if the leader has already proposed to pass the grant on
+    /// The grant's attempt number rises. So if the leader has already proposed to end the grant
     /// because the first attempt never received it, that command has no effect.
     fn repeat_grant(&mut self, token: Token) -> Option<Outcome> {
         let lease = self.state.leases.get(&self.state.grants.get(&token)?.lease)?;

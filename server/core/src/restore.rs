@@ -2,18 +2,20 @@
 //!
 //! The old cluster may have made grants after that state was saved. We do not know them, so:
 //!
-//! - **Tokens** continue above a floor, which must be above every token that the old cluster
-//!   issued. Otherwise fences could not tell an old holder from a new one.
-//! - **Leases** end, with their grants and tickets.
-//! - **Revisions** jump ahead, because clients that watch events may have seen other changes under
-//!   the next numbers.
+//! - **Tokens** continue above a number, the *floor*, which must be above every token that the old
+//!   cluster issued. Otherwise storage that checks tokens could not tell an old holder from a new
+//!   one. The operator gives the floor, or an *automatic* one is computed from the state's age.
+//! - **Leases** end, with their grants and tickets (places in queues).
+//! - **Revisions**, which number the changes, jump ahead. Clients that watch events may have seen
+//!   other changes under the next numbers.
 //! - **The cluster** gets a new id, which keeps it apart from the old one.
 //! - **A grant pause** blocks new grants while old ones may still be in use.
 //!
 //! This is a pure function of the state and [`Restore`], so every tool restores alike.
 //!
 //! After a possible loss of the log's last entries, the action `PauseGrants` takes the same
-//! precautions in a running cluster. It keeps the cluster's id, and the grants on single leases.
+//! precautions in a running cluster. It keeps the cluster's id, and the grants that have a lease of
+//! their own.
 
 use crate::command::{EndedHow, LeftHow};
 use crate::ids::{ClusterId, LeaseId, Token};
@@ -82,8 +84,8 @@ impl UsedFloor {
     }
 }
 
-/// A token floor to use for restores up to a certain time. From that time on, the automatic floor
-/// is high enough again.
+/// A token floor for restoring older backups after a clock that was far ahead has made the tokens
+/// jump. The automatic floor of such a backup may be too low until a certain time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct InterimFloor {
@@ -164,7 +166,8 @@ impl LockTable {
         Ok(self.state.head.last_token.saturating_add(self.jump(now_ms)))
     }
 
-    /// The token floor for the jump after a cold start, when this state may be an old copy.
+    /// The token floor after a *cold start*, which is a start after a majority of the voters was
+    /// down. This state may then be an old copy, so the tokens jump ahead.
     ///
     /// The floor grows with the time since the state's last write, faster than any cluster grants.
     /// So it is above every token that a later state can have reached by now, even if that state

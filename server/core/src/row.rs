@@ -1,4 +1,8 @@
-//! The state as a stream of rows, for snapshots and digests.
+//! The state as a stream of rows, for snapshots and for *digests*, the hashes by which nodes
+//! compare their states.
+//!
+//! A *ticket* is a waiter's place in a queue. The *catalog* is the replicated map that stores
+//! policies, credentials, and the *bindings* that apply policies to locks.
 //!
 //! The order is canonical: [`Row::Head`], limits, domains, leases, grants, tickets, live requests,
 //! ended ones and the catalog, each by key, and then [`Row::Outdating`]. Equal states give equal
@@ -55,8 +59,8 @@ pub enum Row {
         /// The entry's value.
         value: Value,
     },
-    /// The recent changes of bindings and the recent grants that can make approvals outdated. The
-    /// row is left out if there are none.
+    /// The recent changes of bindings and the recent grants that can make a verdict of the policies
+    /// outdated before its request gets the lock. The row is left out if there are none.
     Outdating(Arc<Outdating>),
 }
 
@@ -91,12 +95,15 @@ pub struct Head {
     pub at_ms: u64,
     /// The highest version of commands that the log may hold. See [`Command::version`].
     pub command_version: u16,
-    /// The length of the pending grant pause in milliseconds, or 0 if grants are not paused.
+    /// For how many milliseconds no new grants are made, so that leases whose records were lost can
+    /// run out. It is 0 if grants are not paused.
     ///
-    /// A restore or a possible loss of log entries sets it. A leader counts it from its takeover.
+    /// A restore or a possible loss of log entries sets it. A leader counts it from when it became
+    /// the leader.
     pub pause_ms: u64,
     /// Whether a request for a semaphore was ever granted or queued. If so, the history may contain
-    /// slots, and a backup can be read only by a release that knows [`Command::FIFTH`].
+    /// slots, and a backup can be read only by a release that knows command version 5
+    /// ([`Command::FIFTH`]).
     #[serde(skip)]
     pub has_used_permits: bool,
     /// Translates stamps to times on the wall clock, after that clock was set back. It stays empty

@@ -1,5 +1,5 @@
 //! Semaphores: a shared request with `permits` is granted only while fewer than that many hold the
-//! lock, and gets the lowest free slot.
+//! lock, and gets the lowest free *slot*, a number from 0 up that no other holder has.
 //!
 //! Each request brings its own `permits`. So a semaphore is never created or removed, and a rolling
 //! deployment can change its size. A request with N permits is granted only beside fewer than N
@@ -90,9 +90,10 @@ pub(crate) fn holders_max(mode: Mode, permits: Option<u16>) -> usize {
 impl Lock {
     /// Whether the current holders leave room for a request with this mode and these permits.
     ///
-    /// The lock is reserved for its called tickets, so they count as holders. The request is also
-    /// refused if a called ticket would no longer fit within its own limit on holders afterwards.
-    /// So a called ticket can always be granted once its policies have allowed it.
+    /// A *called* waiter is one whose turn has come, but whose policies must be evaluated again
+    /// first. It counts as a holder meanwhile, and its own limit on holders applies too. For
+    /// example, beside one holder and a called waiter with 2 permits, a request with 5 permits does
+    /// not fit. So a called waiter can always be granted once its policies have allowed it.
     pub(crate) fn admits(&self, mode: Mode, permits: Option<u16>) -> bool {
         let mut taken = self.holders.len();
         let mut room = holders_max(mode, permits);
@@ -107,8 +108,8 @@ impl Lock {
 }
 
 impl State {
-    /// Whether the request's owner has declared so many grants on this semaphore that they alone
-    /// use up the request's permits. Its wait would then be a deadlock with itself.
+    /// Whether the client's own grants on this semaphore, which the request lists in `holding`,
+    /// alone use up the request's permits. Its wait would then be a deadlock with itself.
     pub(crate) fn holds_all_permits(&self, request: &Acquire) -> bool {
         let Some(permits) = request.permits else { return false };
         let own = self.declared_grants(request).filter(|grant| grant.resource == request.resource);

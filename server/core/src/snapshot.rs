@@ -26,7 +26,7 @@ impl LockTable {
 }
 
 impl Frozen {
-    /// The state as rows, in the canonical order. Equal states give equal rows.
+    /// The state as rows, in a fixed order, so equal states give equal rows.
     pub fn rows(&self) -> impl Iterator<Item = Row> + '_ {
         let state = &self.0;
         let head = [Row::Head(state.head), Row::Limits(Box::new((*state.limits).clone()))];
@@ -67,13 +67,14 @@ impl Frozen {
         digest_of(self.rows())
     }
 
-    /// The cluster's command version in this snapshot. The log up to here has no newer command.
+    /// The version of the format of log entries that the cluster uses in this snapshot. The log up
+    /// to here has no newer command.
     #[must_use]
     pub fn command_version(&self) -> u16 {
         self.0.head.command_version
     }
 
-    /// The catalog in this snapshot.
+    /// The catalog in this snapshot: the stored policies, bindings and credentials.
     #[must_use]
     pub fn catalog(&self) -> &Catalog {
         &self.0.catalog

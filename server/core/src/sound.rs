@@ -1,5 +1,10 @@
 //! Checks the invariants of the state by a full scan. Property tests, fault tests and debug builds
 //! all run this check.
+//!
+//! A *ticket* is a waiter's place in a lock's queue. It is *attached* while a connected request
+//! waits on it, and *detached* otherwise. It is *called* if its turn has come but its policies must
+//! be evaluated again, and it counts as a holder meanwhile. The holders *admit* a ticket if it
+//! could hold the lock beside them.
 
 use crate::command::Mode;
 use crate::ids::{LeaseId, TicketId, Token};
@@ -106,6 +111,8 @@ impl LockTable {
 
     fn check_queue(&self, name: &ResourceName, lock: &Lock, found: &mut Vec<Breach>) {
         let Some(queue) = &lock.queue else { return };
+        // Each ticket must agree with its entry, and be in exactly those of the queue's `called`,
+        // `attached` and `detached` that its flags imply.
         for (key, mode) in &queue.all {
             let known = self.state.tickets.get(&key.1).is_some_and(|ticket| {
                 let group = queue.detached.get(&(ticket.mode, ticket.permits));

@@ -41,8 +41,9 @@ pub(crate) struct State {
     /// The grants and tickets of each explicit lease. They are kept outside of `Lease`, so that
     /// changing a lease that a snapshot shares does not copy up to 10,000 of them.
     pub(crate) on_lease: CowMap<(LeaseId, Item), ()>,
-    /// For each lease, the tickets whose requests declared a grant of that lease in `holding`.
-    /// Deadlock detection treats the lease as blocked by these tickets.
+    /// For each lease, the tickets whose requests list a grant of that lease in `holding`, the
+    /// field in which a client says which locks it already holds. Deadlock detection treats the
+    /// lease as blocked by these tickets.
     pub(crate) on_behalf: CowMap<(LeaseId, TicketId), ()>,
     pub(crate) clients: Clients,
     pub(crate) principals: Principals,
@@ -50,6 +51,7 @@ pub(crate) struct State {
     /// The ended requests and leases that are still remembered, by sequence number. The lowest
     /// number is the oldest, and is forgotten first.
     pub(crate) ended: CowMap<u64, Arc<EndedRow>>,
+    /// The sequence number in `ended` of each ended lease.
     pub(crate) ended_leases: CowMap<LeaseId, u64>,
     pub(crate) metadata: MetadataTotal,
     /// The sum of [`Grant::name_bytes`](crate::outcome::Grant::name_bytes) over the grants.
@@ -57,7 +59,9 @@ pub(crate) struct State {
     /// The leases that are being ended in several steps, and still have grants or tickets.
     pub(crate) ending: BTreeSet<LeaseId>,
     pub(crate) index: Index,
+    /// The replicated map that stores policies, bindings and credentials.
     pub(crate) catalog: Catalog,
+    /// The recent changes that can make a verdict of the policies outdated.
     pub(crate) outdating: Arc<Outdating>,
 }
 
@@ -98,8 +102,9 @@ pub(crate) struct Queue {
     /// The attached tickets that are not called. They have their own map, so that finding the next
     /// waiter never scans detached tickets.
     pub(crate) attached: Tickets,
-    /// The detached tickets, grouped by mode and permits. The holders admit either all tickets of a
-    /// group or none, so finding the next waiter looks only at the first of each group.
+    /// The detached tickets, grouped by mode and permits. Either all tickets of a group conflict
+    /// with the holders or none does, so finding the next waiter looks only at the first of each
+    /// group.
     pub(crate) detached: BTreeMap<(Mode, Option<u16>), BTreeSet<QueueKey>>,
     /// Whether any ticket in this queue has ever had a priority above 0. If not, the tickets are
     /// served in order of arrival, and we can skip the search for overtaken waiters.
@@ -123,6 +128,7 @@ pub(crate) struct Lease {
 pub(crate) struct LeaseExtra {
     pub(crate) metadata: Option<crate::command::Metadata>,
     pub(crate) ending: Option<EndedHow>,
+    /// The grants that were taken from the lease, and that renewals have yet to report.
     pub(crate) lost: Vec<LostGrant>,
     pub(crate) address: Option<std::net::IpAddr>,
 }

@@ -1,10 +1,10 @@
 //! The stored form of the core's types, where it differs from the derived one.
 //!
-//! The node stores every type that implements `Serialize` with postcard, which writes positions
-//! and no names. **The order and types of fields and variants are the stored format.** Renaming is
+//! The node stores every type that implements `Serialize` with postcard, which writes positions and
+//! no names. **The order and types of fields and variants are the stored format.** Renaming is
 //! free. A new variant goes last. A new field gets `#[serde(skip)]`, and the node's `codec` module
-//! stores it separately, as it does `address`. Always encode through that module; its golden files
-//! pin the bytes.
+//! stores it separately, as it does `Grant::address`. Always encode through that module, whose
+//! tests compare the bytes with stored files.
 
 use crate::command::{Basis, ForceWhen};
 use crate::outcome::Grant;
@@ -13,6 +13,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 pub use crate::ids::be_bytes;
 
+/// Stores an acquire's lease as its id and an optional TTL. Only a new lease has the TTL.
 impl Serialize for Basis {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         match *self {

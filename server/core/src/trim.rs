@@ -1,5 +1,6 @@
-//! The commands that maintain the cluster: retention, bootstrap, limits and the command version.
-//! Each goes through the log, so that all nodes change at the same entry.
+//! The commands that maintain the cluster: forgetting old records, the bootstrap, the limits, and
+//! the *command version*, which is the version of the format and the rules of log entries. Each
+//! goes through the log, so that all nodes change at the same entry.
 
 use crate::command::Command;
 use crate::ids::ClusterId;
@@ -8,11 +9,14 @@ use crate::machine::Step;
 use crate::outcome::{EventKind, Outcome, Refusal};
 use std::sync::Arc;
 
-/// The most ended requests and leases that one `Trim` command forgets. This is more than the
-/// default `piece_max`, because forgetting a record is cheaper than ending a grant.
+/// The most ended requests and leases that one `Trim` command forgets. This is more than the number
+/// of grants that one command ends (`piece_max`) by default, because forgetting a record is cheaper
+/// than ending a grant.
 const FORGET_MAX: usize = 4_096;
 
 impl Step<'_> {
+    /// Forgets the requests and leases that ended before `ended_before_ms`, and tells the node to
+    /// drop the history before `history_before_ms`. If that is 0, the history is left alone.
     pub(crate) fn trim(&mut self, ended_before_ms: u64, history_before_ms: u64) -> Outcome {
         // Besides the records that are too old, forget those in excess of `ended_max`. There can be
         // an excess after that limit was lowered.
@@ -61,13 +65,14 @@ impl Step<'_> {
         let from = self.state.head.command_version;
         self.state.head.command_version = from.max(to);
         if from < Command::SEVENTH {
-            // Tickets from before version 7 do not record what their policies saw. So when that
-            // version is reached, count it as a change of all bindings, and each such waiter is
-            // evaluated again at its turn.
+            // Waiters from before version 7 do not record what their policies saw. So when that
+            // version is reached, act as if the policies of every lock (the prefix "") had changed.
+            // Each such waiter is then evaluated again at its turn.
             self.note_rebinding("");
         }
-        // Version 7 skips some detached tickets that version 6 did not. The waiters behind those
-        // tickets can have their locks now.
+        // Version 6 skips a waiter whose client is disconnected only if the lock is free. Version 7
+        // also does so if the waiter could join the holders, so those behind it may get the lock
+        // now.
         let begins_to_skip_in_held_locks = from == Command::SIXTH && to > from;
         if begins_to_skip_in_held_locks {
             self.grant_all_waiters();

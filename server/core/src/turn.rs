@@ -1,9 +1,12 @@
-//! What happens when it is a waiter's turn, but the verdict with which it joined the queue no
-//! longer permits a grant.
+//! What happens when it is a waiter's turn, but the verdict that the policies gave at its arrival
+//! no longer permits a grant. The waiter's *approval* records what the policies saw. It is
+//! *outdated* if that has changed, for example the lock's *bindings*, which say which policies
+//! apply to it.
 //!
-//! Instead of getting the lock, the waiter is *called*: it stays a ticket, but counts as a holder,
-//! so that nobody else takes its turn. The leader then evaluates its policies again, and approves,
-//! removes or detaches the ticket. Each of these ends the call.
+//! Instead of getting the lock, the waiter is *called*: it keeps its *ticket* (its place in the
+//! queue), but counts as a holder, so that nobody else takes its turn. The leader then evaluates
+//! its policies again, and grants the lock, removes the ticket, or *detaches* it, which marks that
+//! no request waits on it any more. Each of these ends the call.
 
 use crate::approval::{Approval, Covers, Rebinding};
 use crate::command::{Approve, Command, LeftHow};
@@ -15,13 +18,16 @@ use crate::row::Ticket;
 use std::sync::Arc;
 
 impl Step<'_> {
-    /// Gives the first waiter its turn. The caller has checked that the holders admit it.
+    /// Gives the first waiter its turn. The caller has checked that it does not conflict with the
+    /// holders.
     ///
     /// The waiter gets the lock if its approval still holds. Otherwise it is called, which reserves
     /// the lock while its policies evaluate it again.
     pub(crate) fn take_turn(&mut self, ticket: &Ticket) {
         self.overtake(&ticket.resource, ticket.priority, ticket.id);
         if self.needs_call(ticket) {
+            // Remember the newest token at the call. `approve` compares it with the one that the
+            // policies saw, to tell whether they ran after the call.
             let covers = Covers::GrantAfter(Token(self.state.head.last_token));
             self.change_ticket(ticket, |ticket| {
                 ticket.called = true;
@@ -41,8 +47,9 @@ impl Step<'_> {
 
     /// Grants the lock to a called ticket, whose policies have evaluated it again and allowed it.
     ///
-    /// Unlike `Leave` and `Detach`, this does not check which attempt is attached to the ticket.
-    /// The verdict is on the request, so it holds for all its attempts.
+    /// Unlike `Leave` and `Detach`, this does not check which attempt (the first request or a
+    /// repeat of it) waits on the ticket. The verdict is on the request, so it holds for all its
+    /// attempts.
     pub(crate) fn approve(&mut self, order: &Approve) -> Outcome {
         let Some(ticket) = self.state.tickets.get(&order.ticket).cloned() else {
             return Outcome::Refused(Refusal::NotWaiting);

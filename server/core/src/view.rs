@@ -140,7 +140,7 @@ impl LockTable {
     /// right.
     ///
     /// The calendar learns the time only from log entries. So an idle cluster needs one when the
-    /// clock has stepped, and from time to time after a set-back.
+    /// wall clock has jumped, and from time to time after that clock was set back.
     #[must_use]
     pub fn needs_stamp(&self, now_ms: u64) -> bool {
         let head = &self.state.head;

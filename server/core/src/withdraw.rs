@@ -1,5 +1,5 @@
-//! Withdraw: ends the ticket or grant of a request that its client has given up, and refuses any
-//! copy of the request that arrives later.
+//! Withdraw: ends the grant or the *ticket* (place in the queue) of a request that its client has
+//! given up, and refuses any copy of the request that arrives later.
 
 use crate::command::{EndedHow, LeftHow, Withdraw};
 use crate::machine::Step;
@@ -20,7 +20,8 @@ impl Step<'_> {
             Some(Request::Ended(_)) => Outcome::Withdrawn(RequestState::Ended),
             None => {
                 // The acquire may still be on its way. Remember its id as cancelled, so that it is
-                // refused when it arrives, instead of getting a lock that nobody will release.
+                // refused when it arrives, instead of getting a lock that nobody will release. We
+                // do not know its content, so the fingerprint `UNSEEN` matches any.
                 let RequestKey { owner, id, .. } = key;
                 let what = EndedWhat::Request { owner, id, fingerprint: UNSEEN, token: None };
                 self.remember_ended(EndedHow::Cancelled, what);
@@ -32,7 +33,7 @@ impl Step<'_> {
     /// Ends the ticket or grant of a withdrawn request, and returns which of the two it had.
     ///
     /// Returns `None` and changes nothing if the request is for another resource than the command
-    /// names. The caller's scope was checked only for the named resource.
+    /// names. The caller's permission was checked only for the named resource.
     fn end_live(&mut self, got: Got, order: &Withdraw) -> Option<RequestState> {
         let resource = &order.resource;
         let was = match got {

@@ -6,11 +6,13 @@
 //! verdict is *outdated*, nothing is granted, and we make another attempt.
 //!
 //! A *repeat* is a request whose id the node already knows, because the client has sent it before.
-//! A *ticket* is a waiter's place in a lock's queue.
+//! A *ticket* is a waiter's place in a lock's queue. A *binding* applies a policy to the locks that
+//! match a pattern, and the *catalog* stores both.
 //!
-//! An acquire with `call.shares_answer` is an operation of an independent batch, whose one response
-//! it must not hold up. Wherever it would have to wait, it fails with `Failure::ContinueAlone`, and
-//! the client sends it again as a request of its own.
+//! An acquire with `call.shares_answer` is an operation of an *independent batch*, in which a
+//! client sends unrelated calls together. They share one response, which this acquire must not hold
+//! up. Wherever it would have to wait, it fails with `Failure::ContinueAlone`, and the client sends
+//! it again as a request of its own.
 
 use super::quota_mutexes::{QuotaKey, QuotaMutexGuard};
 use super::waiter::{Allowed, Attempt, conclude, has_same_content};
@@ -52,8 +54,8 @@ impl Evaluator {
             self.node.check_no_wait(call, &acquire)?;
         }
         if may_have_policies {
-            // If admission control or a hold target refuses the acquire anyway, run no policy for
-            // it.
+            // Run no policy for an acquire that is refused anyway, because the leader is overloaded
+            // or the lock's domain has too many slow holders.
             self.node.check_gate(call, &acquire)?;
             self.node.check_holders(&acquire, wait)?;
             // Boxed, so that the future of an acquire without policies stays small.
@@ -129,6 +131,7 @@ impl Evaluator {
         self.policies.sync().await?;
         let (verdict, quota_mutexes) = match self.cap_unless_new(asked) {
             None => self.evaluate_new(call, &mut acquire, wait.ms, last).await?,
+            // `Some` means that the acquire is a repeat, or that its lease has ended.
             Some(_) if call.shares_answer => return Err(NODE_IS_BUSY.into()),
             // The futures of rare paths are boxed, because they would enlarge the future of every
             // request.
@@ -159,7 +162,9 @@ impl Evaluator {
     }
 
     /// Evaluates one new acquire. This is a shortcut for the common case, with the same result as
-    /// [`Self::evaluate`]. The returned guards must be held until the node counts the acquire.
+    /// [`Self::evaluate`]. The returned guards make other acquires with the same quota wait. Hold
+    /// them until the node counts this acquire among its client's locks. Otherwise the others would
+    /// see the old count, and could exceed the quota.
     async fn evaluate_new(
         &self,
         call: Call,

@@ -1,12 +1,13 @@
-//! Evaluates the policies for the operations of an ordered batch, and runs those that are allowed.
+//! Evaluates the policies for the operations of an *ordered batch*, which is one request whose
+//! acquires, renewals and releases run in the given order, and runs those that are allowed.
 //!
 //! All operations are evaluated first, and the allowed ones then go to the node together. A few
 //! results may not be final after that, and are *settled* one by one. For example, a verdict is
 //! *outdated* if what the policies saw has changed before the command reached the log, and its
 //! operation is then evaluated again.
 //!
-//! - A *chain* is the bindings that match a lock, and its *terms* are the TTL cap, priority and
-//!   wait that their policies set.
+//! - A *chain* is the *bindings* (policies with their settings) that match a lock, and its *terms*
+//!   are the TTL cap, priority and wait that their policies set.
 //! - A *repeat* is an acquire whose request id the node already knows.
 //! - A *raise* is a renewal that asks for a longer TTL.
 //! - `LastVerdicts` collects each binding's last verdict on one operation, so that the operation
@@ -37,8 +38,8 @@ struct Candidate<'a> {
 
 /// An operation whose first result may not be its last.
 enum Unsettled {
-    /// A policy has denied the acquire, but an earlier attempt with its request id may have a
-    /// ticket or a grant.
+    /// A policy has denied the acquire, but an earlier attempt with its request id may have a place
+    /// in the queue or a grant.
     Denied(Box<Acquire>, Box<Problem<'static>>),
     /// The verdict on the acquire was outdated when it reached the log.
     OutdatedAcquire(Box<Acquire>),
@@ -53,8 +54,8 @@ impl Evaluator {
         call: Call,
         mut operations: Vec<Operation>,
     ) -> Result<AtRevision<Vec<Verdict<Operated>>>, ApiError> {
-        // First refuse the acquires for which their domain's hold target has no room, so that no
-        // policy runs for them.
+        // A domain whose holders are slow may admit no more of them. Refuse such acquires first, so
+        // that no policy runs for them.
         let admissions = self.node.check_holders_of_batch(&operations);
         if admissions.iter().all(Result::is_ok) {
             return self.evaluate_and_run(call, operations).await;

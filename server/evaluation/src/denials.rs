@@ -5,9 +5,9 @@
 //! one *ticket* (a place in a lock's queue). When a policy denies one attempt, the ticket leaves
 //! the queue, and the node tells the other attempts only that it was denied, and not why.
 //!
-//! Those attempts cannot get the reason by running the policies again. If the denial was a pause
-//! that has just ended, they would find no reason, and their client would get a final 403 that no
-//! policy has given.
+//! Those attempts cannot get the reason by running the policies again. Say that a policy has
+//! answered "not before 12:00", and it is now 12:00. They would find no reason, and their client
+//! would get a final 403 that no policy has given.
 
 use super::Evaluator;
 use leasehold_convert::problem;

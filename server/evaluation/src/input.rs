@@ -1,10 +1,11 @@
 //! Builds the input for policies: a [`Question`] that describes one request and the load on the
 //! service.
 //!
-//! A *chain* is the bindings that match the request's lock. Only those parts of the load are
-//! gathered that the chain needs. The load includes *counts*: how many locks the client holds and
-//! waits for, as `(held, queued)`. A binding can ask for the counts of a *group* instead, such as
-//! all clients of one principal. A *ticket* is a waiter's place in a lock's queue.
+//! A *chain* is the *bindings* (policies with their settings) that match the request's lock. Only
+//! those parts of the load are gathered that the chain needs. The load includes *counts*: how many
+//! locks the client holds and waits for, as `(held, queued)`. A binding can ask for the counts of a
+//! *group* instead, such as all clients of one principal. A *ticket* is a waiter's place in a
+//! lock's queue.
 
 use super::Evaluator;
 use super::quota_mutexes::QuotaKey;
@@ -86,13 +87,14 @@ impl Evaluator {
     /// group is counted, because otherwise each of them would be refused because of the others.
     pub(crate) fn place_in_queue(&self, question: &mut Question, ticket: Option<&Ticket>) {
         question.occasion = Occasion::Waiting;
-        // If no waiter is counted, the request's command is still in flight, and the node counts it
-        // among the holders. Take it out there.
+        // If `queued` is 0, the request has not reached the queue yet. The node counts an acquire
+        // that is on its way to the log in `held`, so subtract it there.
         change_counts(question, |(held, queued)| (held.saturating_sub(u32::from(queued == 0)), 0));
         let Some(ticket) = ticket else { return };
         let Question { input, facts, .. } = question;
         facts.waited_ms = input.request.received_ms.saturating_sub(date_of(ticket.asked_at_ms));
         question.earlier_cap_ms = ticket.ttl_cap_ms;
+        // `pressure` says that the policies may read the queue's depth.
         if question.gathered.pressure {
             input.load.queue_depth =
                 self.node.waiters_before(ticket).try_into().unwrap_or(u32::MAX);

@@ -2,8 +2,8 @@
 //!
 //! [`Evaluator`] is the only way from the API to a grant: Clippy forbids the HTTP crate to call the
 //! node's granting and renewing functions. [`PolicyStore`] reads and changes the policies and their
-//! bindings, which are stored in the replicated *catalog*. The sandbox that runs the policies is
-//! `leasehold_policy_host`.
+//! *bindings*, which apply a policy to the locks that match a pattern. Both are stored in the
+//! replicated *catalog*. The sandbox that runs the policies is `leasehold_policy_host`.
 //!
 //! Policies run on the leader before it proposes a command, and never in the state machine. That
 //! holds whether an acquire came alone, in a batch or from another node. These rules keep a request
@@ -51,7 +51,7 @@ use std::time::Instant;
 /// A value, or the error response that the client gets instead.
 pub type Verdict<T = ()> = Result<T, Box<Problem<'static>>>;
 
-/// Asks the policies about a request, and passes it to the node if they allow it.
+/// Runs the policies on a request, and passes it to the node if they allow it.
 #[expect(missing_debug_implementations, reason = "it holds compiled policies")]
 pub struct Evaluator {
     node: Node,

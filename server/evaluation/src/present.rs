@@ -2,8 +2,9 @@
 //!
 //! Each holder and waiter is evaluated as if it made its request now. That is a dry run, which
 //! changes no grant and no queue. It is part of a *back-test*, which also runs the policy on
-//! recorded past requests, and of the response to a change of a binding. A [`Trial`] is the policy
-//! version that is tried, with its settings and its pattern of locks.
+//! recorded past requests, and of the response to a change of a *binding*, which applies a policy
+//! to the locks that match a pattern. A [`Trial`] is the policy version that is tried, with its
+//! settings and its pattern of locks.
 
 use super::{Evaluator, input};
 use leasehold_convert::ApiError;
@@ -27,8 +28,8 @@ const TIME_MAX: Duration = Duration::from_millis(500);
 const NAMED_MAX: u64 = 50;
 
 impl Evaluator {
-    /// Runs a version of the policy `name` on the recorded requests, the holders and the waiters
-    /// within `scope`.
+    /// Runs a version of the policy `name` on the recorded requests, the holders and the waiters of
+    /// the locks in `scope`, which are those that the caller may see.
     pub async fn backtest(
         self: &Arc<Self>,
         name: String,

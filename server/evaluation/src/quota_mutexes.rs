@@ -2,7 +2,7 @@
 //! time.
 //!
 //! A policy can enforce a quota by reading the *count* of locks that a client or group has. An
-//! acquire holds the mutex of that count from reading it until the node counts that acquire too.
+//! acquire holds the mutex of that count from reading it until the count includes that acquire.
 //! Otherwise concurrent requests would all see the same count, and all pass the quota.
 
 use leasehold_core::{Owner, RequestId};
@@ -48,8 +48,9 @@ impl QuotaMutexes {
     /// As [`Self::take`], for a request that has just arrived.
     ///
     /// New requests first queue among themselves on a second set of mutexes. A waiter whose turn
-    /// has come calls `take` directly, and so waits for at most one new request. That matters
-    /// because its lock stands idle until the waiter has been evaluated.
+    /// for its lock has come is evaluated again. It calls `take` directly, and so waits for at most
+    /// one new request. That matters because its lock stands idle until the waiter has been
+    /// evaluated.
     pub(crate) async fn take_on_arrival(&self, owners: &[impl Hash]) -> Vec<QuotaMutexGuard> {
         let arrival_keys: Vec<_> = owners.iter().map(|owner| ("arrivals", owner)).collect();
         let mut guards = self.take(&arrival_keys).await;

@@ -1,10 +1,10 @@
 //! Evaluates a *raise*: a renewal that asks for a longer TTL than its lease has.
 //!
 //! Policies can put a *cap* on a grant's TTL. A raise is evaluated as if it were an acquire with
-//! the longer TTL, by the bindings that are enforced now. Otherwise a client could acquire with a
-//! short TTL and then renew with one that the policies would deny. A raise may exceed the cap that
-//! its grant was given only if the lock was *rebound*, which means that its bindings have changed
-//! since the grant.
+//! the longer TTL, by the *bindings* (policies with their settings) that are enforced on the lock
+//! now. Otherwise a client could acquire with a short TTL and then renew with one that the policies
+//! would deny. A raise may exceed the cap that its grant was given only if the lock was *rebound*,
+//! which means that its bindings have changed since the grant.
 //!
 //! The current TTL is never shortened, because the client times its renewals by it.
 
@@ -45,9 +45,9 @@ impl Evaluator {
 
     /// Evaluates a raise, and allows any other change of the TTL.
     ///
-    /// If the lock was rebound, `ttl` is marked with the catalog version whose bindings have
-    /// allowed it. Without that mark, the state machine also checks the TTL against the grant's own
-    /// cap.
+    /// If the lock was rebound, `ttl` is marked with the version of the catalog (the stored
+    /// bindings) that has allowed it. Without that mark, the state machine also checks the TTL
+    /// against the grant's own cap.
     pub(crate) async fn approve_raise(
         &self,
         call: Call,
@@ -68,6 +68,7 @@ impl Evaluator {
             // The holder may exceed its old cap only if all enforced bindings would let it acquire
             // the lock with that TTL.
             Some(cap_ms) if ttl.ms > cap_ms => chain,
+            // The TTL exceeds no earlier cap, so only the bindings that can limit a TTL run.
             _ => chain.limiting_ttl(),
         };
 
@@ -88,12 +89,13 @@ impl Evaluator {
         }
     }
 
-    /// Lets the bindings in shadow mode count a raise that they would refuse if they were enforced.
+    /// Lets the bindings in *shadow mode*, whose verdicts are only counted, count a raise that they
+    /// would refuse if they were enforced.
     ///
     /// A shadow binding has set no cap on the grant. So it is asked about the original acquire
-    /// again, at its original time, to find the cap that it would have set. Chains with a large
-    /// policy are left out, because the renewal would have to wait for a thread. Callers ignore the
-    /// result.
+    /// again, at its original time, to find the cap that it would have set. Nothing is done if one
+    /// of the lock's policies is large: those run on other threads, for which the renewal would
+    /// have to wait. The result exists only so that `?` can be used.
     pub(crate) fn count_longer_ttl_in_shadow(
         &self,
         named: &GrantRef,

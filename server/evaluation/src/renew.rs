@@ -1,5 +1,5 @@
-//! Evaluates the policies for renewals, where a binding asks for that, and passes the allowed
-//! renewals to the node.
+//! Evaluates the policies for renewals, and passes the allowed renewals to the node. A policy sees
+//! renewals only if its *binding*, which applies it to a pattern of locks, has `on_renew`.
 //!
 //! A lease is renewed if no policy refuses any of its grants. A refusal does not end the lease,
 //! which runs on to its deadline. A policy that fails or is slow never blocks a plain renewal,
@@ -30,6 +30,8 @@ impl Evaluator {
         grant: GrantRef,
         ttl_ms: Option<u64>,
     ) -> Result<Renewed, ApiError> {
+        // Collects each binding's last verdict, so that a renewal that is evaluated several times
+        // counts once in the statistics.
         let mut last = None;
         if let Some(mut renewals) = self.renewals(call).await? {
             Box::pin(renewals.grant(&grant, ttl_ms, last.insert(LastVerdicts::default()))).await?;
@@ -117,7 +119,8 @@ impl Renewals<'_> {
     }
 
     /// Evaluates the renewal of each grant of the lease, and returns the first refusal. Grants that
-    /// an operator is draining are skipped, because a renewal does not extend them.
+    /// an operator is *draining* (has ordered to end at their deadline) are skipped, because a
+    /// renewal does not extend them.
     async fn lease(
         &mut self,
         caller: &Caller,
@@ -165,9 +168,9 @@ impl Renewals<'_> {
             return Ok(());
         };
         if self.call.shares_answer {
-            // This is an operation of an independent batch, so tell the client to send it alone.
-            // All renewals of the batch would resume together after the yield below, and run their
-            // policies without a pause for the other requests on this thread.
+            // The client has sent this renewal in a batch of unrelated calls, so tell it to send
+            // the renewal alone. All renewals of the batch would resume together after the yield
+            // below, and run their policies without a pause for the other requests on this thread.
             return Err(problem::of(Failure::ContinueAlone { is_held: false }).into());
         }
         // Yield, so that other requests on this thread wait for the policies of at most one grant.

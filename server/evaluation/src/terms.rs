@@ -2,8 +2,8 @@
 //! a priority in the queue, and the verdicts that are stored with the grant.
 //!
 //! The command also gets an *approval*, which says for which grants the verdict holds, so that the
-//! state machine can refuse to grant on an outdated verdict. A *chain* is the bindings that match
-//! the lock, and a *question* is the input for their policies.
+//! state machine can refuse to grant on an outdated verdict. A *chain* is the *bindings* (policies
+//! with their settings) that match the lock, and a *question* is the input for their policies.
 
 use super::{Evaluator, Verdict};
 use leasehold_convert::ApiError;
@@ -15,8 +15,8 @@ use leasehold_wire::api::{Code, PolicyOperation, Problem};
 use std::time::Instant;
 
 /// The most bytes of verdicts with notes that one grant stores, which is room for the full notes of
-/// six policies. A member that catches up gets 32 grants in one frame, and the notes of a whole
-/// chain would overflow that frame.
+/// six policies. A member that catches up gets 32 grants in one message, and the notes of a whole
+/// chain would exceed the size limit of that message.
 const ANNOTATED_BYTES_MAX: usize = 3_200;
 
 impl Evaluator {
@@ -36,6 +36,7 @@ impl Evaluator {
             // If no policy has set a cap, the evaluated TTL becomes the cap. Otherwise a renewal
             // could raise the TTL to one that a policy would have denied.
             terms.ttl_cap_ms.get_or_insert(evaluated_ttl_ms);
+            // With a single verdict, there is no need to mark which policy has set the cap.
             let cap_by = terms.ttl_by.as_ref().filter(|_| terms.verdicts.len() > 1);
             let mut room = ANNOTATED_BYTES_MAX;
             let record = |ruling: Ruling| {
@@ -69,6 +70,7 @@ impl Evaluator {
             return Covers::GrantNow;
         }
         let room = self.node.room_for(acquire);
+        // At a waiter's turn, the lock looks taken only because it is being kept for that waiter.
         let is_blocked = !room.is_free && occasion != Occasion::Turn;
         if is_blocked {
             Covers::PlaceOnly

@@ -11,8 +11,8 @@
 //!
 //! The node drives the wait, and calls the [`Reviewer`] for the first two. Its `verbs/acquire.rs`
 //! explains what happens if a denial and a grant coincide. A *ticket* is a waiter's place in the
-//! queue, a *chain* is the bindings that match the lock, and *terms* are the TTL cap, priority and
-//! wait that their policies set.
+//! queue, a *chain* is the *bindings* (policies with their settings) that match the lock, and
+//! *terms* are the TTL cap, priority and wait that their policies set.
 
 use super::acquire::is_denial;
 use super::{Evaluator, Verdict, input, terms, was_new};
@@ -31,7 +31,7 @@ use std::time::{Duration, Instant};
 /// verdict. It equals the time that a new acquire waits for the mutex of its quota.
 const VERDICT_WITHIN: Duration = Duration::from_secs(2);
 /// How long the response to a waiter that has got its lock is delayed for the verdicts of bindings
-/// in shadow mode.
+/// in *shadow mode*, which are only counted.
 const SHADOWS_WITHIN: Duration = Duration::from_millis(100);
 
 /// An acquire, and the terms on which its policies have allowed it.
@@ -75,7 +75,8 @@ impl Evaluator {
     }
 
     /// Passes an allowed acquire to the node, and evaluates it again while it waits. The node drops
-    /// `quota_mutexes` as soon as it counts the request. `last` collects each binding's last
+    /// `quota_mutexes` as soon as it counts the request among its client's locks, and the next
+    /// acquire with the same quota can then be evaluated. `last` collects each binding's last
     /// verdict for the statistics.
     pub(crate) async fn propose(
         &self,
@@ -85,6 +86,7 @@ impl Evaluator {
         last: &LastVerdicts,
     ) -> Result<Attempt, ApiError> {
         let Allowed { acquire, wait, mut terms } = allowed;
+        // With `shares_answer`, the acquire is part of a batch, whose response it must not delay.
         let may_queue = wait.ms > 0 && !call.shares_answer;
         let _waiting = may_queue.then(|| GaugeGuard::new(&self.waiting));
         // The repeat of a granted request is no waiter.

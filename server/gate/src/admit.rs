@@ -4,7 +4,9 @@
 //! flight as it may, or if the log would apply the request after its deadline. A request is *in
 //! flight* from its admission until its batch has ended. The *limit* on requests in flight is
 //! divided between the domains by their weights, and a domain may also use what the others leave
-//! free. A *flood* is a domain that asks for more than its share of an overloaded log.
+//! free. A *domain* is the part of a lock's name before the first slash, and a *batch* is the
+//! commands of one log entry. A *flood* is a domain that asks for more than its share of an
+//! overloaded log.
 //!
 //! Other commands, such as releases, have queues of their own and do not count against the limit.
 //! So an overload of acquires never keeps a holder from releasing its lock.
@@ -50,6 +52,8 @@ impl<T> Gate<T> {
     ) -> Result<Place, Refusal> {
         self.check(request, now)?;
         self.wake_by(if request.can_only_queue { now + BATCH_WAIT } else { now });
+        // To stay behind the queued releases, the request waits until `releases_cut`, the number of
+        // releases that have ever left their queue, reaches this value.
         let releases_before =
             if request.after_releases { self.releases_cut + self.releases.len() as u64 } else { 0 };
         Ok(self.domains.push(request, work, releases_before, now))
@@ -60,6 +64,7 @@ impl<T> Gate<T> {
     pub fn check(&mut self, request: &Request<'_>, now: Instant) -> Result<(), Refusal> {
         self.review(now);
         let standing = self.domains.standing(request.domain, Some(request.share));
+        // A request is `exempt` if a refusal could cost its client a grant or a place in a queue.
         let beyond = if request.exempt { self.settings.batch_max } else { 0 };
         let is_full = self.domains.queued() >= 2 * self.settings.queue_max
             || standing.in_flight >= self.room(standing, now) + beyond;
@@ -76,7 +81,8 @@ impl<T> Gate<T> {
     }
 
     /// Like [`Gate::check`], for a caller that has not looked up the domain's settings. It uses the
-    /// settings of the domain's last request, and passes a domain that it does not remember.
+    /// settings of the domain's last request. If the gate does not remember the domain, the check
+    /// succeeds.
     pub fn check_known(
         &mut self,
         domain: &str,
@@ -107,10 +113,12 @@ impl<T> Gate<T> {
     /// claims its share can take the total above the limit until those requests have ended.
     pub(crate) fn room(&self, standing: Standing, now: Instant) -> usize {
         let limit = self.limit(self.pace(standing.floods), now);
+        // `part` is the domain's fraction of the total weight.
         let share = limit as f64 * standing.part;
         if standing.is_non_flooding && self.domains.has_neighbours() && self.is_limiting(now) {
             // The requests of floods do not count against a non-flooding domain, or a flood would
-            // get that domain's requests refused.
+            // get that domain's requests refused. The limit is multiplied by `STRETCH`, because a
+            // flood makes batches longer, so more requests arrive during each.
             let others = self.domains.non_flooding_in_flight() - standing.in_flight;
             return (STRETCH * limit).saturating_sub(others).max(share.ceil() as usize);
         }

@@ -1,19 +1,21 @@
 //! Tells a log that cannot keep up from a healthy log that has received a burst.
 //!
-//! The log has a *backlog* while batch after batch leaves requests behind in the queues. Admission
-//! control enforces its limit on requests once the backlog *persists*, which means that it has
-//! lasted for some time and that the log's speed has been measured during it.
+//! The leader writes queued requests to its Raft log in *batches*, one per entry. The log has a
+//! *backlog* while batch after batch leaves requests behind in the queues. Admission control
+//! enforces its limit on requests once the backlog *persists*, which means that it has lasted for
+//! some time and that the log's speed has been measured during it.
 //!
 //! One such batch is not enough, because admission control itself keeps batches small after a slow
 //! disk sync, and when one domain's queue grows suddenly. Small batches leave requests behind
 //! however fast the log is, and say little about its speed. A limit that was computed from them
 //! would refuse a harmless burst.
 
-/// How many batches must confirm the estimate of the log's cost. The limit is computed from that
-/// estimate, and a single measurement may be an outlier.
+/// How many batches must confirm the estimate of the log's *cost*, which is the time that a batch
+/// takes. The limit is computed from that estimate, and a single measurement may be an outlier.
 const MEASUREMENTS_MIN: u32 = 2;
 /// How long a backlog must last. A healthy log has served a burst within this time. It is well
-/// below the default `delay_max`, so an overload is still noticed before its requests are late.
+/// below the default of `delay_max`, the longest time that an admitted request should take, so an
+/// overload is still noticed before its requests are late.
 const SECONDS_MIN: f64 = 0.1;
 
 /// Totals over the consecutive batches that left requests behind.

@@ -40,10 +40,12 @@ pub(crate) struct Queued<T> {
     pub(crate) work: T,
     pub(crate) since: Instant,
     pub(crate) deadline: Option<Instant>,
-    /// The request may enter a batch only once the gate's total count of releases that have left
-    /// their queue has reached this number.
+    /// The request may enter a batch only once this many releases have ever left their queue. That
+    /// keeps it behind a queued release that may free its lock. It is 0 if the order does not
+    /// matter.
     pub(crate) releases_before: u64,
-    /// See [`Request::exempt`]. Such a request is never trimmed from its queue.
+    /// A refusal could cost the client a grant or a place in a lock's queue ([`Request::exempt`]).
+    /// So the request stays when an overlong queue is shortened.
     exempt: bool,
     /// Rises with each queued request, so a queue can be searched by it.
     number: u64,
@@ -56,6 +58,7 @@ struct Domain<T> {
     /// The requests that are queued, or in a batch that has not ended.
     in_flight: usize,
     share: u32,
+    /// The setting `strict_latency`: a flood elsewhere may hardly raise this domain's latency.
     strict: bool,
     /// How many more requests the domain may put into a batch in its current or next turn. `None`
     /// if the domain is not in [`Domains::turns`].
@@ -121,6 +124,8 @@ pub(crate) struct Domains<T> {
     /// an overload, and the time at which that began.
     onset: Option<(Arc<str>, Instant)>,
     has_neighbours: bool,
+    /// While each batch takes only a few requests of floods, the class of the neighbour that needs
+    /// the most protection from them. Otherwise `None`.
     throttled_for: Option<NeighbourClass>,
 }
 

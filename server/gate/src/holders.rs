@@ -3,11 +3,12 @@
 //!
 //! A lock's hold time is the latency of that resource, and the number of holders is its
 //! concurrency. The operator sets the *target*, which is the longest hold time that is still of
-//! use. A domain becomes *limited* when most of its recent holders outlast the target, or when
-//! holders that were quick stop releasing for about a third of the target.
+//! use. It is also the unit of time here: with a target of 2 s, "the last target" is the last 2 s,
+//! and "two targets" are 4 s. A domain becomes *limited* when most of its recent holders outlast
+//! the target, or when holders that were quick stop releasing for about a third of the target.
 //!
 //! By Little's law, the number of concurrent holders that can finish within the target equals the
-//! number of locks that were released within the last target. So that number is the limit, plus two
+//! number of locks that were released within the last target. The limit is that number, plus two
 //! holders with which the domain can show that it has recovered. Each release raises the limit by
 //! one, and the limit lifts after two targets without a refusal.
 //!
@@ -28,8 +29,8 @@ const SLOTS: usize = 16;
 /// This many holders are admitted even if nothing is released. Without them, a limited domain could
 /// never show that its resource has recovered.
 const PROBES: u64 = 2;
-/// The number of grants that a verdict should be based on. Fewer do not tell a slow resource from a
-/// few long jobs.
+/// The number of grants from which we judge whether the holders are slow. Fewer do not tell a slow
+/// resource from a few long jobs.
 const GRANTS_MIN: u64 = 8;
 
 /// What happened in an eighth of the target.
@@ -156,7 +157,8 @@ impl HolderLimit {
     /// room, or callers that arrive more often would take every free place.
     pub fn admit(&mut self, unapplied: u64, is_patient: bool) -> Result<(), u64> {
         if self.limited_slots == 0 && self.has_stalled() {
-            // These releases are from before the stall. Counting them would set the limit to the
+            // The holders have stopped releasing, and the releases in the older half of the last
+            // target are from before that stall. Counting them would set the limit to the
             // throughput of the healthy resource.
             self.slots[4..=7].iter_mut().for_each(|slot| slot.released = 0);
             self.limited_slots = SLOTS;

@@ -3,7 +3,8 @@
 //!
 //! The predicted wait is the number of holds ahead of the waiter times a typical hold, less the
 //! time that the current holder has already had. The leader shows the prediction to operators, and
-//! uses it to refuse an acquire with `shed_early` whose wait would probably time out.
+//! uses it to refuse an acquire at once if its wait would probably time out, and its client has
+//! asked for that with `shed_early`.
 //!
 //! Only locks that have had waiters are tracked. Their number is bounded by two generations of a
 //! map: when the newer one is full, it replaces the older one, so unused locks are evicted.
@@ -74,13 +75,14 @@ impl<R: Ord + Clone> Holds<R> {
         }
     }
 
-    /// Predicts the wait behind `ahead` holds, of which the first has already lasted `held`.
-    /// Returns `None` if too few holds are known, or if the current hold is so much longer than the
-    /// known ones that they say nothing about it.
+    /// Predicts a wait. `ahead` is the number of holds that must end first, and `held` is how long
+    /// the current one has already lasted. Returns `None` if too few holds are known, or if the
+    /// current hold is so much longer than the known ones that they say nothing about it.
     #[must_use]
     pub fn predict(&self, resource: &R, ahead: usize, held: Duration) -> Option<Prediction> {
         let holds = self.recent.get(resource).or_else(|| self.older.get(resource));
         let holds = holds.filter(|holds| holds.len() >= HOLDS_MIN)?;
+        // The longest and the second longest hold.
         let mut longest = [0.0_f64; 2];
         for &hold in holds {
             longest = [longest[0].max(hold), longest[1].max(longest[0].min(hold))];

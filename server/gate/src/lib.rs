@@ -22,11 +22,13 @@
 //!   flood: it puts only a few of the flood's requests into each batch.
 //!
 //! The limit is the rate of full batches times `--propose-delay-max-ms`, by Little's law. It is
-//! enforced only while the log has a lasting backlog, for a second after a doubtful gain in speed
-//! (see `held_limit`), or while a batch is overdue. A controller that follows the gradient of the
-//! latency would learn its limit only under load, and so refuse harmless bursts. A fixed limit
-//! cannot suit both slow disks and slow networks. `cargo test -p leasehold-gate -- --nocapture`
-//! compares the three.
+//! enforced in only three cases: while batch after batch leaves requests in the queues; for a
+//! second after the log seemed to get faster, if a shorter network delay could explain that; and
+//! while a batch is overdue.
+//!
+//! A controller that follows the gradient of the latency would learn its limit only under load, and
+//! so refuse harmless bursts. A fixed limit cannot suit both slow disks and slow networks.
+//! `cargo test -p leasehold-gate -- --nocapture` compares the three.
 //!
 //! | module | decides |
 //! | --- | --- |
@@ -76,9 +78,10 @@ const SHEDDING_FOR: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub struct Gate<T> {
     settings: Settings,
+    /// Predicts the time of a batch from its size.
     cost: Cost,
-    /// The round trip to a quorum, which a batch takes in addition to `cost`. It is zero unless
-    /// batches are pipelined, and `cost` then includes the round trip.
+    /// The round trip to a quorum, which a batch takes in addition to `cost`. If only one batch is
+    /// sent at a time, this is zero, and `cost` includes the round trip.
     round_trip: Duration,
     releases: VecDeque<T>,
     /// How many releases have ever left their queue. A request that must follow certain releases
@@ -95,7 +98,7 @@ pub struct Gate<T> {
     backlog: Backlog,
     held_limit: HeldLimit,
     /// How many of the latest batches in a row were probes: batches that are kept small in order to
-    /// measure the log's fixed cost.
+    /// measure the time that a batch takes whatever its size.
     probes: u32,
     /// A token bucket that says how many requests of throttled domains the next batch may take.
     /// Fractions of a request add up over time.

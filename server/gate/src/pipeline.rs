@@ -21,14 +21,14 @@ impl<T> Gate<T> {
         self.round_trip = if is_worth_it { round_trip } else { Duration::ZERO };
     }
 
-    /// Whether a batch may be cut while another is in flight.
+    /// Whether a batch may be *cut* (taken out of the queues and sent) while another is in flight.
     #[must_use]
     pub fn pipelines(&self) -> bool {
         !self.round_trip.is_zero()
     }
 
-    /// When to call [`Gate::cut`]. `None` if nothing is queued, or if a batch in flight must be
-    /// settled first.
+    /// When to call [`Gate::cut`]. `None` if nothing is queued, or if a batch in flight must end
+    /// first.
     #[must_use]
     pub fn ready_at(&self) -> Option<Instant> {
         let wanted = self.ready_at?;

@@ -60,11 +60,13 @@ pub(crate) struct App {
     /// Keeps waiters from using up the connections and memory that lock holders need.
     pub(crate) room: Room,
     pub(crate) access: Arc<Access>,
-    /// The quota that each team (all callers with the same scope) has of the node's limits.
+    /// The quota that each team (the callers whose credentials are limited to the same resources)
+    /// has of the node's limits.
     pub(crate) teams: Teams,
     pub(crate) evaluator: Arc<Evaluator>,
     pub(crate) policy_store: Arc<PolicyStore>,
     pub(crate) statistics: Arc<Statistics>,
+    /// Counts the locks and leases that a caller may see, if it may not see all.
     pub(crate) scope_counts: Counts,
     pub(crate) spans: Spans,
     pub(crate) forwarder: Arc<dyn Forwarder>,
@@ -73,6 +75,7 @@ pub(crate) struct App {
     pub(crate) registry: Registry,
     pub(crate) list_settings: ListSettings,
     pub(crate) started: Instant,
+    /// Notices stuck threads.
     pub(crate) watchdog: Watchdog,
 }
 
@@ -120,7 +123,8 @@ impl App {
         })
     }
 
-    /// Finds the route of a request, among the routes that its listener or origin `serves`.
+    /// Finds the route of a request, among the set of routes `serves`. For example, the separate
+    /// port for probes and metrics serves only those.
     pub(crate) fn find(&self, serves: Serves, head: &RequestHead) -> Found {
         let routes = self.routes.iter().map(|row| &row.route);
         router::find(routes, serves, head, || accept::names_html(&head.headers))

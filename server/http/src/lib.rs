@@ -3,8 +3,10 @@
 //!
 //! A request has one of three *origins*: a client's socket, another node that forwards it to the
 //! leader, or a page of the dashboard that calls the API. Every request then passes the *door*,
-//! which is the one set of checks in front of all handlers. A response is called an *answer*, and
-//! the body of an error is a *problem*, a JSON document with a status and a code.
+//! which is the one set of checks in front of all handlers. A *team* is the callers whose
+//! credentials are limited to the same resources, and a request's *head* is its request line and
+//! headers. A response is called an *answer*, and the body of an error is a *problem*, a JSON
+//! document with a status and a code.
 //!
 //! | module, from the top down | job |
 //! | --- | --- |

@@ -55,6 +55,8 @@ impl Metrics {
                 "Refused connections and reads.",
                 &["bound"],
             )?,
+            // `not_yet` is the outcome of a request that a policy allows only later. "On first use"
+            // means that a series appears with its first request.
             requests: make.counters(
                 "leasehold_http_requests_total",
                 "Requests of this node's clients, and operations of independent batches. \

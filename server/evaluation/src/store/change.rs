@@ -1,13 +1,14 @@
-//! Writes changes of policies and bindings to the replicated *catalog*, one change at a time.
+//! Writes changes of policies and of *bindings*, which apply a policy to a pattern of locks, to the
+//! replicated *catalog*, one change at a time.
 //!
 //! The caller gives a *rule*: a function that computes the change from the current catalog. The
 //! catalog is locked from reading it until the change is written, and each change gets an audit
 //! record.
 //!
-//! An emergency change, such as a rollback, a freeze or the revocation of a credential, must never
-//! wait long for that lock. So nothing is compiled and no policy is called while the catalog is
-//! locked. An uploaded file is written in chunks, and lets other changes go first between two
-//! chunks.
+//! An emergency change, such as a rollback, a binding that blocks all acquires, or the revocation
+//! of a credential, must never wait long for that lock. So nothing is compiled and no policy is
+//! called while the catalog is locked. An uploaded file is written in chunks, and lets other
+//! changes go first between two chunks.
 //!
 //! A change takes effect with its last write. If the client disconnects before the first write,
 //! nothing is written. An upload that ends early leaves chunks behind, and the next upload deletes
@@ -70,9 +71,9 @@ impl PolicyStore {
 
     /// As [`Self::change`], for a new revision of a binding, whose settings its policy must accept.
     ///
-    /// The policy is asked before the catalog is locked, so `rule` runs twice: once for a draft to
-    /// check, and once for the change. If the catalog has changed in between in a way that voids
-    /// the check, the change fails.
+    /// The policy checks the settings before the catalog is locked, so `rule` runs twice: once for
+    /// a draft to check, and once for the change. The change fails if the two runs differ in the
+    /// binding's mode or in the policy's file, because the check then says nothing about it.
     pub async fn bind(
         self: &Arc<Self>,
         by: (Operator, Rank),
@@ -109,6 +110,8 @@ impl PolicyStore {
                 let Decided { lock, version, change, audit } =
                     self.decide(&by, action, rule.clone()).await?;
                 let Change { value, prepare, commit } = change;
+                // `prepare` stores and deletes chunks, and `commit` is the last write, which makes
+                // the change. If that is empty, there is nothing to change.
                 if commit.is_empty() {
                     return Ok(AtRevision { value, revision: version.revision });
                 }

@@ -1,8 +1,8 @@
 //! Tells the node which enforced policies each member cannot run, for example because it has failed
 //! to compile them. The node uses that to prefer a leader that can run the most of them.
 //!
-//! Each member describes the policies that it could run as the leader in an *offer*. Comparing an
-//! offer with the enforced bindings gives what that member *lacks*.
+//! Each member describes the policies that it could run as the leader in an *offer*. The member
+//! *lacks* the enforced policies that its offer does not show as runnable.
 
 use super::PolicyStore;
 use leasehold_node::{PolicyLacks, Topic};
@@ -16,8 +16,9 @@ use std::time::Instant;
 const OFFER: &[u8] = b"offer";
 
 impl PolicyStore {
-    /// Answers another member's question about this node's policies. If `is_ready` returns false,
-    /// this node offers to run no policy.
+    /// Answers another member's question about this node's policies. An `Inquiry` in JSON asks what
+    /// this node has recorded about requests, `OFFER` asks for its offer, and anything else gets
+    /// the plain report. If `is_ready` returns false, this node offers to run no policy.
     pub fn report(&self, question: &[u8], is_ready: impl Fn() -> bool) -> Vec<u8> {
         if let Ok(inquiry) = serde_json::from_slice::<Inquiry>(question) {
             return self.engine.answer(&inquiry, self.counts_since);

@@ -1,8 +1,8 @@
 //! Notices when a member is removed from the cluster.
 //!
-//! Each node keeps the requests that it has evaluated, for back-tests of policies, in its own
-//! memory. They leave the cluster with a removed member, so results that rely on them must say that
-//! they may be incomplete.
+//! Each node keeps the requests that it has evaluated in its own memory, so that an operator can
+//! try a new policy on them. Those records are lost when their member is removed, so results that
+//! rely on them must say that they may be incomplete.
 
 use leasehold_wire::api::Time;
 

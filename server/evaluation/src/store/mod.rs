@@ -1,5 +1,6 @@
 //! Connects the policy *engine*, which compiles and runs policies, to the node's *catalog*, the
-//! replicated map that stores policies and their bindings.
+//! replicated map that stores policies and their *bindings*, which apply a policy to the locks that
+//! match a pattern.
 //!
 //! The engine follows the catalog on every node, so a new leader already has its policies compiled.
 //! Work that can block runs on other threads. Each kind of work has its own bounded [`WorkQueue`],
@@ -57,10 +58,12 @@ pub struct PolicyStore {
     large_checks: WorkQueue,
     tests: WorkQueue,
     large_calls: WorkQueue,
-    /// Divides the room in the queues for large calls among the teams.
+    /// Divides the room in the queues for large calls among the teams. A *team* is the callers
+    /// whose credentials are limited to the same resources.
     large_calls_of_teams: TeamQuota,
-    /// For calls whose large policies are all in shadow mode. They have their own queue, so that
-    /// they cannot fill that of the enforced policies and get requests refused.
+    /// For calls whose large policies are all in shadow mode, in which verdicts are only counted.
+    /// They have their own queue, so that they cannot fill that of the enforced policies and get
+    /// requests refused.
     large_shadow_calls: WorkQueue,
 }
 
@@ -119,7 +122,7 @@ impl PolicyStore {
         concerns
     }
 
-    /// Adds to a binding how it runs on this node, and what the journal has counted for it.
+    /// Adds to a binding how it runs on this node, and its verdicts as `counted` in the statistics.
     pub fn add_activity(&self, binding: &mut Binding, counted: &Activity) {
         binding.activity = self.engine.activity(binding, Instant::now());
         counted.add_to(binding);

@@ -2,8 +2,9 @@
 //! job only once a day.
 //!
 //! The history of ended grants is trimmed when it is full, but reserves room for the last grant of
-//! the locks whose bindings read it. This file tells the history which bindings those *readers*
-//! are. It also raises a concern for the operator if the history had to drop such a record anyway.
+//! the locks that have a *reader*: a binding (a policy applied to a pattern of locks) that reads
+//! the previous grant. This file tells the history which readers there are. It also reports a
+//! *concern*, a problem for the operator, if the history had to drop such a record anyway.
 
 use super::PolicyStore;
 use leasehold_node::PreviousReader;

@@ -5,14 +5,16 @@
 //! robin over their domains.
 //!
 //! Releases never fill a batch while requests are queued. They leave up to a quarter of the batch
-//! to the requests, or half while requests are being refused at the limit on requests in flight.
+//! to the requests. They leave up to half while new requests are being refused because too many are
+//! *in flight* (admitted and not yet applied).
 //!
 //! Every request waits for the batch before its own, whichever domain has filled that batch. So a
 //! *flood*, a domain that asks for more than its share of an overloaded log, is throttled while
 //! other domains are active: it earns credit for requests at a fixed rate, and a batch takes only
 //! as many as it has credit for. `cost::pace` computes the rate.
 //!
-//! A *probe* is a batch that is kept small in order to measure the log's fixed cost (see `sizing`).
+//! A *probe* is a batch that is kept small in order to measure the log's *fixed cost*, the time
+//! that a batch takes whatever its size (see `sizing`).
 
 mod draft;
 mod settle;
@@ -43,6 +45,7 @@ impl<T: Work> Gate<T> {
     /// Takes the next batch out of the queues. The caller must answer the refused requests, and
     /// must pass a batch that is not empty to [`Gate::settle`] when it has ended.
     pub fn cut(&mut self, now: Instant) -> Cut<T> {
+        // Update which domains flood: by their measured demand, and by a sudden growth of a queue.
         self.review(now);
         self.notice_onset(now);
         let mut refused = self.trim_queues(now);

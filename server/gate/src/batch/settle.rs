@@ -1,9 +1,10 @@
 //! *Settles* a batch that has ended: stops counting its requests as in flight, and learns from its
 //! duration how fast the Raft log is.
 //!
-//! The duration updates the cost model, from which the limit on requests in flight is computed. It
-//! also updates the *backlog*, the run of batches that left requests behind in the queues, which
-//! decides whether that limit is enforced.
+//! The duration updates the *cost model*, which predicts the time of a batch from its size. The
+//! limit on requests *in flight* (admitted and not yet applied) is computed from that model. The
+//! duration also updates the *backlog*, the run of batches that left requests behind in the queues,
+//! which decides whether that limit is enforced.
 
 use crate::backlog::Backlog;
 use crate::cost::TOLERANCE;
@@ -30,9 +31,9 @@ impl<T: Work> Gate<T> {
         }
     }
 
-    /// The time that a batch took, without the round trip and without its wait behind the previous
-    /// batch. `None` if it ended so soon after the previous batch that the two must have shared a
-    /// disk sync.
+    /// The time that a batch took, without the network's round trip and without its wait behind the
+    /// previous batch. `None` if it ended so soon after the previous batch that the two must have
+    /// shared a disk sync.
     fn own_seconds(&self, batch: &InFlightBatch, now: Instant) -> Option<f64> {
         let resolution = self.spacing() / 2;
         if now < self.last.at + resolution {
@@ -62,6 +63,7 @@ impl<T: Work> Gate<T> {
         let was_limited = self.limited_at.is_some_and(|at| at >= self.last.at);
         if batch.left_behind {
             self.backlog.add(took);
+            // A probe is a batch that was kept small on purpose, so it does not show the capacity.
             if is_confirmed && !batch.is_probe {
                 self.backlog.confirm();
             }
@@ -69,6 +71,8 @@ impl<T: Work> Gate<T> {
             self.backlog = Backlog::default();
         }
 
+        // Only for the status: 1 while requests are queued for no longer than their batch takes,
+        // and towards 0 as they are queued for longer.
         let gradient = (BATCHES_WITHOUT_BACKLOG * took / (batch.waited + took)).min(1.0);
         self.last =
             Settled { cut: batch.cut, at: now, took, left_behind: batch.left_behind, gradient };

@@ -2,7 +2,8 @@
 //!
 //! The total is at most [`crate::Settings::batch_max`]. Within that, a batch takes as many
 //! *requests* (acquires and new leases) and releases as fit into a time budget, which [`Pace`]
-//! computes from the measured cost of a batch. Three rules adjust this:
+//! computes from the *cost model*: a batch takes a fixed time, plus a time for each command. Three
+//! rules adjust this:
 //!
 //! - Part of the batch is reserved for requests, so that releases cannot starve them.
 //! - A *flood*, a domain that asks for more than its share of an overloaded log, is throttled by a
@@ -23,8 +24,9 @@ const PROBES_MAX: u32 = 2;
 const HARMLESS_BURST: usize = 8;
 /// A quarter of a batch is reserved for queued requests, or a mass of releases would starve them.
 const RESERVE_DIVISOR: usize = 4;
-/// While requests are being refused at the limit, requests and releases get half of a batch each.
-/// Otherwise full batches of each kind would alternate, and some requests would wait twice as long.
+/// While requests are being refused at the *limit* on admitted requests, requests and releases get
+/// half of a batch each. Otherwise full batches of each kind would alternate, and some requests
+/// would wait twice as long.
 const RESERVE_DIVISOR_AT_LIMIT: usize = 2;
 
 impl<T> Gate<T> {
@@ -34,6 +36,8 @@ impl<T> Gate<T> {
         let model = self.cost.trusted();
         let beside_non_flooding =
             Pace::new(model, &self.settings, Some(NeighbourClass::NonFlooding)).allowed;
+        // A queue is harmless if it fits into one of the short batches that a flood would get, and
+        // is no larger than a batch that was measured.
         let harmless = (beside_non_flooding.min(model.largest) as usize).max(HARMLESS_BURST);
         self.domains.notice_onset(harmless, self.pace(false).rate(), model, now);
     }
@@ -49,6 +53,8 @@ impl<T> Gate<T> {
 
     pub(super) fn batch_limits(&mut self, is_probe: bool, now: Instant) -> Limits {
         let pace = Pace::new(self.cost.latest(), &self.settings, None);
+        // A flood makes batches longer, so more commands of the other domains, its *neighbours*,
+        // arrive during each. Leave room for them.
         let stretch = if self.domains.has_neighbours() { STRETCH } else { 1 };
         let has_just_refused = self.limited_at.is_some_and(|at| at >= self.last.cut);
         let is_at_limit = has_just_refused && self.is_limiting(now);

@@ -1,5 +1,6 @@
 //! Fits the cost model `seconds = fixed + slope·size` to the measured batches of the Raft log, by
-//! weighted least squares. The slope is the cost of one command.
+//! weighted least squares. `fixed` is the time that every batch takes, and `slope` is the time that
+//! each command adds.
 //!
 //! With the size `x` and the time `y` of each batch, it minimises `Σ w·(y − fixed − slope·x)²`. The
 //! weight is `w = DECAY^age / y²`, where the newest batch has the age 0. Dividing by `y²` makes the
@@ -56,9 +57,9 @@ impl SizeRange {
 
 /// Fits a model to `samples`, which are ordered newest first and must not be empty.
 ///
-/// The slope keeps the value that `previous` suggests, unless that lies outside the confidence
-/// interval of the samples. Otherwise the jitter of the disk sync would move the slope while
-/// batches are small.
+/// The slope is that of the `previous` model, scaled by how much the batches have become slower or
+/// faster. It changes further only if it lies outside the confidence interval of the samples.
+/// Otherwise the jitter of the disk sync would move the slope while batches are small.
 pub(super) fn fit(samples: &VecDeque<Sample>, previous: CostModel) -> CostModel {
     let sums = WeightedSums::of(samples);
     let sizes = SizeRange::of(samples.iter());

@@ -13,7 +13,7 @@
 //!
 //! The size of the next batch is computed from `latest`, so it adapts at once. Refusals are based
 //! on `trusted`, so one slow sync refuses nobody. If the recent batches are too similar in size to
-//! fit a line, the gate sends a *probe*, which is a batch that is kept small on purpose.
+//! fit a line, admission control sends a *probe*, which is a batch that is kept small on purpose.
 
 mod fit;
 mod model;
@@ -121,6 +121,7 @@ impl Cost {
     fn update_confirmed(&mut self, new: Sample, previous: Sample) -> bool {
         let slowdown = |batch: Sample| batch.seconds / self.confirmed.estimate_positive(batch.size);
         let size = new.size.max(previous.size);
+        // How many times slower than `confirmed` the model `latest` is.
         let wanted = slowdown(Sample { size, seconds: self.latest.estimate(size) });
         let shown_by_both = slowdown(new).min(slowdown(previous));
         let allowed = shown_by_both.max(1.0) * (1.0 + TOLERANCE);

@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 const RELIEF: f64 = 0.8;
 /// Floods are throttled only while the neighbours ask for at most this fraction of the capacity.
 /// Beyond it, short batches would leave a flood less than a third of the capacity, so the domains
-/// only take turns. A neighbour with `strict_latency` is protected regardless.
+/// only take turns. A neighbour with the setting `strict_latency` is protected regardless.
 const NON_FLOODING_MAX: f64 = 0.25;
 /// If short batches still give this fraction of the capacity, floods are throttled however much the
 /// neighbours ask for.
@@ -63,14 +63,15 @@ impl<T> Domain<T> {
     /// queued can occupy a slow disk for a second.
     fn was_only_a_burst(&self, model: CostModel, now: Instant) -> bool {
         let silence = now.saturating_duration_since(self.seen).as_secs_f64();
-        // Jitter can make the commands of small batches look expensive. An estimate without the cap
-        // would then keep a harmless burst throttled.
+        // Jitter can make the commands of small batches look expensive. An estimate that
+        // extrapolates far beyond the measured sizes would then keep a harmless burst throttled.
         let queue_takes = model.estimate_capped(size(self.queue.len(), 0));
         self.queue.is_empty() || silence >= queue_takes
     }
 
     /// The protection from floods that this domain needs, or `None` if it is no neighbour. The
-    /// requests for new leases are no neighbour, because the flooding clients may send them too.
+    /// requests for new leases name no lock, and so are queued under `NO_DOMAIN`. That is no
+    /// neighbour, because the flooding clients may send them too.
     fn as_neighbour(&self) -> Option<NeighbourClass> {
         let is_neighbour = !self.floods && &*self.name != Request::NO_DOMAIN;
         is_neighbour.then_some(if self.strict {
@@ -88,7 +89,7 @@ impl<T> Domains<T> {
 
     /// Updates the demand, forgets idle domains, and decides whether the log is overloaded and
     /// which domains flood. An overload begins when the demand exceeds the capacity while the log
-    /// has a backlog.
+    /// has a *backlog*: batch after batch leaves requests in the queues.
     pub(crate) fn review(
         &mut self,
         rates: Capacity,

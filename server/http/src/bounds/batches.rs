@@ -59,6 +59,8 @@ impl OpenBatches {
         bytes: usize,
         has: impl Fn(Verb) -> bool,
     ) -> Result<SemaphorePermit<'_>, ApiError> {
+        // While this queue has room, any batch runs on it, so that we need not parse the batch's
+        // verbs.
         if let Ok(open) = self.acquiring.try_acquire_many(operations) {
             return Ok(open);
         }

@@ -36,7 +36,8 @@ pub const SURPLUS_CONNECTIONS: usize = 128;
 /// is short, so that the resource is soon free again.
 pub(crate) const SHORT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The size of the pieces in which a response body is written. A body of up to this size fits the
-/// buffer that every connection has, so it does not count against `answers_max`.
+/// buffer that every connection has, so it does not count against `answers_max`, the limit on the
+/// bytes of unread responses.
 pub(crate) const PIECE: usize = 32 << 10;
 /// How many pages of lists are built at a time. A page takes memory before its size is known, so
 /// `answers_max` cannot limit it.
@@ -129,9 +130,12 @@ impl Bounds {
 
     /// Refuses a request that the node cannot serve because it is still starting, or is draining.
     pub(crate) fn on_head(&self, route: &Route, forwarded: bool) -> Result<(), ApiError> {
-        // Never answer from a state that has not caught up with the log. The dashboard's pages are
-        // exempt, because they read the state only through calls of the API, which are checked
-        // here.
+        // Never answer from a state that has not caught up with the log. The exceptions are probes
+        // and metrics (`is_ops`), the routes that work without a cluster (`BeforeBootstrap`), and,
+        // on a node that has data, those that explain why there is no leader (`Diagnosis`).
+        //
+        // The dashboard's pages are exempt too, because they read the state only through calls of
+        // the API, which are checked here.
         if !route.is_ops()
             && !route.is_dashboard()
             && !route.is(Mark::BeforeBootstrap)

@@ -133,6 +133,7 @@ impl Connection {
     /// The deadline for the client's next input. `None` while the client waits for the server.
     fn due(&self) -> Option<Instant> {
         let Self { progress, timeouts, .. } = self;
+        // The head's timeout also applies to the rest of a body whose request is already answered.
         let due = match progress.head_since().or(progress.rest_since()) {
             Some(since) => since + timeouts.head,
             None => progress.idle_since()? + timeouts.idle,

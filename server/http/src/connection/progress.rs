@@ -20,8 +20,8 @@ pub(crate) struct Progress {
     pub(crate) surplus: bool,
     /// Whether the connection uses TLS, and the client's certificate if it has shown one.
     pub(crate) channel: Channel,
-    /// Counts the connection against the quota of the first team (callers with one scope) that uses
-    /// it.
+    /// Counts the connection against the quota of the first team (callers whose credentials are
+    /// limited to the same resources) that uses it.
     pub(crate) portion: OnceCell<Portion>,
     /// The client has closed the connection. Requests that it sent before may still be parsed.
     pub(crate) hung_up: Cell<bool>,

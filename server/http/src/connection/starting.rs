@@ -28,7 +28,8 @@ const ALIVE: &[u8] = b"HTTP/1.1 200 OK\r\ncontent-type: application/json\r\n\
 pub struct Starting(JoinSet<()>);
 
 impl Starting {
-    /// Starts responding on `listener`. `health` says whether it serves the liveness probes.
+    /// Starts responding on `listener`. If `health` is false, the liveness probes get 503 there
+    /// too.
     pub(crate) fn add(
         &mut self,
         listener: std::net::TcpListener,

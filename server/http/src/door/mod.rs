@@ -12,10 +12,10 @@
 //! 4. Count the request against its team's quota and the node's limits.
 //! 5. Run the handler within the client's deadline, or forward the request to the leader.
 //!
-//! A caller's *scope* is the set of resources that its credential is limited to. A caller with a
-//! scope is refused on every route that needs a permission and is not marked `Scoped`. The handler
-//! of a `Scoped` route must enforce the scope itself. `tests/suites/access/walk.rs` tests that, and
-//! fails for a route that it has no rule for.
+//! A caller's *scope* is the set of resources that its credential is limited to, and a *team* is
+//! all callers with the same scope. A caller with a scope is refused on every route that needs a
+//! permission and is not marked `Scoped`. The handler of a `Scoped` route must enforce the scope
+//! itself. `tests/suites/access/walk.rs` tests that, and fails for a route that it has no rule for.
 
 use crate::answer::{Answer, Answered};
 use crate::app::{App, Handle, Handler, Row};
@@ -104,6 +104,7 @@ pub(crate) async fn enter<'a, Page: Future<Output = Answered>>(
     let surplus = matches!(origin, Origin::Socket { surplus: true, .. });
     let _surplus = if surplus { app.bounds.on_surplus(route)? } else { None };
     app.bounds.on_head(route, forwarded)?;
+    // The catalog stores the credentials. If its version changes, one may have been revoked.
     let catalog_version = app.node.catalog_version();
     let mut caller = authenticate(app, origin, route, head)?;
     if forwarded && needs_leader && !app.forwarder.leads() {
@@ -130,6 +131,9 @@ pub(crate) async fn enter<'a, Page: Future<Output = Answered>>(
         // acquire.
         return Err(app.bounds.refuse_surplus());
     }
+    // These guards count the request until it ends: against its team's quota, and, for an acquire,
+    // against the room for waiters. A request that another node has forwarded is counted only
+    // there.
     let _portion = match origin {
         Origin::Socket { .. } => app.teams.on_request(request)?,
         _ => None,

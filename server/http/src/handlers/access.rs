@@ -32,7 +32,8 @@ pub(crate) async fn sign_out(app: &App, request: &Request<'_>) -> Answered {
 
 /// `DELETE /v1/sessions`: an admin ends the sessions of a principal.
 pub(crate) async fn end_sessions(app: &App, request: &Request<'_>) -> Answered {
-    // Refuses an anonymous caller, even if this node's mode treats it as an admin.
+    // Refuses an anonymous caller, even if this node runs without authentication and so treats it
+    // as an admin.
     app.access.own_credential(&request.caller)?;
     let query = request.query()?;
     let principal = query.required("principal")?;

@@ -1,8 +1,9 @@
 //! `POST /v1/acquire-lock`: acquires a lock, and waits for it if the request has `wait_ms`.
 //!
-//! The handler has two steps, which the acquires of an independent batch use too. [`check`] needs
-//! no waiting: it checks the caller's scope, refuses the request early in an overload, and
-//! validates it. [`run`] has the policies evaluated, and asks the node for the lock.
+//! The handler has two steps, which the acquires of an *independent batch* (unrelated calls in one
+//! request) use too. [`check`] needs no waiting: it checks that the caller's credential covers the
+//! lock (its *scope*), refuses the request early in an overload, and validates it. [`run`] has the
+//! policies evaluated, and asks the node for the lock.
 
 use crate::answer::{self, Answer, Answered};
 use crate::app::App;
@@ -56,7 +57,7 @@ pub(super) fn check(
 }
 
 /// Acquires the lock, and returns the grant and the warnings. The caller counts the grant in the
-/// statistics, because in a batch it is handed out only later.
+/// statistics, because in a batch it reaches the client only once all operations have ended.
 pub(super) async fn run(
     app: &App,
     request: &Request<'_>,
@@ -155,8 +156,8 @@ async fn acquire_while_permitted(
     .await
 }
 
-/// Notes a refusal in the leader's streaks of failures. An operation that is only told to leave its
-/// batch and be sent alone has not been refused.
+/// Adds a refusal to the leader's count of failures in a row for this lock and client. An operation
+/// that is only told to leave its batch and be sent alone has not been refused.
 fn count_refusal(app: &App, asked: &Asked, error: &ApiError) {
     if !error.continues_alone()
         && let Some(cause) = asked.refused_by(&error.problem)

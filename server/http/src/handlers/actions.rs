@@ -24,8 +24,9 @@ const AHEAD_MS: u64 = 2_000;
 /// A change of the cluster has one record for its beginning and one for its result, at most this
 /// far apart. Records are read this far beyond both ends of the period, so that both are found.
 const RESULT_MS: u64 = 600_000;
-/// How many revoked leases are considered for a caller with a scope. Each takes a search of the
-/// grant history, to learn whether the lease had a lock in that scope.
+/// How many revoked leases are considered for a caller with a *scope*, whose credential is limited
+/// to some resources. Each takes a search of the grant history, to learn whether the lease had a
+/// lock in that scope.
 const REVOCATIONS_MAX: usize = 64;
 /// The kinds of journal entries that audit records become.
 const KINDS: [JournalKind; 3] = [JournalKind::Binding, JournalKind::Member, JournalKind::Action];
@@ -48,9 +49,11 @@ pub(super) async fn add(
     let to_ms = journal.to.0 + if is_running { AHEAD_MS } else { 0 };
     let read_ms = journal.from.0.saturating_sub(RESULT_MS)..to_ms + RESULT_MS;
     let mut records = app.node.local_audit(read_ms).await?;
+    // `capped` tells the client that the response may lack some entries.
     journal.capped |= records.len() >= Node::LOCAL_AUDIT_MAX;
     let beginnings = take_completed_beginnings(&mut records);
-    // A change is listed from its beginning, so that it precedes its effects.
+    // A change of the cluster is listed with the time of its beginning, so that it precedes its
+    // effects.
     let entry = |record: &AuditEntry, is_readable| {
         let mut entry = entry(record, is_readable);
         entry.at = beginnings.get(&record.revision).copied().unwrap_or(entry.at);

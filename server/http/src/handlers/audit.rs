@@ -48,10 +48,10 @@ pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
     Ok(Answer::json(&shape).at(page.revision).no_store())
 }
 
-/// Converts a record. For a change of a policy binding, it adds the binding's *rule* (its settings)
-/// only if the caller's scope covers the binding's whole pattern, as reading the binding itself
-/// requires. So a team sees that a binding on `**` has changed, because that affects its locks, but
-/// does not see the rule.
+/// Converts a record. A *binding* applies a policy to a pattern of locks. For a change of one, this
+/// adds the binding's *rule* (its settings) only if the caller's scope covers the binding's whole
+/// pattern, as reading the binding itself requires. So a team sees that a binding on `**` has
+/// changed, because that affects its locks, but does not see the rule.
 fn with_rule<'a>(entry: &'a AuditEntry, caller: &Caller) -> api::AuditRecord<'a> {
     let mut record = audit_record(entry);
     if let Action::ChangeCatalog { target, .. } = &entry.record.order.action
@@ -74,8 +74,9 @@ pub(super) async fn shown(
     if scope.is_whole() {
         return Ok(entries);
     }
-    // If a credential with a wider scope has the same principal, a record of that principal may not
-    // be this caller's.
+    // A record names only the principal (the identity) that acted. If a credential with a wider
+    // scope has the same principal, the record may not be this caller's, and `has_own_name` is
+    // false.
     let has_own_name = app.access.has_own_name(caller);
     let mut shown = Vec::new();
     for entry in entries {

@@ -1,9 +1,9 @@
 //! `POST /v1/batch`: runs several acquires, renewals and releases in one request.
 //!
 //! This file serves an ordinary batch. Its operations run in order, never wait for a lock, and each
-//! get a result of their own. But if one operation is invalid or outside the caller's scope, the
-//! whole request is refused. A batch with `"independent": true` is passed to the module
-//! `independent`.
+//! get a result of their own. But if one operation is invalid or names a lock that the caller's
+//! credential does not cover, the whole request is refused. A batch with `"independent": true` is
+//! passed to the module `independent`.
 
 use super::independent;
 use crate::answer::{self, Answer, Answered};
@@ -27,6 +27,8 @@ pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
     let subjects = request.note(Asked::Many(operations.iter().map(subject).collect())).subjects();
     let mut warnings = Vec::new();
     for (index, operation) in operations.iter().enumerate() {
+        // A renewal extends the whole lease, so the credential must cover the lease's other locks
+        // too.
         if let Operation::Renew(grant, _) = operation {
             super::leases::may_use(app, &request.caller, || {
                 Some(app.node.live_grant(grant.token)?.lease)
@@ -70,7 +72,7 @@ fn subject(operation: &Operation) -> Subject {
     }
 }
 
-/// Updates the streak of failures of the operation's client and resource. A grant ends the streak.
+/// Counts the failures in a row of the operation's client and resource. A grant resets the count.
 fn note_health(app: &App, subject: &Subject, result: &Verdict<Operated>) {
     let Subject { resource: Some(resource), client: Some(client), .. } = subject else { return };
     match result {

@@ -6,7 +6,8 @@
 //!
 //! A caller with a *scope* (a credential that is limited to some resources) may read or change a
 //! binding only if the scope covers its whole pattern. A binding also has the *rank* of whoever
-//! changed it last, and a caller of a lower rank may not change it.
+//! changed it last, and a caller of a lower rank may not change it. The ranks are, from the lowest:
+//! an operator with a scope, an operator without one, and an admin.
 //!
 //! Changes of the catalog run one at a time, so a change may have to wait. Its checks are therefore
 //! in a closure, which the policy store calls with the current catalog when the change's turn has
@@ -125,6 +126,7 @@ pub(crate) async fn put(app: &App, request: &Request<'_>) -> Answered {
     let entitled = entitlement(app, request);
     let change =
         app.policy_store.bind(by, ("set_binding", name.clone()), move |catalog, author| {
+            // The credential may have been revoked while this change waited.
             entitled()?;
             may_bind(&wanted.pattern, &caller)?;
             may_replace(catalog, &name, &caller)?;

@@ -12,7 +12,8 @@ pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
     let shape: api::CancelWait<'_> = api::parse(&request.body)?;
     let (owner, request_id) = from_wire::cancel_wait(&shape, request.caller.sender())?;
     request.note(Asked::one(None, Some(&owner.client)));
-    // The request names no resource, so the lock must be looked up to check the caller's scope.
+    // The request names no resource, so look up its lock, to check that the caller's credential
+    // covers it.
     if let Some(resource) = app.node.resource_of_request(&owner, &request_id) {
         let caller = &request.caller;
         let is_within = caller.scope.covers(resource.as_str());

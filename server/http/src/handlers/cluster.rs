@@ -51,13 +51,13 @@ pub(crate) async fn confirm_move(app: &App, request: &Request<'_>) -> Answered {
     Ok(Answer::json(&api::MoveConfirmed::new(moved, missing, unverified)).no_store())
 }
 
-/// `POST /v1/cluster/add`: adds a node as a learner.
+/// `POST /v1/cluster/add`: adds a node as a *learner*, which gets the log but does not vote.
 pub(crate) async fn add(app: &App, request: &Request<'_>) -> Answered {
     let shape: api::AddNode<'_> = api::parse(&request.body)?;
     let node = from_wire::node_id("id", shape.id)?;
     let address = from_wire::peer_addr(&shape.peer_addr)?;
-    // A cluster begins to require authentication once all its members do. Record that now if it is
-    // due, or a new member without `--auth` could prevent it.
+    // A cluster begins to require authentication once all its members do. If they all do now,
+    // record that first. Otherwise a new member without `--auth` could prevent it.
     app.access.require_auth_if_due().await?;
     let adding = app.node.add_learner(node, address);
     change(app, request, shape.reason.as_deref(), ClusterChange::Add { node }, adding).await?;
@@ -105,13 +105,15 @@ pub(crate) async fn transfer(app: &App, request: &Request<'_>) -> Answered {
     Ok(Answer::json(&api::LeadershipTransferred { leader: change.await? }).no_store())
 }
 
-/// `POST /v1/cluster/token-jump`: sets whether fencing tokens jump ahead after a cold start.
+/// `POST /v1/cluster/token-jump`: sets whether fencing tokens jump ahead when the cluster starts
+/// after a majority of its voters was down. The jump keeps nodes that have lost data from issuing a
+/// token twice.
 pub(crate) async fn set_token_jump(app: &App, request: &Request<'_>) -> Answered {
     let shape: api::SetTokenJump<'_> = api::parse(&request.body)?;
     let operator = request.caller.operator(from_wire::reason_or_none(shape.reason.as_deref())?);
     let wanted = if shape.enabled { TokenJump::On } else { TokenJump::Off };
-    // Credentials are stored in the catalog. With the catalog locked, the caller's credential
-    // cannot be revoked between the check and the change.
+    // Credentials are stored in the replicated catalog. With the catalog locked, the caller's
+    // credential cannot be revoked between the check and the change.
     let _catalog_lock = app.node.lock_catalog().await?;
     app.node.read_catalog().await?;
     app.access.check_still_entitled(&request.caller)?;
@@ -138,6 +140,7 @@ where
     let done = run.await.map_err(ApiError::from);
     let stage = match &done {
         Ok(_) => Done,
+        // The change may still take effect, so we can record neither `done` nor `refused`.
         Err(error) if error.problem.code == Code::OutcomeUnknown => return done,
         Err(_) => Refused,
     };

@@ -11,7 +11,8 @@ use serde::Serialize;
 
 /// `GET /v1/credentials`
 pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
-    // Refuses an anonymous caller, even if this node's mode treats it as an admin.
+    // Refuses an anonymous caller, even if this node runs without authentication and so treats it
+    // as an admin.
     app.access.own_credential(&request.caller)?;
     let revision = app.node.read_catalog().await?.revision;
     let stored = app.access.stored_credentials();

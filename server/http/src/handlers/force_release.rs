@@ -12,6 +12,8 @@ pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
     request.caller.may_change(resource.as_str())?;
     let operator = request.caller.operator(from_wire::reason(&shape.reason)?);
     let change = app.node.force_release(request.call, operator, resource, token, when);
+    // The change writes an audit record, so it is refused if the caller's team has used up its
+    // quota of those.
     let done = app.teams.audited(&request.caller, change).await?;
     let shape = api::ForceReleased {
         ended: done.value.ended,

@@ -55,6 +55,7 @@ pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
         return one(app, &request.caller, &query, token, resource, at_ms).await;
     }
     let since_ms = app.node.grants_complete_since_ms();
+    // Whether the query reaches back to a time for which the history may lack grants.
     let is_before_record = from_ms.or(to_ms).is_some_and(|at_ms| at_ms < since_ms);
     // A query for the holder of one lock at one instant may still have a certain answer, if an
     // exclusive grant of that time is kept. That is checked below.

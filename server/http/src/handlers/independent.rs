@@ -6,8 +6,8 @@
 //! one response, which causes two differences (see [`leasehold_node::Call::shares_answer`]):
 //!
 //! - An operation waits for nothing but the Raft log, or it would delay all the others. An acquire
-//!   that would have to wait for its lock, or whose domain is throttled, gets the result *continue
-//!   alone*, and the client sends it again as a request of its own.
+//!   that would have to wait for its lock, or that admission control would delay, gets the result
+//!   *continue alone*, and the client sends it again as a request of its own.
 //! - A grant is *handed out* only when all operations have ended. Until then the client cannot have
 //!   received it, so if the client hangs up, the lock can pass to the next waiter at once.
 

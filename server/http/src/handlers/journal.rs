@@ -52,6 +52,7 @@ pub(crate) async fn stale_holders(app: &App, request: &Request<'_>) -> Answered 
 /// Reads `domain`, `resource`, `client_id` and `limit`.
 pub(super) fn filter(query: &Query, caller: &Caller) -> Result<Filter, ApiError> {
     let mut filter = Filter::new(caller.read_scope.clone(), query.limit()?);
+    // A team is a caller whose credential is limited to some resources.
     filter.is_team = !caller.scope.is_whole();
     filter.domain = query.text("domain").map(from_wire::domain).transpose()?;
     filter.resource = query.text("resource").map(from_wire::resource).transpose()?;

@@ -28,6 +28,8 @@ pub(crate) async fn open(app: &App, request: &Request<'_>) -> Answered {
     let (lease, client) = (command.lease, command.owner.client.clone());
     request.note(Asked::one(None, Some(&client)));
     let opened = app.node.open_lease(app.teams.call(request), command).await?;
+    // A lease without locks is in no scope. Record its opener's scope, so that the operators of
+    // that scope can list it.
     app.access.note_lease(&request.caller);
     app.statistics.served(None, &[]);
     let Opened { validity, ttl_ms } = opened.value;
@@ -57,8 +59,8 @@ pub(crate) async fn keep_alive(app: &App, request: &Request<'_>) -> Answered {
     app.statistics.served(None, &[timing]);
     let revision = renewed.revision;
     let mut shape = kept_alive(lease, &Ok(renewed));
-    // After an election, the response lists the lease's tokens, so that the client can notice a
-    // grant that the new leader does not know.
+    // After an election, the response lists the lease's tokens, so that the client can notice if
+    // one of its grants is missing. The new leader may run on an old copy of the data.
     shape.tokens = app.node.tokens_after_election(lease);
     Ok(Answer::json(&shape).at(revision))
 }

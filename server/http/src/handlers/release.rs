@@ -1,5 +1,6 @@
 //! `POST /v1/release-lock`: ends a grant, so that the next waiter can get the lock. The releases of
-//! an independent batch use [`check`] and [`run`] too.
+//! an independent batch, which carries unrelated calls in one request, use [`check`] and [`run`]
+//! too.
 
 use crate::answer::{Answer, Answered};
 use crate::app::App;
@@ -17,7 +18,7 @@ pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
     Ok(Answer::json(&to_wire::released(&released.value)).at(released.revision))
 }
 
-/// Validates the request, and checks that the caller's scope covers the lock.
+/// Validates the request, and checks that the caller's credential covers the lock.
 pub(super) fn check(request: &Request<'_>, shape: &api::Release<'_>) -> Result<GrantRef, ApiError> {
     let grant = from_wire::release(shape, request.caller.sender())?;
     request.note(Asked::one(Some(&grant.resource), grant.caller.client.as_ref()));

@@ -1,5 +1,5 @@
-//! `POST /v1/renew-lock`: extends the lease of a grant. The renewals of an independent batch use
-//! [`run`] too.
+//! `POST /v1/renew-lock`: extends the lease of a grant. The renewals of an independent batch, which
+//! carries unrelated calls in one request, use [`run`] too.
 
 use crate::answer::{Answer, Answered};
 use crate::app::App;
@@ -24,8 +24,8 @@ pub(super) async fn run(
     let resource = grant.resource.clone();
     request.note(Asked::one(Some(&resource), grant.caller.client.as_ref()));
     request.caller.may_change(resource.as_str())?;
-    // A renewal extends the whole lease, so the caller's scope must cover the lease's other locks
-    // too.
+    // A renewal extends the whole lease, so the caller's credential must cover the lease's other
+    // locks too.
     super::leases::may_use(app, &request.caller, || Some(app.node.live_grant(grant.token)?.lease))?;
     let renewed = app.evaluator.renew(request.call, grant, ttl_ms).await?;
     let timing = (Measure::Renew, request.call.received.elapsed());

@@ -3,8 +3,10 @@
 //!
 //! The crate `leasehold_statistics` computes the figures, and shares them between callers. The
 //! handlers then remove what the caller may not see. A caller with a *scope* (a credential that is
-//! limited to some resources) gets only the figures of the domains and policy bindings within that
-//! scope.
+//! limited to some resources) gets only the figures of the domains and bindings within that scope.
+//!
+//! A *binding* applies a policy to a pattern of locks, and each change of it makes a new
+//! *revision*. A *stage* is one part of the time that a request takes.
 
 use super::journal::{self, forgotten, period};
 use super::policies;
@@ -39,6 +41,7 @@ pub(crate) async fn performance(app: &App, request: &Request<'_>) -> Answered {
             (vec![None; shape.window.steps], vec![None; shape.window.steps]);
     }
     for row in &mut shape.stages {
+        // Only the stages that the query asks for keep their series over time.
         if stage != Some("all") && stage != Some(row.stage.as_str()) {
             row.points.clear();
         }
@@ -90,8 +93,9 @@ pub(crate) async fn verdicts(app: &App, request: &Request<'_>) -> Answered {
         query.text("binding").map(|name| from_wire::catalog_name("binding", name)).transpose()?;
     let catalog = app.policy_store.read_locally().await?;
     let scope = &request.caller.read_scope;
-    // A binding's name may have belonged to another team before. So a caller with a scope gets only
-    // the revisions that are still stored, whose patterns can be checked against that scope.
+    // A binding's name may have been used for locks outside of the caller's scope before. So a
+    // caller with a scope gets only the revisions that are still stored, whose patterns can be
+    // checked against that scope.
     let is_wanted = |name: &str, revision: Option<u64>| {
         let is_in_scope = |binding: &Binding| {
             let mut kept = [&binding.current].into_iter().chain(&binding.earlier);

@@ -54,6 +54,8 @@ fn to_stats(app: &App, stats: &Stats) -> api::Stats<'static> {
 pub(crate) async fn attention(app: &App, request: &Request<'_>) -> Answered {
     request.query()?;
     let caller = &request.caller;
+    // A caller whose credential is limited to some resources sees only the concerns that name one
+    // of those, or that affect all locks.
     let is_team = !caller.scope.is_whole();
     let attention = app.statistics.attention(&caller.read_scope, is_team, facts(app)).await;
     Ok(Answer::json(&attention).no_store())

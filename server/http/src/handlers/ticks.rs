@@ -17,6 +17,8 @@ pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
     if request.head.method == Method::HEAD {
         return Ok(Answer::events(stream::empty()));
     }
+    // The stream needs two permits: one of the quota of the caller's team, and one of the node's
+    // limit.
     let portion = app.teams.take(&app.teams.ticks, &request.caller)?;
     let in_flight = app.bounds.ticks.take()?;
     let node = app.node.clone();

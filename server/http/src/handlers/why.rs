@@ -113,7 +113,7 @@ fn usage(usage: &Usage) -> api::Usage<'static> {
 }
 
 /// The limit on the number of holders in the lock's domain. It exists only while the domain's
-/// holders are slower than its hold target.
+/// holders keep their locks for longer than its setting `hold_target_ms`.
 fn holder_limit(status: &WhyStatus) -> Option<api::Usage<'static>> {
     let domain = status.domain_holders?;
     Some(api::Usage { name: "holders".into(), used: domain.holders, max: domain.limit? })

@@ -23,6 +23,7 @@ pub(super) fn build<'r>(routes: impl Iterator<Item = &'r Route>) -> Value {
     let problem = schemas.answer::<Problem<'static>>();
     let (mut paths, mut tags) = (Map::new(), Vec::new());
     for route in routes {
+        // A route without a tag, such as a page of the dashboard, is not part of the API.
         let Some((tag, description)) = route.about.tag else { continue };
         tags.push(json!({ "name": tag, "description": description }));
         let described = operation(route, tag, &problem, &mut schemas);
@@ -88,8 +89,9 @@ fn operation(route: &Route, tag: &str, problem: &Value, schemas: &mut Schemas) -
     operation
 }
 
-/// The route's name in camel case. The copy of a route without `/v1` gets the suffix `AtRoot`.
-/// These ids must not change, because generated clients name their functions after them.
+/// The route's name in camel case. Some routes are also served without `/v1`, such as
+/// `/acquire-lock`, and that copy gets the suffix `AtRoot`. These ids must not change, because
+/// generated clients name their functions after them.
 pub(super) fn operation_id(route: &Route) -> String {
     let mut words = route.name.split('-');
     let mut id = words.next().unwrap_or_default().to_owned();
@@ -143,6 +145,8 @@ fn success_response(route: &Route, schemas: &mut Schemas) -> Value {
     let (about, mut headers) = (&route.about, Map::new());
     headers.insert("Leasehold-Warning".to_owned(), warning());
     if about.revised {
+        // `Either` marks a route that allows a stale read. Such a read reports its age instead of a
+        // revision.
         let always = route.answers != AnsweredBy::Either;
         let description = "The revision of the state that the response reflects.";
         headers.insert("Leasehold-Revision".to_owned(), header(always, "string", description));

@@ -22,6 +22,7 @@ pub(super) fn add_to(document: &mut Value) {
         serde_json::from_str(include_str!("examples.json")).expect("a test reads it");
     let paths = document["paths"].as_object_mut().into_iter().flat_map(Map::values_mut);
     for operation in paths.filter_map(Value::as_object_mut).flat_map(Map::values_mut) {
+        // The copy of a route without `/v1` has the suffix `AtRoot`, and gets the same examples.
         let id = operation["operationId"].as_str().unwrap_or_default().replace("AtRoot", "");
         for example in examples.iter().filter(|example| id == example.operation) {
             example.add_to(operation);

@@ -6,7 +6,8 @@
 //!
 //! Requests are counted in the metrics of routes and in the statistics on refusals only here, on
 //! the node that the client is connected to. So a forwarded request is not counted twice. The
-//! operations of an independent batch are the exception: their handler counts them one by one.
+//! operations of an independent batch, which carries unrelated calls in one request, are the
+//! exception: their handler counts them one by one.
 
 use super::dashboard;
 use crate::answer::{self, Answer, Answered, Content};
@@ -109,7 +110,9 @@ impl Listener {
         if exchange.body.is_none()
             && let Some(problem) = answer::problem_of(&answered)
         {
-            // Boxed, so that the future of every other request stays small.
+            // The request was refused before its body was read. Find out who sent it and for which
+            // lock, for the record of the refusal. Boxed, so that the future of every other request
+            // stays small.
             Box::pin(exchange.recognize(problem, &progress, &mut payload)).await;
         }
         if exchange.body.is_none() {
@@ -117,6 +120,8 @@ impl Listener {
         }
         progress.answered();
 
+        // A large response counts against the limit on unread bytes, and a read that does not fit
+        // is refused.
         let charge = exchange.charge_or_refuse(&mut answered);
         let is_kept = app.teams.keeps(exchange.caller.as_deref(), &progress);
         let problem = exchange.code_of_failure(&answered);
@@ -128,15 +133,17 @@ impl Listener {
         let delay = answer::problem_of(&answered).and_then(|it| exchange.record_failure(it));
         let answer = exchange.render(answered);
         span.end(&answer, problem);
+        // A denial may be delayed, so that guessing credentials is slow.
         if let Some(delay) = delay {
             Box::pin(tokio::time::sleep(delay)).await;
         }
         let answer = answer.correlated(head::correlation_id(head).cloned());
         let mut response = respond(answer, head, progress, charge);
         if problem == Some(Code::NoLeader) || !is_kept || !has_room {
-            // Closing frees the connection if the team's quota or the node is short of room. After
-            // `no_leader` it helps a client that reaches all nodes through one address, because
-            // only a new connection can lead to another node.
+            // Closing frees the connection if the node is short of connections, or the caller's
+            // team has used up its quota of them. After `no_leader` it helps a client that reaches
+            // all nodes through one address, because only a new connection can lead to another
+            // node.
             response.head_mut().set_connection_type(ConnectionType::Close);
         }
         Ok(response)

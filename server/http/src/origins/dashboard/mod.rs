@@ -87,9 +87,8 @@ impl web::Api for Visitor<'_> {
         Box::pin(async move {
             let since = std::time::Instant::now();
             let answered = self.enter(&request).await;
-            // A page also tries reads that its visitor may not make, and then leaves that part out.
-            // So only the denial of an action, or of the visitor's identity, counts as a denial of
-            // the page.
+            // If a read is denied, the page only leaves that part out. So the page itself counts as
+            // denied only if an action is, or `/v1/whoami`, which checks the visitor's credential.
             let is_own = request.method != "GET" || request.path == "/v1/whoami";
             if is_own
                 && let Some(problem) = answer::problem_of(&answered)
