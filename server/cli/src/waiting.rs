@@ -81,6 +81,7 @@ pub(crate) async fn for_lock(client: &Client, resource: &str, wait: Duration) ->
     let left = left.map(|ms| format!("; about {} to go", human(ms.div_ceil(1_000).max(1) * 1_000)));
     match lock {
         Err(Error::Unavailable { detail, .. }) => format!("{}: {detail}", for_service(client)),
+        // A command without a wait does not queue for the lock, so only the service can be slow.
         _ if wait.is_zero() => for_service(client),
         Ok(lock) if !lock.holders.is_empty() => {
             format!("{waiting}: {}{}", blockers(&lock), left.unwrap_or_default())

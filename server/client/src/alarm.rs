@@ -20,8 +20,11 @@ impl Alarm {
         Timer::new().map(Self)
     }
 
-    /// Makes the descriptor readable from `due` on, replacing any earlier setting. A later jump of
-    /// the wall clock does not move it: set it again every [`BootInstant::JUMP_CHECK`].
+    /// Makes the descriptor readable from `due` on, replacing any earlier setting. `None` switches
+    /// the alarm off.
+    ///
+    /// A forward jump of the wall clock counts as time passed, but does not move an alarm that is
+    /// already set. So set it again every [`BootInstant::JUMP_CHECK`].
     pub fn set(&self, due: Option<BootInstant>) -> io::Result<()> {
         let due = due.map(|due| due.as_of(BootInstant::now()).since_start());
         self.0.set(due)

@@ -13,7 +13,8 @@ use std::time::Duration;
 pub struct Answer<T> {
     /// The body.
     pub value: T,
-    /// When the request was sent. `valid_for_ms` counts from here.
+    /// When the request was sent. If the body says for how long a lock is valid (`valid_for_ms`),
+    /// that time counts from here.
     pub sent: BootInstant,
     /// The revision (the sequence number of the cluster's state) that a linearizable read saw. A
     /// watch that starts from this revision misses no later change.
@@ -38,12 +39,13 @@ impl<T> Answer<T> {
     }
 }
 
-/// The fields that the responses to a renewal and to a keep-alive share.
+/// The fields that the responses to a grant's renewal and to a lease's keep-alive share.
 #[derive(Debug, Deserialize)]
 pub struct Extension {
     pub(crate) valid_for_ms: u64,
     #[serde(default)]
     pub(crate) ended_grants: Vec<EndedGrant<'static>>,
+    /// The grants that an operator is freeing, and that were therefore not extended.
     #[serde(default)]
     pub(crate) draining_grants: Vec<DrainingGrant<'static>>,
     /// The tokens of all grants on the lease. The service lists them only for a while after an

@@ -1,4 +1,5 @@
-//! The types of the requests and answers, and the [`Error`] that carries a [`Problem`].
+//! The types of the requests and answers, and the client's [`Error`], which carries the service's
+//! error response, a [`Problem`].
 //!
 //! [`crate::wire`] names the same types. They may gain fields in any release. So build a value with
 //! its type's constructor, if there is one, and end a struct pattern with `..`.

@@ -40,7 +40,8 @@ const RESET_WITHIN: Duration = Duration::from_secs(1);
 const FIRST_SHARE: f64 = 0.25;
 
 /// Adds an attempt to `Call::sent` when the attempt ends or is cancelled, unless it never got a
-/// connection. An acquire that was never sent then needs no withdrawal.
+/// connection. If that count stays 0, a cancelled acquire cannot have left a grant, and the client
+/// need not withdraw it.
 struct Counted<'a> {
     call: &'a Call,
     connection: CaptureConnection,
@@ -139,6 +140,7 @@ impl Client {
         let begun = Instant::now();
         let outcome = self.attempt(call, choice, attempt_limit, limit).await.and_then(read);
         let outcome = outcome.map_err(|failure| self.blame_dns(choice, failure));
+        // This refusal created no grant and no place in a queue, so it does not count as sent.
         if outcome.as_ref().is_err_and(Failure::leaves_nothing) {
             call.sent.add(-1);
         }

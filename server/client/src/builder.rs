@@ -38,6 +38,7 @@ pub struct Builder {
     memory: Option<Arc<Memory>>,
     on_warning: OnWarning,
     trace_context: Option<TraceContext>,
+    /// Whether concurrent acquires, releases and renewals may share one HTTP request.
     combines: bool,
     times: Times,
 }

@@ -53,8 +53,9 @@ pub(crate) struct Call {
     pub(crate) wait_ends: Option<Instant>,
     /// An acquire's request id, which `Error::OutcomeUnknown` passes on to the caller.
     pub(crate) request_id: Option<String>,
-    /// Extra time for a slow operation, such as compiling a policy. It is added to every timeout,
-    /// and the server is probed meanwhile, so that a frozen server does not get that time.
+    /// Extra time for a slow operation, such as compiling a policy. It is added to every timeout.
+    /// Meanwhile the client checks that the server still answers other requests, so that it does
+    /// not wait that long for a frozen server.
     pub(crate) work: Duration,
     /// Records whether any attempt may have reached the service.
     pub(crate) sent: Arc<Sent>,
@@ -75,8 +76,8 @@ pub(crate) struct Call {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct LockCall {
     pub(crate) verb: Verb,
-    /// A hash of the lock's name. If two names collide, a call at worst misses a batch or takes no
-    /// turn.
+    /// A hash of the lock's name. If two names collide, a call at worst misses a batch, or is not
+    /// counted against the bound in `turns`.
     pub(crate) lock: u64,
     /// Whether its first attempt may be part of a batch.
     pub(crate) may_share: bool,

@@ -42,7 +42,8 @@ pub struct Client {
     pub(crate) client_id: Arc<str>,
     /// The time limit of a call with all its retries, not counting a wait for a lock.
     pub(crate) budget: Duration,
-    /// Set by [`Client::failing_fast`].
+    /// How long a call retries while no server responds at all. `None` means for its whole
+    /// `budget`. Set by [`Client::failing_fast`].
     pub(crate) fail_fast: Option<Duration>,
 }
 
@@ -56,7 +57,8 @@ pub(crate) struct Inner {
     pub(crate) renewal_combiner: Option<Combiner>,
     /// Bounds the connections of acquires and renewals that are not sent in a batch.
     pub(crate) turns: Turns,
-    /// The task that is about to start the renewal tasks of new locks.
+    /// New locks start their renewal tasks only after a short pause, which they share. This is the
+    /// channel to the task that last began such a pause.
     pub(crate) starter: Mutex<Option<Starter>>,
     pub(crate) times: Times,
     pub(crate) shutdown: Shutdown,

@@ -95,6 +95,7 @@ impl Lead {
                 _ = self.client.inner.shutdown.begun() => return Ok(None),
                 guard = self.elected(start_ends) => guard?,
             };
+            // This instance has been elected once, so from now on every denial is retried.
             start_ends = Instant::now();
             let value = tokio::select! {
                 // After a pause of the process both branches can be ready. The loss must win, or

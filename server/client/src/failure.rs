@@ -68,6 +68,7 @@ impl Failure {
     }
 
     /// Whether this is a refusal that cannot have created a grant or a place in a lock's queue.
+    /// Unlike with `nothing_was_done`, only a 401, 403 or 429 counts.
     pub(crate) fn leaves_nothing(&self) -> bool {
         matches!(self, Self::Refused(problem) if matches!(problem.status, 401 | 403 | 429))
     }
@@ -82,7 +83,8 @@ impl Failure {
         matches!(self, Self::Misconfigured(_) | Self::Malformed(_))
     }
 
-    /// Whether the attempt certainly changed nothing in the service.
+    /// Whether the attempt certainly changed nothing in the service, so that even a call that is
+    /// not idempotent may be repeated.
     pub(crate) fn nothing_was_done(&self) -> bool {
         match self {
             Self::Refused(problem) => problem.code != Code::OutcomeUnknown,
@@ -94,6 +96,8 @@ impl Failure {
     pub(crate) fn is_transient(&self) -> bool {
         match self {
             Self::Refused(problem) => {
+                // A request that made a policy fail is not retried, because the service blocks a
+                // caller that keeps doing so.
                 matches!(problem.status, 408 | 503) && !policy_failed(problem)
             }
             Self::Malformed(_) => false,
@@ -101,6 +105,8 @@ impl Failure {
         }
     }
 
+    /// Whether the service has refused the request because of load, or a policy has put it off
+    /// until later.
     pub(crate) fn is_shed(&self) -> bool {
         matches!(self, Self::Refused(problem) if problem.code == Code::Shed)
     }

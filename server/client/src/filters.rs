@@ -18,7 +18,7 @@ pub struct LocksFilter {
     pub state: Option<String>,
     /// The number of items per page, from 1 to 1,000.
     pub limit: Option<usize>,
-    /// Allows a stale read from any node.
+    /// Lets any node answer from its own copy of the state, which may be out of date.
     pub stale: bool,
 }
 
@@ -44,7 +44,7 @@ pub struct LeasesFilter {
     pub client_id: Option<String>,
     /// The number of items per page, from 1 to 1,000.
     pub limit: Option<usize>,
-    /// Allows a stale read from any node.
+    /// Lets any node answer from its own copy of the state, which may be out of date.
     pub stale: bool,
 }
 

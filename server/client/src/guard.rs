@@ -69,7 +69,8 @@ pub struct Guard {
     /// The `Lease` that the lock is on, if it has no lease of its own.
     lease: Option<Arc<lease::Shared>>,
     runtime: Handle,
-    /// Whether the lock was released or handed to the caller, so that `drop` has nothing to do.
+    /// Whether the lock was released, or the application has taken over its renewal and release, so
+    /// that `drop` has nothing to do.
     settled: bool,
     /// Set by `Acquire::run_if_free`. If the guard is dropped sooner, the lock is kept until then.
     kept_until: Option<BootInstant>,
@@ -94,13 +95,15 @@ impl Guard {
         }
         let grant = granted.value;
         let runtime = Handle::current();
+        // In a test, this lets the fake service mark the guard as lost at once.
         if let Some(memory) = &client.inner.transport.memory {
             memory.attach(grant.token, &belief);
         }
         let renewer = if let Some(lease) = &lease {
             lease.add_grant(&grant, &belief);
             if claimed {
-                // The next renewal of the lease may come too late to claim the grant.
+                // Renew this grant at once. The lease's next renewal may come after the service has
+                // passed the lock on.
                 drop(runtime.spawn(renewer.claim()));
             }
             None

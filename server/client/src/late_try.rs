@@ -15,9 +15,13 @@ use std::time::Duration;
 const LATE_AFTER: Duration = Duration::from_secs(1);
 
 impl Client {
-    /// Whether the job must be skipped although the lock was granted with `token`. That is so if
-    /// the previous holder was still within its `at_least` when this client began to ask, `delay`
-    /// ago.
+    /// Whether the job must be skipped although the lock was granted with `token`. `delay` is how
+    /// long the acquire took. The job is skipped if the previous holder was still within its
+    /// `at_least` when that acquire began.
+    ///
+    /// Say `at_least` is 30 s, and the previous holder got the lock at 0 s. Our acquire began at 1
+    /// s and was granted at 41 s. Without the delay it would have found the lock held, so we skip
+    /// the job.
     #[doc(hidden)]
     pub async fn has_run_meanwhile(
         &self,

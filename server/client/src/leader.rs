@@ -29,6 +29,7 @@ struct NodeIdentity {
 
 impl Client {
     /// Switches to the leader that a response names, or starts a search if its URL is unknown.
+    /// `choice` is the server that sent the response.
     pub(crate) fn take_hint(&self, choice: Choice, answer: &FullResponse) {
         // An unavailable node may name a former leader.
         if answer.status.as_u16() == 503 {

@@ -21,8 +21,8 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
 
-/// A lease that is renewed in the background. One renewal keeps all its grants and tickets, and the
-/// service detects deadlocks among leases.
+/// A lease that is renewed in the background. One renewal keeps all its locks and its places in the
+/// queues of locks. The service detects deadlocks among leases.
 ///
 /// Dropping it ends the lease in the background, and its guards become lost.
 ///
@@ -127,7 +127,8 @@ impl Lease {
         self.shared.id
     }
 
-    /// Whether the lease is held, uncertain or lost at this moment.
+    /// Whether the lease is held, uncertain (still valid, but its last renewal failed) or lost at
+    /// this moment.
     #[must_use]
     pub fn state(&self) -> State {
         self.shared.belief.state()

@@ -1,5 +1,6 @@
-//! Retries a failed release, withdrawal or end of a lease in the background. Each of these is a
-//! *leftover*: something that may still block a lock in the service, and that nobody uses.
+//! Retries in the background a failed call that should have freed something: a release, the end of
+//! a lease, or the withdrawal of an acquire that the caller gave up. What such a call leaves in the
+//! service is a *leftover*: it may still block a lock, and nobody uses it.
 //!
 //! The client cannot simply wait for the TTL, because a restart or a failover of the service gives
 //! each grant its whole TTL again. So the retries go on until the service answers, or the client

@@ -100,7 +100,7 @@ impl Client {
 
     /// Asks the other servers in turn, and returns the first that has seen the leader change since
     /// the `quiet` server last answered, at `heard`. Returns `None` if the quiet server answers
-    /// again.
+    /// again. If it has never answered, its silence counts from `begun`, the start of the attempt.
     async fn ask_others(
         &self,
         quiet: Choice,

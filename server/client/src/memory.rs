@@ -37,6 +37,8 @@ struct Table {
     /// The error that a test has set for every acquire of a resource.
     refusals: BTreeMap<String, Problem<'static>>,
     last_token: u64,
+    /// Whether tokens come from the clock instead of counting from 1, so that they keep rising from
+    /// one test to the next.
     has_clock_tokens: bool,
 }
 

@@ -1,5 +1,5 @@
-//! Tracks which locks the running code holds, so that a nested acquire can declare them to the
-//! service for deadlock detection.
+//! Tracks which locks the running code holds, so that a nested acquire can *declare* them: it lists
+//! them in its request, and the service can then detect that its wait would deadlock.
 //!
 //! `Acquire::run_if_free` and `Lead::run` run the application's task under a lock. That scope is a
 //! *block*. A task-local list has the blocks that enclose the running future. A spawned task

@@ -1,8 +1,9 @@
 //! The calls of operators: force-release, cluster membership, domains and credentials.
 //!
 //! Apart from `reopen_cluster`, a change is never retried once it may have taken effect. The retry
-//! would conflict with the first attempt, which may still be waiting for silent members, and would
-//! add a second audit record. After [`Error::OutcomeUnknown`], read the current state instead.
+//! would conflict with the first attempt, which may still be waiting for members that do not
+//! answer, and would add a second audit record. After [`Error::OutcomeUnknown`], read the current
+//! state instead.
 
 use crate::answer::Answer;
 use crate::call::Call;
@@ -100,8 +101,8 @@ impl Client {
         self.run(call.json(request)?).await
     }
 
-    /// Ends the grant pause that follows a restore or a possible loss of log entries, so that locks
-    /// are granted again.
+    /// Ends the grant pause early. After a restore or a possible loss of log entries, the service
+    /// grants no locks for a while, because clients may still hold locks of which it has no record.
     ///
     /// # Errors
     /// [`Error::OutcomeUnknown`] if the answer was lost.

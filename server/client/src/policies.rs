@@ -1,9 +1,10 @@
 //! The calls of operators for policies and bindings. A *policy* is a WebAssembly program that the
 //! service runs on requests, and a *binding* applies one version of it to a pattern of resources.
 //!
-//! A change of a binding names the revision that it replaces, and fails with `precondition_failed`
-//! if that is not the current revision. Such a change is never retried once it may have taken
-//! effect. Every `reason` goes into the audit record.
+//! A policy has numbered *versions*, and a binding has numbered *revisions*. A change of a binding
+//! names the revision that it replaces, and fails with `precondition_failed` if that is not the
+//! current revision. Such a change is never retried once it may have taken effect. Every `reason`
+//! goes into the audit record.
 
 use crate::answer::Answer;
 use crate::call::{Call, Repeat};
@@ -92,7 +93,8 @@ impl Client {
         self.run(change(Method::DELETE, &path, reason)).await
     }
 
-    /// Runs a version over the requests that the leader has recorded. Changes nothing.
+    /// Runs a version of a policy on past requests that the leader has recorded, to see which it
+    /// would have denied. Changes nothing.
     pub async fn backtest(
         &self,
         name: &str,

@@ -12,7 +12,8 @@
 //!
 //! Concurrent renewals of grants share one request, a *batch*. Otherwise a busy machine would fall
 //! behind with thousands of locks, and the hedges would add to its load until the locks are lost.
-//! If a grant's renewal *goes alone*, as a request of its own, it needs a permit from `turns`.
+//! If a grant's renewal *goes alone*, as a request of its own, it needs a permit from the module
+//! `turns`, which bounds the number of connections.
 //!
 //! [`Linger`] keeps a lock for a minimum time after its work is done.
 
@@ -44,7 +45,8 @@ const RENEW_AT_SHARE: f64 = 2.0 / 3.0;
 /// The default timeout of an attempt, as a share of the TTL.
 const TIMEOUT_SHARE: f64 = 0.2;
 /// After a long wait, the application gets its lock with at least this share of the TTL left;
-/// otherwise the client repeats the acquire first.
+/// otherwise the client first repeats the acquire, which returns the same grant with its whole
+/// validity.
 ///
 /// The share is more than the half that `leasehold exec` may reserve for stopping its job. It is
 /// also low enough that the default TTL never needs the repeat, which an overloaded service could

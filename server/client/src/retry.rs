@@ -99,6 +99,7 @@ impl<'a> Retries<'a> {
         };
         tracing::debug!(?failure, ?pause, "retrying a call");
         if let Failure::Refused(problem) = &failure {
+            // If a policy is what delays the call, tell the application why it waits.
             if problem.policy.is_some() {
                 self.client.inner.transport.warn_once(&format!("waiting, as {}", problem.detail));
             }

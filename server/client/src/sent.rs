@@ -1,7 +1,8 @@
 //! Tracks whether an acquire may have reached the service.
 //!
 //! If a cancelled or failed acquire may have left a grant or a place in the lock's queue, the
-//! client must withdraw it. If no attempt can have taken effect, the client saves that request.
+//! client must *withdraw* it, with a further request that tells the service to end both. If no
+//! attempt can have taken effect, the client skips the withdrawal.
 
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};

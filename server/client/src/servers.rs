@@ -64,6 +64,7 @@ struct Known {
     current: usize,
     /// When the present outage began.
     failing_since: Option<Instant>,
+    /// Whether any attempt has ended in another way than by showing a wrong address or certificate.
     is_address_plausible: bool,
     /// One entry for each server, in the order of `Servers::bases`.
     marks: Vec<Mark>,
@@ -78,7 +79,8 @@ struct Mark {
     heard: Option<Instant>,
     /// Whether its present run of failures has been logged.
     is_logged: bool,
-    /// Whether it has responded since the last excused reset; see `excuses_reset`.
+    /// Whether it has responded since a connection to it last broke. If so, `excuses_reset` puts
+    /// the next quick break down to a stale pooled connection, and does not blame the server.
     has_served: bool,
     /// Its node id, once fetched.
     node: Option<u64>,

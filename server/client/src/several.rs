@@ -123,6 +123,7 @@ impl AcquireAll {
         for resource in lock_order(self.resources)? {
             let left = self.wait.saturating_sub(began.elapsed());
             let mut request = self.each.clone().resource(resource).wait(left);
+            // Tell the service which locks we hold while we wait, so that it can detect a deadlock.
             for earlier in &held.guards {
                 request = request.holding(earlier);
             }

@@ -1,8 +1,8 @@
 //! The state behind `Client::close`, which tells all holders to stop and waits for their releases.
 //!
-//! A shutdown has two moments. When it has *begun*, acquires fail and guards report their locks as
-//! lost. The locks are still renewed, because the application's work may still be running. When it
-//! is *over*, at its deadline, renewals and retries stop too.
+//! A shutdown has two moments. When it has *begun*, acquires fail, and each held lock is reported
+//! to the application as lost. The locks are still renewed, because the application's work may
+//! still be running. When it is *over*, at its deadline, renewals and retries stop too.
 
 use crate::error::Error;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -9,8 +9,8 @@ use std::error::Error;
 /// How many errors of a chain of sources are examined. The chain could be a cycle.
 const SOURCES_MAX: usize = 32;
 
-/// Whether this error, or one of its sources, says that the PostgreSQL kit or the Redis library has
-/// seen a higher token. Never retry such a write: somebody else has got the lock since.
+/// Whether this error, or one of its sources, says that Leasehold's fence for PostgreSQL or for
+/// Redis has seen a higher token. Never retry such a write: somebody else has got the lock since.
 #[must_use]
 pub fn is_stale_token(error: &(dyn Error + 'static)) -> bool {
     std::iter::successors(Some(error), |&error| error.source())
@@ -19,8 +19,8 @@ pub fn is_stale_token(error: &(dyn Error + 'static)) -> bool {
         .any(|text| is_from_postgres(&text) || is_from_redis(&text))
 }
 
-/// Matches the message of Leasehold's PostgreSQL kit. The whole message must match, because other
-/// errors quote a statement's values, which could contain the same words.
+/// Matches the message of Leasehold's fence for PostgreSQL. The whole message must match, because
+/// other errors quote a statement's values, which could contain the same words.
 fn is_from_postgres(text: &str) -> bool {
     let text = text.split_once("\nDETAIL: ").map_or(text, |(message, _)| message);
     let message = match text.split_once(": ") {

@@ -6,10 +6,10 @@
 //! *waiter*, an acquire that waits for a held lock, takes no turn, because it would keep the turn
 //! for as long as the lock is held, and block acquires of free locks.
 //!
-//! But only the service knows whether a lock is held. So when turns are scarce, an acquire is first
-//! sent without its wait. If that is refused, it gives its turn back, and is sent again as a
-//! waiter. The client also remembers for a moment which locks were *found held*, so that other
-//! acquires of those locks become waiters at once.
+//! But only the service knows whether a lock is held. So when more than `WAITING_TURNS_MAX` turns
+//! are taken, an acquire is first sent with a wait of zero. If that is refused, it gives its turn
+//! back, and is sent again as a waiter. The client also remembers for a moment which locks were
+//! *found held*, so that other acquires of those locks become waiters at once.
 //!
 //! No other call takes a turn, so a renewal, a release or a withdrawal never queues behind
 //! acquires. `docs/client-design.md` has the rules, which all clients share.
@@ -46,7 +46,7 @@ pub(crate) struct Turns {
     /// Nobody waits for these permits: without one, a retry goes in a batch, and a hedge is not
     /// sent.
     pub(crate) repeated_renewals: Semaphore,
-    /// Permits for renewals that the combiner sends alone, for example because a gateway or a
+    /// Permits for the first attempts of renewals that go alone, for example because a gateway or a
     /// policy keeps them out of batches. Such a renewal waits for its permit.
     pub(crate) first_renewals: Semaphore,
     /// When each lock was found held, by the hash of its name.

@@ -4,8 +4,8 @@
 //! The *validity* is the period in which the holder may act under the lock. These invariants make
 //! it end before the service can grant the lock to another client:
 //!
-//! - The validity ends at most `valid_for_ms` after the confirmed request was *sent*, however late
-//!   the response came.
+//! - The validity ends at most `valid_for_ms`, a time that the service's response states, after the
+//!   request was *sent*, however late the response came.
 //! - A forward jump of the wall clock counts as time passed. A backward jump adds no time.
 //! - A lost lock stays lost, whatever responses or clock readings follow.
 //! - A *draining* grant, which an operator is freeing, is never extended.
@@ -40,7 +40,7 @@ pub enum Lost {
         /// How it ended: `expired`, `forced`, ...
         how: Option<String>,
     },
-    /// This client has released the lock, or has handed the grant over to the caller.
+    /// This client has released the lock, or has left its renewal and release to the application.
     Released,
     /// The lock has been held for the time that was given to [`crate::Acquire::max_hold`].
     MaxHold,

@@ -1,5 +1,5 @@
-//! The error type of the API's handlers, and constructors for the errors that do not come from the
-//! lock rules.
+//! The error type of the API's handlers, and constructors for the errors that have nothing to do
+//! with locks, such as an unknown route or a panic.
 
 use crate::problem::SOON_MS;
 use leasehold_wire::api::{BatchResult, Code, Invalid, Problem};

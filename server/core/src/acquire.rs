@@ -5,9 +5,11 @@
 //! an *explicit* lease, which the client has opened before and which can hold many grants. A
 //! *repeat* is an acquire with a request id that the table already knows.
 //!
-//! The request's *approval* records what its policies saw on the leader. If that has changed since,
-//! nothing is granted until the policies have evaluated the request again. A ticket that waits for
-//! this evaluation is *called*, and the lock is reserved for it meanwhile.
+//! *Policies* are the operator's rules, which the leader evaluates before it proposes the request.
+//! The request's *approval* records what they saw, such as which policies applied to the lock. If
+//! that has changed since, nothing is granted until the policies have evaluated the request again.
+//! A ticket that waits for this evaluation is *called*, and the lock is *reserved* for it
+//! meanwhile: the ticket counts as a holder, so nobody can take its place.
 
 use crate::command::{Acquire, Basis, Command};
 use crate::ids::{LeaseId, TicketId, Token};
@@ -26,9 +28,11 @@ impl Step<'_> {
     ///
     /// A repeat of a known request id is answered first, so that no limit or pause hides what the
     /// first attempt got. A new request is then checked in this order, and the first failed check
-    /// is its refusal: the grant pause, the lease, the capacity of the service, the holders and
-    /// earlier waiters, the approval of the policies, the limits on queues, and deadlock.
+    /// is its refusal: the grant pause (a period without grants after a restore or a possible loss
+    /// of log entries), the lease, the capacity of the service, the holders and earlier waiters,
+    /// the approval of the policies, the limits on queues, and deadlock.
     pub(crate) fn acquire(&mut self, request: &Acquire) -> Outcome {
+        // This hash of the request tells a true repeat from another request that reuses the id.
         let fingerprint = fingerprint(request);
         let owner = self.state.intern(&request.owner);
         if let Some(id) = &request.request_id {
@@ -85,6 +89,7 @@ impl Step<'_> {
         let ttl_ms = match request.basis {
             Basis::Single { lease, ttl_ms } => {
                 self.check_ttl(ttl_ms)?;
+                // Lease ids are random, so only a bug in the proposer can reuse one.
                 if self.state.knows_lease(lease) {
                     return Err(Refusal::Void);
                 }
@@ -98,6 +103,8 @@ impl Step<'_> {
             }
             Basis::Explicit { lease } => self.check_explicit(lease, request)?,
         };
+        // The cap `REPEAT_ONLY` means that the leader took the request for a repeat and skipped the
+        // policies. It is new after all, so it must not be granted.
         match request.ttl_cap_ms {
             Some(cap_ms) if ttl_ms > cap_ms || cap_ms == Acquire::REPEAT_ONLY => {
                 Err(Refusal::TtlAboveCap { cap_ms })
@@ -108,8 +115,9 @@ impl Step<'_> {
 
     /// The TTL of a new single lease: the requested TTL, shortened to the policies' cap.
     ///
-    /// The TTL is not shortened before command version 3, or if the cap is below the shortest
-    /// allowed TTL. `check_basis` then refuses a request that exceeds the cap.
+    /// The TTL is not shortened if the cap is below the shortest allowed TTL. Nor is it before
+    /// command version 3, because old logs must replay under their old rules. `check_basis` then
+    /// refuses a request that exceeds the cap.
     ///
     /// We shorten here, and not before the proposal, because the command's TTL is part of the
     /// request's fingerprint. Otherwise a repeat would look like a different request once the cap
@@ -152,6 +160,7 @@ impl Step<'_> {
         let state = &*self.state;
         self.check_room(Bound::Grants, state.grants_used(), state.limits.grants_max, request)?;
         if !state.has_room_for(request.metadata.as_ref()) {
+            // `u64::MAX` makes this check fail. It is called only to build the refusal.
             self.check_room(Bound::Metadata, u64::MAX, state.limits.metadata_bytes_max, request)?;
         }
         // Count one token for each waiting ticket, so that granting to a waiter can never run out

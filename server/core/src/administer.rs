@@ -1,7 +1,10 @@
 //! Applies the actions of operators.
 //!
-//! Every `Administer` command leaves an audit record, even if it is refused. A refused write to the
-//! catalog leaves none itself, so it is recorded by a separate action, `RefuseCatalog`.
+//! Every `Administer` command leaves an audit record, even if it is refused.
+//!
+//! The *catalog*, which stores policies and credentials, is changed by another command,
+//! `WriteCatalog`. If that is refused it leaves no audit record, so the refusal is recorded by a
+//! separate action, `RefuseCatalog`.
 
 use crate::command::{Action, Administer, CatalogAudit, EndedHow, Expected, Stage, WriteCatalog};
 use crate::ids::{LeaseId, Revision};
@@ -23,8 +26,11 @@ impl Step<'_> {
                     Err(refusal) => Outcome::Refused(refusal),
                 }
             }
+            // Grants nothing for a while after a possible loss of log entries, and makes all later
+            // tokens exceed `floor`.
             Action::PauseGrants { floor, ttl_ms } => self.pause_grants(*floor, *ttl_ms),
             Action::ResumeGrants => self.end_grant_pause(),
+            // These actions only leave an audit record. Raft or `WriteCatalog` makes any change.
             Action::ChangeCluster { .. }
             | Action::ChangeCatalog { .. }
             | Action::RefuseCatalog { .. } => Outcome::Done { more: false },
@@ -48,6 +54,9 @@ impl Step<'_> {
         }
     }
 
+    /// Sets the limits of a domain (the locks whose names have the same first segment), or removes
+    /// them if `limits` is `None`. Returns the version that its settings have afterwards, if it has
+    /// any.
     fn set_domain(
         &mut self,
         domain: &Arc<str>,
@@ -94,6 +103,8 @@ impl Step<'_> {
         }
         write.writes.iter().for_each(|(key, value)| catalog.set(key, value.as_ref()));
         catalog.version = catalog.version.saturating_add(1);
+        // `rebinds` has the name prefixes of the locks whose policies this write changes, so that
+        // earlier verdicts on those locks no longer count. `None` stands for all locks.
         match &write.rebinds {
             Some(prefixes) => prefixes.iter().for_each(|prefix| self.note_rebinding(prefix)),
             None => self.note_rebinding(""),

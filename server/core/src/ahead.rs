@@ -1,4 +1,8 @@
 //! Counts the holders and waiters ahead of a request, so that the leader can predict its wait.
+//!
+//! A *ticket* is a waiter's entry in a lock's queue. A shared request may have `permits`, which
+//! makes the lock a semaphore: the request is granted only while the lock has fewer holders than
+//! that.
 
 use crate::command::{Acquire, Mode};
 use crate::ids::{TicketId, Token};
@@ -87,13 +91,17 @@ impl LockTable {
             // No request in the line needs just some of the holders to leave. So the current hold
             // lasts until all have left, and we assume that the newest one leaves last.
             0 => (0, oldest_first.last()),
+            // With 3 holders, 4 releases take two holds in sequence, and the first of those ends
+            // when the oldest holder leaves.
             _ => (releases.div_ceil(holders), oldest_first.nth((releases - 1) % holders)),
         };
         Ahead { holds: turns + whole_holds(lock, line), first, side_by_side }
     }
 
-    /// The mode and the permits of each waiter ahead of `place`, in queue order. Leaves out the
-    /// detached tickets that the queue would skip.
+    /// The mode and the permits of each waiter ahead of `place`, in queue order.
+    ///
+    /// A ticket is *detached* while its client has no open request for it. Later requests may pass
+    /// such a ticket if the holders leave room for it, so it is left out then.
     fn waiters_before(
         &self,
         lock: &Lock,

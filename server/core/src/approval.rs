@@ -5,6 +5,9 @@
 //! may get the lock. So each acquire carries an *approval*, which says what its policies saw, and
 //! the state machine grants nothing if that has changed. The request is then evaluated again.
 //!
+//! A *binding* applies a policy to the locks that match a pattern. Bindings are stored in the
+//! *catalog*, whose version rises with each write.
+//!
 //! The state machine runs no policy. It only remembers the recent changes that make an approval
 //! outdated.
 //!

@@ -11,8 +11,11 @@
 //! A clock that wrongly falls behind looks just like one that was corrected. The error shows when
 //! the clock later leaps forward to its former time, and the calendar then forgets the set-back.
 //! The stamps ran at half speed meanwhile, so they have not passed that time. Stamps thus count no
-//! period twice. Neither does the token jump, which is computed from them, so a clock that flaps
-//! cannot use up the tokens.
+//! period twice.
+//!
+//! That matters for the *token jump*, which raises the fencing tokens after a majority of the nodes
+//! was down, by an amount that grows with the time passed. It is computed from stamps, so a clock
+//! that flaps cannot use up the tokens.
 
 use serde::{Deserialize, Serialize};
 
@@ -100,9 +103,9 @@ impl Calendar {
 
     /// By how many milliseconds the clock was last set back.
     ///
-    /// Returns `None` if there was no set-back, if the clock was set to a date before `since_ms`,
-    /// or if the date of the newest stamp, `newest_ms`, has reached the time that the clock showed
-    /// before.
+    /// Returns `None` if there was no set-back, or if the clock was set to a date before
+    /// `since_ms`. It is also `None` once the set-back is made up for: after a step from 13:00 to
+    /// 12:00, that is when the newest stamp, `newest_ms`, has the date 13:00.
     #[must_use]
     pub fn set_back_since(&self, newest_ms: u64, since_ms: u64) -> Option<u64> {
         let set_back = self.0[0].filter(|it| it.date_ms >= since_ms)?;

@@ -1,11 +1,12 @@
 //! The catalog: a bounded map from keys to bytes, with one version for compare-and-set.
 //!
 //! The core gives the bytes no meaning: the node stores policies, bindings and credentials in them.
-//! A catalog that was never written has no row, so older releases that have no catalog read the
-//! same snapshots and compute the same digests.
+//! A catalog that was never written adds no row to a snapshot, so older releases that have no
+//! catalog read the same snapshots and compute the same digests.
 //!
 //! The limits below decide whether a write is refused, and all members must decide alike. So
-//! changing one of them needs a new command version.
+//! changing one of them needs a new command version, which a cluster adopts only once all its
+//! members support it.
 
 use crate::command::WriteCatalog;
 use crate::ids::Revision;

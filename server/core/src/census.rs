@@ -1,4 +1,5 @@
-//! Finds the grants, leases and clients that belong to a few locks, such as those of a small team.
+//! Finds the grants, leases and clients that belong to a few locks, such as those that a small
+//! team's credentials may use (their *scope*).
 //!
 //! The lists of grants, leases and clients are not ordered by lock name. To fill a page for one
 //! scope or name prefix, a scan of such a list must skip the entries of everybody else, which is
@@ -6,8 +7,8 @@
 //! locks, and collects the tokens, leases and owners of their holders and waiters. Pages are then
 //! taken from those sets.
 //!
-//! The cost of a census grows with the number of matching locks, grants and tickets. So it gives up
-//! at a limit, and the caller then falls back on the scan.
+//! The cost of a census grows with the number of matching locks, grants and tickets (places in
+//! queues). So it gives up at a limit, and the caller then falls back on the scan.
 //!
 //! A census reads all its locks from one state of the table. If the table could change in between,
 //! the census could miss a client that releases a lock which has not been read yet, and acquires
@@ -81,9 +82,9 @@ impl Census {
     /// Returns the lease with the next id after the cursor `after`, as a page of
     /// [`LockTable::leases`] with at most one item.
     ///
-    /// Besides the leases in the census, this finds the leases that one of the `principals` has
-    /// opened explicitly. Such a lease may have no grant or ticket, and the census cannot find it
-    /// through any lock then.
+    /// Besides the leases in the census, this finds the leases that one of the `principals`
+    /// (authenticated callers) has opened separately, and not as part of an acquire. Such a lease
+    /// may have no grant or ticket, and the census cannot find it through any lock then.
     #[must_use]
     pub fn next_lease(
         &self,

@@ -1,8 +1,10 @@
 //! Explains a client's position on a resource: what the client holds or waits for there, who is
 //! ahead of it, and which limit or deadlock would refuse a new request. This only reads the table.
 //!
-//! A client is named by its client id. Several principals can use the same id, and each pair of a
-//! principal and a client id is a separate *owner*.
+//! A client is named by its client id. Several principals (authenticated identities) can use the
+//! same id, and each pair of a principal and a client id is a separate *owner*. A *grant* is a hold
+//! on a lock, and a *ticket* is a place in its queue. A caller's *scope* is the set of resources
+//! that its credential may use.
 
 use crate::command::Mode;
 use crate::index::Piece;
@@ -62,10 +64,10 @@ pub struct ClientPosition {
     /// The deadlock cycle that the owner's current wait is part of, or that a new exclusive wait
     /// would close.
     ///
-    /// This search assumes that the wait blocks all of the owner's grants. An acquire is refused
-    /// only for the grants that it declares by `lease_id` or `holding`, because two threads may
-    /// share a client id. So a request that declares none is queued despite this cycle, and then
-    /// only the end of a wait or of a lease breaks the cycle.
+    /// This search assumes that the wait blocks all of the owner's grants. A real acquire assumes
+    /// less, because two threads may share a client id: it blocks only the grants on its
+    /// `lease_id`, and those that it lists in `holding`. So a request with neither field is queued
+    /// despite this cycle, and then only the end of a wait or of a lease breaks the cycle.
     pub cycle: Option<Vec<CycleStep>>,
     /// False if the scan stopped at its limit, and so may have missed a grant or ticket of the
     /// client.

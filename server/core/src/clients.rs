@@ -1,5 +1,7 @@
 //! Counts the leases, grants, tickets and remembered requests of each *owner*, which is a principal
-//! together with a client id.
+//! (an authenticated identity) together with a client id. A *ticket* is a place in a lock's queue.
+//! A request is *remembered* by its id, also for a while after its end, so that a retry learns what
+//! the first attempt got.
 //!
 //! The map also holds the one shared copy of each owner's names, to which all of that owner's
 //! grants and leases point.
@@ -23,6 +25,8 @@ pub(crate) struct Client {
 }
 
 impl Client {
+    /// Whether the owner has nothing left. `grants` needs no check, because every grant is on one
+    /// of the owner's leases.
     pub(crate) fn is_idle(&self) -> bool {
         self.leases == 0 && self.tickets == 0 && self.requests == 0 && self.ended.is_empty()
     }

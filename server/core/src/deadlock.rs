@@ -1,9 +1,10 @@
 //! Deadlock detection: finds a cycle in the wait-for graph.
 //!
-//! The nodes of the graph are leases. A waiting ticket blocks its own lease, and the leases of the
-//! grants that its owner has declared to hold (`behalf`). From these leases, the ticket makes an
-//! edge to the lease of every incompatible holder of its resource, and of every incompatible ticket
-//! ahead of it in the queue.
+//! The nodes of the graph are leases. A *ticket* is a waiter's place in a lock's queue. Its request
+//! may *declare* grants, which means that it lists them in `holding` as locks that the client holds
+//! meanwhile. A waiting ticket blocks its own lease, and the leases of its declared grants, which
+//! it stores as `behalf`. From these leases, the ticket makes an edge to the lease of every
+//! incompatible holder of its resource, and of every incompatible ticket ahead of it in the queue.
 //!
 //! A wait for a permit of a semaphore has no edge to the other shared holders. It needs any one of
 //! them to end, and not all, so such edges would refuse waits that can succeed.
@@ -32,9 +33,11 @@ impl Step<'_> {
             own.insert(lease);
         }
         let owner = self.state.intern(&request.owner);
+        // A client that holds all permits of a semaphore itself would wait for itself.
         if self.state.holds_all_permits(request) {
             return Some(vec![CycleStep { owner, resource: request.resource.clone() }]);
         }
+        // The place that the request would get: behind all waiters of its own or a higher priority.
         let key = (Reverse(request.priority), TicketId(u64::MAX));
         let wait = Wait {
             owner: &owner,
@@ -46,7 +49,8 @@ impl Step<'_> {
         self.state.find_cycle_of(&own, wait)
     }
 
-    /// The deadlock cycle that a detached ticket is part of, if any.
+    /// The deadlock cycle that a detached ticket is part of, if any. A ticket is *detached* while
+    /// its client has no open request for it.
     ///
     /// This is checked when the ticket's client returns. The wait closed no cycle when it was
     /// queued, but the lock may since have been granted past the detached ticket, to a client that
@@ -69,8 +73,8 @@ impl Step<'_> {
 
 /// A wait that the search has to follow: an existing ticket, or the new request.
 ///
-/// `from` is the index in `reached` of the lease that this wait blocks. It is `None` for the wait
-/// at which the search starts.
+/// `from` is the lease that this wait blocks, as an index into the search's list of `Reached`
+/// leases. It is `None` for the wait at which the search starts.
 #[derive(Clone, Copy)]
 struct Wait<'a> {
     owner: &'a Arc<Owner>,

@@ -151,6 +151,8 @@ fn describe_command_version(cluster: &Cluster<'_>) -> Option<String> {
     let mut sentences = vec![format!("Command version {in_use} is in use.")];
     for node in &cluster.nodes {
         let id = node.id;
+        // `command_version_max` is a cap that the operator has set on the node, and
+        // `commands_version` is the highest version that its release supports.
         let is_pinned = node.command_version_max.is_some_and(|max| max <= in_use);
         let is_older = node.commands_version.is_some_and(|version| version <= in_use);
         let may_rise = in_use < newest;

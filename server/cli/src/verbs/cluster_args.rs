@@ -1,5 +1,5 @@
-//! The subcommands and flags of `leasehold cluster`, which `cluster` and `members` carry out. The
-//! constants and the doc comments on the argument types are the texts of `--help`.
+//! The subcommands and flags of `leasehold cluster`. The modules `cluster` and `members` carry them
+//! out. The constants and the doc comments on the argument types are the texts of `--help`.
 
 use crate::args;
 use crate::duration::duration;

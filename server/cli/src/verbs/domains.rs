@@ -1,5 +1,8 @@
 //! `leasehold domains`: shows and changes the queue limits and overload settings of domains. A
 //! lock's *domain* is the part of its name before the first slash.
+//!
+//! A domain's *hold target* is the longest time for which its locks should be held. While holders
+//! take longer, the service admits fewer of them, which protects the database behind the locks.
 
 use crate::duration::{duration, human};
 use crate::escape::escape;

@@ -1,4 +1,4 @@
-//! `leasehold force-release`: an operator ends a grant against its holder's will.
+//! `leasehold force-release`: an operator takes a lock away from its holder.
 
 use crate::duration::human;
 use crate::failure::Failure;
@@ -41,6 +41,7 @@ pub(crate) async fn run(given: &Args, service: &Service) -> Result<(), Failure> 
 }
 
 fn render(forced: &ForceReleased) -> String {
+    // `overlap` means that the next client may get the lock while the old holder still uses it.
     match (forced.ended, forced.overlap) {
         (true, true) => "ended; its holder may still believe that it holds the lock".to_owned(),
         (true, false) => "ended".to_owned(),

@@ -1,5 +1,5 @@
-//! `leasehold grants`: searches the history of grants, which tells who holds or held which lock,
-//! and how each grant ended.
+//! `leasehold grants`: searches the history of grants. A *grant* is one client's hold on a lock, so
+//! the history tells who holds or held which lock, and how each hold ended.
 
 use crate::duration::human;
 use crate::failure::Failure;

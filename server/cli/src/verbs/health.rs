@@ -41,6 +41,7 @@ pub(crate) async fn run(
     service: &Service,
 ) -> Result<(), Failure> {
     let (path, word) = if given.live { ("/livez", "live") } else { ("/readyz", "ready") };
+    // Even with `--wait 0s`, the probe needs some time to get its answer.
     let budget = given.wait.max(FAIL_FAST);
     let asked = service.client.with_budget(budget).get::<Health>(path, &[]).await;
     let health = asked.inspect_err(|error| {
@@ -57,6 +58,7 @@ pub(crate) async fn run(
             }
         }
     }
+    // This fails if the servers belong to different clusters.
     super::same_cluster::check(flags, service).await?;
     service.output.show(&health.value, |_| word)
 }

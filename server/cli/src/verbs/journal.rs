@@ -96,6 +96,8 @@ fn render(journal: &Journal) -> String {
     let mut lines = vec![format!("From {} to {}:", journal.from, journal.to)];
     lines.push(table.text_or("Nothing is on record."));
     lines.extend(journal.gaps.iter().map(gap));
+    // `capped` means that some events were counted without their lock and client. An `others` entry
+    // in the table would show that already.
     if journal.capped && !journal.entries.iter().any(|one| one.others) {
         lines.push(
             "A flood was counted without its names, so some events may be missing.".to_owned(),
@@ -123,6 +125,8 @@ fn details(entry: &JournalEntry) -> String {
     let parts = [
         entry.reason.clone(),
         entry.operation.map(|operation| operation.to_string()),
+        // A `scattered` entry sums up events for which the journal had no room, and which may lie
+        // far apart.
         entry.scattered.then(|| format!("at various times until {}", entry.until)),
         entry.node.map(|id| format!("node {id}")),
         entry.binding.as_ref().map(|name| format!("binding {name}")),

@@ -156,8 +156,8 @@ pub(crate) fn losses(ended: &[EndedGrant<'_>], draining: &[DrainingGrant<'_>]) -
 }
 
 /// Ends a lease. The service requires the client id of the lease's owner, so without `--client-id`
-/// this looks it up first. That bypasses no protection, because the lease id is the secret, and the
-/// client id is only a label.
+/// this looks it up first. That bypasses no protection, because knowing the lease id is what gives
+/// access to a lease, and the client id is only a label.
 async fn end(id: HexId, client_id: Option<&str>, service: &Service) -> Result<(), Failure> {
     let ended = match client_id {
         Some(_) => service.client.end_lease(id).await?,

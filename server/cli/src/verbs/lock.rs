@@ -91,6 +91,8 @@ pub(crate) fn waiters(waiters: &[Waiter<'_>]) -> Table {
         .column("WAITED", |one| human(one.waiting_ms))
         .optional("FROM", |one| one.address.as_deref())
         .column("NOTE", |one| {
+            // A waiter is `attached` while it has an open request. It is `called` when its turn has
+            // come, and the lock is kept for it while the policies check it again.
             let away = (!one.attached).then_some("connection lost, place kept");
             holder::note(
                 away.or(one.called.then_some("its turn, being evaluated")),

@@ -53,6 +53,7 @@ impl Wait {
         is_temporary: fn(&Problem<'_>) -> bool,
         call: impl AsyncFn() -> Result<T, Error>,
     ) -> Result<T, Error> {
+        // JSON output has no progress messages, so it starts as if the wait had been announced.
         let (began, mut announced) = (Instant::now(), crate::notice::is_json());
         loop {
             let (answer, left) = (call().await, self.limit.saturating_sub(self.began.elapsed()));
@@ -74,6 +75,8 @@ impl Wait {
 /// Whether a change was refused only because the node has yet to join or catch up, or because
 /// another change is in progress.
 pub(super) fn is_behind(problem: &Problem<'_>) -> bool {
+    // A node that has yet to join is `not_found`. So is a removed node, but that refusal has a
+    // `reason`, and waiting would not help.
     problem.retry_after_ms.is_some() || (problem.code == Code::NotFound && problem.reason.is_none())
 }
 
@@ -128,6 +131,7 @@ fn why_not_ready(cluster: &Cluster<'_>) -> Option<String> {
         ));
     }
     for node in &cluster.nodes {
+        // A node is `unfit` if it is reachable but could not help to form a quorum.
         if let Some(why) = &node.unfit {
             return Some(format!("node {}: {why}", node.id));
         }

@@ -13,8 +13,8 @@ use leasehold_wire::api::{Cluster, ClusterNode, Concern, Health, Severity};
 use std::time::Duration;
 use tokio::task::JoinSet;
 
-/// The timeout for each server. It must exceed the second for which a node waits for the status of
-/// a member that does not answer.
+/// The timeout for each server. It must exceed 1 s, because a node waits that long for the status
+/// of a member that does not answer.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(2);
 
 /// What one server says of itself.
@@ -38,6 +38,7 @@ impl Unchecked {
     /// This server as an item of `leasehold attention`.
     pub(super) fn concern(&self) -> Concern<'static> {
         let message = format!("{} could not be checked: {}", self.url, self.cause);
+        // The numbers are the measured value and its threshold: one such server, of none allowed.
         Concern::new(Severity::Warning, "server_unchecked", message, 1, 0)
     }
 }

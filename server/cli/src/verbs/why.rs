@@ -60,6 +60,7 @@ fn render(why: &Why<'_>) -> String {
     if !why.policies.is_empty() {
         parts.push(format!("Policies: {}.", holder::verdicts(&why.policies)));
     }
+    // A client that has a token holds the lock already, so nobody is ahead of it.
     if !why.ahead.is_empty() && why.token.is_none() {
         parts.push(format!(
             "Waiters ahead of it ({} in total):\n{}",
@@ -67,6 +68,7 @@ fn render(why: &Why<'_>) -> String {
             waiters(&why.ahead)
         ));
     }
+    // `cycle` lists the waits that form a deadlock, if there is one.
     parts.extend(why.cycle.iter().flatten().map(holder::step));
     let reached = why.limits.iter().filter(|limit| limit.used >= limit.max);
     for limit in reached {

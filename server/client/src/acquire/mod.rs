@@ -8,7 +8,8 @@
 //! default).
 //!
 //! If the caller drops the future, or the outcome stays unknown, the service may still grant the
-//! lock, and nobody would use or release it. `withdrawal` prevents that.
+//! lock, and nobody would use or release it. So the module `withdrawal` then tells the service to
+//! end the ticket or the grant.
 
 mod withdrawal;
 
@@ -50,8 +51,8 @@ const OUTAGE_MAX: Duration = Duration::from_secs(60);
 /// The shortest wait of one part. The service would take a wait of zero for a request that does not
 /// wait: it would answer `held` instead of `wait_timeout`, and keep the ticket.
 const PART_MIN: Duration = Duration::from_millis(1);
-/// The highest step of `backoff::pause` between two parts. It gives a pause of up to 400 ms, so the
-/// next part arrives well within the claim window.
+/// Caps the count of failures from which `backoff::pause` computes the pause between two parts.
+/// That gives a pause of up to 400 ms, so the next part arrives well within the claim window.
 const BACKOFF_STEP_MAX: u32 = 3;
 /// Caps the `retry_after` of a request that was shed (refused because of load). For a full queue,
 /// the service estimates that time from the last hold times, so one long hold makes it far too

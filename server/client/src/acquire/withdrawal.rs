@@ -115,6 +115,8 @@ impl Acquire {
         if client.cancel_wait(request_id).await? {
             return Ok(());
         }
+        // The service recognises the request id, and returns the first attempt's grant if there is
+        // one.
         let find = self.call(request_id, Duration::ZERO, false)?;
         let deadline = Instant::now() + client.budget;
         match client.run_until(&find, deadline, &|done| self.read_grant(done)).await {

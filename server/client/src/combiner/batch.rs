@@ -45,8 +45,11 @@ struct Outcome<'a> {
 }
 
 impl OpenBatch {
-    /// Sends the batch and delivers its results. `_open` is dropped at the end, which tells
-    /// cancelled acquires to repeat their withdrawal.
+    /// Sends the batch and delivers its results.
+    ///
+    /// `_open` is dropped at the end. An acquire that was cancelled meanwhile then tells the
+    /// service once more to end its request, because its first such message may have overtaken the
+    /// batch.
     pub(super) async fn send_batch(self, entries: Vec<QueuedCall>, _open: watch::Sender<()>) {
         let client = self.client.clone();
         let Some(combiner) = client.combiner_for(self.verb) else { return };
@@ -73,6 +76,7 @@ impl OpenBatch {
             None if is_refused(&answered, status.load(Ordering::Relaxed)) => BatchEnd::Refused,
             None => BatchEnd::Failed,
         };
+        // If this end suggests that a gateway blocks batches, all calls go alone for a while.
         combiner.pause(&end);
         // The batch counts as open no longer, so the next one may be sent.
         drop(self);

@@ -7,10 +7,10 @@
 //!
 //! A call goes alone at once if no other lock has a call under way, so a single caller gets no
 //! added latency. Otherwise it gets an entry in the combiner's queue, a `QueuedCall`, and waits to
-//! be told its result. The queue is flushed while fewer than two requests are *young*: in flight,
-//! and sent less than `LINGER` ago. So the node works on one request while the client gathers the
-//! next. `queue` decides which calls share a request, and `batch` sends them and delivers the
-//! results.
+//! be told its result. The queue is *flushed*, which sends its calls, while fewer than two requests
+//! are *young*: in flight, and sent less than `LINGER` ago. So the node works on one request while
+//! the client gathers the next. `queue` decides which calls share a request, and `batch` sends them
+//! and delivers the results.
 //!
 //! Combining changes only how a first attempt travels. Its result is read like the response to a
 //! request of its own, and everything after it goes alone: retries, a wait for the lock, and the
@@ -50,8 +50,9 @@ pub(crate) enum Travel<'a> {
 enum Told {
     /// The call went in a batch, with this outcome.
     Shared(Result<Done, Failure>),
-    /// The call must go alone. It gets a request number if it was the only call of a flush. That
-    /// request then counts as young, as a batch would.
+    /// The call must go alone. The value is `Some` if a flush found no other call to put in a batch
+    /// with it. It is then the number under which the combiner counts that request as young, as it
+    /// would a batch.
     GoAlone(Option<u64>),
 }
 
@@ -79,6 +80,7 @@ impl Client {
         // A renewal stays open for all of its time, because a late response still renews the lock.
         let attempt_limit =
             if lock_call.verb == Verb::Renew { left } else { self.repeatable_limit(0) };
+        // `announced` is the timeout that the service is given for this call.
         let (_, announced) = call.times(attempt_limit, left);
         let (mut under_way, entered) = combiner.enter(call, lock_call, may_share, announced);
         let told = match entered {

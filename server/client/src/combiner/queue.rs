@@ -43,7 +43,8 @@ pub(super) const LINGER: Duration = Duration::from_millis(3);
 /// Those batches stay open for a late response, so they would pile up at a frozen node. The growing
 /// delay makes them rarer and larger instead.
 const RENEWAL_LINGER: Duration = Duration::from_millis(20);
-/// A request may always take this many calls, even if that is more than half of all calls.
+/// A request normally takes at most half of the calls that are queued or in batches, so that the
+/// two requests in flight are equally large. But it may always take this many.
 const OPERATIONS_MIN: usize = 4;
 /// The most calls in one batch.
 const OPERATIONS_MAX: usize = 128;

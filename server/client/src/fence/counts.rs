@@ -1,5 +1,9 @@
 //! The counters and gauges behind a fence's [`Stats`], and the limits on waiting calls.
 //!
+//! A *fence* refuses a write whose token is below the highest one seen for its resource. It stores
+//! that token in one *row* per resource. A *pass* permits one write, and a *seal* records a token
+//! without a write.
+//!
 //! A call that has to wait takes a [`Permit`] for one of two queues. The queues are only counters.
 //! They have separate limits, so that many calls behind one slow write cannot keep out the first
 //! writes to other resources, which only wait for the disk.
@@ -12,7 +16,9 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 /// Shared by the fence's calls and its store. [`Stats`] describes each field.
 #[derive(Debug, Default)]
 pub(super) struct Counts {
+    /// The length of `Queue::Older`.
     waiting: AtomicUsize,
+    /// The length of `Queue::Record`.
     recording: AtomicUsize,
     passes: AtomicU64,
     seals: AtomicU64,

@@ -1,5 +1,6 @@
 //! Runs the calls of a fence (`seal`, `admit`, `highest`), independently of where tokens are
-//! stored.
+//! stored. A *fence* refuses the writes of a holder that has lost its lock. `admit` checks the
+//! token of one write, and `seal` records the token of a new holder before that holder reads.
 //!
 //! The stored state of a resource is its [`Row`], which holds the highest token seen (T_max). A
 //! [`Store`] keeps the rows, in memory or in a redb file. The in-memory state of a resource is its
@@ -126,7 +127,10 @@ impl<S: Store> Engine<S> {
             }
             match user.advance(&mut call)? {
                 Next::Done(pass, mark) => {
+                    // `mark` records that no write with an older token is in flight any more. The
+                    // call need not wait until that is durable.
                     mark.into_iter().for_each(|job| self.store.submit(job));
+                    // A call that has stored no change found its own token as T_max.
                     return Ok((pass, call.before.unwrap_or(Some(token))));
                 }
                 Next::Store(job, reply) => {
@@ -146,8 +150,11 @@ impl<S: Store> Engine<S> {
         }
     }
 
-    /// Waits until the lane changes, a hold on newer tokens ends, or the call's deadline passes.
-    /// Fails if the deadline, which counts from `since`, had already passed.
+    /// Waits until the lane changes, the hold ends, or the call's deadline passes. Fails if the
+    /// deadline, which counts from `since`, had already passed.
+    ///
+    /// The *hold* is a period after a crash in which newer tokens must wait, because writes that
+    /// the previous process admitted may still be running.
     async fn wait(
         &self,
         user: &LaneUser,

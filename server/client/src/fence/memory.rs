@@ -1,4 +1,5 @@
-//! A fence that keeps the highest token of each resource (T_max) in memory.
+//! A fence that keeps the highest token of each resource (T_max) in memory. A *fence* refuses a
+//! write with a lower token, which comes from a holder that has lost its lock.
 //!
 //! This file only stores the tokens. The checks and the waiting for older writes are done by the
 //! [`Engine`], which the redb fence uses too.

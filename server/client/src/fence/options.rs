@@ -83,7 +83,7 @@ impl Options {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Stats {
-    /// Writes that were admitted, and whose pass has not been dropped yet.
+    /// Writes that were admitted and have not ended: their `Pass` has not been dropped yet.
     pub in_flight: u64,
     /// Resources with a write in flight or a call in progress. The tokens of up to 4,096 other
     /// resources are cached in memory too.
@@ -108,7 +108,7 @@ pub struct Stats {
     pub floor: u64,
     /// Writes that were let through.
     pub passes: u64,
-    /// Seals that were recorded.
+    /// Calls of `seal` that succeeded. A seal records a new holder's token without a write.
     pub seals: u64,
     /// Refused: a newer token was seen.
     pub stale: u64,

@@ -1,6 +1,7 @@
 //! Why a fence refuses a write or a seal, and the JSON form of that refusal.
 //!
-//! T_max is the highest token that the fence has seen for a resource.
+//! T_max is the highest token that the fence has seen for a resource. A *seal* records a new
+//! holder's token before that holder reads, without writing any data.
 
 use std::error::Error;
 use std::fmt;
@@ -41,15 +42,13 @@ pub enum Refused {
         /// Says which of the two is invalid, and why.
         detail: String,
     },
-    /// The write of an older token is in flight, or may be, and did not end within
-    /// [`Options::wait_max`](super::Options::wait_max). The token is recorded.
+    /// A write with an older token is in flight, or may be, and did not end within
+    /// [`Options::wait_max`](super::Options::wait_max). The new token has been recorded
+    /// nevertheless, so older tokens are refused.
     #[error(
         "token {token} is refused for now, because writes to {resource} with an older token may \
          still be in flight: retry later"
     )]
-    /// A write with an older token is in flight, or may be, and did not end within
-    /// [`Options::wait_max`](super::Options::wait_max). The new token has been recorded
-    /// nevertheless, so older tokens are refused.
     OlderInFlight {
         /// The resource of the write.
         resource: String,

@@ -76,17 +76,20 @@ pub fn acquire(
     let command = command::Acquire {
         resource,
         owner,
+        // The lease for the grant: a new one with this TTL, or an existing one.
         basis: basis(shape.ttl_ms, shape.lease_id.as_deref(), rules)?,
         mode: mode(shape.mode),
         wait: wait_ms > 0,
         request_id: one_request_id(shape.request_id.as_deref(), key)?,
+        // The lock passes on unless the new holder renews or releases it within this time.
         claim_ms: claim_ms(shape.claim_ms, &rules.limits)?,
         keep_place: shape.keep_place,
+        // The locks that the client says it holds already, for deadlock detection.
         holding: holding(&shape.holding)?,
         metadata: shape.metadata.map(metadata),
         address: rules.sender.address,
         // This field, `ttl_cap_ms`, `policies` and `approval` are not the client's to choose. They
-        // are filled in when the policies evaluate the request.
+        // are filled in when the policies (the operator's rules) evaluate the request.
         priority: 0,
         ttl_cap_ms: None,
         permits,
@@ -161,8 +164,8 @@ pub fn keep_alive_many(
     Ok((acting_for(shape.client_id.as_deref(), sender)?, leases.collect::<Result<_, _>>()?))
 }
 
-/// Validates the operations of an ordinary batch, which run in order. One invalid operation rejects
-/// the whole batch.
+/// Validates a batch without the flag `independent`, whose operations run in order. One invalid
+/// operation rejects the whole batch.
 pub fn batch(shape: api::Batch<'_>, rules: &Rules<'_>) -> Result<Vec<Operation>, Invalid> {
     bounded("operations", shape.operations.len(), api::Batch::OPERATIONS_MAX)?;
     let operations = shape.operations.into_iter().enumerate().map(|(index, raw)| {

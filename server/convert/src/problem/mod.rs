@@ -28,6 +28,8 @@ const LATER_MS: u64 = 5_000;
 
 impl From<Failure> for ApiError {
     fn from(failure: Failure) -> Self {
+        // Whether the request had waited for the Raft log before it was refused. `Gate` is a
+        // refusal by admission control.
         let was_queued = match &failure {
             Failure::Gate(refusal) => refusal.was_queued,
             other => matches!(other, Failure::DeadlinePassed),
@@ -49,8 +51,8 @@ pub fn of(failure: Failure) -> Problem<'static> {
 
 /// Adds jitter to the retry delay, so that refused clients do not all retry at the same moment.
 ///
-/// - If a policy has paused the lock, the delay is the end of the pause. An earlier retry would
-///   fail, so up to a second is added.
+/// - If a policy refuses the request until a given time, the delay lasts until then. An earlier
+///   retry would fail, so up to a second is added.
 /// - If the delay was predicted from a position in the lock's queue, it is also the earliest useful
 ///   time, so up to 25 % is added.
 /// - After a refusal for lack of capacity, the delay becomes 25 to 100 % of its value.
@@ -72,6 +74,8 @@ fn without_jitter(failure: Failure) -> Problem<'static> {
         Failure::Held { holders, holders_total, queue_length } => {
             held(&holders, holders_total, queue_length)
         }
+        // An operation of a batch that the client must send again by itself, for example because it
+        // has to wait for its lock.
         Failure::ContinueAlone { is_held } => {
             let code = if is_held { Code::Held } else { Code::NotReady };
             Problem::new(BatchResult::CONTINUE_ALONE, code, "send it as a request of its own")
@@ -87,6 +91,7 @@ Failure::NotEvaluated => soon(Code::PolicyUnavailable, "the policies gave no ver
         Failure::ClientFull { max } => client_full(max),
         Failure::TeamFull(over) => team_full(&over),
         Failure::MemoryShort { max } => memory_short(max),
+        // The catalog is the replicated store of policies and credentials.
         Failure::CatalogBusy => busy("policies", "changes of policies", CATALOG_WAITERS_MAX),
         Failure::CatalogChanged => Problem::new(
             409,

@@ -1,14 +1,15 @@
 //! The error responses for requests that are refused because of load, before they have any effect.
 //! Either the Raft log cannot keep up, or the wait for the lock would be too long, or the holders
-//! of a domain's locks are slow.
+//! of a domain's locks are slow. A lock's *domain* is the part of its name before the first slash.
 
 use leasehold_gate::{Budget, Refusal};
 use leasehold_node::{HoldersSlow, WaitRefused};
 use leasehold_wire::api::{Code, Problem};
 use std::borrow::Cow;
 
-/// The problem for an acquire in a domain whose holders take longer than its hold target. Only a
-/// limited number of holders is admitted then, to protect the database behind the locks.
+/// The problem for an acquire in a domain whose holders keep their locks for longer than the time
+/// that an operator has set as its *hold target*. Only a limited number of holders is admitted
+/// then, to protect the database behind the locks.
 pub(super) fn holders_slow(slow: HoldersSlow) -> Problem<'static> {
     let HoldersSlow { domain, status, retry_after_ms } = slow;
     let limit = status.limit.unwrap_or_default();

@@ -30,7 +30,10 @@ fn node(view: &NodeView) -> api::ClusterNode<'_> {
     shape.snapshot_index = status.and_then(|status| status.snapshot_index);
     shape.revision = status.map(|status| status.revision.to_string().into());
     shape.version = view.version.as_deref().map(Into::into);
+    // The source commit of the node's build, not a Raft commit.
     shape.commit = status.map(|status| &*status.commit).filter(|it| !it.is_empty()).map(Into::into);
+    // The command version is the format of log entries. These are the highest that the node
+    // supports, and the cap that an operator has set on it.
     shape.commands_version = status.map(|status| status.commands);
     shape.command_version_max = status.and_then(|status| status.command_version_max);
     shape.raft_profile = status.and_then(|status| status.timing.profile()).map(Into::into);
@@ -40,6 +43,7 @@ fn node(view: &NodeView) -> api::ClusterNode<'_> {
     shape.clock_ahead_ms = view.clock_ahead_ms;
     shape.waits_for = status.and_then(|status| status.waits_for.as_deref()).map(Into::into);
     shape.unreachable = view.unreachable.as_deref().map(Into::into);
+    // Why a reachable node could not help to form a quorum.
     shape.unfit = view.unhealthy.map(Into::into);
     shape
 }

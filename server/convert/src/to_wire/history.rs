@@ -1,4 +1,8 @@
 //! Converts the events of a watch, the history of grants and the audit log to their JSON types.
+//!
+//! A *grant* is one client's hold on a lock. It is *draining* while an operator's forced release
+//! waits for it to run out, and it is *passed on* if its client did not take it up in time or
+//! withdrew its request.
 
 use super::date;
 use super::{ended_how, left_how, mode, owned};
@@ -159,9 +163,9 @@ pub fn ended_word(how: command::EndedHow) -> api::EndedHow {
     }
 }
 
-/// Splits the stored target of an audited change into the target's name and, for a policy binding,
-/// the binding's rule. The rule is stored on a second line, which is unambiguous because no name or
-/// pattern contains a line break.
+/// Splits the stored target of an audited change into the target's name and, for a binding (which
+/// applies a policy to some locks), the binding's rule. The rule is stored on a second line, which
+/// is unambiguous because no name or pattern contains a line break.
 #[must_use]
 pub fn split_rule(stored: &str) -> (&str, Option<&str>) {
     stored.split_once('\n').map_or((stored, None), |(target, rule)| (target, Some(rule)))

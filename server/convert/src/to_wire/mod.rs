@@ -19,8 +19,9 @@ use leasehold_wire::api::{self, HexId, Time};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// Converts a record's stamp to the wall-clock time that the API shows. Stamps never decrease, so
-/// the two differ if the wall clock was set back.
+/// Converts a record's *stamp*, the time that is stored with it, to the wall-clock time that the
+/// API shows. Stamps follow the wall clock but never decrease, so the two differ if that clock was
+/// set back.
 #[must_use]
 pub fn date(stamp_ms: u64) -> Time {
     Time(leasehold_node::date_of(stamp_ms))
@@ -42,6 +43,7 @@ pub fn granted(granted: &Granted) -> api::Grant<'_> {
     shape.valid_for_ms = granted.validity.valid_for_ms;
     shape.remaining_ms = Some(granted.validity.remaining_ms);
     shape.waited_ms = granted.waited_ms;
+    // A policy's notes are for operators, so the client does not get them.
     shape.policies = policies(grant.policies.as_deref()).into_iter().map(without_notes).collect();
     shape.slot = grant.permit.map(|permit| permit.slot);
     shape.permits = grant.permit.map(|permit| permit.permits);
@@ -164,6 +166,8 @@ pub fn waiter(waiter: &WaiterStatus) -> api::Waiter<'_> {
     let mut shape = api::Waiter::new(waiter.position, waiter.client_id.as_str(), mode(waiter.mode));
     shape.priority = waiter.priority;
     shape.waiting_ms = waiter.waiting_ms;
+    // A waiter is `attached` while it has an open request. It is `called` when its turn has come,
+    // and the lock is kept for it while the policies check it again.
     shape.attached = waiter.attached;
     shape.called = waiter.called;
     shape.address = address(waiter.address);

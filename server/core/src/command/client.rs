@@ -1,4 +1,8 @@
 //! The commands that clients send, such as an acquire, and the types of their fields.
+//!
+//! A *grant* is a hold on a lock, and a *ticket* is a place in its queue. *Policies* are the
+//! operator's rules, which the leader evaluates before it proposes an acquire. The *command
+//! version* is the format of the log, which rises only once all members support a newer one.
 
 use super::verdict::PolicyVerdict;
 use crate::approval::Approval;
@@ -39,7 +43,7 @@ pub enum Basis {
     },
 }
 
-/// A grant that the client declares it holds, for deadlock detection.
+/// A grant that the client says it holds while it asks for another lock, for deadlock detection.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Holding {
     /// The resource held.
@@ -67,8 +71,8 @@ pub struct Acquire {
     /// If set, the holder must renew or release within this many milliseconds of the grant.
     /// Otherwise the lock passes on to the next waiter.
     pub claim_ms: Option<u64>,
-    /// Whether the ticket stays in the queue for the claim window when the wait times out, so that
-    /// a repeat of the request keeps its place.
+    /// Whether the ticket stays in the queue for a short time (the *claim window*) when the wait
+    /// times out, so that a repeat of the request keeps its place.
     pub keep_place: bool,
     /// The grants that the client says it already holds, for deadlock detection.
     pub holding: Vec<Holding>,
@@ -78,9 +82,10 @@ pub struct Acquire {
     pub priority: u8,
     /// The longest TTL that the policies allow on this grant, in milliseconds.
     ///
-    /// From command version 3 on, a single lease with a longer TTL is shortened to the cap, unless
-    /// the cap is below the shortest allowed TTL. In all other cases, a request whose lease has a
-    /// longer TTL is refused. With the cap [`Self::REPEAT_ONLY`], only a repeat succeeds.
+    /// From command version 3 on, a new lease (`Basis::Single`) with a longer TTL is shortened to
+    /// the cap, unless the cap is below the shortest allowed TTL. In all other cases, a request
+    /// whose lease has a longer TTL is refused. With the cap [`Self::REPEAT_ONLY`], only a repeat
+    /// succeeds.
     pub ttl_cap_ms: Option<u64>,
     /// The verdicts of the policies.
     pub policies: Option<Arc<[PolicyVerdict]>>,
@@ -107,9 +112,9 @@ impl Acquire {
     /// A special TTL cap for an acquire whose lease is not live, and which the leader therefore
     /// proposes without evaluating the policies.
     ///
-    /// Every lease's TTL exceeds this cap, so nothing can be granted. [`Self::REPEAT_ONLY`] would
-    /// be refused early for the cap itself, whereas this cap lets the refusal name the lease as the
-    /// cause.
+    /// Every lease's TTL exceeds this cap, so nothing can be granted. With [`Self::REPEAT_ONLY`],
+    /// the leader would refuse the request for its cap before it looks at the lease. With this cap,
+    /// the refusal names the lease as the cause.
     pub const DEAD_LEASE: u64 = 1;
 }
 

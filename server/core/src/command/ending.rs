@@ -1,4 +1,5 @@
-//! The ways in which a ticket, a grant or a lease ends.
+//! The ways in which a ticket (a waiter's place in a lock's queue), a grant (a hold on a lock) or a
+//! lease ends.
 
 use serde::{Deserialize, Serialize};
 
@@ -30,7 +31,9 @@ pub enum EndedHow {
     Forced,
     /// An operator revoked the lease.
     Revoked,
-    /// The client did not claim the grant in time, or withdrew its request, so the lock passed on.
+    /// The lock passed on to the next waiter, because the client did not take it up: the grant
+    /// never reached the client, or the client did not renew it within its `claim_ms`, or withdrew
+    /// its request.
     PassedOn,
     /// The grant or lease was ended by a restore, or by the recovery from a possible loss of data.
     Restored,

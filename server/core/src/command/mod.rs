@@ -7,6 +7,10 @@
 //! command carries that leader's term, and has no effect in an entry of any other term. In the
 //! meantime another leader may have renewed the lease, which the first cannot know.
 //!
+//! A *grant* is a hold on a lock, and a *ticket* is a place in its queue. A ticket is *attached*
+//! while a request waits on it, and *detached* otherwise. A *repeat* is a retry of an acquire with
+//! the same request id, which takes over the ticket or grant of the first attempt.
+//!
 //! The order of fields and variants is the stored format: see [`crate::stored`].
 
 mod client;
@@ -39,8 +43,9 @@ pub struct Header {
 
 /// A command in the log.
 ///
-/// The variants of command version 1 are stored under their position in this enum, so never reorder
-/// them. Later variants are `#[serde(skip)]`, and the node's codec gives them their tags.
+/// The variants of command version 1, the log's first format, are stored under their position in
+/// this enum, so never reorder them. Later variants are `#[serde(skip)]`, and the node's codec
+/// gives them their tags.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
     /// Asks for a lock.
@@ -55,8 +60,9 @@ pub enum Command {
         grant: GrantRef,
         /// The new TTL, in milliseconds.
         ttl_ms: u64,
-        /// If the policies have evaluated this TTL, the version of the catalog whose bindings
-        /// allowed it. The cap that the grant got at its acquire then no longer applies.
+        /// Set if the policies have allowed this TTL, to the version of the catalog (the store of
+        /// policies) that they ran under. The cap on the TTL that the grant got at its acquire then
+        /// no longer applies.
         #[serde(skip)]
         approved_in: Option<u64>,
     },
@@ -84,8 +90,8 @@ pub enum Command {
         /// effect.
         term: u64,
     },
-    /// Ends a grant that an operator has drained, once its deadline has passed on the leader's
-    /// clock.
+    /// Ends a grant that an operator has drained (barred from renewals), once its deadline has
+    /// passed on the leader's clock.
     EndDrained {
         /// The grant's token.
         token: Token,
@@ -93,8 +99,8 @@ pub enum Command {
         /// effect.
         term: u64,
     },
-    /// Ends a grant that never reached its client or was not claimed in time, so that the lock
-    /// passes on to the next waiter.
+    /// Ends a grant that never reached its client or was not renewed within its `claim_ms`, so that
+    /// the lock passes on to the next waiter.
     PassOn {
         /// The grant's token.
         token: Token,
@@ -106,7 +112,8 @@ pub enum Command {
         term: u64,
     },
     /// Marks a ticket as detached, because no request waits on it any more. The ticket gets no
-    /// grant, but keeps its place for the claim window.
+    /// grant, but keeps its place for a short time (the *claim window*), so that its client can
+    /// reconnect.
     Detach {
         /// The ticket.
         ticket: TicketId,
@@ -140,7 +147,8 @@ pub enum Command {
     Trim {
         /// Requests and leases that ended before this time are forgotten.
         ended_before_ms: u64,
-        /// History records that ended before this instant are dropped.
+        /// History records that ended before this instant are dropped. 0 leaves the history as it
+        /// is.
         history_before_ms: u64,
     },
     /// Replaces the limits.
@@ -152,8 +160,8 @@ pub enum Command {
         /// The limits that the cluster starts with.
         limits: Box<Limits>,
     },
-    /// Removes lost grants from their lease's list, after renewals have reported them to the
-    /// client.
+    /// A lease lists the grants that were taken from it, so that renewals can report them to the
+    /// client. This removes those that have been reported.
     ConfirmEnded {
         /// The lease.
         lease: LeaseId,
@@ -165,8 +173,8 @@ pub enum Command {
         /// The new command version. A value below the current version does not lower it.
         to: u16,
     },
-    /// Ends a grant pause, once every grant from before the pause has expired by the leader's
-    /// clock.
+    /// Ends a grant pause (a period without grants after a restore or a possible loss of log
+    /// entries), once every grant from before the pause has expired by the leader's clock.
     EndGrantPause {
         /// The Raft term in which the leader decided this. In any other term, the command has no
         /// effect.
@@ -188,8 +196,8 @@ pub enum Command {
     /// Changes the catalog.
     #[serde(skip)]
     WriteCatalog(Box<WriteCatalog>),
-    /// Grants the lock to a called ticket, after its policies have evaluated it again and allowed
-    /// it.
+    /// Grants the lock to a ticket whose turn has come, after its policies have evaluated it again
+    /// and allowed it.
     #[serde(skip)]
     Approve(Box<Approve>),
     /// Ends the ticket or grant of a request that its client has given up. Copies of the request

@@ -1,4 +1,8 @@
 //! The commands of operators. They are recorded in the audit log.
+//!
+//! A *grant* is a hold on a lock, and a *ticket* is a place in its queue. A lock's *domain* is the
+//! part of its name before the first slash. The *catalog* is the replicated map that stores
+//! policies and credentials.
 
 use crate::ids::{LeaseId, Revision, Token};
 use crate::limits::DomainLimits;
@@ -82,7 +86,7 @@ pub enum Action {
         /// The longest TTL that the lost entries may have granted, in milliseconds.
         ttl_ms: u64,
     },
-    /// Ends a grant pause early.
+    /// Ends a pause of grants early, such as one that `PauseGrants` has begun.
     ResumeGrants,
     /// Records a change of the catalog that was refused.
     RefuseCatalog {
@@ -102,10 +106,11 @@ pub struct WriteCatalog {
     /// The new values. `None` removes a key.
     pub writes: BTreeMap<Arc<str>, Option<Value>>,
     /// The details for the audit record. Without them, the write emits no event and does not raise
-    /// the revision.
+    /// the revision, the sequence number of the state's changes.
     pub audit: Option<CatalogAudit>,
-    /// The name prefixes of the locks whose enforced bindings this write changes. Earlier approvals
-    /// for those locks become outdated. `None` means that any lock may be affected.
+    /// The name prefixes of the locks for which this write changes the policies in force. A request
+    /// for such a lock that the old policies have allowed must be evaluated again. `None` means
+    /// that any lock may be affected.
     #[serde(skip)]
     pub rebinds: Option<Vec<Arc<str>>>,
 }

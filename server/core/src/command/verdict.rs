@@ -1,4 +1,7 @@
 //! The verdicts of the policies on a request, in the form in which its grant stores them.
+//!
+//! A *policy* is an operator's rule, which the leader evaluates on a request. Its *verdict* may set
+//! a *cap*, the longest TTL that the grant may have.
 
 use super::client::{Acquire, Basis};
 use crate::approval::Approval;
@@ -6,8 +9,9 @@ use crate::ids::TicketId;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// Grants the lock to a called ticket, whose policies have evaluated it again at its turn. The TTL,
-/// the cap and the verdicts of that evaluation replace those from the request's arrival.
+/// Grants the lock to a ticket (a place in the lock's queue) whose turn has come, and which the
+/// policies have now evaluated again. The TTL, the cap and the verdicts of that evaluation replace
+/// those from the request's arrival.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Approve {
@@ -16,9 +20,11 @@ pub struct Approve {
     /// The Raft term in which the leader decided this. In any other term, the command has no
     /// effect.
     pub term: u64,
-    /// What the policies saw in the new evaluation. If that is outdated too, nothing is granted.
+    /// What the policies saw in the new evaluation, such as which of them applied to the lock. If
+    /// that has changed again, nothing is granted.
     pub approval: Approval,
-    /// The new TTL of the ticket's lease, if that is a single lease.
+    /// The new TTL of the ticket's lease, if that is a *single* lease, which the acquire has opened
+    /// for this one grant.
     pub ttl_ms: Option<u64>,
     /// The longest TTL that the policies allow.
     pub ttl_cap_ms: Option<u64>,

@@ -3,6 +3,9 @@
 //! Every command needs a minimum version, and the cluster has a current version in its replicated
 //! state. The leader raises the cluster's version only when all members support the new one, and
 //! proposes no command that needs a higher one. So no member gets a command that it cannot apply.
+//!
+//! A *ticket* is a waiter's place in a lock's queue. It is *detached* while its client has no open
+//! request for it.
 
 use super::Command;
 use super::ending::LeftHow;
@@ -11,14 +14,16 @@ use super::operator::{Action, Stage};
 impl Command {
     /// The version that every cluster begins with.
     pub const FIRST: u16 = 1;
-    /// Version 2 adds client addresses, the times of last renewals, the token floor and
-    /// [`Stage::Done`].
+    /// Version 2 adds client addresses, the times of last renewals, the token floor (a number that
+    /// all new tokens exceed) and [`Stage::Done`].
     pub const SECOND: u16 = 2;
-    /// Version 3 adds the catalog. It also shortens the TTL of a single lease to the policies' cap,
-    /// instead of refusing the acquire.
+    /// Version 3 adds the catalog, which stores policies. If an acquire opens a lease of its own,
+    /// this version also shortens that lease's TTL to the longest that the policies allow, instead
+    /// of refusing the acquire.
     pub const THIRD: u16 = 3;
     /// Version 4 adds [`Action::PauseGrants`], [`Action::ResumeGrants`], [`Action::RefuseCatalog`],
-    /// [`LeftHow::Denied`] and the shares of domains.
+    /// [`LeftHow::Denied`] and the shares of domains, by which an overloaded cluster divides its
+    /// capacity.
     pub const FOURTH: u16 = 4;
     /// Version 5 adds semaphores: [`Acquire::permits`](super::Acquire::permits).
     pub const FIFTH: u16 = 5;
@@ -28,11 +33,15 @@ impl Command {
     /// Version 7 adds [approvals](crate::approval) and [`Command::Withdraw`].
     ///
     /// It also changes two rules. Later requests can pass a detached ticket whenever the holders
-    /// would admit that ticket. And stamps go on advancing after the wall clock was set back.
+    /// would admit that ticket. And the timestamps of records go on advancing after the wall clock
+    /// was set back.
     pub const SEVENTH: u16 = 7;
-    /// Version 8 adds the hold targets of domains. It also exempts the cluster's newest ended
-    /// requests from the limit per client, so that a busy client's request ids are not forgotten
-    /// within milliseconds.
+    /// Version 8 adds the hold targets of domains: the time for which their locks should be held at
+    /// most.
+    ///
+    /// The table remembers a limited number of ended requests for each client. This version exempts
+    /// the cluster's newest ones from that limit, so that a busy client's request ids are not
+    /// forgotten within milliseconds.
     pub const EIGHTH: u16 = 8;
     /// The lowest version at which a leader serves requests. A new leader first raises an older
     /// cluster to this version, so the rules of lower versions are needed only to replay old logs.

@@ -75,6 +75,8 @@ fn raise(txn: &WriteTransaction, resource: &str, token: u64, use_up: bool) -> Re
         let what = "the fence's tables were written by a Leasehold release with another format";
         return Err(Refused::Storage(StorageFault::plain(what)));
     }
+    // `clear` records that no write with an older token is in flight. That always holds here,
+    // because redb runs one write transaction at a time.
     let change = Change { token, clear: true, use_up };
     match tables.apply(resource, change).map_err(failed)? {
         Ok((before, _)) => Ok(before),

@@ -9,6 +9,9 @@
 //! leasehold_fence_by_token  (token, resource), an index of the rows by their highest token
 //! ```
 //!
+//! In a row, `token` is the highest token seen, `used` is the highest that has made its one
+//! permitted write, and `cleared` is the highest for which all writes with older tokens have ended.
+//!
 //! The number of rows can be limited by *folding*: the rows with the lowest tokens are deleted, and
 //! the highest deleted token is kept as the *floor*. The floor counts as the highest token of every
 //! resource without a row, so a token that was stale stays stale.
