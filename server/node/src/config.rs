@@ -56,7 +56,7 @@ pub struct NodeConfig {
     /// A snapshot is written when the log since the last one is at least this long, in bytes, and
     /// at least a quarter as long as that snapshot.
     pub snapshot_log_bytes: u64,
-    /// How many changes are kept for watchers.
+    /// How many changes of the lock table are kept for the clients that watch them.
     pub events_max: u64,
     /// How many audit records are kept.
     pub audit_max: u64,
@@ -67,7 +67,8 @@ pub struct NodeConfig {
     pub find_readers: FindReaders,
     /// The size limit of the journal's file, which has the statistics of the last week.
     pub journal_max_bytes: u64,
-    /// The highest command version that the node advertises. Only upgrade tests change it.
+    /// The highest command version (format of log entries) that the node advertises. Only upgrade
+    /// tests change it.
     #[doc(hidden)]
     pub commands: u16,
     /// While this node is a member, the cluster's command version does not rise above this.
@@ -80,11 +81,13 @@ pub struct NodeConfig {
     /// The reason why `token_floor` may be too low, if there is one. The node then refuses the
     /// command to bootstrap a cluster.
     pub floor_unknown: Option<String>,
-    /// Whether tokens jump after a cold start in a new cluster. An existing cluster keeps its own
+    /// Whether a new cluster skips its token counter ahead after a cold start (a majority of the
+    /// voters was down), in case they came back on old data. An existing cluster keeps its own
     /// setting.
     pub token_jump: TokenJump,
-    /// Grants and waiting requests that one client may have while this node leads, and as many
-    /// leases. `None` is half of what the service may have, and at least 100.
+    /// The most grants and waiting requests that one client may have while this node leads. The
+    /// same number limits its leases. `None` is half of what the service may have, and at least
+    /// 100.
     pub client_grants_max: Option<u64>,
 }
 

@@ -13,11 +13,11 @@
 //! | `node` | the handle, its start, and the checks that verbs share |
 //! | `membership` | bootstrap, and changes of the members and their addresses |
 //! | `leader` | proposals, deadlines, waiters, the command version |
-//! | `cluster` | the local Raft replica, peers, quorum rounds, staleness |
+//! | `cluster` | the local Raft replica, peers, elections, confirming the leader |
 //! | `storage` | the Raft log, snapshots, the history, the journal's file |
 //! | `codec` | every byte that is stored or sent to a peer |
 //! | `platform` | the calls that differ between Linux and other systems |
-//! | other root files | shared types, settings, the cluster keys, metrics, the seam to clock and tasks |
+//! | other root files | shared types, settings, the cluster keys, metrics, clocks and tasks |
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests drive the real clock"))]
 

@@ -1,5 +1,10 @@
-//! What a node knows about the end of its log. The node stores this in its watermark file, and
-//! reports it to its peers.
+//! What a node knows about the end of its log. The node stores this in its *watermark*, a small
+//! file beside the log that records how far the log was acknowledged. It also reports this to its
+//! peers.
+//!
+//! If log entries are lost, clients may still use the grants in them. A *grant pause* makes it safe
+//! to go on: the leader skips past their tokens, and grants nothing until their leases have run
+//! out.
 
 use crate::types::LogId;
 use leasehold_core::LockTable;

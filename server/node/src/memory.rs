@@ -9,8 +9,8 @@
 //!
 //! So [`Verdict::of`] takes the lower figure, and memory is short when that reaches the limit less
 //! a *margin*. The measured use decides alone in two cases, in which the estimate has evidently
-//! missed something. Either the use has taken up half of the margin, or it is far above the
-//! estimate and a snapshot would take it that high.
+//! missed something. In one, the use has taken up half of the margin. In the other, it is far above
+//! the estimate, and would take up half of the margin while a snapshot is written.
 //!
 //! Measuring is slow, so [`MemoryWatch`] caches each verdict for a short time. The constants that
 //! end in `_PARTS` are divisors: 16 means a sixteenth.
@@ -146,8 +146,8 @@ impl Verdict {
         // The allocator holds about twice what the caches count.
         let estimate = cache_bytes.saturating_mul(2).saturating_add(BASE_BYTES + load_bytes);
         let measured = used + load.table_bytes() / SNAPSHOT_PARTS;
-        // The estimate may miss a cost, and a snapshot must fit even then. A use near the estimate
-        // already includes the last snapshot's memory, which must not count twice.
+        // The estimate may miss some use of memory, and a snapshot must fit even then. A use near
+        // the estimate already includes the last snapshot's memory, which must not count twice.
         let has_missed_a_cost = used > estimate.saturating_add(SLACK_BYTES);
         let needed = if has_missed_a_cost && measured >= last_stop {
             measured

@@ -36,7 +36,7 @@ pub struct NodeStatus {
     pub applied_index: Option<u64>,
     /// The newest log entry that the node's snapshot covers.
     pub snapshot_index: Option<u64>,
-    /// The newest revision.
+    /// The sequence number of the newest change to the node's lock table.
     pub revision: u64,
     /// Free space on the disk of its data.
     pub disk_free_bytes: u64,

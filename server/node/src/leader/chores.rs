@@ -37,8 +37,8 @@ pub(crate) struct Chores {
     pub(crate) history: History,
     pub(crate) reserve: Reserve,
     pub(crate) snapshot_log_bytes: u64,
-    /// The effect of the wall clock's jump that was last logged, so that each change is logged only
-    /// once.
+    /// What was last logged about a jump of the wall clock: whether the time stamps of records
+    /// ignore it or follow it, or the clock came back. Only a change of this is logged again.
     pub(crate) logged_jump: Option<JumpEffect>,
 }
 
@@ -64,6 +64,7 @@ impl Chores {
         self.logged_jump = jump.map(|jump| jump.effect);
     }
 
+    /// Passes the replicated limit on the number of ended grants on to the history.
     fn limit_history(&self) {
         // Read the limit and the applied index under one lock of the table, so that the limit is
         // the one in force at that index.

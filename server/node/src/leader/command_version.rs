@@ -2,13 +2,16 @@
 //!
 //! Every command has a version. The version in use is replicated state, and the log holds no
 //! command above it. The leader raises it once all members, learners included, report a higher
-//! version in one round. An unreachable member blocks this, since it may return with its old
-//! release. A member with `--command-version-max` reports no more than that.
+//! version in one *round*, in which it asks them all at once. An unreachable member blocks this,
+//! since it may return with its old release. A member with `--command-version-max` reports no more
+//! than that.
 //!
-//! That round is only for versions above `Command::OLDEST_SERVED`. A new leader commits that
-//! version among its [prerequisites](super::prerequisites) without asking anybody, so it never has
-//! to propose commands in an older form. A node calls no peer that lacks the version or is held
-//! below it, so the quorum that has elected the leader knows it.
+//! The members are asked only about versions above `Command::OLDEST_SERVED`, the lowest at which
+//! this release serves. A new leader commits `OLDEST_SERVED`
+//! [before it serves](super::prerequisites), without asking anybody, so it never has to propose
+//! commands in an older form. That is safe because a node calls no peer whose release or
+//! `--command-version-max` is below that version. So the quorum that has elected the leader
+//! supports it.
 //!
 //! The command version never falls. A node whose release does not support it stops without changing
 //! its data. The node checks this when it opens its files, in the peer handshake, and when it

@@ -1,9 +1,13 @@
 //! Proposes the commands whose timers have fired in the hub, which is the leader's memory.
 //!
-//! These timers clean up after clients that have disconnected, and end drained grants and grant
-//! pauses. [`Due`] describes each kind. To *pass on* a grant is to end it because its client never
-//! received or confirmed it, so that the next waiter gets the lock. A command that fails is
-//! proposed again for as long as this node leads the same term.
+//! [`Due`] describes each kind of timer. Most clean up after a client that has disconnected: they
+//! end its grant, or its *ticket* (place in a queue). Others end a *drained* grant, whose renewals
+//! an operator has stopped, or a *grant pause*, the time without new grants after a restore or a
+//! possible loss of log entries.
+//!
+//! To *pass on* a grant is to end it because its client never received or confirmed it, so that
+//! the next waiter gets the lock. A command that fails is proposed again for as long as this node
+//! leads the same term.
 
 use crate::answer::Failure;
 use crate::leader::batcher::Batcher;
@@ -56,8 +60,9 @@ impl DueCommands {
     /// later.
     ///
     /// A pass-on is postponed while a renewal of its lease is in progress, because that renewal may
-    /// claim the grant. The end of a drained grant is postponed by the outages since its timer was
-    /// set, as the deadline of a lease would be.
+    /// confirm that the client has the grant. The end of a drained grant is postponed, like the
+    /// deadline of a lease, by the *outages* since its timer was set: the time in which the service
+    /// was unavailable.
     fn command(memory: &mut Memory, due: Due, term: u64, now: Instant) -> Option<(Class, Command)> {
         Some(match due {
             Due::Leave { ticket, attachment } => (
@@ -72,6 +77,7 @@ impl DueCommands {
                     memory.due.add(now + AGAIN, due);
                     return None;
                 }
+                // The lease exists only for this grant and ends with it, so stop its renewals.
                 if single {
                     memory.set_passing_on(lease, true);
                 }
@@ -117,6 +123,7 @@ fn settle(
             hub.add_due(term, window_ends, Due::Leave { ticket, attachment });
         }
         (Due::PassOn(_), Outcome::Done { .. }) => metrics.passed_on.inc(),
+        // The command had no effect, so the lease may be renewed again.
         (Due::PassOn(PassOn { lease, single: true, .. }), Outcome::Refused(Refusal::Void)) => {
             hub.memory().set_passing_on(lease, false);
         }

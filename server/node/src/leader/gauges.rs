@@ -49,6 +49,7 @@ impl Gauges {
         set(&metrics.log_queue_operations, self.log.queued());
         set(&metrics.log_index, self.log.last_index().unwrap_or(0));
         set(&metrics.applied_index, shared.applied().map_or(0, |id| id.index));
+        // On a full disk, the history's writes wait in memory, and its index is not yet durable.
         if !self.reserve.has_backlog() {
             set(&metrics.history_durable_index, self.history.durable_index());
         }
@@ -65,6 +66,7 @@ impl Gauges {
         let raft = self.replica.raft.metrics().borrow_watched().clone();
         self.metrics.term.set(raft.current_term as i64);
         let oldest = self.hub.oldest(&self.replica.shared.table.read());
+        // `None` means that this node does not lead.
         let Some(oldest) = oldest else { return self.metrics.leader.clear() };
         self.metrics.leader.set_gate(&self.batcher.status());
         let newest = raft.last_log_index.unwrap_or(0);

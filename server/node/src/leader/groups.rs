@@ -30,6 +30,7 @@ pub(crate) struct Groups {
 
 #[derive(Debug)]
 struct Tally {
+    /// Weak, so that the counts are dropped once the caller has dropped the grouping.
     grouping: Weak<dyn Grouping>,
     /// Grants and tickets, by group.
     counts: HashMap<u64, (u32, u32)>,
@@ -95,6 +96,7 @@ impl Groups {
             for event in events {
                 let (resource, owner, grants, tickets) = match &event.kind {
                     EventKind::Granted { grant, .. } => {
+                        // A grant to a waiter also ends its ticket.
                         (&grant.resource, &grant.owner, 1, -i32::from(grant.ticket.is_some()))
                     }
                     EventKind::Ended(record) => {

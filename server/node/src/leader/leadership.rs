@@ -109,8 +109,8 @@ impl Leadership {
             let campaign = self.replica.witnesses.campaigned_for(leader.term);
             Won::now(leader, self.replica.timing, campaign)
         });
-        // A leadership transfer holds the batcher and stops the heartbeats, so silence is expected
-        // then. If the transfer fails, it makes this node step down by itself.
+        // A leadership transfer pauses new proposals (`is_held`) and stops the heartbeats, so
+        // silence is expected then. If the transfer fails, it makes this node step down by itself.
         if self.is_cut_off(won_now) && !self.batcher.is_held() {
             tracing::warn!(term = leader.term, "no quorum is reachable: stepping down");
             self.metrics.step_downs.inc();
@@ -137,10 +137,11 @@ impl Leadership {
 
     /// Whether this leader needs a restarted voter for its quorum, but may not send to that voter.
     ///
-    /// By rule [W4](crate::cluster::witness), a leader admits a voter's new process only after a
-    /// quorum of the other voters has acknowledged the leader. If too few others are running, that
-    /// never happens, however long the leader waits. A new election ends the deadlock, because it
-    /// admits every process that was running when it began.
+    /// A restarted voter may run on an old copy of its data, and so not know that this leader was
+    /// deposed. By rule [W4](crate::cluster::witness), a leader therefore *admits* (sends to) a
+    /// voter's new process only after a quorum of the other voters has acknowledged the leader. If
+    /// too few others are running, that never happens, however long the leader waits. A new
+    /// election ends the deadlock, because it admits every process that was running when it began.
     fn lacks_admitted_quorum(&self) -> bool {
         let Replica { id, identity, witnesses, timing, .. } = &*self.replica;
         // A new process counts only after one heartbeat interval. By then it has learnt the current

@@ -1,7 +1,8 @@
 //! The leader's timer: it measures outages, and ends the leases whose deadlines have passed.
 //!
-//! An outage is time in which the process was frozen or could not commit. The timer also drives the
-//! other periodic work, so that nothing is proposed before an outage has been counted.
+//! An outage is time in which the process was frozen or could not commit. Clients cannot renew
+//! then, so that time is added to every lease. The timer also drives the other periodic work, so
+//! that nothing is proposed before an outage has been counted.
 
 use crate::cluster::confirm::Confirmer;
 use crate::cluster::replica::Replica;

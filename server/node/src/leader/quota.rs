@@ -1,5 +1,6 @@
-//! Checks the bounds of a client and of a resource before a request is proposed, counting also the
-//! requests that are *in flight*: admitted, but not applied yet.
+//! Checks the bounds on a client's grants, leases and waiters, and on a lock's queue, before a
+//! request is proposed, counting also the requests that are *in flight*: admitted, but not applied
+//! yet.
 //!
 //! The bound on a client's grants and leases is a setting of the leader, so the state machine never
 //! checks it. The state machine does check the bounds on waiters. They are checked here too, or a
@@ -71,8 +72,8 @@ struct Unapplied {
     /// How many grants these requests are expected to add. For a resource, only exclusive grants
     /// count.
     grants: u32,
-    /// How many tickets these requests are expected to add. This can be negative, because the
-    /// approval of a waiter turns its ticket into a grant.
+    /// How many tickets these requests are expected to add. This can be negative, because a waiter
+    /// that the policies have evaluated again and approved turns its ticket into a grant.
     tickets: i32,
     /// Wakes the requests that wait for one of these to have an outcome. Nothing is ever sent:
     /// dropping the sender wakes its receivers.
@@ -93,6 +94,7 @@ pub(crate) struct Counted {
     resource: Option<(u64, u32)>,
     /// How many other requests for the same resource were in flight when this one was counted.
     pub(crate) ahead: usize,
+    /// Counts the request against its team's quota.
     _booking: Option<Booking>,
     /// Counts the request against the limit on its domain's holders, if the domain has one.
     pub(crate) admitted: Option<Admitted>,
@@ -160,9 +162,11 @@ impl<'a> Demand<'a> {
     /// How many grants and how many tickets this request is expected to add.
     fn adds(self, table: &LockTable) -> (u32, i32) {
         match self {
+            // With `REPEAT_ONLY`, an acquire can only find the grant or ticket that it has already.
             Self::Lease(_)
             | Self::Grant(Acquire { ttl_cap_ms: Some(Acquire::REPEAT_ONLY), .. }) => (0, 0),
             Self::Grant(request) if !request.wait => (1, 0),
+            // `covers` is what the policies have allowed. `PlaceOnly` is a ticket, but no grant.
             Self::Grant(request) => match request.approval.covers {
                 Covers::PlaceOnly => (0, 1),
                 Covers::AnyGrant if table.is_held(&request.resource) => (0, 1),

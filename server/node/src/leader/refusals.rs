@@ -1,8 +1,8 @@
-//! Limits how many refused changes get an audit record, so that they cannot push other records out
-//! of the audit log.
+//! Limits how many refused administrative changes get an audit record, so that they cannot push
+//! other records out of the audit log.
 //!
-//! Each principal has a *ration* of records per day. Further refusals are only counted, and the
-//! principal's next record of a refusal tells how many were left out.
+//! Each principal (a caller's identity) has a *ration* of records per day. Further refusals are
+//! only counted, and the principal's next record of a refusal tells how many were left out.
 
 use leasehold_core::Principal;
 use std::collections::HashMap;
@@ -59,6 +59,7 @@ impl Refusals {
             return Some(std::mem::take(&mut tally.skipped));
         }
         tally.skipped += 1;
+        // Warn ever more rarely, so that the refusals do not flood the node's log instead.
         if tally.skipped.is_power_of_two() {
             tracing::warn!(
                 principal = %by,

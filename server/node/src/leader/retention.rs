@@ -1,5 +1,9 @@
 //! Proposes the `Trim` commands that make all members forget old ended requests and history
 //! records.
+//!
+//! The lock table remembers an *ended request* for `remember_ms`, to recognise a retry of it. The
+//! history keeps the record of an ended grant for `history_ms`. A *stamp* is the time that a log
+//! entry records. It follows the wall clock, but never falls.
 
 use crate::cluster::replica::Replica;
 use crate::leader::batcher::{Batcher, await_commit};
@@ -80,6 +84,7 @@ pub(crate) async fn trim_all(batcher: Arc<Batcher>, ended_before_ms: u64, histor
         if !matches!(outcome, Ok(Outcome::Done { more: true })) {
             return;
         }
+        // The first command has trimmed the history, so the others need not.
         trim = Command::Trim { ended_before_ms, history_before_ms: 0 };
     }
 }

@@ -1,7 +1,7 @@
 //! The commands that a new leader proposes by itself, once it has begun to serve.
 //!
-//! They bootstrap a new cluster, raise the command version and the minimum TTL, and complete the
-//! audit record of a change that the previous leader began.
+//! They bootstrap a new cluster, raise the command version (the format of log entries) and the
+//! minimum TTL, and complete the audit record of a change that the previous leader began.
 
 use crate::cluster::replica::Replica;
 use crate::cluster_id::Lineage;
@@ -63,6 +63,7 @@ impl Takeover {
             self.offer_while(|table| table.cluster().is_none().then(|| bootstrap.clone())).await;
         }
         if self.replica.raft.voter_ids().count() > 1 {
+            // `SetLimits` replaces all limits, so keep other changes out until it is committed.
             let _turn = self.replica.limits_turn.lock().await;
             // With several voters, the minimum TTL must be long enough for an election. The
             // election timeouts may have been raised since that minimum was set.

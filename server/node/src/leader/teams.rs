@@ -1,8 +1,9 @@
 //! The quotas of teams on grants, waiters, leases and metadata.
 //!
 //! The lock table counts usage by principal. This module adds each principal's team, and the
-//! requests that are not applied yet. Each bound has a common part that any team may use, and a
-//! reserve for each team. A team's usage is added up only once the common part is used up.
+//! requests that are not applied yet. Each of the service's bounds, such as `grants_max`, is
+//! divided into a common part that any team may use, and a reserve for each team. A team's usage is
+//! added up only once the common part is used up.
 //!
 //! A *team* is all callers whose credentials have the same scope. A *principal* is the identity
 //! that one credential proves.

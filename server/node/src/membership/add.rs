@@ -25,6 +25,7 @@ impl Reconfigurer {
         let base = self.base()?;
         let (info, membership_view) = greet(&self.replica.identity, id, &address).await?;
         if let Some(known) = base.nodes.get(&id) {
+            // The incarnation is the random id of a node's data directory.
             let same = known.incarnation == info.incarnation;
             let address = known.peer.clone();
             return if same { Ok(()) } else { Err(MembershipError::IdTaken { id, address }) };

@@ -1,7 +1,8 @@
 //! A starting node bootstraps a cluster, waits to be added to one, or recovers its state.
 //!
-//! The initial member with the lowest id bootstraps the cluster, once all initial members report
-//! that they are empty and have the same list of members.
+//! The *initial members* are those that `--peers` lists. A node is *empty* until it belongs to a
+//! cluster. The initial member with the lowest id bootstraps the cluster, once all initial members
+//! report that they are empty and have the same list of members.
 //!
 //! Nodes with automatic ids bootstrap only on an operator's command. If they have lost their data
 //! they look just like new nodes, and would otherwise form a second cluster by themselves.
@@ -132,6 +133,7 @@ impl Bootstrapper<'_> {
         if let Some(why) = address_conflict(&members, &found_at) {
             return cannot(&why);
         }
+        // This node cannot tell above which number the new cluster's tokens must start.
         if let Some(why) = &config.floor_unknown {
             return cannot(&format!("{why}. Fix that, and restart the nodes"));
         }

@@ -84,7 +84,8 @@ impl Base {
         self.nodes.get(&id).ok_or(MembershipError::NoSuchNode { id })
     }
 
-    /// Whether each of `nodes` that is a member already has the incarnation that is stored for it.
+    /// Whether each of `nodes` that is a member already has the incarnation (the random id of its
+    /// data directory) that is stored for it.
     ///
     /// Otherwise a node with another data directory would take the place of a member, without the
     /// votes and entries that the member has acknowledged.

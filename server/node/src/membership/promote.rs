@@ -27,6 +27,7 @@ impl Reconfigurer {
         self.check_caught_up(id)?;
         let mut voters = base.voters.clone();
         voters.insert(id);
+        // `check_quorum` returns the voters that are unreachable or unhealthy.
         if self.check_quorum(&voters).await?.contains(&id) {
             return Err(MembershipError::NotHeardOf { id });
         }
@@ -52,6 +53,7 @@ impl Reconfigurer {
     /// A single node allows shorter TTLs, because it has no failover for a lease to outlast. So
     /// this must be committed before a second voter joins.
     async fn raise_ttl_min(&self, voters: &BTreeSet<u64>) -> Result<(), MembershipError> {
+        // `SetLimits` replaces all limits, so keep other changes out until it is committed.
         let _turn = self.replica.limits_turn.lock().await;
         let limits = self.replica.shared.table.read().limits().clone();
         let raised = self.replica.timing.raised(&limits).filter(|_| voters.len() > 1);

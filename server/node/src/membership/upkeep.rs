@@ -33,7 +33,9 @@ const ASK_AGAIN: Duration = Duration::from_secs(2);
 /// The shorter interval between status requests, for when the leader needs news quickly.
 ///
 /// It applies while a voter's disk is nearly full, so that the leader learns of a full disk before
-/// it grants more. It also applies while a voter is unhealthy, or the vote guard waits for answers.
+/// it grants more. It also applies while a voter is unhealthy, or the *vote guard* waits for
+/// answers. That guard restricts whom this node votes for after its start, until its log has caught
+/// up.
 const ASK_SOON: Duration = Duration::from_millis(200);
 /// How long the leader waits for the commit of new member addresses, or of the audit record of a
 /// move.
@@ -60,9 +62,9 @@ pub(crate) struct Upkeep {
     /// The members whose Raft timing differs from this node's, each with the timing that was
     /// logged, so that a mismatch is logged only once.
     other_timing: BTreeMap<u64, Timing>,
-    /// The members at which an admin has confirmed a move that this leader has already written to
-    /// the audit log. They keep reporting the confirmation until the new addresses are stored, and
-    /// it must not be audited again.
+    /// An admin confirms a move of the whole cluster to new addresses at one member, which reports
+    /// that until the new addresses are stored. These are the members whose report this leader has
+    /// already written to the audit log, so that it is not written again.
     audited_moves: BTreeSet<u64>,
 }
 

@@ -145,6 +145,7 @@ declare_metrics! {
         role: IntGaugeVec = gauges("leasehold_role", "1 for this node's current Raft role", &["role"]),
         answered_at: IntGaugeVec = gauges("leasehold_member_answered_timestamp_seconds",
             "When another member last answered. Both labels hold its id; on first use", &["member", "node"]),
+        // The ids of the members that `unreachable` counts.
         silent: Arc<Mutex<Vec<u64>>> = part(|_| Ok(Arc::default())),
         unreachable: IntGauge = gauge("leasehold_members_unreachable",
             "Other members that did not respond to the last status request"),

@@ -43,8 +43,9 @@ impl Node {
     /// Repeats a quota `check` until it either counts the request as in flight or refuses it.
     ///
     /// The check cannot decide while its result depends on other requests that are still on their
-    /// way through the log. This then waits for the outcome of one of them. An operation of an
-    /// independent batch must not wait, and is told to come again as a request of its own.
+    /// way through the log. This then waits for the outcome of one of them. A call that shares one
+    /// HTTP response with others (`shares_answer`) must not hold them up. So it does not wait, and
+    /// its client is told to send it again alone.
     pub(crate) async fn count_in(
         &self,
         call: Call,

@@ -24,7 +24,8 @@ impl Node {
         Holder { grant: grant.clone(), expires_in_ms, renewed_at_ms, lease_metadata }
     }
 
-    /// Adds the leader's deadlines to a refusal, and counts it if it names a bound.
+    /// Adds the leader's deadlines to a refusal, and counts it in the metrics if a limit such as a
+    /// queue's length caused it.
     pub(crate) fn explain(&self, refusal: Refusal) -> Failure {
         match refusal {
             Refusal::Held(Blockers { holders, holders_total, queue_length }) => Failure::Held {
@@ -67,8 +68,9 @@ impl Node {
     /// Explains why a grant is not live: it has ended, its record was trimmed, or it never was this
     /// caller's.
     ///
-    /// The caller must know that the table is at least as new as the request, from a commit or a
-    /// quorum round. Otherwise a grant that is not applied yet would be reported as gone.
+    /// The caller must know that the table is at least as new as the request, from a commit or from
+    /// a quorum's confirmation that this node leads. Otherwise a grant that is not applied yet
+    /// would be reported as gone.
     pub(crate) async fn explain_gone(&self, request: &GrantRef) -> Result<Failure, Failure> {
         // Read the table before the history. A grant that ends moves from the table to the history,
         // so the other order could miss it in both.

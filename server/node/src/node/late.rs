@@ -2,8 +2,8 @@
 //! on them.
 //!
 //! A *stale holder* is a client that uses a grant or lease after it has ended, for example after a
-//! long pause. Its renewal, release or fence check has failed already. These functions only decide
-//! whether that failure shows a stale holder.
+//! long pause. Its renewal, release or *fence check* (the question whether a token is still valid)
+//! has failed already. These functions only decide whether that failure shows a stale holder.
 
 use super::Node;
 use crate::answer::{Failure, Gone};

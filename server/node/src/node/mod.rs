@@ -101,6 +101,7 @@ pub(crate) struct LeaderParts {
     pub(crate) checked_leases: parking_lot::Mutex<HashMap<(LeaseId, Scope), Token>>,
     /// Lets only one change of policies or credentials run at a time.
     pub(crate) catalog_lock: Arc<tokio::sync::Mutex<()>>,
+    /// Limits how many such changes may wait for `catalog_lock`.
     pub(crate) catalog_waiters: tokio::sync::Semaphore,
     /// The disk space that is kept for releases and expiries.
     pub(crate) reserve: Reserve,

@@ -74,6 +74,7 @@ impl Node {
         let left =
             ends.min(call.deadline.unwrap_or(ends)).saturating_duration_since(runtime::now());
         let prediction = self.predict_new(table, request, unapplied);
+        // `at_most` is the likeliest wait plus a margin, and is seldom exceeded.
         let Some(prediction) = prediction.filter(|it| it.at_most > left) else { return Ok(()) };
         Err(Failure::WaitRefused(Box::new(WaitRefused {
             queue_max: None,

@@ -134,7 +134,9 @@ impl Node {
         let (leading, led) = watch::channel(None);
         let replica = start_raft(config, &opened, &fatal, led).await?;
         // Read the table's time stamp before the leader's tasks start, so that it comes from a
-        // command of an earlier process. A restore also sets the stamp, although nobody led then.
+        // command of an earlier process, and tells when the cluster last had a leader. A restore
+        // also sets the stamp, although nobody led then. So ignore it if this node was restored and
+        // has granted nothing yet.
         let stamp_ms = opened.shared.table.read().at_ms();
         let last_led_stamp_ms = (!replica.is_unused_restore()).then_some(stamp_ms);
         let leader = LeaderParts::new(config, &replica, hub, reserve, &metrics);

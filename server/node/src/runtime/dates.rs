@@ -24,8 +24,9 @@ pub(crate) fn publish(table: &LockTable) {
 
 /// The calendar as it would be if a log entry were applied now.
 ///
-/// The table learns of a corrected clock only from its next entry, and a renewal writes none. With
-/// the table's own calendar, the correction would meanwhile count as a part of every grant's age.
+/// The table learns that the wall clock was corrected only from its next log entry. That may be
+/// long in coming, because renewals write none. Until then, the table's own calendar would make
+/// every grant's age wrong by the size of the correction.
 fn calendar() -> Calendar {
     let Some((calendar, newest_ms)) = *APPLIED.read() else { return Calendar::default() };
     calendar.at(newest_ms, wall_clock_ms())

@@ -95,9 +95,9 @@ impl RecordClock {
         let same = self.pending.take().filter(|(before, _)| before.abs_diff(by) <= TOLERANCE);
         if size > TOLERANCE {
             let since = same.map_or(self.uptime, |(_, since)| since);
-            // Two jumps are followed at once, provided that `target` is not before the newest
-            // stamp. One is a step back. The other starts from a time more than an hour before that
-            // stamp, which suggests that the clock was wrong until now.
+            // A jump that looks like a correction is followed at once. It must land at or after the
+            // newest log entry's stamp. And it must either go back, or start more than an hour
+            // before that stamp, which suggests that this clock was wrong until now.
             let corrects =
                 target >= self.newest_stamp && (by < 0 || self.lead_of(self.newest_stamp) > HOUR);
             // Otherwise wait one second for each minute of the jump, up to a limit. The larger a
@@ -107,6 +107,7 @@ impl RecordClock {
                 self.pending = Some((by, since));
                 return;
             }
+            // Ages stay uncertain for as long as the jump was large, up to a day.
             self.uncertain = self.uptime..self.uncertain.end.max(self.uptime + size.min(24 * HOUR));
             self.note(by, JumpEffect::Followed);
         }

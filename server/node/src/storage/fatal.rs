@@ -7,6 +7,7 @@ use tokio::sync::watch;
 
 pub(crate) type AnyError = Box<dyn Error + Send + Sync>;
 
+/// The `doing` of a fault made by `StorageFault::barred`, by which `is_divergence` knows it.
 const BARRED: &str = "continue using it";
 
 /// A failed storage operation. The state of the file is unknown afterwards.

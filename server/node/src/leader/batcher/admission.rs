@@ -5,6 +5,9 @@
 //! commands, such as releases, are *pushed* past that limit. A queued command goes to Raft with the
 //! next *kick*, which forms a batch at once. To *gather* is to kick after this thread has served
 //! the other requests that have already arrived.
+//!
+//! A *domain* is the part of a lock's name before the first slash. The gate is *shedding* while it
+//! refuses requests for load.
 
 use super::Batcher;
 use crate::answer::{ANSWER_WITHIN, Failure};
@@ -105,6 +108,8 @@ impl Batcher {
         checked.map_err(|refusal| self.refused(refusal))
     }
 
+    /// Whether `domain` gets only a few requests into each batch, because it floods the gate while
+    /// other domains are active.
     pub(crate) fn throttles(&self, domain: &str) -> bool {
         self.gate.lock().throttles(domain)
     }
@@ -115,6 +120,7 @@ impl Batcher {
 
     pub(super) fn refused(&self, refusal: Refusal) -> Failure {
         self.is_shedding.store(true, Ordering::Relaxed);
+        // The metric counts refusals at the node's limits, and a deadline is the client's own.
         if refusal.budget != Budget::Deadline {
             self.refusals.inc();
         }

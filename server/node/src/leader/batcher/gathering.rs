@@ -4,6 +4,8 @@
 //! serves the other requests that have already arrived, and then hands all their commands over
 //! together. Otherwise a fast disk would get many small batches, whose fixed costs would use up the
 //! processor. Redis does the same, with one sync for each turn of its event loop.
+//!
+//! To *kick* is to take the next batch from the queue and hand it to Raft.
 
 use super::Batcher;
 use crate::runtime;
@@ -57,8 +59,8 @@ impl Batcher {
     /// Hands over the next batch after one has finished, unless a thread is still gathering
     /// commands for it.
     pub(super) fn kick_unless_gathering(self: &Arc<Self>, now: Instant) {
-        // A gathering thread will soon hand over a larger batch, so leave it to that thread. The
-        // alarm covers the case that the thread takes too long.
+        // A gathering thread will soon hand over a larger batch, so leave it to that thread. In
+        // case that thread takes too long, `kick_by` has a background task kick after `GATHER_MAX`.
         let is_gathering = !self.gathering.lock().is_empty();
         if is_gathering {
             self.kick_by(&mut self.flight.lock(), now + GATHER_MAX);

@@ -3,7 +3,8 @@
 //! Commands queue in the *gate*, which is admission control. A *kick* takes the next batch from the
 //! gate and hands it to Raft, if one is ready. It runs on the thread that queued a command or
 //! finished the previous batch, so no other thread stands between a request and Raft. On an idle
-//! node this saves one wake-up per request, a large part of the cost beside the sync.
+//! node this saves one wake-up per request, which is a large part of a commit's time apart from the
+//! disk sync.
 //!
 //! The next batch builds up in the gate while one is synced, so the disk sets the pace without a
 //! timer. Between distant nodes the gate lets several batches be in flight at once. Nothing queues
@@ -41,7 +42,8 @@ use std::thread::ThreadId;
 use std::time::{Duration, Instant};
 use tokio::sync::{Notify, oneshot, watch};
 
-/// How long a batch is retried while Raft reports an expired leader lease.
+/// How long a batch is retried while Raft reports an expired leader lease, which means that no
+/// quorum has answered this leader recently.
 const RETRY_FOR: Duration = Duration::from_secs(5);
 const RETRY_AFTER: Duration = Duration::from_millis(10);
 
@@ -61,8 +63,9 @@ pub(crate) struct Batcher {
     metrics: Metrics,
     shared: Arc<Shared>,
     network: SharedNetworkState,
-    /// The cluster's command version when it was last read, cached to save a read of the table. The
-    /// version never falls, so a command that fits this value fits the current one too.
+    /// The cluster's command version (the format of its log entries) when it was last read, cached
+    /// to save a read of the table. The version never falls, so a command that fits this value fits
+    /// the current one too.
     command_version: AtomicU16,
     /// The term in which this node serves as the leader; `None` while it does not.
     leading: watch::Receiver<Option<CommittedLeader>>,
@@ -74,6 +77,7 @@ pub(crate) struct Batcher {
     /// Whether the last batch had several commands. Only then is it worth waiting for more commands
     /// before handing over the next batch.
     is_busy: AtomicBool,
+    /// Wakes the background task when `Flight::alarm` is set or moved earlier.
     alarm_set: Notify,
     /// Notified whenever Raft has applied a batch, or has failed it for good.
     settled: Notify,

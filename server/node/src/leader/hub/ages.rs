@@ -71,7 +71,8 @@ impl Ages {
         }
     }
 
-    /// Records the events of an entry that was proposed at `handed`.
+    /// Updates the ages and the metrics from the events of an applied entry. `handed` is when that
+    /// entry was handed to Raft. `blockers` tells which client a waiter had to wait for.
     pub(crate) fn record(
         &mut self,
         table: &LockTable,
@@ -82,6 +83,7 @@ impl Ages {
     ) {
         let now = runtime::now();
         let age = |began| now.saturating_duration_since(began);
+        // The locks that this entry grants to a waiter.
         let handed_over = events.iter().filter_map(|event| match &event.kind {
             EventKind::Granted { grant, .. } => grant.ticket.map(|_| &grant.resource),
             _ => None,
@@ -136,6 +138,8 @@ impl Ages {
                         EndedHow::Expired => {
                             Some(Ending::Expiry(grant.token, began.map(age).unwrap_or_default()))
                         }
+                        // The winner of a client's leader election holds indefinitely, so its hold
+                        // time would distort the statistics.
                         EndedHow::Released if grant.is_elected() => Some(Ending::Release(None)),
                         EndedHow::Released => Some(Ending::Release(began.map(age))),
                         _ => None,

@@ -9,8 +9,8 @@
 //! - A client may retry an acquire with the same request id. Each try is an *attempt*, and a later
 //!   one is a *repeat*. `attachment` numbers the attempts that have waited on a ticket.
 //! - A grant *passes on* if it has reached no client: the leader ends it, and the next waiter gets
-//!   the lock. If the request has an id, a repeat can first take the grant over during the *claim
-//!   window*.
+//!   the lock. If the request has an id, a repeat can first take the grant over for a limited time,
+//!   the *claim window*.
 //! - `handed` is when the entry was handed to Raft. Its leases count their TTL from then.
 
 use super::cell::{Acquirer, Committed, GrantedAt, Phase, ReplyTo, Resolution};
@@ -45,11 +45,13 @@ impl Sink for Hub {
         let mut blockers = self.blockers.lock();
         blockers.record(index, table, &applied.events);
         let mut memory = self.memory();
+        // Set if this process proposed the batch, and still has its requests waiting.
         let own =
             if batch.proposer == self.proposer { memory.batches.remove(&batch.seq) } else { None };
         let leading = memory.term == Some(term);
         // After a stalled commit, the hold times are too long through no fault of the holders,
-        // whose releases had to wait.
+        // whose releases had to wait. So reset the limits in `holders`, which would otherwise admit
+        // fewer holders.
         if own.as_ref().is_some_and(|batch| runtime::since(batch.handed) > SILENT) {
             self.holders.forget();
         }
@@ -107,7 +109,8 @@ struct Step<'a> {
 enum Reached {
     /// No attempt has delivered the grant. It must not pass on before `kept_until`.
     Nobody { kept_until: Instant },
-    /// The client may have the grant, but must still claim it with a renewal.
+    /// The client may have the grant, but must still confirm that by renewing its lease, or the
+    /// grant passes on.
     Claimant,
     /// The client may have the grant, and needs to do nothing more to keep it.
     Holder,
@@ -142,13 +145,16 @@ impl Step<'_> {
     }
 
     /// Registers a request as waiting on its ticket. If its client has hung up already, schedules
-    /// the ticket to be detached or removed instead.
+    /// the ticket to be removed instead, or to be *detached*: kept for the claim window without a
+    /// request.
     fn enqueue(&mut self, waiter: Acquirer, ticket: TicketId, attachment: u32) {
         if waiter.cell.advance(Phase::Queued { ticket, attachment }) {
             let waiters = self.memory.waiting.entry(ticket).or_default();
             // Drop earlier requests for this ticket whose clients are gone.
             waiters.retain(|earlier| !earlier.answer.is_closed());
             waiters.push(waiter);
+            // The ticket may have been called while an earlier attempt waited on it. This attempt
+            // must then be woken to have the policies evaluate it.
             let takes_over_a_call =
                 attachment > 1 && self.table.ticket(ticket).is_some_and(|it| it.called);
             if takes_over_a_call {

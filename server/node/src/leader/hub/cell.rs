@@ -1,4 +1,5 @@
-//! The state that a request shares with the hub.
+//! The state that an acquire shares with the *hub*, the part of the leader that answers requests
+//! when their log entries are applied.
 //!
 //! A client can hang up just as a log entry grants its lock. The request and the hub both record
 //! what they do in a shared [`Cell`], and whichever acts second sees what the first did. So a grant
@@ -19,8 +20,9 @@ use tokio::sync::{Notify, oneshot};
 pub(crate) enum Phase {
     /// The request's command is queued for the log or written to it, but not yet applied.
     Proposed,
-    /// The request waits in the lock's queue. `attachment` numbers the attempts that have waited on
-    /// the ticket, so that a late command of an earlier attempt can be told apart.
+    /// The request waits in the lock's queue. `ticket` is its place there. `attachment` numbers the
+    /// attempts (retries with the same request id) that have waited on that ticket, so that a late
+    /// command of an earlier attempt can be told apart.
     Queued { ticket: TicketId, attachment: u32 },
     /// The lock is granted, but the response has not been handed out. If the client hangs up now,
     /// the grant passes on to the next waiter.
@@ -136,8 +138,8 @@ pub(crate) enum ReplyTo {
 pub(crate) struct Acquirer {
     pub(crate) cell: Arc<Cell>,
     pub(crate) answer: oneshot::Sender<Resolution>,
-    /// Whether the acquire has a request id. If so, its ticket or grant is kept for the claim
-    /// window after a hang-up, so that a repeat of the request can take it over.
+    /// Whether the acquire has a request id. If so, its ticket or grant is kept for a while after a
+    /// hang-up, so that a retry with the same id can take it over.
     pub(crate) has_request_id: bool,
 }
 

@@ -1,4 +1,5 @@
-//! Counts the live grants of each domain, for the statistics on holders.
+//! Counts the live grants of each domain (the part of a lock's name before the first slash), for
+//! the statistics on holders.
 //!
 //! Grants that a client has won in a leader election are left out. They are held indefinitely, and
 //! so say nothing about the load on the resource behind a domain's locks.

@@ -1,4 +1,5 @@
-//! The deadlines of all leases, in the leader's memory and on its monotonic clock (invariant 15).
+//! The deadlines of all leases, in the leader's memory and on its monotonic clock, so that a change
+//! of the wall clock never ends a lease (invariant 15 in `ARCHITECTURE.md`).
 //!
 //! A heap tells which lease may expire next, but it holds only lower bounds of the deadlines. A
 //! renewal updates the lease and leaves the heap alone. When a bound is reached and the lease turns
@@ -90,8 +91,8 @@ pub(crate) struct Timed {
     pub(crate) renewing: u32,
     /// Whether the lease's expiry has been proposed, or the lease is being ended in several steps.
     pub(crate) expiring: bool,
-    /// Whether a `PassOn` command has been proposed for the lease's only grant, which would end the
-    /// lease too.
+    /// Whether a `PassOn` command has been proposed, which ends the lease's only grant because its
+    /// client has not received or confirmed it. That would end the lease too.
     pub(crate) passing_on: bool,
     /// Whether an operator is draining the lease's only grant, so that the lease cannot be renewed.
     pub(crate) draining: bool,

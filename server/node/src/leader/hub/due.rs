@@ -4,7 +4,9 @@
 //! A *ticket* is a waiter's place in a queue. After a disconnect, the client's ticket or
 //! undelivered grant is kept for the *claim window*, in which a retry with the same request id can
 //! take it over. `attachment` numbers these attempts, so that the timer of an earlier attempt
-//! cannot end what a later one has.
+//! cannot end a ticket or grant that a later attempt has taken over.
+//!
+//! Some clients must also *claim* a grant: confirm its receipt by renewing their lease in time.
 
 use foldhash::HashMap;
 use leasehold_core::outcome::Grant;
@@ -23,12 +25,13 @@ pub(crate) enum Due {
     /// End a grant that its client never received or never claimed, so that the next waiter gets
     /// the lock. This has no effect if a repeat of the request has taken the grant over meanwhile.
     PassOn(PassOn),
-    /// End a grant that an operator drains. `outages` is the sum of all outages when the timer was
-    /// set, so that later outages can postpone the end.
+    /// End a grant that an operator drains, which means that it cannot be renewed. `outages` is for
+    /// how long in all the service had been unavailable when the timer was set, so that later
+    /// outages can postpone the end.
     EndDrained { token: Token, outages: Duration },
     /// Take the next step in ending a lease that has too many grants and tickets for one command.
     Continue(LeaseId),
-    /// End the grant pause that followed a restore or a possible loss of log entries.
+    /// End the time without new grants that followed a restore or a possible loss of log entries.
     EndGrantPause,
 }
 

@@ -1,9 +1,10 @@
-//! Keeps a [`HolderLimit`] for each domain that has a hold target.
+//! Keeps a [`HolderLimit`] for each domain that has a hold target. A *domain* is the locks whose
+//! names have the same part before the first slash.
 //!
-//! A *hold target* is the longest hold time that is still of use in a domain. While the domain's
-//! holders take longer, for example because their database is slow, the limit admits only as many
-//! new holders as finish in time. The rule itself is in the crate `leasehold_gate`. This file gives
-//! it the grants, their ends and the time.
+//! A *hold target* is a domain's setting for how long a holder may take before its work is too late
+//! to be of use. While the domain's holders take longer, for example because their database is
+//! slow, the limit admits only as many new holders as finish in time. The rule itself is in the
+//! crate `leasehold_gate`. This file gives it the grants, their ends and the time.
 //!
 //! Every node does that for the log entries that it applies, so a new leader knows the holders that
 //! it inherits. Only the leader asks the limits to admit requests. The winners of clients' leader
@@ -121,6 +122,7 @@ impl HolderLimits {
                     && limit.counts(grant.token.0)
             });
             if asking != Asking::Judged && !is_inside {
+                // One reference is the domain's own.
                 let unapplied = Arc::strong_count(&admitted.0) as u64 - 1;
                 limit.admit(unapplied, asking == Asking::Patiently).map_err(|_| limit.status())?;
             }

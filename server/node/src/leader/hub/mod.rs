@@ -2,8 +2,8 @@
 //!
 //! None of this is replicated. It belongs to one term, and the next leader rebuilds it from the
 //! lock table. A command that is decided from it, such as an expiry, carries that term, and has no
-//! effect if it is logged in another term (invariant 16). Otherwise a delayed expiry could end a
-//! lease that a later leader has renewed.
+//! effect if it is logged in another term (invariant 16 in `ARCHITECTURE.md`). Otherwise a delayed
+//! expiry could end a lease that a later leader has renewed.
 //!
 //! Code that needs both locks takes the lock table's before the hub's.
 
@@ -42,7 +42,8 @@ use tokio::sync::Notify;
 /// been unable to renew in that time, so it is added to the deadline of every lease.
 pub(crate) const SILENT: Duration = Duration::from_secs(1);
 
-/// The longest time for which a new leader keeps the ticket of a waiter that has not reconnected.
+/// The longest time for which a new leader keeps the ticket (place in a queue) of a waiter that has
+/// not reconnected.
 ///
 /// A ticket is normally kept for the TTL of its lease. That is capped, because an absent waiter can
 /// hold back those behind it. No request waits for longer than this, so by then every live client
@@ -63,8 +64,10 @@ pub(crate) struct Hub {
     pub(crate) holders: HolderLimits,
     /// Wakes the lease timer when a timer has been added, which may be due before its next wake-up.
     pub(crate) changed: Notify,
+    /// Whether the node is shutting down; see `Hub::leave`.
     leaving: AtomicBool,
-    /// The latest time in which this leader stood still, until the statistics take it.
+    /// The latest period in which this leader was frozen or could commit nothing. It stays here
+    /// until the statistics take it.
     pub(crate) standstill: Mutex<Option<std::ops::Range<Instant>>>,
     stages: Stages,
     events: LockEvents,
@@ -78,20 +81,23 @@ pub(crate) struct Memory {
     pub(crate) term: Option<u64>,
     pub(crate) clock: LeaseClock,
     pub(crate) waiting: HashMap<TicketId, Vec<Acquirer>>,
+    /// This process's batches that are not applied yet, by their sequence number.
     pub(crate) batches: HashMap<u64, InFlight>,
     /// When this leader last applied a batch.
     applied_at: Option<Instant>,
+    /// The timers other than the expiry of leases.
     pub(crate) due: DueList,
     pub(crate) losses: Losses,
     pub(crate) drains: Drains,
     pub(crate) ages: Ages,
-    /// When the grant pause ends.
+    /// When new grants are allowed again, after a restore or a possible loss of log entries.
     pub(crate) pause_ends: Option<Instant>,
 }
 
 /// A batch that was handed to Raft.
 #[derive(Debug)]
 pub(crate) struct InFlight {
+    /// When the batch went to Raft. The leases that it starts count their TTL from then.
     pub(crate) handed: Instant,
     pub(crate) replies: Vec<ReplyTo>,
 }

@@ -2,15 +2,17 @@
 //!
 //! - The **grant pause** is needed if the end of the log may have been lost. The lost entries may
 //!   have granted locks that clients still use, so new grants wait until those leases are over.
-//! - The **token jump** is needed after a [cold start](crate::cluster::witness), when the state may
-//!   be an old copy. The cluster may have gone on after that copy was made, and issued tokens that
-//!   the copy knows nothing of. It issued fewer than 1,000 a millisecond, so a jump of 1,000 for
-//!   each millisecond of the state's age passes them all. The jump goes at least to the [clock's
-//!   floor](crate::token_floor::clock_floor), and so does a new cluster, which may replace a
-//!   cluster whose data is lost.
-//! - The [**token floor**](crate::token_floor) is needed while the cluster's tokens are below it.
-//! - The [**command version**](crate::leader::command_version) must be raised if the cluster is
-//!   new, or its data is from an old release.
+//! - The **token jump** is needed after a [cold start](crate::cluster::witness): a majority of the
+//!   voters has restarted, so the state may be an old copy. The cluster may have gone on after that
+//!   copy was made, and issued tokens that the copy knows nothing of. It issued fewer than 1,000 a
+//!   millisecond, so a jump of 1,000 for each millisecond of the state's age passes them all. The
+//!   jump goes at least to the [clock's floor](crate::token_floor::clock_floor), a number that
+//!   rises with the date faster than any cluster issues tokens. A new cluster starts there too,
+//!   because it may replace a cluster whose data is lost.
+//! - The [**token floor**](crate::token_floor) is a setting that all new tokens must exceed. It is
+//!   committed if the cluster's tokens are below it.
+//! - The [**command version**](crate::leader::command_version) (the format of log entries) must be
+//!   raised if the cluster is new, or its data is from an old release.
 //!
 //! The first three must come before every other command, not only before acquires. A release could
 //! hand its lock to a waiter, which issues a token, and so can the raise of the command version.
@@ -127,6 +129,7 @@ async fn commit(replica: &Replica, batch: Batch, term_ends: impl Future<Output =
         written = replica.raft.client_write(Arc::new(batch)) => written.is_ok(),
         () = term_ends => false,
     };
+    // Remember where a new cluster's tokens start. Only a token above that shows a grant.
     if is_committed && was_new {
         replica.first_floor.store(replica.shared.table.read().last_token().0, Ordering::Relaxed);
     }

@@ -31,8 +31,9 @@ pub(super) struct Winner {
     pub(super) needs_jump: bool,
     /// Whether the cluster is new, and this node would begin it with the token jump on.
     pub(super) begins_with_jump: bool,
-    /// The newest grant pause that the vote guard has agreed to after a possible loss of log
-    /// entries. It may have been committed long ago, which `GrantPause::is_pending` tells.
+    /// The newest grant pause that this node has stored as a condition of leading, after a possible
+    /// loss of log entries. It may have been committed long ago, which `GrantPause::is_pending`
+    /// tells.
     pub(super) pause: GrantPause,
     pub(super) token_floor: TokenFloor,
     /// The lowest command version at which the winner may serve.
@@ -59,7 +60,8 @@ pub(super) enum Plan {
 
 impl Winner {
     pub(super) fn plan(&self, table: &LockTable) -> Plan {
-        // Only the age counts for the terms. The clock's floor says nothing about elections.
+        // The terms to skip follow only from the state's age, which bounds how many elections there
+        // can have been since. So `jump` leaves out `clock_floor`.
         let jump = table.token_floor_by_age(self.now_ms).saturating_sub(table.last_token().0);
         if let Some(term) = self.term_to_skip_to(jump) {
             return Plan::SkipTo { term };
@@ -79,16 +81,17 @@ impl Winner {
             commands.push(Command::RaiseTokenFloor { floor });
         }
         // This comes last, because the raise from version 6 grants locks to waiters. Before the
-        // pause or the floor, those grants could get tokens that were issued already. A waiter
-        // that has lost its connection finds its grant by a repeat, as after any failover.
+        // pause or the floor, those grants could get tokens that were issued already. A waiter that
+        // has lost its connection finds its grant by retrying its request, as after any failover.
         commands.extend(raise_to(self.command_version_min));
         if commands.is_empty() { Plan::Serve } else { Plan::Commit(commands) }
     }
 
     /// The value to which the token counter must jump, if it must.
     ///
-    /// A cold start needs the clock's floor too. An empty cluster may have run in the meantime, and
-    /// its tokens would otherwise be above those of the real data.
+    /// A cold start jumps by the state's age, and at least to `clock_floor`, a number that rises
+    /// with the date faster than any cluster issues tokens. An empty cluster may have run in the
+    /// meantime, and its tokens would otherwise be above those of the real data.
     pub(super) fn jump_to(&self, table: &LockTable) -> Option<u64> {
         let floor = match (self.needs_jump, self.begins_with_jump) {
             (true, _) => table.token_floor_by_age(self.now_ms).max(clock_floor(self.now_ms)),

@@ -21,7 +21,7 @@ pub enum TransferError {
         /// The node's id.
         id: u64,
     },
-    /// The target has not replied within the leader lease.
+    /// The target has disconnected, or has answered no heartbeat for the longest election timeout.
     #[error("node {id} is unreachable")]
     Silent {
         /// The node's id.

@@ -38,7 +38,8 @@ use std::time::Duration;
 /// Tells which enforced policies each member cannot run, so that the leadership goes to a member
 /// that can. A higher layer implements this, because the node crate knows nothing of policies.
 pub trait PolicyLacks: Send + Sync {
-    /// The enforced bindings that this node cannot run; `None` if no policy is in use.
+    /// The enforced bindings (policies applied to patterns of locks) that this node cannot run;
+    /// `None` if no policy is in use.
     fn own(&self) -> Option<Lacks>;
 
     /// Asks the members which enforced bindings they cannot run. Members that do not answer are
@@ -110,6 +111,7 @@ impl Succession {
         let voters = round.iter().filter(|(_, one)| one.voter).map(|(id, one)| {
             let lacks = match &mut told {
                 Some(told) => told.remove(id),
+                // No policy is in use, so nobody was asked and nobody lacks one.
                 None => Some(Lacks::new()),
             };
             let is_cut_off = one.report().is_none() && is_running(&round, *id);

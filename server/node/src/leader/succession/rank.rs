@@ -12,8 +12,9 @@ use std::sync::Arc;
 /// stall while it catches up.
 const LAG_MAX: u64 = 1_000;
 
-/// The enforced bindings that a node cannot run, each with the reason. The key `None` means that
-/// the reason concerns the whole catalog, and not one binding.
+/// The enforced bindings that a node cannot run, each with the reason. A *binding* applies a policy
+/// to a pattern of locks. The key `None` means that the reason concerns the whole catalog of
+/// policies, and not one binding.
 pub type Lacks = BTreeMap<Option<Arc<str>>, String>;
 
 /// Why the leader looks for a successor.
@@ -48,6 +49,7 @@ pub(super) enum Problem {
 /// How well a node would do as the leader.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Fitness {
+    /// Whether the node's disk has only the space left that is kept for releases and expiries.
     pub(super) is_full: bool,
     /// The enforced bindings that the node cannot run; `None` if it has not reported them.
     pub(super) lacks: Option<Lacks>,
@@ -59,8 +61,8 @@ pub(super) struct Fitness {
 #[derive(Debug, Clone, Default)]
 pub(super) struct Voter {
     pub(super) id: u64,
-    /// Whether the voter has answered a heartbeat within the leader lease, and has not disconnected
-    /// since.
+    /// Whether the voter has answered a heartbeat within the longest election timeout, and has not
+    /// disconnected since.
     pub(super) follows: bool,
     /// How many of the leader's log entries the voter lacks.
     pub(super) lag: u64,
@@ -72,8 +74,8 @@ pub(super) struct Voter {
     /// Whether the voter can reach a quorum but cannot connect to the leader, which suggests that
     /// the fault is on the leader's side.
     pub(super) cannot_call: bool,
-    /// Whether the voter lacks the entry that the leader waits for, although its disk is idle. That
-    /// means the entry did not arrive, rather than that it is still being synced.
+    /// Whether the voter lacks the entry whose commit the leader waits for, although its disk is
+    /// idle. That means the entry did not arrive, rather than that it is still being synced.
     pub(super) awaits_entry: bool,
     /// Whether the voter lacks entries that the leader has purged from its log, so that only a
     /// snapshot can bring it up to date.

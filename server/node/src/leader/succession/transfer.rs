@@ -15,8 +15,8 @@ use std::time::Duration;
 /// log is the longest, so it would win and bring its problem back.
 const ELECTIONS_SAT_OUT: u32 = 3;
 
-/// How long a leader that has left its term waits for the next one. The voters save four votes in a
-/// row, which takes seconds on slow disks.
+/// How long a leader that has left its term waits for the next one. An election saves a vote to
+/// disk four times in a row, which takes seconds on slow disks.
 const ELECTED_WITHIN: Duration = Duration::from_secs(10);
 
 impl Succession {
@@ -133,8 +133,8 @@ impl Succession {
         let _ = client.call(message, self.replica.timing.awake()).await;
     }
 
-    /// Polls the members' status once per heartbeat interval, until `holds` is false for a round or
-    /// `time` has passed.
+    /// Polls the members' status once per heartbeat interval, until `holds` is false for their
+    /// answers or `time` has passed.
     async fn wait_while(&self, time: Duration, holds: impl Fn(&Round) -> bool) {
         let until = runtime::now() + time;
         while runtime::now() < until && holds(&*self.survey.round().await) {

@@ -74,12 +74,15 @@ impl Succession {
     fn suspected_problems(&self, led_for: Duration) -> Vec<Problem> {
         let has_dialled = led_for >= REACHED_WITHIN;
         let mut suspected = Vec::new();
+        // A *complaint* is a member's report that it follows this node but cannot connect to it.
         if has_dialled && self.replica.identity.pools.has_complaint() {
             suspected.push(Problem::Uncallable);
         }
         if self.replica.network.lock().stalled_ms >= NetworkStatus::STALLED_MS {
             suspected.push(Problem::EntriesLost);
         }
+        // The two problems above can keep an elected leader from ever serving. The others matter
+        // only once it serves.
         if !self.replica.is_leading() {
             return suspected;
         }

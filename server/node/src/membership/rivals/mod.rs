@@ -3,7 +3,9 @@
 //! A start without peers, a restore or a recovery makes a cluster of one node. If that node has the
 //! settings of another cluster's member, clients reach both clusters, and both grant the same
 //! locks. A *rival* is a node of another cluster at an address in this node's `--peers` or
-//! `--join`. To *give way* to a rival is to stop serving and exit.
+//! `--join`. To *give way* to a rival is to stop serving and exit. A cluster is *in use* if it has
+//! several members, or has granted a lock since its bootstrap or restore. Its `Standing` ranks it
+//! by, in this order: having a quorum, being in use, serving, and its id.
 //!
 //! - **R1** A sole voter can give way at any time. Any other node can do so only at its start, if
 //!   no member of its own cluster serves yet. Every node keeps looking for rivals, and reports

@@ -25,7 +25,8 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
-/// The default budget is the volume's size, less the reserved disk space, divided by this.
+/// The default budget is the volume's size, less the *disk reserve*, divided by this. The disk
+/// reserve is space kept for releases and expiries, and is unrelated to the history's reserve.
 ///
 /// The log and the snapshots need room too, and the file is larger than its content, because redb
 /// copies on write.
@@ -62,8 +63,9 @@ pub(super) struct Budget {
     /// A cache of the sizes of closed partitions, by number, because measuring a partition reads
     /// all of its pages.
     measured: Mutex<BTreeMap<u64, Size>>,
-    /// The cached size of the history's reserve, with the `dropped_ms` at which it was measured. A
-    /// trim changes `dropped_ms`, and so invalidates it.
+    /// The cached size of the history's reserve, with the `dropped_ms` at which it was measured.
+    /// That is the end time of the newest deleted record, so deleting records invalidates the
+    /// cache.
     reserve_size: Mutex<Option<(u64, Size)>>,
     dropped_at: Mutex<Option<Instant>>,
 }
@@ -122,6 +124,7 @@ impl Budget {
             budget.max_bytes.fetch_max(found, Ordering::Relaxed);
         }
         if found > budget.max_bytes() {
+            // Learn whose records the history's reserve keeps, before any are deleted.
             *reserve.claims.lock() = read_claims()?;
             let rescue = reserve.within(u64::MAX, Some(budget.max_bytes()));
             budget.enforce(&txn, &mut layout, &rescue)?;

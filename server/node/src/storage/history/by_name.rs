@@ -1,6 +1,7 @@
-//! The history's index by name. It finds the ended grants whose resources are in a scope or have a
-//! prefix, or that ended in a certain way such as by expiry, without decoding any other record.
-//! Each *partition*, which holds the records of one period, has its own index.
+//! The history's index by name. It finds the ended grants whose resources are in a *scope* (the
+//! names that a caller may see) or have a prefix, or that ended in a certain way such as by expiry,
+//! without decoding any other record. Each *partition*, which holds the records of one period, has
+//! its own index.
 //!
 //! The records are written in batches, and the database copies every page that a batch changes. In
 //! an index that was sorted by name alone, each batch would change pages all over the tree. So the
@@ -115,6 +116,7 @@ fn name_ranges(narrow: &Narrow, resource: Option<&ResourceName>) -> Vec<Range<Ve
 pub(super) struct Unchecked(Vec<(Shelf, u64)>);
 
 impl Unchecked {
+    /// Lists the history's reserve, which keeps some old records, and all ordinary partitions.
     pub(super) fn all(layout: Layout) -> Self {
         let kept = (layout.first..=layout.current).map(|number| (Shelf::Kept, number));
         Self([(Shelf::Reserve, 0)].into_iter().chain(kept).collect())

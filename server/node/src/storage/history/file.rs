@@ -1,4 +1,5 @@
-//! The history file and its write transactions.
+//! The history file and its write transactions. The file holds the records of ended grants, the
+//! changes that clients watch, and the audit records.
 //!
 //! Two parties write to the file: the writer thread, and a transfer from a peer (`intake`). Each
 //! transaction holds the lock of the `Bookkeeping`, so each party sees the other's changes.
@@ -17,6 +18,7 @@ use std::sync::Arc;
 
 pub(super) struct HistoryFile {
     db: Database,
+    /// What readers see: the file as of its last commit.
     view: RwLock<Arc<View>>,
     /// The file's layout and the state of a transfer. This lock is held for the whole of each write
     /// transaction.
@@ -24,7 +26,10 @@ pub(super) struct HistoryFile {
     fatal: Fatal,
     pub(super) keep_changes: u64,
     pub(super) keep_audits: u64,
+    /// The limit on the file's size, if there is one.
     pub(super) budget: Option<Budget>,
+    /// Keeps some records of quiet domains and locks that the limits on count and size would
+    /// delete.
     pub(super) reserve: HistoryReserve,
 }
 
@@ -79,6 +84,7 @@ impl HistoryFile {
         layout: &mut Layout,
         retention: Retention,
     ) -> Result<(), redb::Error> {
+        // `rescue` copies records to the reserve before they are deleted.
         let rescue =
             self.reserve.within(retention.keep, self.budget.as_ref().map(Budget::max_bytes));
         trim::trim(txn, layout, retention, &rescue)?;

@@ -13,7 +13,7 @@
 //! - Changes and audit records are committed facts keyed by revision, so they go straight into
 //!   their tables. The log may deliver them too; no revision is stored twice.
 //! - At installation, one transaction publishes the staged partitions and advances the applied
-//!   index. Only then does the snapshot's slot become valid.
+//!   index. Only then does the stored snapshot become valid.
 //!
 //! If the peer has deleted grants that this node lacks, the two histories do not join up. An old
 //! record of this node could then pass for the newest of its lock. So the transfer starts over from
@@ -66,10 +66,11 @@ pub(crate) struct Intake {
     epoch: u64,
     /// The log index of the snapshot that this history belongs to.
     upto: u64,
+    /// How far this node's history reaches, with the parcels received so far.
     at: Reach,
-    /// The time up to which the peer may have deleted records without causing a new gap. If a
-    /// parcel reports deletions beyond it, records may be missing after those that this node
-    /// already has.
+    /// The peer's deletions of grants that ended up to this time cause no new gap: this node has
+    /// those grants, or knows that they are missing. A parcel that reports later deletions may mean
+    /// a gap.
     sound_until_ms: u64,
     batch: Batch,
     batch_bytes: usize,
@@ -104,6 +105,7 @@ impl History {
                 let target = PartitionMut::open(txn, Shelf::Kept, partition)?;
                 from_ms = from_ms.max(last_ended(&target)?.map_or(0, |(ms, _)| ms));
             }
+            // After a gap, ask for all of the peer's records.
             if books.start_overs > 0 {
                 from_ms = 0;
             }
@@ -145,8 +147,9 @@ impl History {
     /// installed. If the history has not arrived completely, records a gap instead. Blocks the
     /// calling thread.
     pub(crate) fn adopt(&self, upto: u64, table: &LockTable) -> Result<(), StorageFault> {
-        // Take the snapshot's claims and record limit first. They may keep more than those of the
-        // old state, by which the trim below would delete too much.
+        // First take over the snapshot's record limit, and its *claims*: the domains and policies
+        // for which old records are kept beyond that limit. With those of the old state, the trim
+        // below could delete too much.
         self.follow_claims(table);
         self.keep_at_most(table.limits().history_max, upto);
         self.flush(u64::MAX)?;

@@ -1,6 +1,6 @@
-//! The history: the records of ended grants, the *changes* that watchers read, and the audit
-//! records. A thread of its own writes them to the file `history.redb`, so that applying a log
-//! entry does not wait for that disk write.
+//! The history: the records of ended grants, the *changes* of the lock table that clients can
+//! watch, and the audit records. A thread of its own writes them to the file `history.redb`, so
+//! that applying a log entry does not wait for that disk write.
 //!
 //! The ended grants are stored in *partitions*, groups of tables that are filled one after the
 //! other, so that old records can be deleted a partition at a time. The *reserve* is an extra
@@ -24,7 +24,8 @@
 //! every entry until a snapshot covers it, and a snapshot becomes valid only after
 //! [`History::flush`].
 //!
-//! On a full disk, a write is durable only once it has left `storage::backlog`.
+//! On a full disk, writes wait in memory (`storage::backlog`), and are not durable until there is
+//! space.
 //!
 //! Each write also stores the log index up to which the file is complete. That index has meaning
 //! only in the same cluster's log, so a restore starts a new file.

@@ -5,8 +5,9 @@
 //! partition have the same 64-bit hash, it sees only one of them.
 //!
 //! The records are stored in *partitions*, each with its own indexes. If a partition has only a few
-//! records in the caller's scope, the search finds these through the index by name and reads
-//! nothing else. Otherwise a small team's search would spend its time on the names of a busy team.
+//! records in the caller's *scope* (the resource names that it may see), the search finds these
+//! through the index by name and reads nothing else. Otherwise a small team's search would spend
+//! its time on the names of a busy team.
 
 use super::merge::IndexValue;
 use super::read::{record_in, unreadable};
@@ -97,6 +98,8 @@ impl Scan<'_> {
     /// otherwise through all resource names and client ids.
     fn read(&mut self, partition: &Partition) -> Result<(), AnyError> {
         let narrow = Narrow { scope: self.search.scope.clone(), ..Narrow::default() };
+        // `find` gives up when this countdown ends, and the indexes are walked instead. If the
+        // scope has all names, it gives up at once.
         let mut rows = 0..if narrow.scope.is_whole() { 0 } else { FEW_RECORDS };
         let is_few = || Ok(rows.next().is_some() && (self.has_time)());
         let Some(mut keys) = by_name::find(partition, &narrow, None, is_few)? else {
@@ -141,6 +144,7 @@ impl Scan<'_> {
             if hash != below.0 {
                 foreign_grants = 0;
             }
+            // Whether the older records of this name can be skipped.
             let is_settled = match record {
                 None => false,
                 Some(record) if self.is_in_scope(&record) => self.offer(field, &record),

@@ -6,7 +6,8 @@
 //! pages. Records can therefore be trimmed during a transfer, and the next parcel reports that.
 //!
 //! Changes and audit records beyond the snapshot are excluded by revision. A grant that ended after
-//! the snapshot, but in the same millisecond, may be sent; the receiver filters it by the table.
+//! the snapshot, but in the same millisecond, may be sent. The receiver drops it, because the
+//! snapshot's lock table shows it as live.
 
 use super::History;
 use super::merge::{Merged, Order};
@@ -45,14 +46,14 @@ pub(crate) struct Outgoing {
 }
 
 impl History {
-    /// Starts a transfer of the history after `from`, up to the snapshot whose head row is `upto`.
+    /// Starts a transfer of the history after `from`, up to a snapshot. `upto` has that snapshot's
+    /// time, last token and revision.
     pub(crate) fn outgoing(&self, from: Reach, upto: Head) -> Outgoing {
         let (history, at) = (self.clone(), At::Records(from.ended));
         Outgoing { history, from, upto, at, parcel_bytes: PARCEL_BYTES }
     }
 
-    /// Starts a transfer of the whole retained history, up to the snapshot whose head row is
-    /// `upto`.
+    /// Starts a transfer of the whole retained history, up to the snapshot that `upto` describes.
     pub(crate) fn everything(&self, upto: Head) -> Outgoing {
         self.outgoing(Reach::default(), upto)
     }
@@ -82,6 +83,7 @@ impl Outgoing {
         let mut parcel = Parcel { before_ms: view.before_ms, ..Parcel::default() };
         let room = &mut Room { left: self.parcel_bytes, begun: false };
         if let At::Records(after) = self.at {
+            // Tell the receiver if records that it still needs may have been deleted here.
             if view.dropped_ms >= after.0 {
                 parcel.dropped_ms = view.dropped_ms;
             }

@@ -6,8 +6,8 @@
 //! *partitions*, each with its own indexes, so the scan merges the rows of all of them.
 //!
 //! If few records meet the conditions, decoding each would be slow. So after a number of misses,
-//! the scan continues through a `Sieve`, which uses the index by name to skip records that cannot
-//! match.
+//! the scan continues through a `Sieve`, which skips records that cannot match. It tells them from
+//! the *index by name*, which lists each grant's resource and how it ended.
 
 mod narrow;
 mod sieve;

@@ -38,6 +38,7 @@ pub(super) struct Pending {
     settled: Condvar,
     /// Wakes callers of `room`.
     room: Notify,
+    /// The log index up to which the file is complete.
     durable: AtomicU64,
     /// A copy of `retention.before_ms` that can be read without the lock, because every read of the
     /// history needs it.
@@ -45,6 +46,7 @@ pub(super) struct Pending {
     /// The newest changes, for watchers. They have a lock of their own, so that watchers do not
     /// delay applying by holding `state`.
     tail: Mutex<Tail>,
+    /// Publishes the revision (sequence number) of the newest change to the watchers.
     newest: watch::Sender<u64>,
     pub(super) idle: IdleWatchers,
     len: AtomicUsize,
@@ -52,7 +54,8 @@ pub(super) struct Pending {
     batch: usize,
     settle: Duration,
     /// While this is set, records are not written just because they have waited for `settle`. A
-    /// full batch or a flush still triggers a write.
+    /// full batch or a flush still triggers a write. It is set while the disk is full, when writes
+    /// only pile up in memory.
     put_off: AtomicBool,
 }
 
@@ -62,6 +65,7 @@ struct Unwritten {
     /// The records that the writer is writing now. They stay readable here until they are in the
     /// file.
     writing: Option<Arc<Generation>>,
+    /// Since when something has waited to be written. The delay `settle` counts from here.
     since: Option<Instant>,
     applied: u64,
     changes: Vec<Arc<[Change]>>,

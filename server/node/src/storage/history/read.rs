@@ -3,6 +3,9 @@
 //! Each look-up tries the unwritten records in memory before the file, so that it cannot miss a
 //! record that is written meanwhile. The file consists of *partitions*, each with the records of
 //! one period and its own indexes.
+//!
+//! A record that ended before `before_ms` has passed the age limit. It may still be stored, but is
+//! not returned.
 
 use super::merge::{Merged, Order};
 use super::tables::{Partition, resource_key};
@@ -52,7 +55,7 @@ impl History {
         Ok(newer.max(older.flatten()).max(stored))
     }
 
-    /// The highest token among a resource's ended exclusive grants.
+    /// Like `last_token_of` for exclusive grants, but only if no higher token can be missing.
     ///
     /// Returns `None` if there is no such record, or if it ended in the period from which records
     /// have been deleted or lost, because a later grant may then be missing.
@@ -93,7 +96,8 @@ impl History {
         lens.sum::<Result<u64, _>>().map_err(|cause| unreadable(cause.into()))
     }
 
-    /// How many records are in the history's reserve.
+    /// How many records are in the history's reserve, the partition that keeps some old records
+    /// beyond the limits on count and size.
     pub(crate) fn reserved(&self) -> u64 {
         self.view().reserved
     }
@@ -143,6 +147,7 @@ fn last_ended_in(
         else {
             continue;
         };
+        // An exclusive grant begins after all with lower tokens have ended, so those ended earlier.
         let follows_all_earlier = record.grant.mode == Mode::Exclusive;
         if last.as_ref().is_none_or(|last| last.ended_at_ms < record.ended_at_ms) {
             last = Some(record);

@@ -2,13 +2,14 @@
 //! count and size would delete. So a busy domain does not push all records of a quiet one out of
 //! the history.
 //!
+//! The history stores its records in *partitions*, and a *trim* deletes the oldest ones. The
+//! reserve is divided into *shares*. Each domain with settings of its own has a share. So has each
+//! *reader*, which is a binding (a policy applied to a pattern of locks) whose policy reads the
+//! previous grant of a lock.
+//!
 //! The reserve's records are older than all others, and are read and sent to peers like them. Each
 //! trim chooses them anew, from the reserve and from the records that it deletes. A share keeps its
 //! newest records, so a lock never has an older record without all its later ones.
-//!
-//! The history stores its records in *partitions*, and a *trim* deletes the oldest ones. The
-//! reserve is divided into *shares*. Each domain with settings of its own has a share. So has each
-//! *reader*, which is a binding whose policy reads the previous grant of a lock.
 
 use super::insert::insert_records;
 use super::shares::{Candidate, Claims, Shares};
@@ -30,9 +31,9 @@ const PARTS: u64 = 4;
 /// reserve, so it must stay bounded. This cap applies at about the same record limit as the cap on
 /// a partition's size.
 const RECORDS_MAX: u64 = 250_000;
-/// What a record is charged beyond its own bytes, for its key and its rows in the indexes. Do not
-/// raise this number: a reserve that an earlier release has filled would then exceed its limit, and
-/// lose records at the upgrade.
+/// A record's *cost* is the bytes that it counts against the reserve's limit. This is added to its
+/// own bytes, for its key and its rows in the indexes. Do not raise this number: a reserve that an
+/// earlier release has filled would then exceed its limit, and lose records at the upgrade.
 const INDEX_BYTES: u64 = 64;
 /// The factor from a record's bytes to its estimated space in the file. Pages that are filled in
 /// random order may be half empty.
@@ -44,6 +45,7 @@ const MOVED_AT_ONCE: usize = 4_096;
 pub(super) type Finder = Arc<dyn Fn(&Catalog) -> Vec<PreviousReader> + Send + Sync>;
 
 pub(super) struct HistoryReserve {
+    /// The domains and the catalog of bindings, which decide who has a share.
     pub(super) claims: Mutex<Claims>,
     pub(super) finder: Mutex<Finder>,
     /// For each binding, when this process last deleted the newest record of a lock that the

@@ -2,8 +2,9 @@
 //! *reserve* keeps some records of ended grants that the history's limits on count and size would
 //! delete, so that a busy domain does not push out all records of a quiet one.
 //!
-//! Each domain with settings of its own has a share for its newest records. Each binding whose
-//! policy reads previous grants has a share for the newest record of each lock that it covers.
+//! Each domain with settings of its own has a share for its newest records. A *binding* applies a
+//! policy to a pattern of locks. Each binding whose policy reads a lock's previous grant (a
+//! *reader*) has a share for the newest record of each lock that it covers.
 
 use crate::previous_reader::PreviousReader;
 use leasehold_core::{Catalog, LockTable, ResourceName};
@@ -34,7 +35,8 @@ impl Claims {
     }
 }
 
-/// A record that may be kept in the reserve, with the bytes that it would be charged there.
+/// A record that may be kept in the reserve, with its `cost`: the bytes that it would count against
+/// the reserve's size.
 #[derive(Clone, Copy)]
 pub(super) struct Candidate {
     pub(super) token: u64,

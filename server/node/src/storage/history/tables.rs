@@ -4,8 +4,11 @@
 //! on small trees. Trimming normally deletes the oldest partition as a whole, and deletes single
 //! rows only from an oversized partition.
 //!
-//! A peer's records are staged in partitions named `incoming.*`. Installing its snapshot renames
-//! them, which makes them visible.
+//! The *reserve* is one more partition, which keeps some old records beyond the limits on count and
+//! size.
+//!
+//! A peer's records are *staged*, hidden from readers, in partitions named `incoming.*`. Installing
+//! its snapshot renames them, which makes them visible.
 
 use super::by_name::{self, NameKey, NameValue};
 use crate::codec::{self, DecodeError};

@@ -51,6 +51,8 @@ pub(super) fn trim(
     for len in lens {
         let ended = span_ms(&PartitionMut::open(txn, Shelf::Kept, layout.first)?)?;
         let expired = ended.is_none_or(|(_, last)| last < retention.before_ms);
+        // Keep this partition if the others alone have fewer than `keep` records, unless all of its
+        // records are too old.
         if total - len < retention.keep && !expired {
             break;
         }
@@ -91,7 +93,8 @@ fn span_ms(target: &PartitionMut<'_>) -> Result<Option<(u64, u64)>, redb::Error>
     Ok(first.zip(last))
 }
 
-/// Drops whole blocks that are older than the newest `keep` changes.
+/// Deletes old changes of the lock table, which are stored in blocks for the clients that watch
+/// them. Only whole blocks go, and the newest `keep` changes stay.
 pub(super) fn trim_changes(txn: &WriteTransaction, keep: u64) -> Result<(), redb::Error> {
     let mut table = txn.open_table(tables::CHANGES)?;
     let Some(newest) = table.last()?.map(|(key, _)| key.value()) else { return Ok(()) };

@@ -3,6 +3,10 @@
 //! It takes the queued records of ended grants, changes and audit records as one batch, inserts
 //! them, and deletes what exceeds the history's limits, all in one transaction. That transaction
 //! may also build the index by name for one partition that an older release has written.
+//!
+//! The records of ended grants are stored in *partitions*, each with those of one period. A
+//! *change* is an event of the lock table that clients can watch, and its *revision* is its
+//! sequence number.
 
 use super::by_name::Unchecked;
 use super::file::HistoryFile;
@@ -49,6 +53,7 @@ fn write(file: &HistoryFile, job: &Job, unchecked: &mut Unchecked) -> Result<boo
         )?;
         append_changes(txn, job.changes.iter().flat_map(|batch| batch.iter()))?;
         insert_audits(txn, &job.audits)?;
+        // Delete records received from a peer, if this node no longer needs them.
         discard_obsolete_transfer(txn, books)?;
         trim::trim_changes(txn, file.keep_changes)?;
         file.trim(txn, &mut books.layout, job.retention)?;

@@ -34,12 +34,15 @@ pub(super) struct WriteBatch {
     pub(super) waiting: Vec<Waiting>,
     /// The id and the encoded size of each entry in the batch.
     pub(super) written: Vec<(LogId, usize)>,
+    /// Whether the batch drops old entries, whose space can be freed after the commit.
     pub(super) purged: bool,
     /// The newest log id that Raft has reported as committed on a quorum, among the operations of
     /// this batch.
     pub(super) committed: Option<LogId>,
     ops: usize,
     bytes: usize,
+    /// When the first operation that wakes the writer was queued, for the metrics. The others wait
+    /// by design, and would distort them.
     oldest: Option<Instant>,
 }
 

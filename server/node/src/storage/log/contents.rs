@@ -22,6 +22,7 @@ const PIECE_BYTES: u64 = 1 << 20;
 
 #[derive(Debug, Default)]
 pub(crate) struct Contents {
+    /// A random id that is created with the file, by which peers notice a node that has lost it.
     pub(crate) incarnation: u128,
     /// The id of the node that owns the log. `None` until a node has started on it.
     pub(crate) node: Option<u64>,
@@ -41,7 +42,7 @@ pub(crate) struct Contents {
 #[derive(Debug)]
 struct Place {
     id: LogId,
-    /// The command version that a release must know to read the entry.
+    /// The command version (format of entries) that a release must know to read the entry.
     needs: u16,
     frame: u64,
     bytes: Range<u64>,

@@ -1,7 +1,9 @@
 //! Reads an existing log without changing it (`Found`), and builds a new log (`Image`).
 //!
 //! The log is the Raft log, which is stored in a write-ahead log (WAL) as a sequence of *frames*,
-//! each with a checksum. A frame holds *records*, such as an entry or a vote.
+//! each with a checksum. A frame holds *records*, such as an entry or a vote. The *note* in the
+//! file's header holds the records that still matter from frames whose space was freed, so it is
+//! applied first. The *incarnation* is a random id that is created with the log.
 
 use super::contents::Contents;
 use super::record::Record;
@@ -94,7 +96,7 @@ impl Image {
     pub(crate) fn add(&mut self, record: Record<'_>) -> io::Result<()> {
         if self.frame.body().len() >= IMAGE_STEP {
             self.wal.append(&mut std::mem::replace(&mut self.frame, Frame::new()))?;
-            // Syncing memory does nothing, but the WAL takes the next frame only after a sync (W1).
+            // Syncing memory does nothing, but the WAL takes the next frame only after a sync.
             self.wal.sync()?;
         }
         record.write(self.frame.buffer());

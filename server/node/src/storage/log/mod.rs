@@ -17,8 +17,9 @@
 //! - **L3** The stored `committed` names an entry that is in the file or has been purged. openraft
 //!   could not start otherwise.
 //! - **L4** An entry is in memory or in the file at any moment between its append and its purge.
-//! - **L5** A commit is acknowledged only after it has been written to the watermark file, by which
-//!   a restart notices that the log has lost its end.
+//! - **L5** A commit is acknowledged only after it has been noted in the *watermark*, a separate
+//!   file that records how far the log goes. By that file, a restart notices that the log has lost
+//!   its end.
 //! - **L6** No entry that Raft has committed is truncated.
 
 mod batch;
@@ -78,9 +79,8 @@ pub(crate) struct VoteSaved {
     took: Duration,
     /// An estimate of how long this disk needs to save a vote, so that elections can wait for it.
     ///
-    /// This equals `took` only if the previous vote or the preceding sync was similarly slow, or if
-    /// this is the first vote. Otherwise it is lower, so that a single stall does not count as a
-    /// slow disk.
+    /// For the first vote it is `took`. Later it is capped at what the previous vote or the
+    /// preceding sync suggests, so that a single stall does not count as a slow disk.
     pub(crate) usually_takes: Duration,
 }
 

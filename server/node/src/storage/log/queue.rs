@@ -90,6 +90,7 @@ impl Queue {
         let urgent = op.is_urgent();
         let since = crate::runtime::now();
         match (&op, state.ops.back_mut()) {
+            // A newer `Committed` replaces one at the end of the queue.
             (Op::Committed(_), Some(last)) if !last.op.is_urgent() => last.op = op,
             _ => state.ops.push_back(Queued { op, since }),
         }

@@ -81,6 +81,8 @@ impl RaftLogReader<TypeConfig> for LogReader {
 }
 
 impl LogReader {
+    /// Reads the entries `start..end`. With a `count_max` of `usize::MAX`, it returns all that the
+    /// log has. With any other, it may return only the first of them.
     async fn read(&self, start: u64, end: u64, count_max: usize) -> io::Result<Vec<Entry>> {
         let mut tries = 0;
         while tries < TRIES {
@@ -133,6 +135,8 @@ fn read_range(view: &View, mut from: u64, to: u64, count_max: usize) -> io::Resu
         && let piece = contents.piece(from, to)
         && !piece.is_empty()
     {
+        // A *piece* is as many entries as one read of the file may fetch. A limited read takes only
+        // one.
         from = if count_max == usize::MAX { from + piece.len() as u64 } else { to };
         pieces.push(piece);
     }

@@ -34,8 +34,9 @@ pub(crate) enum Record<'a> {
     /// A random id that is created with the file. If a node loses this file, and with it its vote,
     /// it gets a new incarnation, so peers can tell that it is no longer the same member.
     Incarnation(u128),
-    /// Appears only in a checkpoint. A replay skips all records that end at or before this
-    /// position, because the checkpoint includes their effect.
+    /// Appears only in a *checkpoint*, the summary that replaces old frames when their space is
+    /// freed. A replay skips all records that end at or before this position, because the
+    /// checkpoint includes their effect.
     ReplayFrom(u64),
 }
 

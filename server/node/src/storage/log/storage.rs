@@ -29,7 +29,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
-        /// Saving a vote takes one sync of the log, and one for each of the watermark's two copies.
+        /// Saving a vote takes one sync of the log, and one for each of the two copies in the
+        /// watermark file, which stores the vote too.
         const SYNCS_OF_A_VOTE: u32 = 3;
         let expected = SYNCS_OF_A_VOTE * *self.core.view.last_sync.lock();
         let began = runtime::now();
@@ -41,6 +42,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             Err(self.core.queue.fault().unwrap_or_else(closed).to_io())
         })?;
         let took = runtime::since(began);
+        // Elections wait for slow disks by this estimate. Cap it by the previous vote or the last
+        // sync, so that a single stall does not count as a slow disk.
         let usually_takes =
             self.vote_saved().map_or(took, |before| before.took.max(expected).min(took));
         *self.core.view.vote_saved.lock() =

@@ -15,7 +15,8 @@ const SHARED_TEXT_BYTES: usize = 40;
 
 pub(super) struct Tail {
     /// How often a leader has truncated the log, or has sent a snapshot that is newer than the
-    /// log's last entry.
+    /// log's last entry. Either may remove entries that this node has acknowledged, which
+    /// `cluster::witness` must notice.
     pub(super) rewrites: u64,
     /// The newest entries, without gaps and ending with `last`.
     slots: VecDeque<Slot>,
@@ -32,7 +33,7 @@ pub(super) struct Tail {
 struct Slot {
     entry: Entry,
     /// The entry's size in memory, set once the entry is synced. While this is `None`, the file may
-    /// lack the entry, so it must not be evicted (L4).
+    /// lack the entry, so it must not be evicted (invariant L4 in the parent module).
     durable: Option<usize>,
 }
 

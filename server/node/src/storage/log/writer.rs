@@ -95,10 +95,10 @@ impl Writer {
 
     /// How long the writer waits for an operation before it commits anyway. `None` means for ever.
     ///
-    /// A rewrite of the file's header needs further syncs. A busy log gets them for free from its
-    /// next commits, but an idle log must run empty commits for them. The log counts as idle after
-    /// a pause as long as its last sync, because the entries of a busy cluster arrive with shorter
-    /// pauses.
+    /// Growing the file or freeing purged entries rewrites the file's header, which needs further
+    /// syncs. A busy log gets them for free from its next commits, but an idle log must run empty
+    /// commits for them. The log counts as idle after a pause as long as its last sync, because the
+    /// entries of a busy cluster arrive with shorter pauses.
     fn idle_timeout(&self) -> Option<Duration> {
         if !self.backlog.is_empty() {
             return Some(Duration::ZERO);
@@ -126,6 +126,7 @@ impl Writer {
             if let (Op::Append { entries, .. }, Some(watermark)) =
                 (&queued.op, &self.setup.watermark)
             {
+                // Raise the watermark's bounds on the tokens and TTLs that the log may have issued.
                 watermark.count(entries);
             }
             self.add(queued.op, batch, frame.buffer());

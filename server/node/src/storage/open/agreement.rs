@@ -27,7 +27,8 @@ pub(crate) const OWNER: TableDefinition<'_, (), u128> = TableDefinition::new("ow
 /// A lower bound on the size of an acquire in the log. Every token needs an acquire, so a log file
 /// of `n` bytes cannot have issued more than `n / TOKEN_BYTES_MIN` tokens.
 const TOKEN_BYTES_MIN: u64 = 16;
-/// The length of the grant pause after a possible loss, if the watermark knows no recent TTL.
+/// After a possible loss, new grants may have to wait until the lost leases have run out. This is
+/// how long they wait if the watermark knows no recent TTL.
 ///
 /// This is a compromise. A minute outlasts the usual TTLs, while the longest TTL that the default
 /// limits allow would stop all grants for a day.
@@ -50,7 +51,8 @@ pub(crate) struct HistoryFile {
 
 impl StateFile {
     /// Reads and verifies `state.redb` without changing it. Refuses a snapshot whose command
-    /// version is higher than `knows`.
+    /// version (the format of log entries) is higher than `knows`, the highest that this release
+    /// supports.
     pub(crate) fn read(dir: &Path, node: Option<u64>, knows: u16) -> Result<Self, OpenError> {
         let path = dir.join(state::FILE);
         let (owner, loaded) = probe::probe(&path, |db| {

@@ -57,8 +57,8 @@ pub enum OpenError {
         /// The needed and the known version.
         outdated: Outdated,
     },
-    /// The data is still below the lowest command version at which this release serves, and
-    /// `--command-version-max` forbids raising it that far.
+    /// The data is still below the lowest command version (format of log entries) at which this
+    /// release serves, and `--command-version-max` forbids raising it that far.
     #[error(
         "--command-version-max (LEASEHOLD_COMMAND_VERSION_MAX) is {max}, but this release needs \
          command version {} or higher. No data was changed. Remove that setting from every node, \
@@ -91,8 +91,8 @@ pub enum OpenError {
         /// The file.
         path: PathBuf,
     },
-    /// A node has run in this directory, but its data files were moved or deleted. Only the
-    /// watermark is left.
+    /// A node has run in this directory, but its data files were moved or deleted. Only `watermark`
+    /// is left, the small file that records how far the log was acknowledged.
     #[error(
         "{0}: the files of this node were moved or deleted, and only the file `watermark` is left \
          in this data directory. Move them back with `mv -n PLACE/* {0}/`, or copy `watermark` to \

@@ -3,7 +3,8 @@
 //! A page is normally filled by scanning an index in the page's order, and decoding every record to
 //! check it. That is cheapest while most records match. After many misses, the scan hands over to
 //! the *sieve*. The sieve yields the remaining keys of the scanned index in the same order, but
-//! leaves out those that the index by name rules out, so their records are never decoded.
+//! leaves out those that the index by name rules out, so their records are never decoded. The
+//! *index by name* lists each grant's resource, end time, kind of end, and a hash of its client.
 //!
 //! The history consists of *partitions*, each with its own indexes. The index by name has another
 //! order than the page, so the sieve must find and sort all candidates of a partition at once. This
