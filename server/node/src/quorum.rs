@@ -1,7 +1,8 @@
 //! Counts majorities of the voters.
 //!
-//! During a change of members, Raft uses a joint configuration with two sets of voters, the old and
-//! the new. An election or a commit then needs a majority of each set.
+//! During a change of members, Raft allows a *joint configuration* with two sets of voters, the old
+//! and the new. An election or a commit then needs a majority of each set. `membership` changes one
+//! voter at a time and writes only one set, but openraft's type can hold two.
 //!
 //! Source: the package `quorum` of etcd's Raft.
 
@@ -13,7 +14,7 @@ pub(crate) const fn majority_of(voters: usize) -> usize {
     voters / 2 + 1
 }
 
-/// The voters of one membership: one set, or two during a change of members.
+/// The voters of one membership: one set, or two in a joint configuration.
 #[derive(Debug, Clone)]
 pub(crate) struct Quorum(Vec<BTreeSet<u64>>);
 
