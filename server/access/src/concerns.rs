@@ -34,6 +34,8 @@ impl Access {
         if self.allows_anonymous() {
             all.push(warning("node_open", format!("{}.", AccessSettings::ANONYMOUS)));
         }
+        // The two differ if the cluster has recorded that it requires authentication, and this node
+        // was started without `--auth required`.
         if self.settings.auth != self.mode() {
             all.push(warning("auth_overridden", format!("{}.", AccessSettings::OVERRIDDEN)));
         }
@@ -52,9 +54,10 @@ impl Access {
 
     /// Reports the credential that expires next, if its expiry is near.
     ///
-    /// Of the credentials with the same principal and claims, only the one that expires last
-    /// counts, because the others have a successor. The message names only the credential's id,
-    /// because callers of every scope can read it.
+    /// Of the credentials with the same principal (authenticated name) and the same conditions on
+    /// JWT claims, only the one that expires last counts, because it succeeds the others. The
+    /// message names only the credential's id, because even callers that are restricted to some
+    /// resources can read it.
     fn next_expiry(&self) -> Option<Concern<'static>> {
         let all = self.credentials();
         let mut last = BTreeMap::new();
@@ -80,6 +83,8 @@ impl Access {
     }
 }
 
+/// A concern that measures nothing. It gets the value 1 and the threshold 0, because every concern
+/// has both fields.
 fn warning(code: &'static str, message: String) -> Concern<'static> {
     Concern::new(Severity::Warning, code, message, 1, 0)
 }

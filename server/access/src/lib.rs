@@ -3,10 +3,11 @@
 //! [`Access`] takes plain values, such as a secret or a cookie, and returns a [`Caller`]. It knows
 //! nothing of routes or requests.
 //!
-//! A *credential* gives a role and a scope to whoever shows a certain secret, JWT or client
-//! certificate. The caller's authenticated name is its *principal*. A *claim rule* is a credential
-//! for all JWTs that have certain claims, so each of its callers has a principal of its own.
-//! Credentials are stored in the *catalog*, the cluster's replicated map from keys to bytes.
+//! A *credential* gives a *role* (the allowed operations) and a *scope* (the allowed resources) to
+//! whoever shows a certain secret, JWT or client certificate. The caller's authenticated name is
+//! its *principal*. A *claim rule* is a credential for all JWTs that have certain claims, so each
+//! of its callers has a principal of its own. Credentials are stored in the *catalog*, the
+//! cluster's replicated map from keys to bytes.
 //!
 //! | module | contents |
 //! | --- | --- |
@@ -96,6 +97,8 @@ pub struct Access {
     /// The addresses of recent requests that were denied, or that only `--auth transitional`
     /// allowed.
     visitors: visitors::Visitors,
+    /// Who has opened leases at this node, and with which scope. It decides which operators may see
+    /// a lease that has no locks.
     openers: parking_lot::Mutex<principals::Openers>,
     /// The earliest time for the next sign-out. Sign-outs are rate-limited, because each one writes
     /// to the catalog.
@@ -127,6 +130,7 @@ impl Access {
             &["lacks"],
         )?;
         if settings.auth != AuthMode::Off || settings.tls.is_some() {
+            // Create each counter now, so that it is exported as 0 before its first denial.
             REASONS.iter().for_each(|reason| drop(denied.with_label_values(&[reason])));
         }
         let open_keys =

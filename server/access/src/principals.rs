@@ -11,8 +11,8 @@ use leasehold_core::{Principal, Scope};
 use std::collections::{BTreeSet, HashSet};
 
 /// The principals that have opened leases at this node, each with its scope at the time. They are
-/// needed because not every principal is named by a stored credential: a caller who matches a claim
-/// rule gets its principal from its JWT.
+/// needed because not every principal is named by a stored credential: a *claim rule* is one
+/// credential for many JWTs, and each of its callers gets its principal from its own JWT.
 #[derive(Default)]
 pub(crate) struct Openers {
     all: HashSet<(Principal, Scope)>,
@@ -52,10 +52,12 @@ impl Access {
         &within - &beyond
     }
 
-    /// Whether the caller may read everything that its principal can have done. That is false if
-    /// the principal is reserved, or if another credential has the same principal and a scope
-    /// beyond the caller's read scope. The caller is then not shown audit records merely because
-    /// they bear its name.
+    /// Whether the caller may be shown an audit record merely because it bears the caller's
+    /// principal.
+    ///
+    /// It may not if somebody else can act under that name on resources that the caller may not
+    /// read. That is so for a built-in name such as `admin` (see `is_reserved`), and if another
+    /// credential has the same principal and a scope beyond the caller's read scope.
     pub fn has_own_name(&self, caller: &Identity) -> bool {
         let credentials = self.credentials();
         let is_shared = credentials.by_id.values().any(|(_, other)| {

@@ -66,6 +66,8 @@ impl Access {
     /// state was current, and asks the node again only when that time is too old.
     pub(crate) fn is_current(&self, within: Duration) -> bool {
         let now = self.started.elapsed().as_millis() as i64;
+        // `1 << 50` ms is longer than any uptime. The cap keeps a huge `within` from overflowing,
+        // and from accepting the initial `current_at`, which stands for "never".
         let is_current =
             || now - self.current_at.load(Relaxed) <= within.as_millis().min(1 << 50) as i64;
         if !is_current()
@@ -76,9 +78,9 @@ impl Access {
         is_current()
     }
 
-    /// Waits until the caller's credential stops being valid, and returns the reason. That includes
-    /// a replacement of the credential after which `permit` fails. For a caller without a
-    /// credential, it waits for ever.
+    /// Waits until the caller's credential stops being valid, and returns the reason. `permit`
+    /// checks the rights that the request needs, so the wait also ends if an admin replaces the
+    /// credential with one that lacks them. For a caller without a credential, it waits for ever.
     pub async fn ended(
         self: Arc<Self>,
         caller: Caller,
@@ -86,6 +88,8 @@ impl Access {
     ) -> Denied {
         let Some(id) = caller.credential() else { return std::future::pending().await };
         let check = || {
+            // `caller` has the expiry and the anchor of the request's JWT or certificate. `now` has
+            // the credential as it is stored at present. Both must be valid.
             let now = self.by_id(id, &caller.principal)?;
             self.check_proof(&caller)?;
             self.check_valid(&now, false)?;

@@ -2,7 +2,8 @@
 //! document and an exit code.
 //!
 //! A *problem* is the JSON body with which the service reports an error. A *store* is the
-//! PostgreSQL or Redis server that holds a fence.
+//! PostgreSQL or Redis server that holds a *fence*, the check that refuses writes with a stale
+//! fencing token.
 
 use crate::duration::human;
 use crate::escape::escape;
@@ -23,7 +24,8 @@ pub enum Failure {
     Usage(String),
     /// Standard output could not be written.
     Output(io::Error),
-    /// `fence-proxy` cannot start, because another proxy holds its upstream or its data directory.
+    /// `fence-proxy` cannot start, because another proxy uses its data directory, or stands in
+    /// front of the same storage.
     Held(String),
     /// `fence-proxy` stopped while writes were in flight.
     Unclean(String),
@@ -39,8 +41,9 @@ pub enum Failure {
 }
 
 impl Failure {
-    /// The stable code that starts the message: the service's own, if it sent one. A request that a
-    /// policy allows only later arrives as `shed`, but is reported as `not_yet`.
+    /// The stable code that starts the message: the service's own, if it sent one. If a policy
+    /// allows a request only later, the service sends `shed`, its code for overload. That case is
+    /// reported as `not_yet`.
     pub(crate) fn code(&self) -> &str {
         match self {
             Self::Service(error) => match error.code() {
@@ -157,8 +160,9 @@ fn with_fields(mut sentence: String, problem: &Problem<'_>) -> String {
     more.extend(problem.ended_at.map(|at| format!("{how} at {at}")));
     let allowed = problem.allowed.as_deref().filter(|allowed| !sentence.contains(allowed));
     more.extend(allowed.map(|allowed| format!("allowed: {}", escape(allowed))));
-    // When a policy is unavailable, say when to try again only if it is quarantined. No other
-    // failure of a policy has a known end.
+    // When a policy is unavailable, say when to try again only if it is quarantined, which means
+    // that the node has stopped running it for a time after repeated failures. No other failure of
+    // a policy has a known end.
     let ends =
         problem.code != Code::PolicyUnavailable || problem.reason.as_deref() == Some("quarantined");
     let retry_after_ms = problem.retry_after_ms.filter(|_| ends);

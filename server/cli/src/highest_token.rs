@@ -1,7 +1,7 @@
 //! Reads the highest fencing token that the databases named by `--fence-url` have seen.
 //!
-//! A restored or new cluster must issue tokens above it, or the fences in those databases would
-//! refuse its holders as stale.
+//! A restored or new cluster must issue tokens above it, because those databases refuse a write
+//! whose token is below one that they have seen.
 
 use crate::failure::Failure;
 use leasehold_fences::{postgres, redis};

@@ -26,7 +26,8 @@ pub(crate) fn step(step: &CycleStep<'_>) -> String {
     escape(&format!("{who} waits for {}", step.resource))
 }
 
-/// The text of a `NOTE` column: the remark, and then `name=value` for each pair of metadata.
+/// The text of a `NOTE` column: the remark, and then `name=value` for each pair in `attached`,
+/// which has sets of metadata such as those of a grant and of its lease.
 pub(crate) fn note(remark: Option<&str>, attached: &[&Option<Metadata<'_>>]) -> String {
     let word = |text: &str| {
         if text.contains([' ', '=', '"']) { format!("{text:?}") } else { text.to_owned() }

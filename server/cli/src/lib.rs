@@ -53,8 +53,9 @@ use service::{CallOptions, Service};
 use std::process::{ExitCode, Termination};
 use verbs::Verb;
 
-/// The subcommands in the order of `--help`. `data` are `backup`, `restore`, `recover` and
-/// `generate`, which `leasehold_local` defines and which are listed among ours.
+/// The subcommands in the order of `--help`. The parameter `data` has the four commands that the
+/// crate `leasehold_local` defines: `backup`, `restore`, `recover` and `generate`. They are passed
+/// in because `--help` lists them between this crate's commands.
 pub fn commands(data: [Command; 4]) -> impl Iterator<Item = Command> {
     let parent = Verb::augment_subcommands(Command::new("leasehold"));
     let verbs: Vec<Command> = parent.get_subcommands().cloned().collect();
@@ -142,6 +143,8 @@ fn call_with(
             service.client = service.client.failing_fast(service::FAIL_FAST);
         }
         let client = &service.client;
+        // The message to print if the command takes long. There is none if the command prints its
+        // own, or if the service has answered a request by then.
         let line = async {
             (!options.announces_wait && !client.was_served()).then(|| waiting::for_service(client))
         };

@@ -45,6 +45,9 @@ pub(crate) async fn show<T: DeserializeOwned>(
 ) -> Result<(), Failure> {
     let Paging { limit, all, .. } = *given;
     let terminal = std::io::stdout().is_terminal();
+    // `whole` means that a script reads the list and has given neither `--limit` nor `--all`. Like
+    // `--all` it prints every row, but in larger pages, and as one JSON document instead of one for
+    // each page.
     let whole = limit.is_none() && !all && !terminal;
     let limit = limit.unwrap_or(if whole { PAGE_MAX } else { PAGE_DEFAULT }).to_string();
     let cursor = given.cursor.clone();

@@ -2,6 +2,7 @@
 //!
 //! To stop its job before the lock expires, `exec` needs Linux's subreapers, parent-death signal
 //! and `/proc`. Without them a job could outlive its lock, so other systems get no weaker version.
+//! `--cfg leasehold_portable` builds the refusal on Linux too, so that it can be tested there.
 
 #[cfg(all(target_os = "linux", not(leasehold_portable)))]
 pub(crate) use crate::exec::main as exec;

@@ -95,7 +95,8 @@ pub fn flags() -> impl Iterator<Item = Arg> {
 /// How one command uses the service.
 #[derive(Debug, Default)]
 pub(crate) struct CallOptions {
-    /// The label under which the client calls. The default is [`own_label`].
+    /// The client id, which the service shows as the name of a holder or a waiter. The default is
+    /// [`own_label`].
     pub(crate) client_id: Option<String>,
     /// The server to use instead of the default, if neither a flag nor the variable names one.
     pub(crate) fallback_server: Option<String>,

@@ -63,10 +63,11 @@ pub(super) fn config(limits: &Limits) -> Config {
         .generate_address_map(false)
         .native_unwind_info(false)
         .memory_may_move(false);
-    // Large policies have few slots, so each keeps wasmtime's default of 4 GiB of address space,
-    // with which no bounds checks need to be compiled. Standard policies reserve only their memory
-    // limit. Their initial data is so small that copying it is as fast as mapping it, and a copy
-    // needs no file descriptor.
+    // The tier follows from the size of a policy: `Large` is for one that carries an interpreter,
+    // and `Standard` for the others. The pool for large policies has few slots, so each keeps
+    // wasmtime's default of 4 GiB of address space, with which no bounds checks need to be
+    // compiled. Standard policies reserve only their memory limit. Their initial data is so small
+    // that copying it is as fast as mapping it, and a copy needs no file descriptor.
     if limits.tier == Tier::Standard {
         config
             .memory_reservation(limits.memory_bytes as u64)
@@ -93,8 +94,9 @@ fn pool(limits: &Limits) -> PoolingAllocationConfig {
         .table_elements(limits.table_elements)
         .linear_memory_keep_resident(limits.resident_bytes)
         .table_keep_resident(64 << 10)
-        // With this scan, wasmtime would clear only the pages that it finds dirty. The scan skips a
-        // page that is swapped out, so the next call in the slot could read that page's data.
+        // A slot's memory is cleared after each call. With a scan of the kernel's page map,
+        // wasmtime would clear only the pages that it finds dirty. The scan skips a page that is
+        // swapped out, so the next call in the slot could read that page's data.
         .pagemap_scan(Enabled::No);
     pool
 }

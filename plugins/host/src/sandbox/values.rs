@@ -3,6 +3,9 @@
 //!
 //! A policy's output is untrusted. So on the way back, each text is cut to a limit and loses its
 //! control characters, and each list and delay is limited too.
+//!
+//! A *binding* applies a policy, with settings, to some locks. The policy's function `prepare`
+//! digests those settings ahead of the requests, and says which optional inputs it needs.
 
 use super::errors::{Failure, MESSAGE_BYTES, Problem, clean};
 use leasehold_wire::api::policy::{
@@ -15,12 +18,12 @@ use std::sync::OnceLock;
 pub(super) use additions::leasehold::policy0_2_0::facts as facts_wit;
 pub(super) use world::leasehold::policy::types as wit;
 
-/// The generated bindings for version 0.1.0 of the interface.
+/// The generated Rust types for version 0.1.0 of the interface.
 pub(super) mod world {
     wasmtime::component::bindgen!({ path: "../wit/policy.wit", world: "policy" });
 }
 
-/// The generated bindings for the exports that version 0.2.0 adds.
+/// The generated Rust types for the exports that version 0.2.0 adds.
 pub(super) mod additions {
     wasmtime::component::bindgen!({
         path: ["../wit/policy.wit", "../wit/0.2.0"],
@@ -47,7 +50,7 @@ const NOT_YET_CODE: &str = "leasehold:not_yet";
 const SETTINGS: usize = 32;
 const SETTINGS_BYTES: usize = 4 << 10;
 /// The limit on a policy's description as JSON. The descriptions of all its versions must fit into
-/// one catalog entry.
+/// one value of the catalog, the cluster's replicated map from keys to bytes.
 const ABOUT_BYTES: usize = 8 << 10;
 
 /// A binding's settings, checked against the size limits and converted for calls of the policy.

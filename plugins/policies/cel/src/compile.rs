@@ -1,5 +1,8 @@
 //! Compiles the CEL expressions in a binding's settings into a *program*, the block of bytes that
 //! each evaluation runs (see `program.rs`). If an expression has a mistake, the result says where.
+//!
+//! A *binding* applies this policy to some locks. Its settings hold rules that a request must meet,
+//! and expressions for the earliest time of a grant (`not_before`) and the longest TTL (`max_ttl`).
 
 use cel_language::{Compiler, Evaluator, Kind, Mistake, Value};
 use leasehold_policy::{Key, Problem, Settings};
@@ -73,7 +76,8 @@ pub(crate) fn compile(settings: &Settings) -> Result<Compiled, Vec<Problem>> {
 }
 
 /// Finds an expression that ends in an error for every first exclusive acquire of a lock, such as
-/// `100 / permits > 5`. That error denies the acquire, so the lock would never get its first grant.
+/// `100 / permits > 5`, because `permits` is 0 unless the lock is a semaphore. That error denies
+/// the acquire, so the lock would never get its first grant.
 ///
 /// The program runs with only the variables whose values are known for such an acquire. An error
 /// counts only if no value of the other variables could avoid it.

@@ -1,4 +1,5 @@
-//! The format of a *program*: all compiled CEL expressions of one binding, in one block of bytes.
+//! The format of a *program*: all compiled CEL expressions of one binding, in one block of bytes. A
+//! *binding* applies this policy to some locks, and has the expressions as its settings.
 //!
 //! The policy's `prepare` function builds the program, and the node passes it to each evaluation,
 //! which reads it in place. A program is a series of [`Entry`] values. Each is one byte for its
@@ -29,6 +30,7 @@ impl Part {
         }
     }
 
+    /// Rules are numbered from 1 to at most 16, which leaves 0 and 255 for the other two parts.
     fn to_byte(self) -> u8 {
         match self {
             Self::Rule(number) => number,

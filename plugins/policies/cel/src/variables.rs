@@ -10,10 +10,15 @@ use leasehold_policy::{EndedHow, Facts, Holder, Load, Mode, Operation, Request};
 /// interface adds, and the node gathers some of them only if a rule needs them.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Fact {
+    /// The names of the locks that the caller holds.
     Holding,
+    /// When and how the lock's previous grant ended.
     Previous,
+    /// The age of the grant that is being renewed.
     Held,
+    /// How long the caller has already waited for the lock.
     Waited,
+    /// How many holders the lock may have, if it is requested as a semaphore.
     Permits,
 }
 
@@ -24,12 +29,12 @@ pub(crate) struct Variable {
     pub(crate) read: Read,
     /// The variable's value when a caller that holds no locks makes the first exclusive acquire of
     /// a lock, or `None` if it depends on the request. With these values, a rule that would always
-    /// fail on a new lock is found when it is bound.
+    /// fail on a new lock is refused when an operator sets it.
     pub(crate) none: Option<Value<'static>>,
 }
 
 impl Variable {
-    /// Sets [`Self::none`].
+    /// Sets [`Self::none`], the value for a lock's first acquire. It is no fallback at run time.
     const fn or(self, none: Value<'static>) -> Self {
         Self { none: Some(none), ..self }
     }

@@ -1,8 +1,12 @@
 //! The built-in policy `client-quota`, which limits how many locks a client may hold and wait for.
 //!
-//! The node supplies the counts in `load.client_held` and `load.client_queued`. With the binding's
-//! option `count_by`, they count the locks of a principal, a domain or the whole pattern instead. A
-//! client that has too many waiting requests is not denied, but gets the lock only if it is free.
+//! The node supplies the counts in `load.client_held` and `load.client_queued`. They normally cover
+//! one client's locks in the whole service. The *binding*, which applies this policy to some
+//! resources, can change that with its option `count_by`, for example to count the locks of all
+//! clients on those resources.
+//!
+//! A client that has reached `max_held` is denied. One that has only reached `max_queued` loses its
+//! wait, so it gets the lock only if that is free.
 
 use leasehold_policy::{Changes, Key, Load, Outcome, Policy, Request, Settings};
 

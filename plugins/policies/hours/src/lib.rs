@@ -1,10 +1,10 @@
 //! The built-in policy `hours`, which grants locks only in the allowed hours and outside
 //! maintenance windows.
 //!
-//! A request that arrives while locks are available is allowed, but its wait is shortened so that
-//! it ends at closing time. Listed principals always pass. So does a request with the metadata that
-//! `exempt_metadata` names, such as an incident ticket. That emergency override, known as *break
-//! glass*, leaves a note for operators.
+//! A request that arrives within those hours is allowed, but its wait is shortened so that it ends
+//! at closing time. The principals (authenticated identities) in `exempt_principals` always pass.
+//! So does a request with the metadata that `exempt_metadata` names, such as an incident ticket.
+//! That emergency override, known as *break glass*, leaves a note for operators.
 //!
 //! All times are in milliseconds.
 
@@ -118,6 +118,7 @@ fn by_time(request: &Request, settings: &Settings) -> Outcome {
     let (open, closed) = (parse(&allowed), parse(&maintenance));
 
     let now = request.received_ms.min(i64::MAX as u64 / 2) as i64;
+    // Look at least 1 ms ahead, so that a request without a wait is checked too.
     let horizon = now + request.wait_ms.clamp(1, LOOK_AHEAD as u64) as i64;
     // Find the first instant before `horizon` at which locks are not granted. The windows are in
     // local time, which jumps when the clocks change, so search each period of constant UTC offset

@@ -47,14 +47,17 @@ fn overload(request: &Request, load: &Load, settings: &Settings) -> Option<Strin
     if request.wait_ms > 0 && depth >= max {
         return Some(format!("the queue depth is {depth}; the limit is {max}"));
     }
+    // `node_inflight` is the number of Raft proposals that the node has queued, and `node_limit` is
+    // the most that it may queue. The setting's help text calls that the gate's limit.
     let used = (u64::from(load.node_inflight) * 100).checked_div(load.node_limit.into());
     let (used, max) = (used.unwrap_or(0), settings.int(&MAX_INFLIGHT));
     if used >= max {
         return Some(format!("the proposal queue is {used}% full; the limit is {max}%"));
     }
     let p99 = load.p99_us.div_ceil(1_000);
-    // Shed only a part of the acquires: at twice the latency limit, half of them pass. The P99
-    // covers the last ten seconds, so shedding all acquires would stop the service for that long.
+    // Shed only a part of the acquires: a request passes if its `lot` is below the limit as a
+    // percentage of the P99. So at twice the latency limit, half of them pass. The P99 covers the
+    // last ten seconds, so shedding all acquires would stop the service for that long.
     let is_shed =
         |max: &u64| lot(request) >= (max.saturating_mul(100) / p99.max(1)).max(KEPT_PERCENT_MIN);
     if let Some(max) = settings.optional_int(&MAX_P99).filter(is_shed) {

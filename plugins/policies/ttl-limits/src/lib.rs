@@ -81,13 +81,15 @@ fn judge(request: &Request, facts: &Facts, settings: &Settings) -> Outcome {
             return Outcome::deny("wait_too_long", reason);
         }
     }
-    // Clients split a long wait into several requests, and the limit applies to their total. The
-    // last request is shortened even with `deny_above`. Otherwise the pauses between the requests
-    // could get a wait denied that was within the limit.
+    // Clients split a long wait into several requests, and the limit applies to their total. A
+    // request that exceeds only this total is shortened even with `deny_above`. The time waited
+    // includes the gaps between the requests, so a client that asked for exactly the limit could
+    // otherwise be denied.
     let wait_left = max_wait.map(|max| max.saturating_sub(facts.waited_ms));
     let wait_ms = wait_left.filter(|&left| wait > left);
-    // Set the cap even if the TTL is below it. After a plain `allow`, the requested TTL would
-    // become the cap, and no renewal could ask for more.
+    // Return `max_ttl` even if the requested TTL is below it, because the node keeps it as the
+    // limit for renewals. After a plain `allow`, that limit would be the requested TTL, and no
+    // renewal could ask for more.
     Outcome::adjust(Changes { ttl_ms: Some(max_ttl), wait_ms, priority: None })
 }
 

@@ -19,8 +19,8 @@ use leasehold_wire::api::CredentialKind;
 pub(crate) struct Session {
     /// The id of the credential with which the person has signed in.
     credential: String,
-    /// The caller's sign-out number when the session began. A sign-out raises that number in the
-    /// replicated state, and so ends the session.
+    /// The replicated state has a number for each caller, which every sign-out raises. This is its
+    /// value when the session began, so the session ends once the replicated number is higher.
     sign_outs: u64,
     /// When the session was last used. The idle timeout counts from then.
     used_ms: u64,

@@ -18,8 +18,8 @@ use std::sync::Arc;
 const REVOKED_MAX: usize = 1_024;
 
 /// The credentials whose revocation this process has seen, by the secret or name that proved them.
-/// Each has the version of the catalog in which it was first missing, so that the oldest can be
-/// evicted.
+/// Each has the version of the catalog (the replicated map that stores the credentials) in which it
+/// was first missing, so that the oldest can be evicted.
 #[derive(Debug, Default)]
 pub(crate) struct Revoked(HashMap<Proof, (u64, Arc<Identity>)>);
 
@@ -64,8 +64,9 @@ impl Access {
 }
 
 impl Identity {
-    /// Describes a denial of this identity for other readers. Unlike the response to the caller,
-    /// the text does not reveal the caller's scope.
+    /// Describes a denial of this identity for the readers of the journal. Unlike the response to
+    /// the caller, the text does not reveal the caller's scope, which is the set of resources that
+    /// it may use.
     pub fn explain(&self, denial: &Problem<'_>) -> String {
         let principal = &self.principal;
         match denial.reason.as_deref() {

@@ -91,6 +91,7 @@ impl Access {
     ) -> Result<Changed<CredentialRevoked>, ApiError> {
         self.own_credential(caller)?;
         let id = checked_id("id", id)?;
+        // The read brings this node's catalog up to date, so that `known` is not stale.
         self.node.read_catalog().await?;
         let known = self.credentials();
         let operator = operator()?;

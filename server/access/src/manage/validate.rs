@@ -3,7 +3,7 @@
 //! The request says how its callers authenticate: with a secret, a client certificate's name, a
 //! JWT's subject, or conditions on a JWT's claims. The last kind is a *claim rule*, which admits
 //! many callers. Checks against the existing credentials are not made here, because they need the
-//! catalog's lock.
+//! lock on the catalog, the replicated map in which the credentials are stored.
 
 use crate::caller::{Caller, quoted};
 use crate::credentials::Stored;
@@ -79,8 +79,9 @@ fn proof(wanted: &CreateCredential) -> Result<(CredentialKind, Option<String>), 
 
 /// Selects the issuer of a JWT credential: the one that the request names, or else the only one.
 ///
-/// Failing that, a credential for a subject belongs to `--jwt-issuer`. If no issuer is configured
-/// yet, it is stored without one, and works once the nodes get that flag.
+/// If the request names none of several issuers, a credential for a subject gets the issuer of
+/// `--jwt-issuer`, and a claim rule is refused. If no issuer is configured at all, a credential for
+/// a subject is stored without one, and works once the nodes get that flag.
 fn issuer<'a>(
     wanted: &CreateCredential,
     kind: CredentialKind,

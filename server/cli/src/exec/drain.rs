@@ -21,7 +21,8 @@ pub(crate) struct Drain {
     pub(crate) is_requested: bool,
     /// The processes that have been sent a stop signal since that request, and do not ignore it.
     asked: BTreeSet<Identity>,
-    /// The process groups to which `exec` or its watchdog has sent SIGTERM on its own initiative.
+    /// The process groups to which `exec` or its watchdog (the helper process that stops the job
+    /// before the lock expires) has sent SIGTERM, without the user asking for it.
     pub(crate) terminated: BTreeSet<i32>,
     /// The processes to which `exec` has sent SIGTERM individually, and not through their group.
     pub(crate) terminated_alone: BTreeSet<Identity>,
@@ -32,7 +33,8 @@ pub(crate) fn asks_to_stop(signal: Signal) -> bool {
     matches!(signal, Signal::TERM | Signal::INT | Signal::QUIT)
 }
 
-/// The process groups that no living process in another group of the job has started.
+/// The job's process groups, without those in which a process has its parent in another of them.
+/// For `timeout 5 cmd` in a script, that leaves out the group of `timeout` while the script lives.
 pub(crate) fn top_groups(members: &[Process]) -> BTreeSet<i32> {
     let group_of: BTreeMap<i32, i32> = members.iter().map(|it| (it.id.pid, it.group)).collect();
     let mut groups: BTreeSet<i32> = group_of.values().copied().collect();

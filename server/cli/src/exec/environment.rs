@@ -16,6 +16,8 @@ pub(crate) fn set(job: &mut Command, named: &[String], held: &[Lock]) -> io::Res
     job.env("FENCING_TOKEN", first.grant.token.to_string());
     job.env("FENCING_MODE", holder::mode(first.grant.mode));
     job.env(nesting::VARIABLE, nesting::for_job(held.iter().map(|lock| &lock.grant))?);
+    // Only the holder of a semaphore has a slot: a number that no other holder has at the same
+    // time.
     if let Some(slot) = first.grant.slot {
         job.env("LEASEHOLD_SLOT", slot.to_string());
     }

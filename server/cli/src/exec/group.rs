@@ -1,9 +1,9 @@
 //! A handle for a process group, mainly for the group in which `exec` starts its job.
 //!
 //! The kernel does not reuse a group's id until the group's first process has been reaped. The
-//! job's first process is a child of the watchdog process, and passes to `exec` if the watchdog
-//! dies. Neither of them reaps it, so a signal to the job's group cannot hit an unrelated group
-//! that has got the same id.
+//! job's first process is a child of the *watchdog*, a helper process of `exec`, and passes to
+//! `exec` if the watchdog dies. Neither of them reaps it, so a signal to the job's group cannot hit
+//! an unrelated group that has got the same id.
 
 use super::process::{self, Process};
 use rustix::process::{Pid, Signal, getpid, kill_process_group};

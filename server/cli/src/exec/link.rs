@@ -1,5 +1,6 @@
-//! The Unix socket between `exec` and its watchdog process, and between the watchdog and the
-//! process that starts the job.
+//! The Unix socket between `exec` and its *watchdog*, the child process that stops the job (the
+//! user's command) if `exec` cannot. The same kind of socket connects the watchdog and the process
+//! that starts the job.
 //!
 //! Each packet is one JSON message, and can carry file descriptors. The kernel closes the socket as
 //! soon as one side dies, which is how the other side learns of that death.
@@ -76,7 +77,8 @@ impl Link {
         let mut parts = [IoSliceMut::new(&mut bytes)];
         let received = match recvmsg(&self.0, &mut parts, &mut extra, flags) {
             // The peer closed with unread data. The kernel reports that once, ahead of the peer's
-            // last messages, which may include `Farewell`.
+            // last messages, so read again. One of them may be `Farewell`, by which `exec` says
+            // that it has finished and not died.
             Err(rustix::io::Errno::CONNRESET) => {
                 recvmsg(&self.0, &mut parts, &mut extra, flags)?.bytes
             }

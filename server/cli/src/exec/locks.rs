@@ -154,9 +154,9 @@ impl Locks {
             .await;
     }
 
-    /// Asks the service to check each token, so that it records this client as a stale holder of
-    /// the grants that have ended. It does not release the locks, because that could free one while
-    /// writes of the killed job are still in flight.
+    /// Asks the service to check each fencing token. For a grant that has ended, the service then
+    /// records that its holder was still using it. It does not release the locks, because that
+    /// could free one while writes of the killed job are still in flight.
     pub(crate) async fn report_loss(self, client: &Client) {
         self.end_each(client, |client, Lock { grant, .. }| async move {
             let check = client.fence_check(&grant.resource, grant.token);

@@ -94,6 +94,8 @@ fn command_of(given: &ArgMatches) -> Vec<OsString> {
 /// replaced the binary's file.
 fn myself(part: &str) -> Command {
     let mut command = Command::new("/proc/self/exe");
+    // If this process was started as `ld.so OPTIONS PROGRAM`, `/proc/self/exe` is the dynamic
+    // loader, and `words` has the arguments that it needs. Otherwise `words` is empty.
     command.arg0("leasehold").args(leasehold_util::loader::words()).arg(part);
     if notice::is_json() {
         command.arg("--output=json");

@@ -33,8 +33,10 @@ pub(crate) enum WaitOutcome {
     Interrupted,
 }
 
-/// Acquires the locks and adds each to `locks`. They share the time of `--wait`. `outer` has the
-/// resource and token of each lock of the `exec` commands that this one runs inside.
+/// Acquires the locks and adds each to `locks`. `--wait` limits the wait for all of them together.
+///
+/// This `exec` may run inside the command of another `exec`. `outer` then has the resource and
+/// token of each lock that the enclosing ones hold.
 pub(crate) async fn get_all(
     options: &ExecOptions,
     outer: &[(String, u64)],
@@ -88,7 +90,8 @@ async fn refuse_if_run_meanwhile(
 }
 
 impl LockRequest<'_> {
-    /// Waits for the lock until its time is over, an earlier lock is lost, or a signal ends the wait.
+    /// Waits for the lock until `self.wait` is over, an earlier lock is lost, or a signal ends the
+    /// wait.
     async fn get(
         &self,
         client: &Client,

@@ -6,8 +6,9 @@
 //! requests to show whom it would refuse. Then it makes the changes one by one. Deletions come
 //! last, so that a resource that moves to another binding is never without a policy in between.
 //!
-//! Each change is conditional on the binding's revision that was compared with the file, so it
-//! fails instead of overwriting somebody else's concurrent change.
+//! A binding's *revision* number rises with each change. `apply` sends the revision that it
+//! compared with the file, so its change fails instead of overwriting somebody else's concurrent
+//! change.
 
 use super::args::Apply;
 use super::file::{self, Declared, Entry, File};
@@ -56,6 +57,7 @@ struct Difference {
 /// Prints the bindings that the caller may change, each with the digest of its policy's code.
 pub(super) async fn export(service: &Service) -> Result<(), Failure> {
     let all = service.client.bindings().all().await?;
+    // The service sets `read_only` on each binding that this caller may not change.
     let (own, others): (Vec<_>, Vec<_>) = all.into_iter().partition(|one| !one.read_only);
     if !others.is_empty() {
         let names: Vec<_> = others.iter().map(|one| &*one.name).collect();
@@ -80,6 +82,7 @@ pub(super) async fn export(service: &Service) -> Result<(), Failure> {
 
 pub(super) async fn apply(given: &Apply, service: &Service) -> Result<(), Failure> {
     let Apply { file: path, reason, .. } = given;
+    // `declared` has the bindings in the file, and `all` has those in the cluster.
     let declared = file::read(path, UNCHANGED)?;
     let all = service.client.bindings().all().await?;
     let mut steps = check_all(&declared, &all, service).await?;
@@ -160,6 +163,8 @@ async fn check_all(
     for declared in file {
         let old = old.iter().find(|one| one.name == declared.name);
         let step = checked(declared, old, service).await.map_err(|failure| match &failure {
+            // Only 400, 404 and 422 blame the file. Any other error of the service, such as an
+            // outage, is passed on without a line.
             Failure::Service(error)
                 if error.problem().is_none_or(|it| !matches!(it.status, 400 | 404 | 422)) =>
             {

@@ -44,6 +44,7 @@ pub(super) async fn bind(
         new.settings.clear();
     }
     input::unset(&given.unset, &version.about, &mut new.settings)?;
+    // Drop empty patterns, so that `--except ''` gives an empty list, which clears the exceptions.
     let mut except = given.except.clone();
     if let Some(patterns) = &mut except {
         patterns.retain(|pattern| !pattern.is_empty());

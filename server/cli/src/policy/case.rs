@@ -1,8 +1,9 @@
 //! `policy case`: prints a request that a binding has recently denied, as a test case for `policy
 //! test --cases`.
 //!
-//! The case has all that the policy saw. So the author can reproduce a wrong denial without a
-//! server, and keep it as a regression test.
+//! A *binding* applies a policy, with settings, to some resources. The case has the input that the
+//! policy got: the request, the load of the lock and the node, and *facts* such as the time waited.
+//! So the author can reproduce a wrong denial without a server, and keep it as a regression test.
 
 use super::args::Case;
 use super::versions::not_found;

@@ -39,6 +39,7 @@ pub(super) struct File<K: Ord> {
 #[serde(deny_unknown_fields)]
 pub(super) struct Entry {
     pattern: String,
+    /// Patterns of resources to leave out, although they match `pattern`.
     #[serde(default, skip_serializing_if = "is_default")]
     except: Vec<String>,
     /// `NAME` or `NAME@VERSION`. It defaults to `cel` in an entry with CEL expressions.
@@ -47,18 +48,25 @@ pub(super) struct Entry {
     /// The digest that the policy's file must have.
     #[serde(default, skip_serializing_if = "is_default")]
     sha256: Option<String>,
+    /// Whether the policy's verdicts are enforced or only recorded, or the binding is off.
     #[serde(default)]
     mode: Option<BindingMode>,
+    /// The stage in which the policy runs. Within a stage, the lowest `order` runs first.
     #[serde(default, skip_serializing_if = "is_default")]
     role: BindingRole,
     #[serde(default, skip_serializing_if = "is_default")]
     order: u32,
+    /// What happens to an acquire if the policy fails to give a verdict.
     #[serde(default, skip_serializing_if = "is_default")]
     on_failure: OnFailure,
+    /// Whether the policy judges renewals too.
     #[serde(default, skip_serializing_if = "is_default")]
     on_renew: bool,
+    /// Whether the policy judges a waiter again when its turn comes. `None` means true, so only
+    /// `false` is written.
     #[serde(default, skip_serializing_if = "is_default")]
     on_turn: Option<bool>,
+    /// Whose locks are counted for a quota, such as those of the client or of its principal.
     #[serde(default, skip_serializing_if = "is_default")]
     count_by: CountBy,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -73,7 +81,7 @@ pub(super) struct Entry {
 
 impl Entry {
     /// An entry that identifies the policy's code by its digest and not by its version number,
-    /// which means other code in another cluster.
+    /// because another cluster may have other code under the same number.
     pub(super) fn portable(rule: SetBinding, sha256: String) -> Self {
         Self { policy: rule.policy.clone(), sha256: Some(sha256), ..rule.into() }
     }

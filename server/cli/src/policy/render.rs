@@ -65,14 +65,17 @@ pub(super) fn versions(policy: &Policy) -> String {
 
 /// The output of `policy list`. `bindings` must be in the order in which they run.
 pub(super) fn overview(policies: &[Policy], bindings: &[Binding]) -> String {
+    // `ready` marks a built-in policy that the cluster has not stored yet, because nobody has bound
+    // it.
     let table = Table::of(policies)
         .column("POLICY", |one| &one.name)
         .column("VERSIONS", |one| if one.ready { "built-in".to_owned() } else { versions(one) })
         .optional("SUMMARY", |one| one.versions.last().map(|newest| &newest.about.summary))
         .table();
     let bound = revisions(bindings.iter().map(|one| (&one.name, &one.current)));
-    // Bindings run in the order of their authors' ranks. A leader of release 0.7.0 does not send
-    // the ranks, and the list may then be in another order.
+    // Bindings run in the order of their *ranks*: those that an admin has set come before those of
+    // operators. A leader of release 0.7.0 does not send the ranks, and the list may then be in
+    // another order.
     let has_ranks = bindings.iter().all(|one| one.current.rank.is_some());
     let heading = if has_ranks { "Bindings run in this order:\n" } else { "" };
     let tables = match (policies, bindings) {

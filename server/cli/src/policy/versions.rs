@@ -2,7 +2,8 @@
 //! inspect the policies in a cluster.
 //!
 //! Each upload of a policy's Wasm file is a numbered *version*. A *binding* applies one version,
-//! with settings, to the resources that match a pattern. The API calls built-in policies `ready`.
+//! with settings, to the resources that match a pattern. The API calls a built-in policy `ready`
+//! until its first binding stores it in the cluster.
 
 use super::args::{self, Named};
 use super::mistakes::point_at_mistakes;
@@ -21,9 +22,9 @@ use std::io::Write as _;
 
 pub(super) async fn push(given: &args::Push, service: &Service) -> Result<(), Failure> {
     let name = given.name.as_str();
-    // The result of this read is not needed. The upload is answered only after the policy has
-    // compiled, and without an earlier response the command would meanwhile tell the user that it
-    // is waiting for the service.
+    // This read only gets a first response from the service. Until it has one, a slow command tells
+    // the user that it is waiting for the service. That would mislead here, where the upload is
+    // slow because the policy is being compiled.
     if_found(service.client.binding(name).await)?;
     let wasm = match &given.file {
         Some(path) => input::wasm(path)?,
@@ -60,8 +61,9 @@ pub(super) async fn pull(given: &args::Pull, service: &Service) -> Result<(), Fa
 pub(super) async fn list(service: &Service) -> Result<(), Failure> {
     let policies = service.client.policies().all().await?;
     let mut bindings = service.client.bindings().all().await?;
-    // Sort the bindings in the order in which a node runs them. The sort is stable, so ties stay in
-    // the order of their names, as they do on a node.
+    // Sort the bindings in the order in which a node runs them: by the rank of their author (an
+    // admin's first), then by their stage, `role`, and then by `order`. The sort is stable, so ties
+    // stay in the order of their names, as they do on a node.
     bindings.sort_by_key(|Binding { current, .. }| {
         (Reverse(current.rank), current.role, current.order)
     });

@@ -64,10 +64,12 @@ pub(crate) async fn run(given: &Args, service: &Service) -> Result<(), Failure> 
     let resource = given.resource.as_str();
     let wait = given.wait;
     let mode = given.sharing.mode()?;
+    // This command may run inside the job (the command) of `leasehold exec`. `outers` has the locks
+    // of each such `exec`, and the check fails if this request would wait for one of them.
     let outers = nesting::check(&service.client, &[resource.to_owned()], mode).await?;
-    // Inside the job of an `exec`, this command keeps its own client id, to which its leases and
-    // request ids belong. It takes the client id of the `exec` only if `--holding` names that
-    // `exec`'s lock, because a request can name only the locks of its own client.
+    // Even there, this command keeps its own client id, to which its leases and request ids belong.
+    // It takes the client id of the `exec` only if `--holding` names that `exec`'s lock, because a
+    // request can name only the locks of its own client.
     let outer =
         given.holding.iter().find_map(|(name, token)| nesting::label_of(&outers, name, *token));
     let client = &match outer.filter(|_| given.client_id.is_none()) {

@@ -3,9 +3,11 @@
 //! After parsing, one recursive pass resolves names, checks types, and writes each node after its
 //! operands. A part that reads no variable is evaluated at once and replaced with its value, which
 //! is called *folding*. The pass also estimates the cost of evaluating the expression in *steps*
-//! (see `meter.rs`), so that a costly rule is refused when it is bound, and not on each request.
+//! (see `meter.rs`), so that a costly rule is refused when an operator sets it, and not on each
+//! request.
 //!
-//! A *macro* is a call such as `list.all(x, x > 0)`, which declares a local variable.
+//! A *macro* is a call such as `list.all(x, x > 0)`, which declares a local variable. A *binding*
+//! applies the policy `cel`, with a set of expressions as its settings, to some locks.
 //!
 //! The policy has only 16 KiB of stack. So the helpers of the recursive functions are marked
 //! `#[inline(never)]`, which keeps their variables out of every level of the recursion.

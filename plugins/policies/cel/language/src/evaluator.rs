@@ -88,6 +88,7 @@ impl<'a> Evaluator<'a> {
         match op {
             Op::Literal => {
                 let value = code::decode(payload);
+                // Decoding a string reads all its bytes, to validate them as UTF-8.
                 if let Value::String(text) = value {
                     self.charge(node, text.len())?;
                 }
@@ -147,6 +148,8 @@ impl<'a> Evaluator<'a> {
 
     /// Evaluates `body` with one more local variable.
     fn with_local(&mut self, local: Result<Value<'a>>, body: Word) -> Result<Value<'a>> {
+        // The steps ran out while `local` was computed, so it holds that error. Return it now, so
+        // that the message quotes the costly part and not the body.
         if self.meter.is_spent() {
             return local;
         }

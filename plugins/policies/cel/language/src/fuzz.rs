@@ -1,4 +1,8 @@
-//! Seeded random input for each parser. `CEL_FUZZ_SEED` chooses other input.
+//! Tests the CEL implementation with random expressions, regular expressions and times. Expressions
+//! must never cause a panic, and must give the same value whether the compiler or the evaluator
+//! computes it. Regular expressions and times must agree with other libraries.
+//!
+//! The input is the same on every run, unless `CEL_FUZZ_SEED` sets another seed.
 
 use crate::meter::Meter;
 use crate::regex::Room;
@@ -7,7 +11,9 @@ use crate::{Compiler, Evaluator, Kind, Type, Value, regex, time};
 
 const ROUNDS: usize = 5_000;
 
-/// `#` and a letter stand for an expression of another sort. The first form of each is a leaf.
+/// The forms that an expression of each type can take: `B` is a bool, `I` an int, `S` a string, `L`
+/// a list, `O` an optional value and `T` a timestamp. In a form, `#I` is replaced by a random int
+/// expression, and so on. The first form of each type has no `#`, and ends the recursion.
 const GRAMMAR: &[(char, &[&str])] = &[
     (
         'B',
@@ -129,7 +135,7 @@ impl Random {
         items[self.below(items.len())]
     }
 
-    /// Joins up to `most` of the words.
+    /// Joins between 0 and `most` random picks from `words`, which are separated by spaces.
     fn soup(&mut self, words: &str, most: usize) -> String {
         let words: Vec<_> = words.split(' ').collect();
         (0..self.below(most + 1)).map(|_| self.pick(&words)).collect()
@@ -152,7 +158,8 @@ impl Random {
     }
 }
 
-/// The value or the error, unless the source is refused.
+/// Evaluates `source` with these values for the variables `NUMBER` and `TEXT`. Returns its value or
+/// its error as text, or `None` if it does not compile.
 fn run(source: &str, number: i64, text: &str) -> Option<Result<String, String>> {
     let compiled = Compiler::new(VARIABLES).compile(source, Kind::Dyn);
     let code = compiled

@@ -50,7 +50,7 @@ pub(crate) fn parse<'a>(source: &'a str, meter: &mut Meter) -> Result<Tree<'a>> 
     }
 }
 
-/// How tightly a binary operator binds.
+/// How tightly a binary operator binds, from 1 upwards. Any other operation, such as `!`, has 0.
 fn precedence(op: Op) -> u8 {
     match op {
         Op::Or => 1,

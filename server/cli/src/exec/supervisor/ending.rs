@@ -1,4 +1,5 @@
-//! The part of the supervisor that signals the job, and waits until all its processes have ended.
+//! The part of the supervisor (the event loop of `exec`) that signals the job, and waits until all
+//! its processes have ended. The *job* is the user's command with all that it starts.
 //!
 //! The job's *members* are its living processes. When its first process has ended, `exec` must not
 //! release the lock while any member remains. There are three kinds:
@@ -8,7 +9,8 @@
 //!   limited time.
 //! - Any other is a *leftover*, and gets SIGTERM and later SIGKILL.
 //!
-//! If the lock is lost, none of them may outlive the lock's validity.
+//! If the lock is lost, none of them may outlive the lock's *validity*, the time until which this
+//! machine can be sure to hold it. `overdue` is the last moment to kill them, shortly before that.
 //!
 //! A signal can kill a parent whose child is in another session, and the child would then look like
 //! a daemon, which is no part of the job. So before such a signal, the supervisor *claims* the
@@ -37,8 +39,9 @@ const OUT_OF_REACH_TIMEOUT: Duration = Duration::from_secs(1);
 /// The range of the pause between two scans of the process table, which doubles after each scan. We
 /// have to poll, because no event reports the exit of a process that is not our child.
 const LOOK_AGAIN: RangeInclusive<Duration> = Duration::from_millis(5)..=Duration::from_millis(100);
-/// The pause after a scan is at least this many times as long as the scan took. A scan of thousands
-/// of processes blocks the thread that also renews the locks, and must leave it time for that.
+/// The pause after a scan (a *look*) is at least this many times as long as the scan took. A scan
+/// of thousands of processes blocks the thread that also renews the locks, and must leave it time
+/// for that.
 const REST_PER_LOOK: u32 = 9;
 /// The limit of that pause. If `exec` was frozen during a scan, the scan seems very long, and the
 /// release would otherwise be delayed by a multiple of that time.

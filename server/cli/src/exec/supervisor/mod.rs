@@ -1,9 +1,10 @@
 //! The event loop of `exec` while its job, the user's command, runs.
 //!
-//! The supervisor starts the *watchdog*, a separate process that starts the job. After each
-//! confirmed renewal it sends the watchdog a new *schedule*: the times for SIGTERM and SIGKILL,
-//! both within the *margin*, the last part of the lock's validity. If renewals fail or `exec`
-//! freezes, no new schedule arrives, and the watchdog stops the job in time.
+//! The supervisor starts the *watchdog*, a separate process that starts the job. A lock's
+//! *validity* is the time until which this machine can be sure to hold it, and its last part is the
+//! *margin*. After each confirmed renewal the supervisor sends the watchdog a new *schedule*: the
+//! times for SIGTERM and SIGKILL, both within the margin. If renewals fail or `exec` freezes, no
+//! new schedule arrives, and the watchdog stops the job in time.
 //!
 //! The supervisor guards against the watchdog's failure in turn. It kills the job itself if the
 //! watchdog dies or is late, and it pauses the renewals while the watchdog does not acknowledge its
@@ -112,7 +113,9 @@ pub(crate) struct Supervisor<'a> {
     /// watchdog may be gone by the time its first report is handled.
     watchdog_process: Option<Process>,
     watchdog_lives: bool,
-    /// Whether the children of this process may still be reaped. See [`Self::reap`].
+    /// Whether the children of this process may still be reaped. That ends with the watchdog's
+    /// death, because the job's first process is then among them, and reaping it would free its
+    /// group's id for reuse.
     reaping: bool,
     /// [`Event::Overdue`] has happened.
     was_overdue: bool,
@@ -153,8 +156,9 @@ impl<'a> Supervisor<'a> {
             watchdog.env_remove(service::CREDENTIAL_FILE);
             watchdog.env_remove(service::CREDENTIAL_COMMAND);
         }
-        // The job does not inherit the credential that `exec` uses in these cases. If it inherited
-        // the directory of secrets, it would fall back on the admin's secret in there.
+        // The job does not inherit a credential that `exec` got from a flag or from
+        // `LEASEHOLD_CREDENTIAL`. Remove the directory of secrets too, or the job would fall back
+        // on the admin's secret in there.
         if options.has_own_credential || std::env::var_os(service::CREDENTIAL).is_some() {
             watchdog.env_remove(service::SECRETS_DIR);
         }

@@ -32,7 +32,8 @@ pub(super) fn build(program: Program<'_>, meter: &mut Meter) -> Option<Alphabet>
     let (classes, class_of_state) = distinct_classes(program, meter)?;
     let has_boundary = program.has_boundary();
     let ranges: usize = classes.iter().map(|class| class.len()).sum();
-    // A symbol is defined by its side, and by which of the classes contain it.
+    // A symbol is defined by its `Side` (word character or not), and by which of the classes
+    // contain it.
     let mut symbols: Vec<(Side, Vec<bool>)> = Vec::new();
     let mut spans = Vec::new();
     for start in span_starts(&classes) {

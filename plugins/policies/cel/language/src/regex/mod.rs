@@ -28,8 +28,8 @@ pub(crate) struct Compiled {
     pub(crate) character_steps: usize,
 }
 
-/// Compiles a pattern. It becomes a table if that fits into `room`, the budget that all patterns of
-/// a binding share.
+/// Compiles a pattern. It becomes a table if that fits into `room`, the budget of bytes and
+/// building work that the patterns of all rules share.
 pub(crate) fn compile(
     pattern: &str,
     meter: &mut Meter,

@@ -29,7 +29,7 @@ const ROWS_MAX: usize = 2_048;
 const MATCHED: usize = 0xffff;
 const FAILED: usize = 0xfffe;
 
-/// What is left of the bytes and the building steps that all tables of one binding share.
+/// What is left of the bytes and the building steps that the tables of all rules share.
 pub(crate) struct Room {
     bytes: usize,
     steps: usize,
@@ -39,8 +39,9 @@ impl Room {
     /// The size of all tables together. It is limited because they are copied for every evaluation.
     /// This is enough for a list of about 50 words.
     pub(crate) const BYTES: usize = 24 << 10;
-    /// The steps for building all tables. They take at most a third of the fuel that the sandbox
-    /// gives to the policy's `prepare` function.
+    /// The steps for building all tables. They take at most a third of the fuel (the budget of
+    /// instructions) that the sandbox gives to the policy's `prepare` function, which compiles the
+    /// rules.
     const STEPS: usize = 1_800_000;
 
     pub(crate) fn new(bytes: usize) -> Self {
@@ -56,7 +57,8 @@ struct Builder<'a> {
     is_anchored: bool,
     follower: Follower<'a>,
     alphabet: &'a Alphabet,
-    /// The result of [`Program::tails`].
+    /// For each state in the optional part of a repetition such as `.{0,20}`, the state at which
+    /// that part ends. See [`Program::tails`].
     tails: Vec<Option<usize>>,
     meter: &'a mut Meter,
     /// The rows found so far, in the order in which they are written.
