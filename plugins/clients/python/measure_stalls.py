@@ -25,6 +25,7 @@ SHARES_OF_TTL = (0.05, 0.1, 0.15, 0.2, 0.25, 0.3, 0.4, 0.6, 0.7, 2.0)
 # When the first stall begins after the grant, as shares of the TTL. The last value is the worst
 # case, just before a renewal.
 STARTS = (0.0, 0.15, 0.29)
+# The number of lists on the heap whose garbage collection is timed.
 OBJECTS = 5_000_000
 
 

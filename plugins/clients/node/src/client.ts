@@ -1,8 +1,8 @@
 // The `Client`: the public calls that take and release locks, and the shutdown.
 //
 // The client checks the arguments and ties three parts together. The `Service` sends the requests,
-// over HTTP or to the fake. The `Keeper` renews the locks in the background, and has a `Hold` with
-// the state of each. A `Guard` is the application's handle on one such lock.
+// over HTTP or to an in-memory fake for tests. The `Keeper` renews the locks in the background, and
+// has a `Hold` with the state of each. A `Guard` is the application's handle on one such lock.
 
 import { steadyNow } from "./clock.js";
 import { Candidate, electionRequest, type Leader, leaderAmong } from "./election.js";

@@ -62,9 +62,10 @@ export class Candidate {
   readonly #take: () => Promise<Hold>;
   readonly #signal: AbortSignal;
   /**
-   * A policy's denial before this time ends the call, because it probably shows a mistake of the
-   * caller. A later denial is taken for a passing rule, such as a change freeze or a quota, and is
-   * retried.
+   * The end of the start-up: one call timeout after `lead` began, or the first grant. If one of the
+   * service's policies denies the acquire before then, the caller has probably made a mistake, and
+   * the call ends. A later denial is taken to be temporary, such as a change freeze or a quota, and
+   * is retried.
    */
   #startEnds: number;
 

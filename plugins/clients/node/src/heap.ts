@@ -1,5 +1,5 @@
-// A binary min-heap whose items can be given a new key or be deleted. The keeper orders a client's
-// locks by time in it, and a released lock leaves no outdated entry behind.
+// A binary min-heap whose items can be given a new key or be deleted. The renewal loop in keeper.ts
+// orders a client's locks by time in it, and a released lock leaves no outdated entry behind.
 
 interface Entry<T> {
   readonly item: T;

@@ -3,8 +3,8 @@
 // Its `Renewal` knows how long the grant is valid. The hold adds what depends on the work: whether
 // the work is still running, its maximum hold time, and how long the lock is kept after the work.
 // From these it decides when the work has lost the lock, and whether a renewal or a release comes
-// next. It reads no clock and sends nothing: the keeper, which renews the client's locks, and the
-// guard pass the time in.
+// next. It reads no clock and sends nothing. The present time, `at`, comes from the keeper, which
+// renews the client's locks, or from the guard, which is the application's handle on the lock.
 
 import { type Instant, since } from "./clock.js";
 import { LockLost } from "./errors.js";

@@ -1,13 +1,14 @@
 // The keeper renews all locks of a client in the background. It also sends the releases that are
-// due after `atLeastMs` or `maxHoldMs`. It has a `Hold` for each lock, which says what that lock
-// needs next. A lock's validity is the time for which the service has promised to keep it.
+// due after `atLeastMs` or `maxHoldMs`, the options for the shortest and the longest time to hold a
+// lock. It has a `Hold` for each lock, which says what that lock needs next. A lock's work is the
+// application's code under it. Its validity is how long the service has promised to keep it.
 //
 // Every lock is in the heap `timers`, under the next moment at which it needs attention. One alarm
 // wakes the keeper for the first of those moments. A lock whose renewal or release is due then
 // waits in the heap `due` until another request may be opened, and the lock whose validity ends
 // first goes first. A request for several locks is a batch, and takes up to `batchSize`. Its
-// outcome is applied to just those locks, which are then planned anew. So a lock costs the same,
-// however many others there are.
+// outcome is applied to just those locks, which then get a new moment in `timers`. So no step has
+// to go through all locks.
 //
 // A lock stays in `timers` even while it is due or being renewed, so its loss is reported on time
 // whatever the network does. A request that has passed its timeout is overdue. It counts as failed,

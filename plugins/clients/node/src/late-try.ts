@@ -24,6 +24,7 @@ export async function confirmTry(
   delayMs: number,
   readGapMs: () => Promise<number>,
 ): Promise<boolean> {
+  // A caller that waits for the lock, or shares it, accepts a run after or beside another.
   const isExclusiveTry = !waitMs && !shared && !permits;
   if (delayMs < LATE_AFTER_MS || atLeastMs === 0 || !isExclusiveTry) return true;
   try {

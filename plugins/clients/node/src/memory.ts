@@ -49,6 +49,10 @@ export class MemoryService implements Service {
   readonly #locks = new Map<string, Lock>();
   /** The resource of each released token, the oldest first. */
   readonly #released = new Map<number, string>();
+  /**
+   * Whether tokens come from the wall clock instead of counting from 1. They then rise from one
+   * fake to the next, so real storage that refuses stale tokens accepts them in test after test.
+   */
   readonly #hasClockTokens: boolean;
   #lastToken = 0;
 

@@ -22,7 +22,7 @@ const LEAD_MS = 50;
 const RENEW_AT_SHARE = 2 / 3;
 /** After a long wait, a new grant needs this share of its TTL left. See `isShortAfterWait`. */
 const BEGIN_WITH_SHARE = 3 / 5;
-/** A renewal that is due within this share of its TTL joins a batch that is sent anyway. */
+/** A renewal due within this share of its TTL joins a batch: one request for several locks. */
 const EARLY_SHARE = 1 / 10;
 /**
  * The least gap between a successful renewal and the next, as a share of the TTL. Without it,
@@ -35,7 +35,7 @@ const GAP_SHARE = 1 / 10;
  */
 const BACKOFF_SHARE = 1 / 20;
 const BACKOFF_MAX_MS = 300;
-/** With less than this share of the TTL left, an unanswered renewal avoids batches. */
+/** With less than this share of the TTL left, an unanswered renewal is repeated on its own. */
 const ALONE_BELOW_SHARE = 1 / 2;
 
 export type RenewalState =
@@ -49,7 +49,7 @@ export type RenewalState =
   | "draining"
   /** The validity is over, though the service may still have the grant. This is final. */
   | "expired"
-  /** The service no longer has the grant, or its release is retried elsewhere. This is final. */
+  /** The service no longer has the grant, or http/leftovers.ts retries its release. It is final. */
   | "ended";
 
 export interface Failure {

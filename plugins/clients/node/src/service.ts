@@ -1,10 +1,11 @@
 // `Service` is what the client needs of the lock service. http/service.ts implements it over HTTP,
-// and memory.ts for the fake. This file also says what the service's error codes mean for a retry
-// and for a grant.
+// and memory.ts in memory, for tests. This file also says what the service's error codes mean for a
+// retry and for a grant.
 //
 // A call is one thing that the client wants, such as an acquire, and consists of attempts. A batch
-// is one request that carries several operations. The keeper sends batches of renewals, and the
-// combiner sends batches of concurrent acquires and releases.
+// is one request that carries several operations. Two parts of the client send batches: the keeper,
+// which renews the held locks, and the combiner, which gathers concurrent acquires and releases. A
+// withdrawal undoes a failed acquire that the service may have queued or granted all the same.
 
 import type { Instant } from "./clock.js";
 import { LeaseholdError, NotAcquired, type Problem, Unavailable } from "./errors.js";
@@ -132,9 +133,9 @@ export class TtlRefused extends RangeError {
 }
 
 /**
- * The Unavailable errors that were thrown while every attempt of the client had failed in a way
- * that points to a wrong setting, such as a bad certificate. Elections and withdrawals do not retry
- * after such an error.
+ * The Unavailable errors that point to a wrong setting: until they were thrown, every attempt of
+ * the client had failed for a reason such as a bad certificate. Leader elections and withdrawals do
+ * not retry after such an error.
  */
 export const lastingErrors = new WeakSet<Error>();
 

@@ -1,7 +1,7 @@
 // Recognises the error with which a database refuses a stale fencing token, without depending on
 // any database driver. A token is stale if the storage has already seen a higher one.
 
-/** The SQLSTATE that Leasehold's fence for PostgreSQL raises. */
+/** The SQLSTATE that Leasehold's fence, its check of tokens inside PostgreSQL, raises. */
 const STALE_SQLSTATE = "LH001";
 /** The start of the error of Leasehold's fence for Redis. */
 const STALE_REDIS_PREFIX = 'STALETOKEN {"code":"stale_token"';
@@ -34,7 +34,7 @@ type Fields = Readonly<Record<string, unknown>>;
 
 /**
  * Whether the error, or one of its causes, is the refusal of a stale token by Leasehold's
- * PostgreSQL kit or Redis library. A newer holder has then used the storage.
+ * fence for PostgreSQL or Redis. A newer holder has then used the storage.
  */
 export function isStaleToken(error: unknown): boolean {
   const causes = new Set([error].filter(isObject));

@@ -51,8 +51,8 @@ class Acquisition:
         self._service = service
         self._keeper = keeper
         self._wait_ends = request.wait_ends or boot()
-        # The service would probably not decide an acquire with `permits` or `holding` in a batch,
-        # so such an acquire always gets a request of its own.
+        # Concurrent calls may share one request, a *batch*. The service would probably not decide
+        # an acquire with `permits` or `holding` there, so that always gets a request of its own.
         is_plain = not request.options.permits and not request.holding
         headers = keeper.headers.for_caller()
         self._call = Call(
@@ -135,6 +135,7 @@ class Acquisition:
             # the same answer to every repeat with that id.
             request.request_id = new_request_id()
             return boot() + self._jitter()
+        # If a policy of the service has shortened the wait, asking again would evade its limit.
         is_cut_by_policy = "policy" in refusal.problem
         if refusal.code == "wait_timeout" and request.keeps_place and not is_cut_by_policy:
             # A long wait is sent in parts, and only this part is over. The service keeps our place

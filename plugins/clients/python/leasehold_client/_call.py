@@ -2,7 +2,7 @@
 
 A *call* is one thing that the client wants from the service, such as an acquire. It consists of
 *attempts*, each of which is an HTTP request or one operation in a *batch*, a request that carries
-several calls. Times are seconds, and deadlines are on the clock `boot`.
+several calls. Times are seconds, and deadlines are on `boot`, a clock that never jumps.
 """
 
 import math
@@ -32,7 +32,8 @@ class Call:
     deadline: float = math.inf
     #: The headers that the application adds, such as a trace context or a gateway's key.
     headers: Headers = field(default_factory=dict)
-    #: True for the keeper's requests, which do not wait for a DNS lookup if an address is known.
+    #: True for the requests of the loop that renews locks (see `_keeper.py`). They do not wait for
+    #: a DNS lookup if an address is known.
     is_renewal: bool = False
     #: Whether its next request may travel in a batch with those of other calls.
     may_combine: bool = False

@@ -1,8 +1,8 @@
 """Stops an `async with` block whose lock is lost, by cancelling its asyncio task.
 
-At the end of the block, the guard asks `disarm` whether the loss was the only reason for the
-cancellation. If so, it raises LockLost in place of CancelledError. A cancellation by anybody else,
-such as `asyncio.timeout`, must reach its owner unchanged.
+At the end of the block, the guard (the handle of the held lock) asks `disarm` whether the loss was
+the only reason for the cancellation. If so, it raises LockLost in place of CancelledError. A
+cancellation by anybody else, such as `asyncio.timeout`, must reach its owner unchanged.
 """
 
 import asyncio

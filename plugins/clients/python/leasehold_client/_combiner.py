@@ -65,9 +65,9 @@ YOUNG_MAX = 2
 LINGER = 0.01
 # A queued call goes alone if the calls thread is blocked for this long.
 BLOCKED_MAX = 0.1
-# A batch takes the whole queue, up to this many calls. With two halves, the node could work on one
-# while we prepare the other. But Python needs several times as long for a call as the node, so
-# halves would only add requests.
+# A batch takes the whole queue, up to this many calls. Splitting the queue in two would let the
+# node work on one half while we prepare the other. But Python needs several times as long for a
+# call as the node, so that would only add requests.
 OPERATIONS_MAX = 128
 # A call with more bytes of JSON goes alone. That keeps a full batch under 200 KiB, which gateways
 # accept.

@@ -6,8 +6,8 @@ pause of the process, the first check already finds that the lock is lost, witho
 timer to fire.
 
 A lock's *work* is the application's code under it, which ends with the block or the release. The
-argument `keeps_at_least` says whether the lock then stays held until its option `at_least` is over.
-The end of a `with` block keeps it, and an explicit release does not.
+argument `keeps_at_least` says whether the lock then stays held for the rest of its minimum hold
+time, the option `at_least`. It does at the end of a `with` block, but not at an explicit release.
 
 A guard is *inherited* in a forked child. It counts as lost there and releases nothing, because the
 lock belongs to the parent. See also "The guard" in docs/client-design.md.
@@ -67,7 +67,10 @@ class BaseGuard(ABC):
         return "uncertain" if any(hold.renewal.failure for hold in self._holds) else "held"
 
     def check(self) -> None:
-        """Raises LockLost unless the lock is valid now. Pauses for 2 ms if a renewal is late."""
+        """Raises LockLost unless the lock is valid now.
+
+        If a renewal is late, it sleeps for 2 ms, so that the thread that renews locks can run.
+        """
         if self._is_inherited:
             raise self._inherited_loss()
         for hold in self._holds:

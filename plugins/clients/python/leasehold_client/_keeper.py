@@ -3,14 +3,15 @@
 Each lock has a `Hold`, whose `Renewal` is the state machine that decides what is due and when (see
 `_renewal.py`). A lock's *validity* is the time for which the service has confirmed it. Its *work*
 is the application's code under the lock, which ends with the block or the release. A lock *lingers*
-if it is kept after its work has ended or was told to stop, as for the option `at_least`.
+if it is kept after its work has ended or was told to stop, as for `at_least`, the minimum hold
+time.
 
 The keeper's loop runs on the process's *renewals thread*. `_plan` puts a lock into the heap
 `_timers`, at the next moment at which it needs attention. `_wake` takes out the locks whose moment
 has come, and those that need a request wait in the heap `_due`. `_next_request` picks locks from
 there for one *batch*, a request with several operations. `_send` sends the batch, and `_settle`
-applies the response. No step looks at the other locks, so a lock costs the same however many there
-are.
+applies the response. No step goes through all locks, so the CPU time for one lock hardly grows with
+their number.
 
 A request that times out counts as failed, and its locks are tried again. But it stays open as
 *overdue*, because on a slow network its late response still renews them. A release that fails goes

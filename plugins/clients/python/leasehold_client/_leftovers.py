@@ -121,7 +121,7 @@ class Leftovers:
 def says_no_grant(error: Exception) -> bool:
     """Whether the error of a release or a withdrawal shows that we have no grant left to free.
 
-    The fallback of a withdrawal repeats the acquire. If that finds the lock held, the holder is
-    somebody else.
+    If a gateway lacks the route for withdrawals, the client repeats the acquire to learn the token
+    to release. If that repeat finds the lock held, the holder is somebody else.
     """
     return isinstance(error, LeaseholdError) and error.code in (*ENDED, *NOT_FREE)

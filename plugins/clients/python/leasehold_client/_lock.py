@@ -96,7 +96,7 @@ class BaseLock[G: BaseGuard](ABC):
         return cast(F, locked_async if inspect.iscoroutinefunction(function) else locked)
 
     def _all_holding(self, runtime: Runtime) -> list[Guard]:
-        """The locks that the caller holds, which the acquire declares for deadlock detection."""
+        """The locks that the caller holds. The acquire lists them, so that a deadlock is found."""
         return [*self._holding, *enclosing_guards(runtime.keeper)]
 
     def _refuse_reentry(self) -> None:

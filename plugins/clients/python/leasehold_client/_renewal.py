@@ -81,7 +81,7 @@ class Phase(enum.Enum):
     #: The release is being sent, by the caller whose work has ended, or after LINGERING by the
     #: keeper.
     RELEASING = enum.auto()
-    #: The keeper sends nothing for the grant. Unless it has ended, it lives until its TTL is over.
+    #: The keeper sends nothing for the grant. If the service still has it, it expires with its TTL.
     IDLE = enum.auto()
 
 

@@ -26,7 +26,8 @@ from ._steps import Flag, Steps, Wait, run_blocking
 from ._transport import Service
 from ._worker import run_async
 
-# The service's limit on the held grants that an acquire can declare for deadlock detection.
+# An acquire lists the locks that its caller holds, so that the service can detect a deadlock. The
+# service accepts at most this many.
 HOLDING_MAX = 256
 
 
@@ -144,7 +145,7 @@ class Runtime:
 
     @contextlib.contextmanager
     def _releasing(self, grant: GrantId) -> Iterator[None]:
-        """Surrounds a release by token, and raises LockLost if the grant had ended otherwise.
+        """Surrounds a release by token. Raises LockLost if the grant had ended without a release.
 
         If this client has a guard for the grant, that guard is marked as lost before the request is
         sent. Otherwise it could still look valid when the next holder has the lock.

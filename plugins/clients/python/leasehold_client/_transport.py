@@ -59,8 +59,8 @@ HELD_LOCKS_MAX = 1024
 CONNECTIONS_MAX = 64
 # This long after a gateway has refused a batch, the keeper and the combiner try full batches again.
 PAUSE_MAX = 600.0
-# The timeout that we announce for a wait is this much longer than the wait, so that the node has
-# time to answer `wait_timeout`.
+# A request tells the node its timeout. For an acquire that waits, that timeout is this much longer
+# than the wait, so that the node has time to answer `wait_timeout`.
 WAIT_MARGIN_MS = 250
 # The codes with which a node says that it cannot serve now, although another node may.
 OTHER_SERVER = {"no_leader", "outcome_unknown", "shutting_down", "not_ready", "storage_full"}

@@ -60,6 +60,7 @@ export class Acquisition {
   readonly #clientId: string;
   readonly #waitEnds: number;
   #requestId = newRequestId();
+  /** Whether the latest request has asked for all of the remaining wait. */
   #isLastPart = true;
   /**
    * Whether the acquire is expected to wait in the lock's queue. A waiter takes no turn, because it
@@ -71,8 +72,9 @@ export class Acquisition {
   /** Counts the attempts that may have reached the service. */
   #sends = 0;
   /**
-   * Counts the attempts that may have got a grant. It includes the latest attempt even if that was
-   * refused, until `#prepareRepeat` corrects the count.
+   * Counts the attempts that may have got a grant. Unlike `#sends`, it drops when an answer shows
+   * that attempts have no grant. It includes the latest attempt even if that was refused, until
+   * `#prepareRepeat` corrects the count.
    */
   #sendsInDoubt = 0;
   /**
@@ -97,6 +99,8 @@ export class Acquisition {
   async run(combiner: Combiner, timeoutMs: number, signal: AbortSignal): Promise<Grant> {
     const deadline = this.#waitEnds + timeoutMs;
     const { resource, permits, holding } = this.#request;
+    // The service would probably not decide an acquire with `permits` or `holding` (the caller's
+    // other locks) in a batch, so such an acquire goes alone.
     let mayBeBatched = permits === undefined && holding.length === 0;
     do {
       try {

@@ -6,8 +6,8 @@
 // sent as a request of its own. A request from the combiner's queue is young until it is answered,
 // or until it has been in flight for `LINGER_MS`.
 //
-// A call joins the queue only if other locks have calls under way too. The queue is flushed once
-// the event loop has served its sockets, and while fewer than `YOUNG_MAX` requests are young. So
+// A call joins the queue only if other locks have calls under way too. The queued calls are sent
+// (flushed) once the event loop has served its sockets, unless `YOUNG_MAX` requests are young. So
 // calls gather into batches while the node is busy, and a stuck request delays them only briefly.
 // Each request takes about half of the calls, so the node works on one half while this process
 // works on the other.

@@ -23,8 +23,8 @@ import { AttemptFailure } from "./failure.js";
 import type { Server } from "./server.js";
 
 /**
- * With this and the probe's timeout, a wait leaves a frozen server after about 1.4 s of silence, so
- * that it can reclaim its place in the lock's queue at another server.
+ * With this and the probe's timeout, a waiting acquire leaves a frozen server after about 1.4 s of
+ * silence. That is soon enough to reclaim its place in the lock's queue at another server.
  */
 const QUIET_AFTER_MS = 350;
 /**
@@ -52,7 +52,7 @@ export class Prober {
    */
   #silentSince = 0;
   #isScheduled = false;
-  /** Whether another prober has a question open at this server. */
+  /** Whether another prober is asking this server how long ago the leader changed. */
   #isAsked = false;
   #stopAsking: (() => void) | undefined;
 

@@ -5,9 +5,10 @@
 // hold. So each reader checks that the answer has the fields of its route, and names the lock,
 // client or token that was asked for.
 //
-// A batch is one request that carries several operations. The keeper sends renewals and releases in
-// a plain batch. The combiner sends concurrent acquires and releases in an independent batch, in
-// which each operation gets a status of its own. docs/api.md describes the routes.
+// A batch is one request that carries several operations. The keeper, which renews the client's
+// locks, sends renewals and releases in a plain batch. The application's concurrent acquires and
+// releases go in an independent batch (see combiner.ts), in which each operation gets a status of
+// its own. docs/api.md describes the routes.
 
 import type { Instant } from "../clock.js";
 import { Denied, NotAcquired, type Problem, Unavailable } from "../errors.js";
@@ -65,7 +66,8 @@ export interface ApiRequest<T> {
   isRefused?(status: number, json: Json): boolean;
   /**
    * Reads an answer with the status 200. Returns undefined if the answer lacks the fields of the
-   * route. `sent` is when the request was sent, from which a validity counts.
+   * route. `sent` is when the request was sent. A grant's validity, the time for which the client
+   * may rely on it, counts from then.
    */
   read(json: Json, sent: Instant): T | undefined;
   /** The refusals of single operations inside a batch's answer, which may show a failing node. */
@@ -109,7 +111,7 @@ export function withdrawRequest({
     body: { client_id, request_id, resource },
     isRefused: saysRouteIsUnknown,
     read(json) {
-      // A gateway that echoes the request's body would have the id, but no `was`.
+      // A gateway that echoes the request's body would have the id, but not the field `was`.
       if (!isText(json.request_id) || !isText(json.was)) return undefined;
       if (json.request_id !== request_id) throw misdelivered("request_id");
       return true;

@@ -105,6 +105,7 @@ export class HttpService implements Service {
     return this.#call(gapRequest(grant), signal);
   }
 
+  /** Sends renewals and releases once, for the background loop in keeper.ts, which retries. */
   async attempt(all: readonly Operation[], limits: AttemptLimits<Outcome[]>): Promise<Outcome[]> {
     const request = all.length > 1 ? batchRequest(all) : singleRequest(all[0]!);
     const onOverdue = (cause: Error) => limits.onOverdue(this.#failAll(all, cause));
@@ -141,11 +142,12 @@ export class HttpService implements Service {
   }
 
   /**
-   * Turns the failure of a whole request by the keeper into an outcome for each operation.
+   * Turns the failure of a whole request from `attempt` into an outcome for each operation.
    *
-   * An outcome with Leasehold's error code can end its lock, so the code must be about that grant.
-   * For a single operation it is, apart from `not_found`, which a wrong route gets too and which is
-   * dropped here. For a batch, every status whose code could end a grant has become a RouteRefused.
+   * The client gives a lock up if its outcome has an error code such as `grant_ended`. So a code is
+   * passed on only if it is about that very grant. `not_found` is dropped, because a wrong route
+   * gets it too. The codes of a failed batch do no harm: every status whose code could end a grant
+   * has already become a RouteRefused.
    */
   #failAll(operations: readonly Operation[], cause: unknown): Outcome[] {
     const isAnswer = cause instanceof LeaseholdError && cause.code !== "not_found";

@@ -79,7 +79,7 @@ export interface Call<T> extends CallLimits, Partial<Pick<HttpRequest, "onSend" 
    * limit the connections of acquires.
    */
   inTurn?(attempt: () => Promise<T>): Promise<T>;
-  /** Set for an attempt of the keeper, which stays open after its timeout. */
+  /** Set by `callOnce`, for a renewal or release whose attempt stays open after its timeout. */
   readonly limits?: AttemptLimits<Error>;
   /**
    * Set for a batch of the combiner. If its pooled connection was already closed, it is not sent
@@ -102,14 +102,14 @@ export type Tried<T> = { server: Server; credential: string; answer: Answer<T> |
 export class Transport {
   readonly turns = new Turns();
   readonly #failover: Failover;
-  /** It is empty if there is no other server to turn to. */
+  /** Each detects that its server is frozen. There are none if the client has only one server. */
   readonly #probers = new Map<Server, Prober>();
   readonly #credential: Credential;
   readonly #log: Logger;
   /**
-   * Whether any attempt has ended in another way than with a lasting failure, so that the
-   * configured servers may be Leasehold. It does not require an answer, because a client that has
-   * only ever waited for a lock may have reached Leasehold without getting one.
+   * Whether any attempt has ended in another way than with a lasting failure. Until then, a failed
+   * call is blamed on the settings, and its error goes into `lastingErrors`. A timeout counts too,
+   * because a client that only waits for a lock may have reached Leasehold without an answer.
    */
   #isAddressPlausible = false;
 

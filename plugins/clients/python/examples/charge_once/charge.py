@@ -135,8 +135,8 @@ def search(intent: Intent) -> provider.Result | None:
         if intent.age >= REPEAT_FOR:
             raise
         return None
-    # We distrust a decline while the key is kept, because a later try with that key may have
-    # charged the card, and may not appear in the search yet.
+    # We distrust a decline while the provider remembers the key, because a later try with that key
+    # may have charged the card, and may not appear in the search yet.
     may_be_outdated = result and result.status == "declined" and intent.age < KEY_RETENTION
     return None if may_be_outdated else result
 

@@ -16,10 +16,10 @@ import java.util.function.Consumer;
  * event loop. docs/client-design.md has the rules, which all clients share.
  *
  * <p><b>Retries.</b> A call is a series of {@link Attempt}s. The first attempt of an acquire or a
- * release may travel in a batch of the {@link Combiner}. Every other attempt "goes alone", as an
- * HTTP request of its own. After a failure the call moves on to an untried server at once, and
- * backs off only between rounds over the servers. Repeats are safe, because the service recognises
- * an acquire by its request id, and a release by its token.
+ * release may travel in a batch, in which the {@link Combiner} sends several calls as one request.
+ * Every other attempt "goes alone", as an HTTP request of its own. After a failure the call moves
+ * on to an untried server at once, and backs off only between rounds over the servers. Repeats are
+ * safe, because the service recognises an acquire by its request id, and a release by its token.
  *
  * <p><b>Turns.</b> A burst of acquires must not use up the application's file descriptors. So an
  * acquire that goes alone first takes one of {@link #TURNS_MAX} turns, which are like the permits
@@ -91,7 +91,8 @@ final class Transport implements Service {
   private final Turns turns = new Turns(TURNS_MAX);
 
   // Calls that take none of `turns` are limited only while they open a connection. Each kind has
-  // its own limit and queue, so that a burst of waiters or withdrawals cannot hold up a release.
+  // its own limit and queue, so that a release is not held up by a burst of waiters, or of the
+  // requests that withdraw abandoned acquires.
   private final Turns waiterDials = new Turns(DIALS_MAX);
   private final Turns releaseDials = new Turns(DIALS_MAX);
   private final Turns otherDials = new Turns(DIALS_MAX);
@@ -104,7 +105,7 @@ final class Transport implements Service {
   /** A field, so that tests can replace {@link #HELD_FOR_MS}. */
   long heldForMs = HELD_FOR_MS;
 
-  /** If the limits for combining are null, every call goes alone. */
+  /** If {@code combining} is null, every call goes alone. */
   Transport(Network network, List<Endpoint> endpoints, Combiner.Limits combining) {
     this.network = network;
     loop = network.loop();

@@ -18,8 +18,8 @@ import java.util.function.UnaryOperator;
  *
  * <p>With a plain CompletableFuture, a derived stage that is cancelled or times out skips its
  * function, and does not tell its source. The lock would still be granted, and then be renewed for
- * ever, because the function that closes its guard never runs. This class prevents that in two
- * ways:
+ * ever, because the function that closes its guard (the handle of the held lock) never runs. This
+ * class prevents that in two ways:
  *
  * <ul>
  *   <li>If any stage ends during the wait, the wait is cancelled, so no lock is granted.

@@ -13,7 +13,8 @@ import leasehold.UnavailableException;
  *
  * <p>The decision rests on two markers, which are extra locks that only record that the job has run
  * (see {@link Markers}). While the marker {@code NAME#at-least} is held, the last run's
- * {@code lockAtLeastFor} is not over, and the tick is skipped.
+ * {@code lockAtLeastFor} (ShedLock's minimum time to stay locked) is not over, and the tick is
+ * skipped.
  *
  * <p>That is not enough after an outage, which can delay a request until another instance has run
  * the tick and its {@code lockAtLeastFor} is over. So if {@code lockAtLeastFor} is at least a
@@ -35,8 +36,8 @@ final class Admission {
 
   /**
    * How long a run holds {@code NAME#just-ran}. All instances must agree on this time. A request
-   * can rely on the marker after a delay of up to half of it, which is twice the client's default
-   * timeout.
+   * that is delayed by less than half of it can rely on the marker. Those 30 s are twice the
+   * client's default timeout.
    */
   private static final Duration JUST_RAN_TIME = Duration.ofMinutes(1);
 

@@ -21,9 +21,11 @@ import net.javacrumbs.shedlock.support.LockException;
  * job finds its fencing token in {@link JobLock#current}.
  *
  * <p>A job runs under a lock whose TTL is {@code lockAtMostFor} (but from 10 s to 24 h), so an
- * outage cannot give the lock to another instance earlier than ShedLock promises. A TTL cannot be
- * shortened. If the process ended while it kept that lock for {@code lockAtLeastFor}, the job would
- * stay locked for too long. So a second lock, the marker {@code NAME#at-least}, covers what is left
+ * outage cannot give the lock to another instance earlier than ShedLock promises.
+ *
+ * <p>A job that ends early must stay locked until {@code lockAtLeastFor} is over. Keeping its own
+ * lock would not do: a TTL cannot be shortened, so if the process then ended, the job would stay
+ * locked for the whole TTL. So a second lock, the marker {@code NAME#at-least}, covers what is left
  * of {@code lockAtLeastFor} after the job. The marker is set and checked under the job's lock.
  *
  * <p>A tick is one scheduled occasion to run the job. {@code Admission} decides whether the job may

@@ -28,7 +28,8 @@ public record LeaseholdProperties(
     File caFile,
     String proxy,
     Duration timeout,
-    // The name is not "headers", which Spring would fill with the commands' LEASEHOLD_HEADERS.
+    // The name is not "headers", which Spring would fill from the variable LEASEHOLD_HEADERS. That
+    // variable is meant for Leasehold's command-line tools.
     Map<String, String> requestHeaders,
     Boolean combine) {
 

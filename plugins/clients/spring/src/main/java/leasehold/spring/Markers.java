@@ -52,12 +52,16 @@ final class Markers {
   private static final Duration TTL_MIN = Duration.ofSeconds(2);
 
   /**
-   * A marker of up to this time is a single grant. The client makes its TTL 4 % longer than the
-   * time, so it stays at most 3 s too long if the process ends. A longer marker has successors.
+   * A marker that lasts up to this long is a single grant. The client makes the TTL 4 % longer than
+   * that, so the marker stays at most 3 s too long if the process ends. A longer marker has
+   * successors.
    */
   private static final Duration SINGLE_MAX = Duration.ofSeconds(75);
 
-  /** A marker that was granted less than this late is not replaced, which would cost two calls. */
+  /**
+   * A marker that is granted late also ends late, so {@link #replaceIfLate} replaces it. A delay
+   * below this is not worth the two extra calls.
+   */
   private static final Duration EXCESS_MAX = Duration.ofMillis(500);
 
   /**
@@ -98,8 +102,8 @@ final class Markers {
    * Like {@link #isSet(String)}, but puts the date on the check's own grant, unless a policy or a
    * quota refuses metadata.
    *
-   * <p>This starter never reads that date, but instances of 0.6.0 and 0.7.0 may run beside it. They
-   * take a check without a date for a run that left no record, and then skip delayed ticks.
+   * <p>This release never reads that date, but instances of 0.6.0 and 0.7.0 may run beside it. If a
+   * check has no date, they mistake it for a run that left no record, and skip delayed ticks.
    */
   boolean isSet(String marker, Instant date) throws InterruptedException {
     LockRequest check = client.lock(marker).metadata(Map.of(DATE_KEY, date.toString()));

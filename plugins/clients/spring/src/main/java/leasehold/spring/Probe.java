@@ -51,7 +51,8 @@ final class Probe {
    */
   private synchronized CompletableFuture<?> currentRead() {
     if (read.isDone()) {
-      // The credential may use names with the jobs' prefix, so the service logs no denial for this.
+      // The credential covers names with the jobs' prefix. Another name could make the service log
+      // a denial for each check.
       read = client.leaderAsync(Jobs.of(client).prefix() + "health");
     }
     return read;

@@ -108,7 +108,8 @@ final class Run {
     job.end();
     hasEnded = true;
     jobs.reportEnd(resource(), Duration.ofNanos(System.nanoTime() - startNanos));
-    // A job that was interrupted needs its marker too, and the flag would abort the acquire.
+    // A job that was interrupted needs its marker too. The thread's interrupt flag would abort the
+    // marker's acquire, so it is cleared here and restored below.
     boolean wasInterrupted = Thread.interrupted();
     try {
       settle();
