@@ -72,9 +72,8 @@ export class Acquisition {
   /** Counts the attempts that may have reached the service. */
   #sends = 0;
   /**
-   * Counts the attempts that may have got a grant. Unlike `#sends`, it drops when an answer shows
-   * that attempts have no grant. It includes the latest attempt even if that was refused, until
-   * `#prepareRepeat` corrects the count.
+   * Counts the attempts that may have got a grant. It includes the latest attempt even if that was
+   * refused, until `#prepareRepeat` lowers this count. `#prepareRepeat` leaves `#sends` as it is.
    */
   #sendsInDoubt = 0;
   /**
