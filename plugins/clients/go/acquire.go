@@ -1,10 +1,12 @@
-// One call for a lock, from its first request until it has a guard or has failed.
+// One call for a lock, from its first request until it has failed or has a guard, the application's
+// handle on the lock.
 //
 // The transport retries single requests across the servers. This file decides what follows an
 // answer from the service. It asks again if a long wait goes on, if the service has shed the
-// request (refused it because of load), or if a grant has arrived with too little validity left.
-// The repeats have the same request id, so the service keeps the caller's place in the lock's
-// queue, or returns the same grant. A long wait is sent as several requests, called parts.
+// request (refused it because of load), or if a grant has arrived with too little validity (the
+// time for which the client may rely on it) left. The repeats have the same request id, so the
+// service keeps the caller's place in the lock's queue, or returns the same grant. A long wait is
+// sent as several requests, called parts.
 //
 // If the call fails although the service may have queued or granted the request, the client
 // withdraws the request in the background. Otherwise the lock could be held by nobody until its TTL

@@ -20,8 +20,8 @@ const (
 	cleanUpGrace = 50 * time.Millisecond
 )
 
-// activity counts what [Client.Close] waits for: acquires in progress, the locks that the keeper
-// renews, and background work. Each of them calls begin and end.
+// activity counts what [Client.Close] waits for: acquires in progress, the locks that are being
+// renewed, and background work. Each of them calls begin and end.
 type activity struct {
 	// cleanUps is a semaphore, with one element for each running clean-up.
 	cleanUps chan struct{}

@@ -38,7 +38,7 @@ type Client struct {
 	activity *activity
 	// keeper renews the locks that the client holds.
 	keeper *keeper
-	// leftovers retries the releases and withdrawals that have failed.
+	// leftovers retries the failed releases, and the failed withdrawals of abandoned acquires.
 	leftovers *leftovers
 	// onGuard is called with each new guard, so that the fake can make it lose its lock. It is nil in
 	// a real client.
@@ -87,8 +87,9 @@ func (c *Client) Do(ctx context.Context, resource string, options Options, task 
 
 // RunIfFree runs the task unless the lock is held, and returns whether it did. It is meant for a
 // scheduled job that several machines start. A wait that would deadlock counts as held, and any
-// other refusal is an error. Nobody else gets the lock until atLeast after the task's start, even
-// if the task fails or this process dies, because the TTL is raised to cover atLeast.
+// other refusal is an error. The duration atLeast is the least time for which the lock stays held:
+// with one minute, nobody else gets it until a minute after the task's start. That is so even if
+// the task fails or this process dies, because the TTL is raised to cover that time.
 //
 // An outage can delay the acquire until another machine has run the job and freed the lock. So if
 // an exclusive acquire without a wait has taken a second or more, RunIfFree reads the lock's

@@ -54,8 +54,8 @@ type Leader struct {
 // Lead waits for the lock without a time limit, and runs the task while it holds the lock. If the
 // lock is lost, Lead ends the task's context, waits until the task has returned, and joins the
 // queue again. It keeps trying through outages, and fails only with an error that a retry cannot
-// fix, such as [ErrDenied]. A policy's denial is such an error only before Lead has first got the
-// lock, and within [Config.Timeout] from the call. Later denials are retried.
+// fix, such as [ErrDenied]. A denial by one of the service's policies fails Lead only at the start.
+// Once [Config.Timeout] has passed or Lead has held the lock, such denials are retried.
 //
 // If the task returns while it leads, Lead releases the lock and returns the task's error. The end
 // of the context and [Client.Close] stop the task, and release the lock once the task has returned.
@@ -77,6 +77,7 @@ func (c *Client) Lead(ctx context.Context, resource string, options LeadOptions,
 		if err != nil {
 			return err
 		}
+		// The request has been granted once, so it is no mistake. From now on denials are retried.
 		startEnds = time.Now()
 		wasLost, err := runTerm(ctx, guard, task)
 		if !wasLost {

@@ -45,12 +45,13 @@ type Guard struct {
 	// isLeftover is set once a failed release has been queued for retries in the background.
 	isLeftover atomic.Bool
 
-	// timer and due are the guard's entries in the keeper's heaps. The keeper's mutex protects them.
+	// timer and due are the guard's entries in the keeper's two heaps: that of all locks by their
+	// next wake-up, and that of the locks which need a request now. The keeper's mutex protects them.
 	timer, due heapEntry
 
 	mu      sync.Mutex
 	renewal renewal.Renewal
-	// err is set when the renewal stops being active, and the contexts are cancelled with it.
+	// err is nil until the lock is lost or released. The contexts are then cancelled with it.
 	err      error
 	contexts map[*guardContext]struct{}
 }

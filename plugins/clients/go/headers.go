@@ -18,7 +18,7 @@ var (
 	headerName  = regexp.MustCompile("^[A-Za-z0-9!#$%&'*+.^_`|~-]+$")
 	headerValue = regexp.MustCompile("^[\t -~]*$")
 	// The client sets these headers, or they would change how a request is framed or answered. All
-	// names that begin with Leasehold- are reserved too.
+	// names that begin with Leasehold- are refused too.
 	reservedHeaders = []string{
 		"Accept-Encoding", "Connection", "Content-Encoding", "Content-Length", "Content-Type",
 		"Expect", "Host", "If-Match", "If-None-Match", "Keep-Alive", "Te", "Trailer",

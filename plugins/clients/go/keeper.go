@@ -23,7 +23,8 @@ import (
 const (
 	// batchMax is the most operations that the service accepts in one batch.
 	batchMax = 256
-	// renewalsOpenMax limits the open requests to as many as can carry this number of locks.
+	// No further request is sent once the open ones could carry renewalsOpenMax locks: four requests
+	// at the full batch size, and more if the batches have to be smaller.
 	renewalsOpenMax = 1024
 	// overdueMax bounds the connections that overdue requests keep open. Four full batches can be
 	// open at once, so with 12 a full batch stays open for at least three more timeouts.
@@ -34,14 +35,14 @@ const (
 )
 
 // keeper renews the locks of a client, and reports their loss. It also sends the releases that are
-// due at the end of the atLeast of [Client.RunIfFree], or after [Options.MaxHold].
-// docs/client-design.md has its rules and their reasons.
+// due at a set time: when the minimum hold time of [Client.RunIfFree] is over, or after
+// [Options.MaxHold]. docs/client-design.md has its rules and their reasons.
 //
-// Every change to a lock is followed by plan, which puts the lock into the heap timers at the next
-// moment at which it needs attention, and into the heap due if it needs a request now. wake plans
-// the locks whose moment has come, and sends requests for the due locks while the limits on open
-// requests allow. settle applies an answer, and plans the locks of that request. No step looks at
-// any other lock, so a lock costs the same however many others there are.
+// Every change to a lock is followed by k.plan. It puts the lock into the heap k.timers at the next
+// moment at which it needs attention, and into the heap k.due if it needs a request now. k.wake
+// plans the locks whose moment has come, and sends requests for the due locks while the limits on
+// open requests allow. k.settle applies an answer, and plans the locks of that request. No step
+// looks at any other lock, so the work for one lock hardly depends on how many others there are.
 //
 // The keeper never waits for the network or the log under its mutex, so it reports a loss on time.
 // The keeper's mutex is taken before a guard's.
@@ -163,8 +164,8 @@ func (k *keeper) plan(g *Guard) {
 	} else if ok {
 		k.due.put(&g.due, k.now+s.renewal.Validity(s.now))
 	}
-	// Without the least millisecond, the lock could stay at the present moment, and wake would plan
-	// it again and again.
+	// The sleep is at least 1 ms. With zero, wake would find the lock on top of the heap and plan it
+	// again and again.
 	k.timers.put(&g.timer, k.now+max(sleep, time.Millisecond))
 }
 

@@ -34,7 +34,8 @@ type job struct {
 // renewalRequest is one HTTP request of the keeper. It is a batch if it has several jobs.
 type renewalRequest struct {
 	jobs []job
-	// counter points to the keeper's count that includes this request: open or openFallbacks.
+	// counter points to the keeper's count that includes this request: k.open, or k.openFallbacks for
+	// a renewal that is retried outside a batch because it got no answer.
 	counter *int
 	began   clock.Instant
 	hangUp  context.CancelFunc
@@ -42,8 +43,8 @@ type renewalRequest struct {
 	isOverdue bool
 }
 
-// send makes the request and waits for its end. For an overdue request, settle is called twice: at
-// the timeout, and at the end.
+// send makes the request and waits for its end. For an overdue request, the outcome is applied to
+// its locks twice: at the timeout, and at the end.
 func (k *keeper) send(r *renewalRequest) {
 	ctx, hangUp := context.WithCancel(context.Background())
 	defer hangUp()

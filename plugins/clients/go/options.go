@@ -21,8 +21,8 @@ type Options struct {
 	TTL time.Duration
 	// Wait is how long to wait in the lock's queue. The deadline of the context ends the wait too.
 	Wait time.Duration
-	// Shared lets other shared holders have the lock at the same time. The token of a shared lock
-	// cannot be used to fence writes.
+	// Shared lets other shared holders have the lock at the same time. A shared lock's token cannot
+	// protect writes to storage, because several holders have valid tokens at once.
 	Shared bool
 	// MaxHold, unless it is 0, is the time after which the lock is lost. If the work has not
 	// released it one second later, the client does.
@@ -83,8 +83,8 @@ func (o Options) permits() int {
 	return *o.Permits
 }
 
-// ttl returns the TTL to ask for. [Client.RunIfFree] keeps its lock for atLeast even if the process
-// dies, so the TTL covers atLeast, and 4% more to leave time for the release.
+// ttl returns the TTL to ask for. [Client.RunIfFree] keeps its lock for a minimum time, atLeast,
+// even if the process dies. So the TTL covers that time, and 4% more to leave time for the release.
 func (o Options) ttl(atLeast time.Duration) time.Duration {
 	atLeast = min(atLeast, api.Forever)
 	return max(cmp.Or(o.TTL, defaultTTL), atLeast+atLeast/25)

@@ -5,9 +5,9 @@
 // caller's context ends, the request is finished in the background. If the request gets no final
 // answer, it becomes a leftover, which the client retries until the service answers.
 //
-// There is one exception. [Client.RunIfFree] keeps its lock for the time atLeast, even if the task
-// ends sooner. The keeper, which renews the client's locks, then sends the release when that time
-// is over.
+// One release is not sent when the work ends. [Client.RunIfFree] keeps its lock for a minimum time,
+// its argument atLeast, even if the task ends sooner. The keeper, which renews the client's locks,
+// then sends the release when that time is over.
 
 package leasehold
 
@@ -77,8 +77,9 @@ func releaseError(resource string, err error) error {
 // logged, and the release is retried in the background until the service answers or the client has
 // closed.
 //
-// In a task of [Client.RunIfFree], Release frees the lock without waiting for atLeast. The request
-// has the values of the context with which the lock was acquired, such as its trace.
+// In a task of [Client.RunIfFree], Release frees the lock even if its minimum hold time is not
+// over. The request has the values of the context with which the lock was acquired, such as its
+// trace.
 func (g *Guard) Release() error { return g.ReleaseContext(cmp.Or(g.origin, context.Background())) }
 
 // ReleaseContext is like [Guard.Release], but returns the context's error as soon as the context

@@ -6,8 +6,8 @@ package leasehold
 import "strings"
 
 const (
-	// These are the SQLSTATE that Leasehold's fence for PostgreSQL raises, and the start of the error
-	// of its fence for Redis.
+	// These are the SQLSTATE that Leasehold's fence (its check of tokens) for PostgreSQL raises, and
+	// the start of the error of its fence for Redis.
 	staleSQLState    = "LH001"
 	staleRedisPrefix = `STALETOKEN {"code":"stale_token"`
 	// The field of a PostgreSQL error message that has the SQLSTATE.

@@ -34,8 +34,8 @@ type withdrawal struct {
 	// a wrong setting, such as a bad certificate. Retries would be in vain then, and would hold up
 	// [Client.Close].
 	wasMisdirected bool
-	// grant is set once freeInSteps has found the request's grant. A retry then only releases that
-	// grant, because looking for it again would renew it.
+	// grant is set once the fallback, freeInSteps, has found the request's grant by repeating the
+	// acquire. A retry then only releases that grant, because another repeat would renew it.
 	grant *api.GrantID
 }
 

@@ -25,7 +25,7 @@ type Fake struct {
 	mu        sync.Mutex
 	clients   int
 	lastToken int64
-	// claims has the holders and waiters of all locks, in order of arrival.
+	// claims has the holders and waiters of all locks, in order of arrival. A waiter's token is 0.
 	claims   []*claim
 	refusals map[string]error
 	// released has the last grants that were released, the oldest first.

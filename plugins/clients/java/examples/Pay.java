@@ -63,7 +63,8 @@ public final class Pay {
         return balance;
       }
       guard.check();
-      // A pause can still come here. The fence then refuses the write, with the SQLSTATE LH001.
+      // The process can still stall here and lose the lock. If a newer holder has sealed by then,
+      // the fence refuses the write, with the SQLSTATE LH001.
       return query(db, WRITE, PAYMENT, balance + amount, guard.resource(), guard.token());
     }
   }

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// The codes of a [Problem] that decide how an acquire goes on.
+// The codes of a [Problem] that decide how an acquire goes on. "shed" is a refusal because of load.
 const (
 	CodeHeld          = "held"
 	CodeWaitTimeout   = "wait_timeout"
@@ -20,8 +20,9 @@ const (
 	CodeGrantEnded    = "grant_ended"
 )
 
-// ErrRouteRefused means that a gateway or an older service does not accept a batch or a withdrawal.
-// The client then falls back to other requests, so the application never sees this error.
+// ErrRouteRefused means that a gateway or an older service does not accept a batch (several
+// operations in one request) or a withdrawal (which takes an acquire back). The client then falls
+// back to other requests, so the application never sees this error.
 var ErrRouteRefused = errors.New("the server refuses the route")
 
 // Holder is a client that holds a lock.
@@ -29,7 +30,9 @@ type Holder = struct {
 	ClientID string `json:"client_id"`
 }
 
-// Problem is a refusal by the service, in the shape of RFC 9457.
+// Problem is a refusal by the service, in the shape of RFC 9457. Code is the kind of error, such as
+// "held", and Reason a finer cause, such as "queue_full". Field and Allowed name an invalid field
+// of the request and its allowed values. How says how a grant has ended, such as "expired".
 type Problem struct {
 	Type       string   `json:"type"`
 	Status     int      `json:"status"`

@@ -28,7 +28,11 @@ type GrantID struct {
 	Token    int64  `json:"token"`
 }
 
-// Acquire asks for a lock.
+// Acquire asks for a lock. A repeat with the same RequestID gets the same grant or place in the
+// lock's queue. Permits, unless it is 0, makes the lock a semaphore for that many holders.
+// KeepPlace keeps the place in the queue when Wait runs out, because a repeat will follow.
+// ShedEarly asks for a refusal at once if the wait is likely to time out. Holding lists the
+// caller's other locks, so that the service can detect a deadlock.
 type Acquire struct {
 	Resource  string            `json:"resource"`
 	ClientID  string            `json:"client_id"`
@@ -45,7 +49,8 @@ type Acquire struct {
 	// the first request of a call, and only without Permits and Holding.
 	MayBeBatched bool `json:"-"`
 	// IsWaiter exempts the request from the transport's limit on concurrent acquires. It is set for a
-	// request that may wait in the lock's queue for long, and for a clean-up.
+	// request that may wait in the lock's queue for long, and for one that only serves to find and
+	// release the grant of an abandoned acquire.
 	IsWaiter bool `json:"-"`
 }
 

@@ -43,10 +43,10 @@ type Service interface {
 	// locks and times its own retries. It returns a result for each operation. Several operations are
 	// sent as a batch, which can also fail with [ErrRouteRefused].
 	Keep(ctx context.Context, operations []Operation, limits Limits) ([]Result, error)
-	// IsAddressPlausible reports whether the configured servers may be Leasehold. It is false until
-	// some attempt has ended in another way than with a sign of a wrong setting, such as a bad
-	// certificate. It does not require an answer, because a client that has only ever waited for a
-	// lock may have reached Leasehold without getting one.
+	// IsAddressPlausible reports whether the configured servers may be Leasehold. It is false while
+	// every attempt so far has failed with a sign of a wrong setting, such as a bad certificate. Any
+	// other outcome makes it true, even one without an answer, because Leasehold too is silent while
+	// a request waits for a lock.
 	IsAddressPlausible() bool
 	CloseIdleConnections()
 }

@@ -1,4 +1,5 @@
-// Package clock measures how much of a lock's validity has passed.
+// Package clock measures how much has passed of a lock's validity, the time for which the service
+// has promised not to let the lock expire.
 //
 // No single clock is safe for that. The monotonic clock may stand still while the machine is
 // suspended, and the wall clock can be set back. So an [Instant] has a reading of each clock, and

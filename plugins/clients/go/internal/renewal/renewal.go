@@ -24,16 +24,19 @@ import (
 const (
 	// The validity ends this much early, so that a timer that is late still reports a loss in time.
 	margin = 50 * time.Millisecond
-	// stopGrace is how long work that has passed MaxHold gets to stop before its grant is released.
+	// stopGrace is how long work that has run for longer than [Terms.MaxHold] gets to stop before its
+	// grant is released.
 	stopGrace = time.Second
 	// A renewal is due when this share of the TTL is left, which is time for retries and a failover.
 	renewAtShare = 2.0 / 3
-	// After a long wait, a new grant needs this share of its TTL left. See IsShortAfterWait.
+	// After a long wait, a new grant with less than this share of its TTL left is renewed before the
+	// work begins. See IsShortAfterWait.
 	beginWithShare = 3.0 / 5
-	// A renewal may be sent this share of the TTL early, to join a batch. It is also the least
-	// interval between two successful renewals.
+	// A renewal may be sent this share of the TTL early, to join a batch (one request for several
+	// locks). It is also the least interval between two successful renewals.
 	earlyShare = 1.0 / 10
-	// With less than this share of the TTL left, an unanswered renewal avoids batches. See GoesAlone.
+	// With less than this share of the TTL left, an unanswered renewal is retried in a request of its
+	// own, in case batches do not get through. See GoesAlone.
 	aloneBelowShare = 1.0 / 2
 	// The backoff after a failure is at most this share of the TTL, so that even a short TTL has room
 	// for a dozen attempts.
@@ -92,11 +95,13 @@ const (
 	// PastMaxHold means that the work has run for longer than MaxHold, and has been told that its
 	// lock is lost. The grant is released after stopGrace.
 	PastMaxHold
-	// Kept means that the work has ended, and the grant is released when AtLeast is over.
+	// Kept means that the work has ended, and the grant stays until its minimum hold time,
+	// [Terms.AtLeast], is over.
 	Kept
 	// Releasing means that the holder is sending the release.
 	Releasing
-	// Left means that a shutdown has left the grant to its TTL on purpose, to honour AtLeast.
+	// Left means that the client has shut down before that minimum hold time was over. The grant is
+	// not released, and expires after its TTL.
 	Left
 )
 
@@ -107,8 +112,9 @@ func (p Phase) IsOver() bool { return p == Over || p == Left }
 func (p Phase) isPlanned() bool { return !p.IsOver() && p != Releasing }
 
 // isWorking reports whether the grant is renewed because work is running under it. Only in these
-// phases does the end of the validity end the phase. A grant that waits for its release still needs
-// it after the validity, because a failover gives every grant its whole TTL again.
+// phases does the end of the validity end the phase. A grant that waits for its release must be
+// released even after its validity has ended, because a failover gives every grant its whole TTL
+// again.
 func (p Phase) isWorking() bool { return p == Active || p == Stopping }
 
 // Terms are fixed at the grant.

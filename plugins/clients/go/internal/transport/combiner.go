@@ -5,7 +5,7 @@
 // A call is one acquire or release of the application. A batch is the one request that carries
 // several calls, and the service handles each of them independently. A call goes alone if it is
 // sent as a request of its own. A request from the combiner's queue is young until it is answered,
-// or until it has been in flight for the time linger.
+// or until it has been in flight for 3 ms (the constant linger).
 //
 // A call joins the queue only if other locks have calls under way too. The queue is flushed while
 // fewer than youngMax requests are young, so calls gather into batches while the node is busy, and
@@ -13,9 +13,9 @@
 // hands the results to the callers.
 //
 // Combining cannot change the outcome of a call, because only its first attempt goes through the
-// queue, and the combiner never retries or withdraws. If a batch leaves a call undecided, the call
-// is repeated alone with the same request id or token. If a gateway refuses batches, the combiner
-// pauses, which means that all calls go alone for a while.
+// queue, and the combiner never retries or withdraws. If a batch brings no final answer for a call,
+// the call is repeated alone with the same request id or token. If a gateway refuses batches, the
+// combiner pauses, which means that all calls go alone for a while.
 
 package transport
 
@@ -44,8 +44,9 @@ const (
 	youngMax = 2
 	// linger is the longest that a stuck or distant request holds later calls back.
 	linger = 3 * time.Millisecond
-	// A request takes at most half of the calls that are queued or in batches. But it may always take
-	// operationsMin, and never takes more than operationsMax.
+	// A request takes at most half of the calls that are queued or in batches, so that the node works
+	// on one half while the client works on the other. But it may always take operationsMin, and
+	// never takes more than operationsMax.
 	operationsMin = 4
 	operationsMax = 128
 	// A call whose JSON is larger goes alone. That keeps a full batch under 200 KiB, for gateways
@@ -136,9 +137,9 @@ func newCombiner(t *Transport) *combiner {
 	return m
 }
 
-// newQueuedCall returns nil if the call cannot be batched, is traced or too large, or if its lock
-// was found held lately. No acquire waits inside a batch, and the release of a lock that others
-// want must not be delayed.
+// newQueuedCall returns nil if the call cannot be batched, is traced or too large, or if the
+// service has lately reported its lock as held. No acquire waits inside a batch, and the release of
+// a lock that others want must not be delayed.
 func (m *combiner) newQueuedCall(ctx context.Context, c *call) *queuedCall {
 	// The hooks of a caller's httptrace would not be called for a batch.
 	if c.verb == "" || httptrace.ContextClientTrace(ctx) != nil || m.wasFoundHeld(c.lock) {

@@ -94,6 +94,7 @@ func (s *server) exchange(
 	if err == nil {
 		return result, nil
 	}
+	// After a 5xx, such as "outcome_unknown", the service may have carried the request out.
 	if problem, ok := api.AsProblem(err); ok {
 		c.delivery.InDoubt = c.delivery.InDoubt || problem.Status >= http.StatusInternalServerError
 		return result, problem

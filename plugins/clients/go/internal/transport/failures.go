@@ -1,5 +1,6 @@
-// Classifies the failures of an attempt. The transport uses these functions to decide whether to
-// retry, to turn to another server, to fall back from a batch to single requests, or to give up.
+// Classifies the failures of an attempt, which is one request to one server. The transport uses
+// these functions to decide whether to retry, to turn to another server, to fall back from a batch
+// to single requests, or to give up.
 
 package transport
 
@@ -71,10 +72,11 @@ func saysRouteIsUnknown(failure error, status int) bool {
 		status == http.StatusMethodNotAllowed
 }
 
-// isRefused reports whether a batch was refused as such, so that single requests may succeed where
-// the batch has got this answer. A gateway answers so if it does not know the route, or limits the
-// size of a body. A gateway's own 401 or redirect counts too, because the calls in the batch would
-// otherwise fail for good.
+// isRefused reports whether this answer to a batch (one request with several calls) means that the
+// calls should be sent singly. That is so for 501, and for any status that a retry would get again,
+// as from a gateway that does not know the route or limits the size of a body. The exception is
+// Leasehold's own 401: single requests would have the same bad credential. A gateway's 401 or
+// redirect does count, because the calls in the batch would otherwise fail for good.
 func isRefused(failure error, status int) bool {
 	_, isOwn := api.AsProblem(failure)
 	isBadCredential := isOwn && status == http.StatusUnauthorized

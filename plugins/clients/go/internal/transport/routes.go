@@ -21,8 +21,8 @@ import (
 type call struct {
 	path string
 	// body returns the JSON of the next attempt, and how long the service may keep that attempt
-	// waiting for a lock. With omitWait, an acquire is sent without its wait. If the JSON is nil, the
-	// request is a GET.
+	// waiting for a lock. If omitWait is true, an acquire is sent without its wait, so that in a
+	// burst it frees its connection soon. If the JSON is nil, the request is a GET.
 	body func(omitWait bool) (data []byte, wait time.Duration)
 	// decode checks the body of an answer with the status 200, and stores its content for the caller.
 	decode func(data []byte) error
@@ -30,11 +30,12 @@ type call struct {
 	// set for an acquire, a renewal or a release.
 	check    func(*lockAnswer) error
 	deadline time.Time
-	// mayBeUnknown is set if the client has a fallback for gateways that lack the route.
+	// mayBeUnknown is set if a gateway may not know this route, and the client can then use others.
 	mayBeUnknown bool
 	// isBatch is set for a batch of the keeper or the combiner.
 	isBatch bool
-	// isProbe is set for a health check by a prober. Its silence must not cause further probes.
+	// isProbe is set for a health check of a silent server (prober.go). Its silence must not cause
+	// further probes.
 	isProbe bool
 	// overdue is nil except for a request of the keeper. Such a request reports its timeout and stays
 	// open, because a late answer still renews the locks.
@@ -43,7 +44,9 @@ type call struct {
 	lock string
 	// verb is set if the combiner may put the call into a batch.
 	verb api.Verb
-	// These decide whether an attempt counts against the limit on concurrent acquires. See turns.go.
+	// These decide whether an attempt counts against the limit on concurrent acquires. hasWait says
+	// that the caller is willing to wait. isWaiter says that the acquire is expected to wait in the
+	// lock's queue, which exempts it from the limit. See turns.go.
 	isAcquire, hasWait, isWaiter bool
 
 	// These describe the last attempt.

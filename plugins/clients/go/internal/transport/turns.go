@@ -6,11 +6,11 @@
 // turn, so renewals and releases never queue behind acquires.
 //
 // A waiter is an acquire that is expected to wait in the lock's queue. It takes no turn, because it
-// could keep the turn for as long as the lock is held. An acquire with a wait is a waiter if its
-// lock was found held lately. Otherwise the client cannot know yet, and the acquire takes a turn.
-// If few turns are taken, it is sent with its wait. If many are, it is sent without its wait, so
-// that it is answered soon. If the service refuses it, it becomes a waiter and is sent again with
-// its wait.
+// could keep the turn for as long as the lock is held. An acquire that is willing to wait is a
+// waiter if the service has lately reported its lock as held. Otherwise the client cannot know yet,
+// and the acquire takes a turn. If few turns are taken, it is sent with its wait. If many are, it
+// is sent without its wait, so that it is answered soon. If the service refuses it, it becomes a
+// waiter and is sent again with its wait.
 
 package transport
 
@@ -32,7 +32,8 @@ const (
 	waitingTurnsMax = 32
 	// A lock counts as found held for heldFor after the service has said so.
 	heldFor = time.Second
-	// All marks are forgotten when there are heldLocksMax of them, which bounds their memory.
+	// The client forgets all locks that were found held when it knows of heldLocksMax, which bounds
+	// the memory for them.
 	heldLocksMax = 1024
 )
 
@@ -80,6 +81,8 @@ func (t *Transport) attemptInTurn(ctx context.Context, c *call, round int) (isFi
 	if t.isWaiter(c) {
 		return false, nil
 	}
+	// With few turns taken, the acquire is sent with its wait. It may then get a place in the queue,
+	// so its retries must be those of a waiter.
 	c.isWaiter = c.hasWait && turnsMax-len(t.turns) <= waitingTurnsMax
 	err := t.attempt(ctx, c, t.attemptTimeout(round, c.deadline))
 	// Only a final refusal makes a waiter, and a failure that is retried does not. Otherwise a whole

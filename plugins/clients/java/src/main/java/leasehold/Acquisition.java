@@ -16,9 +16,9 @@ import java.util.stream.Stream;
  *
  * <p>The transport retries failed attempts. This class reads the service's final answers, and asks
  * again where the call can still succeed: after a shed (a refusal because of load), after a grant
- * that arrived with too little validity, and after each part of a long wait. A long wait is sent as
- * several requests, its parts. They have the same request id, by which the service recognises a
- * repeat, so the caller keeps its place in the lock's queue.
+ * that arrived with too little of its time left, and after each part of a long wait. A long wait is
+ * sent as several requests, its parts. They have the same request id, by which the service
+ * recognises a repeat, so the caller keeps its place in the lock's queue.
  *
  * <p>If the call fails or is cancelled, an attempt may still be queued or may have been granted.
  * The lock would then be held by nobody until its TTL ends. So the call counts what it has sent,
@@ -70,9 +70,10 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
   private final long deadlineMs;
 
   /**
-   * Whether this acquire may have a place in the lock's queue, or has been refused without its
-   * wait. From then on every attempt includes the wait. The transport sets this field, which is
-   * kept here because it must last through all parts of the wait.
+   * Whether every further attempt must include the wait. That is so once the acquire may have a
+   * place in the lock's queue, or once an attempt that left the wait out (see {@link #omitsWait})
+   * has been refused. The transport sets this field, which is kept here because it must last
+   * through all parts of the wait.
    */
   boolean isWaiter;
 
@@ -84,6 +85,8 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
 
   private String requestId = newRequestId();
   private Request.Wait part = Request.Wait.NONE;
+
+  /** Cancels the request that is under way, or the timer for the next one. */
   private Runnable cancelStep = () -> {};
 
   /** The batch that carried the first attempt, or a completed future if there was no batch. */
@@ -94,8 +97,9 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
   private int sends;
 
   /**
-   * The number of attempts that may have got a grant. A refused attempt stays in this count until
-   * the call goes on after the refusal, so the count includes a refusal that ends the call.
+   * The number of attempts that may have got a grant. A refused attempt is taken out only if the
+   * call goes on. So if the call ends with a refusal, 1 stands for that refused attempt, and more
+   * than 1 means that an earlier attempt may have a grant to withdraw.
    */
   private int sendsInDoubt;
 

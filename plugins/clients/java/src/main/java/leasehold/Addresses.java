@@ -46,6 +46,8 @@ final class Addresses {
   private long failedAtMs;
   private Workers.BlockingTask<List<InetAddress>> lookupTask;
   private CompletableFuture<Void> lookup = CompletableFuture.completedFuture(null);
+
+  /** Succeeds when {@code lookup} has ended in any way, or after {@link #LOOKUP_WAIT_MS}. */
   private CompletableFuture<Void> lookupOrLate = lookup;
 
   Addresses(Network network, Endpoint endpoint) {

@@ -38,7 +38,10 @@ final class Attempt<T> {
   /** The statuses with which gateways answer a route that they are not configured to pass. */
   private static final Set<Integer> UNLISTED_ROUTE = Set.of(403, 404, 405);
 
-  /** A request for a single lock would get these statuses too, so they do not refuse a batch. */
+  /**
+   * A request for a single lock would get these statuses too. So as the answer to a batch, they do
+   * not show that a gateway blocks batches.
+   */
   private static final Set<Integer> FAILS_ANY_ROUTE = Set.of(HttpProxy.LOGIN_REFUSED, 408, 429);
 
   private final Network network;
@@ -47,16 +50,21 @@ final class Attempt<T> {
   private final long timeoutMs;
   private final CompletableFuture<Void> sending = new CompletableFuture<>();
   private final CompletableFuture<Service.Answer<T>> result = new CompletableFuture<>();
+
+  /** When the request is given up. It equals {@code timeoutMs} without {@link #allowOvertime}. */
   private long limitMs;
+
   private Consumer<AttemptFailure> onOverdue;
   private String bearer;
   private Request<T> request;
   private String correlationId;
   private Moment sent;
   private Exchange exchange;
+
+  /** Whether the one retry after a closed pooled connection has been used. */
   private boolean isResent;
 
-  /** Whether the timeout has passed and was reported, while the request stays open for overtime. */
+  /** Whether the timeout was reported, and the request stays open in case of a late answer. */
   private boolean isOverdue;
 
   /** Whether the request has begun to be sent, and the source has counted it as sent. */

@@ -35,9 +35,9 @@ final class Campaign<T, E extends Exception> {
   private final Election.Task<T, E> task;
 
   /**
-   * Until this time on the steady clock, a policy's denial fails the call, because the request is
-   * probably wrong. After it, or after the first term, the cause is more likely temporary, such as
-   * a quota or a policy that freezes the lock, so the instance keeps trying.
+   * Until this time on the monotonic clock, a policy's denial fails the call, because the request
+   * is probably wrong. After it, or after the first term, the cause is more likely temporary, such
+   * as a quota or a policy that freezes the lock, so the instance keeps trying.
    */
   private long denialFailsUntilMs;
 

@@ -29,8 +29,8 @@ import java.util.concurrent.CompletableFuture;
  * answer to a request of its own, and retries, waits and withdrawals go alone with the same request
  * id. So a batch that is lost or refused can neither grant a lock twice nor leave a grant behind.
  *
- * <p>A gateway may not pass batches. After a refused batch, or after a failure while no batch has
- * ever succeeded, the combiner pauses, and all calls go alone until the pause ends.
+ * <p>A gateway may not pass batches. So after a refused batch the combiner pauses: all calls go
+ * alone for a while. Until the first batch has succeeded, any failed batch causes a pause too.
  */
 final class Combiner {
   /**
@@ -54,7 +54,10 @@ final class Combiner {
   /** The pause after the first failed batch, if none has succeeded. Each further pause doubles. */
   private static final long PAUSE_FIRST_MS = 5_000;
 
-  /** The status of an operation that would have to wait. The service has done nothing for it. */
+  /**
+   * The status of an acquire that would have to wait for its lock, which it cannot do in a batch.
+   * The service has done nothing for it, so it is sent again alone.
+   */
   private static final int CONTINUE_ALONE = 307;
 
   /** The constants that tests replace. */

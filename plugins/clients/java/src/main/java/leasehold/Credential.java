@@ -28,6 +28,8 @@ final class Credential {
   private String text;
   private long readAtMs = Moment.steadyMs();
   private Workers.BlockingTask<String> readTask;
+
+  /** Succeeds when the latest read has ended in any way, or after {@link #READ_WAIT_MS}. */
   private CompletableFuture<Void> readOrLate = CompletableFuture.completedFuture(null);
 
   /** {@code text} and {@code file} may each be null. If both are given, the file is ignored. */

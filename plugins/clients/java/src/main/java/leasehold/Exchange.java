@@ -49,7 +49,7 @@ final class Exchange {
   /** The outcome of the I/O, which completes on any thread and is passed on to the loop. */
   private final CompletableFuture<Response> transfer = new CompletableFuture<>();
 
-  /** Handles a timeout. Unless overtime is allowed, it fails the exchange. */
+  /** Handles a timeout. It fails the exchange, unless {@link #allowOvertime} has replaced it. */
   private Consumer<Throwable> onSilence = response::completeExceptionally;
 
   private volatile boolean isConnected;
@@ -82,6 +82,7 @@ final class Exchange {
     return response;
   }
 
+  /** Whether the request waits for a lock, so that a healthy server may stay silent for long. */
   boolean isWait() {
     return message.isWait();
   }
@@ -103,8 +104,9 @@ final class Exchange {
   }
 
   /**
-   * Drops the idle connections to the server, unless this request's pool is already retired.
-   * Otherwise each of the many requests that fail on one pool would retire its replacement too.
+   * Drops the idle connections to the server, by retiring their pools: those take no further
+   * requests, and new pools replace them. It does nothing if this request's pool is already
+   * retired, or each of the many requests that fail on one pool would retire its replacement too.
    */
   void dropIdleConnections() {
     if (pool == null || !pool.isRetired()) {

@@ -19,7 +19,10 @@ import java.util.function.LongSupplier;
  * between two callers.
  */
 public final class FakeService {
-  /** The last clock token of any fake, so that tokens rise even if the clock stops or goes back. */
+  /**
+   * The last token of any fake from {@link #withClockTokens}. It keeps their tokens rising even if
+   * the clock stops or goes back.
+   */
   private static final AtomicLong LAST_CLOCK_TOKEN = new AtomicLong();
 
   private final EventLoop loop = new EventLoop();
@@ -36,10 +39,10 @@ public final class FakeService {
   }
 
   /**
-   * A service for tests that write to real fenced storage. Such storage remembers the tokens of
-   * earlier tests, and would refuse tokens that start from 1 again. Each token of this service is
-   * at least the number of microseconds since 1970, and higher than every token that such fakes
-   * have issued in this process.
+   * A service for tests that write to real storage that checks tokens. Such storage remembers the
+   * tokens of earlier tests, and would refuse tokens that start from 1 again. Each token of this
+   * service is at least the number of microseconds since 1970, and higher than every token that
+   * such fakes have issued in this process.
    */
   public static FakeService withClockTokens() {
     return new FakeService(() -> nextClockToken(Instant.now()));

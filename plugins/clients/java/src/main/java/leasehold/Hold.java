@@ -16,8 +16,9 @@ final class Hold {
 
   /**
    * Completes when the keeper is done with the grant, with false if the grant is left to expire
-   * after its TTL. The keeper forgets a grant whose validity has ended, but still releases it when
-   * the guard is closed. For that release, it replaces this future.
+   * after its TTL. If no renewal succeeds in time, the keeper drops the grant and completes this
+   * future. The service may still have that grant, so closing the guard sends a release all the
+   * same, and the keeper puts a new future here for it.
    */
   volatile CompletableFuture<Boolean> freed = new CompletableFuture<>();
 

@@ -102,6 +102,7 @@ final class HttpPool {
     return selector.isPresent() && !selector.get().isAlive();
   }
 
+  /** Like {@link #isDead}, but also true if the selector thread cannot be observed. */
   boolean mayBeDead() {
     return selector.isEmpty() || isDead();
   }

@@ -26,8 +26,8 @@ import java.util.stream.Stream;
  *
  * <p>Whenever a lock changes, {@link #plan} puts it into the heap {@code timers}, at the next
  * moment at which it needs attention. {@link #wake} looks only at the locks whose moment has come,
- * and sends those that are {@code due}. {@link #settle} touches only the locks of the request that
- * was answered. So a lock costs the same, however many others there are.
+ * and sends those that are {@code due}. {@link #settle} applies an answer, and touches only the
+ * locks of that request. So the work for one lock hardly depends on how many others there are.
  *
  * <p>Locks that are due together share one request, a batch. A single lock "goes alone", in a
  * request to the route for one lock. Some gateways pass only that route, or only small bodies, and
@@ -44,11 +44,15 @@ import java.util.stream.Stream;
 final class Keeper {
   /**
    * The keeper wakes at least this often while it has locks. Timers stand still while the machine
-   * is suspended, so only a new reading of the clocks shows that validities have run down.
+   * is suspended, so only a new reading of the clocks shows that a lock's validity, the time for
+   * which the service has promised it, has run down.
    */
   private static final long SLEEP_MAX_MS = 1_000;
 
-  /** A smaller difference between the clocks is not a jump: the boot clock moves in 10 ms steps. */
+  /**
+   * If another clock gets this far ahead of the monotonic clock, the machine was suspended or the
+   * time was set. A smaller difference is noise, because Linux's uptime moves in 10 ms steps.
+   */
   private static final long JUMP_MIN_MS = 20;
 
   /** The service accepts this many operations in a batch. */
@@ -101,7 +105,10 @@ final class Keeper {
   private final NavigableSet<Plan> dueAlone = heapBy(Plan::validUntilMs);
   private long plansMade;
   private Moment lastReading;
+
+  /** The sum of all suspends and forward jumps of the wall clock, which the heaps count too. */
   private long jumpedMs;
+
   private boolean isClosing;
 
   // Only the event loop uses the fields from here on. Until a request has ended, it is in `open`,

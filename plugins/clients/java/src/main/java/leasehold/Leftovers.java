@@ -53,7 +53,8 @@ final class Leftovers {
   }
 
   /**
-   * Whether a request that failed with this error must be repeated: it met an outage or was shed.
+   * Whether a request that failed with this error must be repeated: it met an outage, or was shed
+   * (refused because of load).
    */
   static boolean needsRepeat(Throwable error) {
     return error instanceof UnavailableException || Problem.in(error).code().equals(Problem.SHED);

@@ -28,8 +28,9 @@ public final class LockRequest {
   private static final int PERMITS_MAX = 1_024;
 
   /**
-   * If the acquire of {@link #runIfFree} took this long, it may have met an outage, and the lock's
-   * history is checked. A faster acquire saves that request.
+   * If the acquire of {@link #runIfFree} took this long, it may have met an outage, during which
+   * another machine ran the job. The client then reads the lock's history to find out. After a
+   * faster acquire it does not.
    */
   private static final long LATE_AFTER_MS = 1_000;
 
@@ -65,7 +66,8 @@ public final class LockRequest {
   }
 
   /**
-   * Lets other shared holders have the lock too. A shared lock's token cannot be used for fencing.
+   * Lets other shared holders have the lock too. A shared lock's token cannot protect writes to
+   * storage, because several holders have valid tokens at once.
    */
   public LockRequest shared() {
     mode = Mode.SHARED;
@@ -74,7 +76,7 @@ public final class LockRequest {
 
   /**
    * Makes the lock a semaphore that admits this many holders, from 1 to 1,024. Each holder has its
-   * own {@link Guard#slot}. A permit's token cannot be used for fencing.
+   * own {@link Guard#slot}. As with {@link #shared}, the token cannot protect writes to storage.
    */
   public LockRequest permits(int permits) {
     if (permits < 1 || permits > PERMITS_MAX) {
@@ -95,8 +97,8 @@ public final class LockRequest {
   }
 
   /**
-   * Asks the service to refuse the request at once if it expects the wait to time out. The client
-   * then also passes on a refusal because of load, instead of retrying during the wait.
+   * Asks the service to refuse the request at once if it expects the wait to time out. A refusal
+   * because of load is then thrown too. Without this option, the client retries it during the wait.
    */
   public LockRequest shedEarly() {
     shedsEarly = true;

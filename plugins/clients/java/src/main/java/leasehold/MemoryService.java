@@ -71,7 +71,7 @@ final class MemoryService implements Service {
     return call(new Fixed<>(request, Caller.NOBODY), Moment.steadyMs() + limitMs, limitMs);
   }
 
-  /** Reads only the steady clock, so that a test which moves the wall clock loses no lock. */
+  /** Reads only the monotonic clock, so that a test which moves the wall clock loses no lock. */
   @Override
   public Moment now() {
     return new Moment(Moment.steadyMs(), 0, 0);

@@ -8,11 +8,12 @@ import java.nio.file.Files;
 import java.nio.file.Path;
 
 /**
- * One reading of the three clocks on which a lock's validity is counted, in milliseconds.
+ * One reading of the three clocks that measure how long a lock remains valid, in milliseconds.
  *
- * <p>No single clock is safe. The steady clock stands still while the machine is suspended, and the
- * wall clock can be set back. So the time between two readings is that of the clock which has run
- * furthest. A lock may then be given up too early, but a clock that stands still cannot prolong it.
+ * <p>No single clock is safe. The steady (monotonic) clock stands still while the machine is
+ * suspended, and the wall clock can be set back. So the time between two readings is that of the
+ * clock which has run furthest. A lock may then be given up too early, but a clock that stands
+ * still cannot prolong it.
  *
  * @param steady the monotonic clock, {@link System#nanoTime}
  * @param boot the time since the machine started, suspends included, or 0 if it cannot be read

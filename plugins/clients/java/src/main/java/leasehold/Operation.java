@@ -5,8 +5,8 @@ import java.util.Locale;
 import java.util.Map;
 
 /**
- * A renewal or a release of one grant. The {@link Keeper} sends it alone or in a batch with others,
- * and gets an {@link Outcome} for it.
+ * A renewal or a release of one grant. The {@link Keeper}, which looks after all locks of a client,
+ * sends it as a request of its own or in a batch with others, and gets an {@link Outcome} for it.
  */
 record Operation(Kind kind, Grant grant) {
   enum Kind {

@@ -51,8 +51,9 @@ record Problem(
       Set.of("trap", "cpu", "memory", "stack", "bad_value", "held_back");
 
   /**
-   * Caps the pause after a refusal because the lock's queue is full. The service's advice is only a
-   * prediction, and the waiter would sleep on while the lock is free if a slow holder leaves.
+   * Caps the pause after a refusal because the lock's queue is full. The service predicts that
+   * pause from recent hold times. After one long hold the prediction is far too long, and the
+   * caller would sleep while the lock is free.
    */
   private static final long QUEUE_FULL_PAUSE_MAX_MS = 5_000;
 

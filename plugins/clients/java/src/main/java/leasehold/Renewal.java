@@ -10,7 +10,8 @@ import java.util.Optional;
  * <p>{@link State} says how the renewals are going, and {@link Phase} says why the client still
  * keeps the grant. The work, which is the application's code under the lock, may rely on the lock
  * only in the phase {@code HELD}. A grant can have a maximum hold time, after which it is lost, and
- * an at-least time, before which it is not released. Both count from the arrival of the grant.
+ * a minimum hold time (the "at-least time"), before which it is not released. Both count from the
+ * arrival of the grant.
  *
  * <p>The validity is the time for which the service has promised the lock. It counts from when the
  * request was sent, on the clock that has run furthest. So it ends before the service can give the
@@ -34,7 +35,10 @@ final class Renewal {
   /** A renewal may be sent this share of the TTL early, if it can join another lock's request. */
   private static final double EARLY_SHARE = 1.0 / 10;
 
-  /** With less than this share of the TTL left, an unanswered renewal is retried by itself. */
+  /**
+   * With less than this share of the TTL left, an unanswered renewal is retried in a request of its
+   * own, in case requests for several locks do not get through.
+   */
   private static final double ALONE_BELOW_SHARE = 1.0 / 2;
 
   /** The longest backoff after a failed renewal, as a share of the TTL. */
@@ -87,9 +91,13 @@ final class Renewal {
   private Loss loss;
   private Moment heldTooLongSince;
 
-  /** When the newest renewal was sent. The outcomes of older attempts count only in some cases. */
+  /**
+   * When the newest renewal was sent. It tells the late outcome of an older attempt from that of
+   * the newest, and {@link #isStillNews} decides whether the late one counts.
+   */
   private Moment lastAttempt;
 
+  /** How long before it is due the next renewal may join another lock's request. */
   private long earlyMs;
 
   // `sent` is when the last confirmed request was sent. The two spans below it count from then.

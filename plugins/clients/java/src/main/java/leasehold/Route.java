@@ -16,9 +16,10 @@ import java.util.concurrent.Semaphore;
  */
 final class Route {
   /**
-   * The limit for the pools of one use, retired pools included. A retired pool keeps its thread
-   * while a wait is still open on it. Without a limit, each waiter could come to have a pool and a
-   * thread of its own behind a gateway that fails some of the requests.
+   * The limit for the pools of one use (waits, or other requests), retired pools included. A
+   * retired pool keeps its thread while a wait is still open on it. Without a limit, each waiter
+   * could come to have a pool and a thread of its own behind a gateway that fails some of the
+   * requests.
    */
   private static final int POOLS_MAX = 4;
 

@@ -17,9 +17,9 @@ import java.util.concurrent.CompletableFuture;
  * the next server that has not failed recently. So it tends towards the leader. Only the event loop
  * uses this class.
  *
- * <p>A frozen server sends nothing, and neither does a healthy server while a request waits for a
- * lock. So a client with several servers tells the two apart, by the rules of "A frozen leader" in
- * docs/client-design.md:
+ * <p>A frozen server, such as a stopped process, sends nothing, and neither does a healthy server
+ * while a request waits for a lock. So a client with several servers tells the two apart, by the
+ * rules of "A frozen leader" in docs/client-design.md:
  *
  * <ul>
  *   <li>A server is quiet if it has open attempts and has answered nothing for

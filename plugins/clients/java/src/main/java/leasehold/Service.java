@@ -17,11 +17,15 @@ interface Service {
    */
   long ATTEMPT_MAX_MS = 5_000;
 
-  /** Limits the batches in flight of the {@link Combiner}, and the {@link Keeper}'s requests. */
+  /**
+   * Limits the batches in flight of the {@link Combiner}, which joins concurrent acquires and
+   * releases. It separately limits the requests of the {@link Keeper}, which renews the locks.
+   */
   int CONNECTIONS_MAX = 64;
 
   /**
-   * After a refused batch, the combiner sends none and the keeper only smaller ones for this long.
+   * For this long after a gateway has refused a batch, the combiner sends no batches, or the keeper
+   * only smaller ones.
    */
   long PAUSE_MAX_MS = 600_000;
 
@@ -85,9 +89,9 @@ interface Service {
   }
 
   /**
-   * Repeats a request until it is answered, the steady clock reaches {@code deadlineMs}, or the
-   * future is cancelled. An attempt fails if it has no answer {@code timeoutMs} after the end of
-   * its wait for the lock, or sooner.
+   * Repeats a request until it is answered, the monotonic clock reaches {@code deadlineMs}, or the
+   * future is cancelled. Each attempt gets at most {@code timeoutMs} for its answer, on top of its
+   * wait for the lock.
    */
   <T> CompletableFuture<Answer<T>> call(Source<T> source, long deadlineMs, long timeoutMs);
 

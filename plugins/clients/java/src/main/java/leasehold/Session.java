@@ -40,6 +40,8 @@ final class Session {
   private final Supplier<Map<String, String>> callHeaders;
   private final Semaphore cleanUps = new Semaphore(CLEAN_UPS_MAX);
   private final CountDownLatch closing = new CountDownLatch(1);
+
+  /** Delays the JVM's exit briefly, so that the clean-ups that are under way can finish. */
   private final Thread exitHook = Workers.daemons("leasehold-exit").newThread(this::awaitCleanUps);
 
   // The monitor guards these two fields. `shutdown` is null until the shutdown begins.
