@@ -15,7 +15,8 @@
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
     <!-- The starter supports Boot 3 and ShedLock 6 too, so it is compiled against those. -->
     <boot.version>3.5.16</boot.version>
-    <boot4.version>4.2.1</boot4.version>
+    <!-- Later releases of Boot 4's health module do not load beside Boot 3 in the tests. -->
+    <boot4.version>4.0.10</boot4.version>
     <shedlock.version>6.10.0</shedlock.version>
     <shedlock-tests.version>6.6.1</shedlock-tests.version>
     <resources.version>3.5.0</resources.version>

@@ -27,10 +27,22 @@ function refuse(text) {
 
 /** @typedef {{pages: Record<string, string>, stop: () => Promise<void>}} Stage */
 
+/** The charts of the slow domain, while they still show the demo's story. @param {string} url */
+async function captureBrownout(url) {
+  const { page } = await newTab(browser, {});
+  // The font is used only once it is cached.
+  await page.goto(url);
+  await page.reload();
+  const charts = page.locator(":has(> .chart)").first();
+  await charts.screenshot({ path: join(ROOT, "docs/images/brownout.png") });
+  await page.context().close();
+}
+
 /** @param {number} ms @returns {Promise<Stage>} */
 async function stageDemo(ms) {
   const { links, stop } = await playDemo();
   const [overview, lock] = links;
+  await captureBrownout(`${overview}domain?domain=payments&window_ms=60000`);
   await sleep(ms);
   const policy = `${overview}binding?name=large-payments`;
   return { pages: { overview, lock, policy, performance: `${overview}performance` }, stop };

@@ -167,8 +167,8 @@ build_release_for_benchmarks() {
     local source=target/released/$LAST_RELEASE
     mkdir -p "$source"
     git archive "$LAST_RELEASE" | tar -x -C "$source" &&
-        cp -r tests/benchmarks/load "$source/tests/benchmarks" &&
-        cp -r tests/support/harness "$source/tests/support" &&
+        cp -R tests/benchmarks/load "$source/tests/benchmarks" &&
+        cp -R tests/support/harness "$source/tests/support" &&
         (cd "$source" && BUILD_COMMIT=$LAST_RELEASE cargo build --profile dist -q -p leasehold &&
             cargo build --release -q -p leasehold-load)
 }
