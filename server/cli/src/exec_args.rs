@@ -44,7 +44,7 @@ only when its wall clock is corrected or the next renewal is due.
 
 The job is CMD and all that it starts, also through timeout or su. Only a daemon is no part of it:
 a process that has left both the session and its parent, as under setsid -f. A step under su -c
-looks like one if timeout or Ctrl-C has ended su; runuser -u avoids that.
+looks like a daemon if timeout or Ctrl-C has ended su; runuser -u avoids that.
   - SIGTERM, INT, HUP, QUIT, USR1 and USR2 are forwarded once to the process group of CMD, or with
     --forward-to first to CMD alone. WINCH, TSTP, CONT and Ctrl-C always reach the group.
   - After SIGTERM, INT or QUIT, the job takes as long as it needs, and the lock is renewed meanwhile.
@@ -53,8 +53,8 @@ looks like one if timeout or Ctrl-C has ended su; runuser -u avoids that.
     five seconds later. The lock is released after that.
   - The lock is not renewed while CMD is suspended (SIGSTOP, Ctrl-Z). CMD keeps the lock if it
     resumes in time.
-  - A watchdog process kills the job if exec is killed, and stops it in time if
-    exec is frozen. If all of them are frozen, the job is stopped as soon as they resume.
+  - A watchdog process kills the job if exec is killed, and stops it in time if exec is frozen.
+    If the job is frozen together with both, it is stopped as soon as they resume.
   - If exec and the watchdog are both killed or both frozen, nothing stops the job. CMD dies with
     a killed watchdog, but its children do not.
   - exec cannot stop a daemon, work that a service does for the job (docker run, ssh) or a process

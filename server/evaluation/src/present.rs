@@ -1,10 +1,11 @@
 //! Shows an operator which of the present holders and waiters a policy would affect.
 //!
 //! Each holder and waiter is evaluated as if it made its request now. That is a dry run, which
-//! changes no grant and no queue. It is part of a *back-test*, which also runs the policy on
-//! recorded past requests, and of the response to a change of a *binding*, which applies a policy
-//! to the locks that match a pattern. A [`Trial`] is the policy version that is tried, with its
+//! changes no grant and no queue. A [`Trial`] is the policy version that is tried, with its
 //! settings and its pattern of locks.
+//!
+//! The result appears in two places: in a back-test, beside the verdicts on recorded requests, and
+//! in the response when somebody changes which locks a policy applies to.
 
 use super::{Evaluator, input};
 use leasehold_convert::ApiError;

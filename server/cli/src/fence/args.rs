@@ -54,7 +54,7 @@ PostgreSQL guide describes, and one-transaction, which seals, reads and writes i
 In Redis they are set, hset, call and once. The part none has no fence, and is also a control.
 
 A control is expected to lose writes, which proves that the test can detect a broken fence. After
-10,000 rounds, it stops as soon as it has lost 100 writes. token-widths crosses every power of ten up
+each 10,000 rounds, it stops if it has lost 100 writes. token-widths crosses every power of ten up
 to 16 digits, and 2^15, 2^16, 2^24, 2^31 and 2^32. It runs in Redis and for your own statements, but
 not with --resource, because it would use up that resource's tokens.
 

@@ -24,8 +24,8 @@ interface Service {
   int CONNECTIONS_MAX = 64;
 
   /**
-   * For this long after a gateway has refused a batch, the combiner sends no batches, or the keeper
-   * only smaller ones.
+   * How long a gateway's refusal of a batch counts. If the batch was the combiner's, the combiner
+   * sends single calls meanwhile. If it was the keeper's, the keeper sends smaller batches.
    */
   long PAUSE_MAX_MS = 600_000;
 
