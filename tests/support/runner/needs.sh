@@ -33,7 +33,7 @@ declare -A PACKAGES=(
     [nspawn]="systemd-container debootstrap"
     [Valgrind]=valgrind
     [ZooKeeper]=zookeeper
-    [protoc]=protobuf-compiler
+    [protoc]="protobuf-compiler libprotobuf-dev"
 )
 
 # Programs from conda-forge, which go into target/tools. A language is installed only if the
@@ -124,7 +124,8 @@ probe() {
         Node.js) is_at_least 26 node --version && on_path npm ;;
         Go) is_at_least 1.27 go version ;;
         Java) is_at_least 25 javac --version && on_path mvn ;;
-        curl | jq | sqlite3 | openssl | pgrep | mount | nginx | HAProxy | PgBouncer | protoc | Valgrind) on_path "${1,,}" ;;
+        curl | jq | sqlite3 | openssl | pgrep | mount | nginx | HAProxy | PgBouncer | Valgrind) on_path "${1,,}" ;;
+        protoc) on_path protoc && [ -f /usr/include/google/protobuf/descriptor.proto ] ;;
         iproute2) on_path ip ;;
         nftables) on_path nft ;;
         e2fsprogs) on_path mke2fs ;;
