@@ -255,6 +255,22 @@ fn a_freeze_of_the_followers_or_of_all_nodes_is_an_outage_and_of_one_follower_no
 }
 
 #[test]
+fn a_refusal_just_after_a_freeze_is_listed_in_its_own_minute() {
+    let node = member(1, 0);
+    node.recorder.tick(58_000, None);
+    node.recorder.expect_tick(Some(59_000));
+    node.recorder.note(denial("pay/1", "shop", 58_500));
+    node.recorder.note(denial("pay/2", "till", 73_000));
+    node.recorder.tick(73_010, None);
+    let times_in = |minute: u64| {
+        let period = between(minute * MINUTE_MS..(minute + 1) * MINUTE_MS);
+        let journal = node.list(period, 74_000, &all());
+        Vec::from_iter(of_kind(&journal, JournalKind::Denial).iter().map(|it| it.at.0))
+    };
+    assert_eq!([0, 1].map(times_in), [[58_500], [73_000]]);
+}
+
+#[test]
 fn a_full_answer_still_counts_each_flood_for_its_job() {
     let node = member(1, 0);
     for number in 0..100 {

@@ -277,9 +277,13 @@ impl Recorder {
         }
         // A sealed entry cannot be changed, so an entry whose client is still being looked up moves
         // on to the next segment.
-        let awaits_client =
-            |it: &mut Entry| lacks_client(it) && now_ms < it.at_ms + NAMED_WITHIN_MS;
-        let mut waiting: Vec<_> = past.sum.entries.extract_if(.., awaits_client).collect();
+        let awaits_client = |it: &Entry| lacks_client(it) && now_ms < it.at_ms + NAMED_WITHIN_MS;
+        // So does an entry of a later minute. A process that thaws answers its waiting requests
+        // before this flush, and their refusals would be listed in the minute of the freeze.
+        let minute_ends_ms = past.minute_ends_ms();
+        let is_later = |it: &Entry| it.at_ms >= minute_ends_ms;
+        let moves_on = |it: &mut Entry| awaits_client(it) || is_later(it);
+        let mut waiting: Vec<_> = past.sum.entries.extract_if(.., moves_on).collect();
         self.seal(past, now_ms);
         let minute_ms = Tier::Minute.floor(now_ms);
         // Readers look for an entry in the rows of its own minute, so an entry that moves into the
