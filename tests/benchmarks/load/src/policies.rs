@@ -240,10 +240,12 @@ async fn cost_at(
 ) -> anyhow::Result<Run> {
     bind(args, server, bound);
     let which = || format!("with {} on {connections}", bound.name());
+    let last_token =
+        || server.client().get("/v1/stats").ok()["last_token"].as_u64().context("no token");
+    let token_before = last_token()?;
     let figures = cycles(args, server, connections).await.with_context(which)?;
-    let mut client = server.client();
-    let grants = client.get("/v1/stats").ok()["last_token"].as_u64().context("no token")?;
-    let metrics = client.get("/metrics");
+    let grants = last_token()? - token_before;
+    let metrics = server.client().get("/metrics");
     let verdicts = metrics.total("leasehold_policy_evaluations_total", &[]);
     // A waiter may be evaluated once more at its turn, and a combined call when it continues alone.
     let at_arrival = grants * bound.calls();
