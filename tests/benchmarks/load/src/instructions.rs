@@ -25,7 +25,16 @@ const COMBINED_CALLS: usize = 32;
 /// So long that nothing ends under Callgrind.
 const TIME_MS: u64 = 60_000;
 /// Rust's allocations all go through these.
-const ALLOCATORS: [&str; 3] = ["mi_malloc_aligned", "mi_zalloc_aligned", "mi_realloc_aligned"];
+const ALLOCATORS: [&str; 8] = [
+    "mi_wmalloc_small",
+    "mi_wzalloc_small",
+    "mi_malloc",
+    "mi_zalloc",
+    "mi_realloc",
+    "mi_malloc_aligned",
+    "mi_zalloc_aligned",
+    "mi_realloc_aligned",
+];
 /// Callgrind counts each byte of `rep stosb` and `rep movsb` as an instruction, which overrates a
 /// large `memset` about thirty times. With these thresholds glibc uses its loops.
 const WITHOUT_REP: &str =
