@@ -73,7 +73,6 @@ mod watchdog;
 
 pub use app::{ListSettings, Parts};
 pub use bounds::SURPLUS_CONNECTIONS;
-pub use connection::starting::Starting;
 pub use request_log::{SpanRecord, SpanSink};
-pub use server::{Server, Sockets, StartError, start};
+pub use server::{Server, Sockets, StartError, Starting, start};
 pub use settings::Settings;

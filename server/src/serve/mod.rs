@@ -130,7 +130,7 @@ async fn serve(
     let metrics = Metrics::new(&registry)?;
     // Bind before the node starts, because its first message to a peer carries its HTTP address,
     // whose port may be chosen only now.
-    let sockets = Sockets::bind(&settings.http)?;
+    let mut sockets = Sockets::bind(&settings.http)?;
     // Answer liveness probes while the data directory is opened. Reading a large state takes
     // seconds, and a failed probe would get the node restarted.
     let starting = sockets.answer_probes()?;

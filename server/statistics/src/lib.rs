@@ -64,7 +64,7 @@ use journal::coverage::Role;
 use journal::entry::{Entry, Kind};
 use journal::filter::Found;
 use journal::store::Store;
-use journal::tier::MINUTE_MS;
+use journal::tier::{MINUTE_MS, Tier};
 use keeper::Keeper;
 use leasehold_core::{ClientId, Principal, ResourceName, Scope};
 use leasehold_node::{Granted, LogStage, Node, Topic};
@@ -178,7 +178,8 @@ impl Statistics {
         let _no_more_ticks = NoMoreTicks(&self.recorder);
         tokio::join!(
             self.keep_ticking(),
-            self.note_elections(),
+            self.note_own_elections(),
+            self.note_other_leaders(),
             self.name_late_clients(),
             self.flush_on_demand(),
             self.monitor_holders(),
@@ -250,29 +251,31 @@ impl Statistics {
         }
     }
 
-    /// Notes each new leader at once, because it may be gone by the next tick. It never returns.
-    async fn note_elections(&self) {
-        let mut leader = self.first_leader().await;
-        // If the first leader that we see is another node, it may have been elected long ago, so
-        // that is no election to note.
-        if leader == self.node.id() {
-            self.note_leader(leader);
-        }
-        while let Some(successor) = self.node.successor_of(leader).await {
-            self.note_leader(successor);
-            leader = successor;
+    /// Notes each election that this node wins, at the moment when it begins to serve. That moment
+    /// ends an outage, also if the node has led before. It never returns.
+    ///
+    /// Only the winner records an election, because another node may learn of it much later.
+    async fn note_own_elections(&self) {
+        let mut led = None;
+        while let Some(term) = self.node.next_term_led(led).await {
+            self.recorder.take_role(Role::Leader, self.recorder.now_ms());
+            self.recorder.elected(self.recorder.now_ms());
+            led = Some(term);
         }
         std::future::pending::<()>().await;
     }
 
-    fn note_leader(&self, leader: u64) {
-        let role = if leader == self.node.id() { Role::Leader } else { Role::FollowerOf(leader) };
-        self.recorder.take_role(role, self.recorder.now_ms());
-        // Only the winner records the election, because only it knows the time. Another node may
-        // learn of an election much later.
-        if role == Role::Leader {
-            self.recorder.elected(self.recorder.now_ms());
+    /// Notes at once that this node follows a new leader, because that leader may be gone by the
+    /// next tick. It never returns.
+    async fn note_other_leaders(&self) {
+        let mut leader = self.first_leader().await;
+        while let Some(successor) = self.node.successor_of(leader).await {
+            if successor != self.node.id() {
+                self.recorder.take_role(Role::FollowerOf(successor), self.recorder.now_ms());
+            }
+            leader = successor;
         }
+        std::future::pending::<()>().await;
     }
 
     /// Waits for a confirmed leader: after a restart, Raft still names the one that it last knew.
@@ -377,6 +380,16 @@ impl Statistics {
             let is_foreign = scope.is_some_and(|scope| subject.is_outside(scope));
             self.recorder.refused(if is_foreign { &nameless } else { subject }, cause);
         }
+    }
+
+    /// Counts a request that this process refused `ago`, before it had any statistics.
+    ///
+    /// Readers look for an event in the rows of its own minute. So a refusal of an earlier minute
+    /// is dated at the start of this one.
+    pub fn refused_earlier(&self, cause: &Cause<'_>, ago: Duration) {
+        let now_ms = self.recorder.now_ms();
+        let at_ms = now_ms.saturating_sub(ago.as_millis() as u64).max(Tier::Minute.floor(now_ms));
+        self.recorder.refused_at(&Subject::default(), cause, at_ms);
     }
 
     /// Notes in the journal that a request failed authentication or authorisation (401 or 403),

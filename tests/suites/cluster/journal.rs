@@ -135,7 +135,7 @@ fn a_crash_of_the_leader_loses_only_what_it_had_not_shared_and_says_so() {
 }
 
 #[test]
-fn a_lost_quorum_is_one_outage() {
+fn a_lost_quorum_is_one_outage_that_an_election_ends() {
     let mut cluster = nodes().start(3);
     let leader = cluster.leader();
     contend(&cluster, leader, "before");
@@ -157,6 +157,11 @@ fn a_lost_quorum_is_one_outage() {
         let mut client = cluster.client(id);
         eventually("every node lists it once", || {
             entries(&mut client, "kind=outage").len() == earlier + 1
+        });
+        // The old leader is the likely winner, because the others have only just started.
+        eventually("the election is listed", || {
+            let newest = entries(&mut client, "kind=outage,leader");
+            newest[0]["kind"] == "leader"
         });
     }
 }

@@ -17,7 +17,6 @@ pub(crate) mod outgoing;
 pub(crate) mod pipeline;
 pub(crate) mod progress;
 pub(crate) mod request_line;
-pub(crate) mod starting;
 
 use crate::bounds::{OpenConnection, SHORT_TIMEOUT};
 use crate::connection::pipeline::Pipeline;

@@ -11,13 +11,15 @@
 //! To stop, the server first *drains*: `/readyz` fails and new acquires are refused, while the
 //! requests in progress finish.
 
+mod starting;
 #[cfg(test)]
 mod tests;
+
+pub use starting::Starting;
 
 use crate::app::{App, Parts};
 use crate::bounds::{ConnectionLimit, OpenConnection, SHORT_TIMEOUT, SURPLUS_CONNECTIONS};
 use crate::connection::listen::{self, Bound};
-use crate::connection::starting::Starting;
 use crate::connection::{Connection, Timeouts};
 use crate::handlers::status;
 use crate::metrics::{RouteMetrics, UNREADABLE};
@@ -36,6 +38,7 @@ use leasehold_access::{Channel, Tls};
 use leasehold_node::Topic;
 use leasehold_util::metrics::GaugeGuard;
 use leasehold_util::reload::Reloaded;
+use starting::Backlog;
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::rc::Rc;
@@ -156,6 +159,7 @@ pub struct Sockets {
     api: Vec<Bound>,
     ops: Option<Bound>,
     tls: Option<Arc<Reloaded<Tls>>>,
+    backlog: Option<Backlog>,
 }
 
 impl Sockets {
@@ -171,15 +175,18 @@ impl Sockets {
             api,
             ops: settings.ops_listen.map(bind).transpose()?,
             tls: settings.access.tls.clone(),
+            backlog: None,
         })
     }
 
     /// Answers liveness probes, and `not_ready` to everything else, on the current runtime.
-    pub fn answer_probes(&self) -> Result<Starting, StartError> {
+    pub fn answer_probes(&mut self) -> Result<Starting, StartError> {
         let mut starting = Starting::default();
+        let backlog = self.backlog.insert(Backlog::new());
         let api = self.api.iter().map(|bound| (bound, self.ops.is_none()));
         for (bound, health) in api.chain(self.ops.iter().map(|bound| (bound, true))) {
-            starting.add(listen(bound)?, health, self.tls.clone()).map_err(StartError::Threads)?;
+            let added = starting.add(listen(bound)?, health, self.tls.clone(), backlog);
+            added.map_err(StartError::Threads)?;
         }
         Ok(starting)
     }
@@ -203,9 +210,13 @@ fn listen(bound: &Bound) -> Result<TcpListener, StartError> {
 /// Starts serving. Until the node has joined a cluster, the API answers `not_ready`.
 ///
 /// Call it on the node's runtime, which `/livez` then watches. The workers have their own runtimes.
-pub fn start(sockets: Sockets, parts: Parts) -> Result<Server, StartError> {
+pub fn start(mut sockets: Sockets, parts: Parts) -> Result<Server, StartError> {
     let app = Arc::new(App::new(parts, &ROUTES).map_err(StartError::Metrics)?);
     app.watchdog.watch_current("a thread of the node's runtime");
+    if let Some(backlog) = sockets.backlog.take() {
+        let app = Arc::clone(&app);
+        tokio::spawn(async move { backlog.count(&app.statistics).await });
+    }
     let server = serve(Arc::clone(&app), sockets)?;
     let weak = Arc::downgrade(&app);
     app.node.report_with(Topic::Policies, move |question| {

@@ -592,14 +592,14 @@ async fn a_long_pipeline_gets_all_its_answers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn probes_are_answered_before_there_is_a_node() {
+async fn probes_are_answered_and_refusals_counted_before_there_is_a_node() {
     let settings =
         Settings { listen: vec![SocketAddr::from(([127, 0, 0, 1], 0))], ..Settings::default() };
-    let sockets = Sockets::bind(&settings).expect("a free port");
+    let mut sockets = Sockets::bind(&settings).expect("a free port");
     let (address, starting) = (sockets.addresses()[0], sockets.answer_probes().expect("bound"));
     let alive = connect(address).await.exchange(&get("/livez?verbose")).await;
     assert_eq!(alive.status, 200);
-    for request in [get("/readyz"), acquire("r", 0)] {
+    for request in [get("/readyz"), acquire("r", 0), acquire("s", 0)] {
         connect(address).await.exchange(&request).await.is_problem(503, "not_ready");
     }
     let running = running().await;
@@ -608,4 +608,10 @@ async fn probes_are_answered_before_there_is_a_node() {
     between.send(get("/livez")).await;
     let _server = start(sockets, parts(settings, &running.node, Registry::new())).expect("bound");
     assert_eq!(between.answer().await.status, alive.status);
+
+    let counted = r#""counts":[{"kind":"refusal","count":2}"#;
+    until("the two acquires are in the journal, and the probe is not", async || {
+        between.exchange(&get("/v1/journal?kind=refusal")).await.body.contains(counted)
+    })
+    .await;
 }

@@ -249,6 +249,14 @@ impl Replica {
         }
     }
 
+    /// Waits until this node serves as the leader in a term other than `before`, and returns that
+    /// term. Returns `None` if the node stops.
+    pub(crate) async fn next_term_led(&self, before: Option<u64>) -> Option<u64> {
+        let mut leading = self.leading.clone();
+        let led = leading.wait_for(|led| led.is_some_and(|led| Some(led.term) != before)).await;
+        led.ok()?.map(|led| led.term)
+    }
+
     /// The leader, if it is known and another node.
     pub(crate) fn leader_elsewhere(&self) -> Option<(u64, Member)> {
         let leader = self.leader().filter(|leader| *leader != self.id)?;

@@ -80,6 +80,12 @@ impl Node {
         self.inner.replica.successor_of(before).await
     }
 
+    /// Waits until this node serves as the leader in a Raft term other than `before`, and returns
+    /// that term; `None` if this node stops first.
+    pub async fn next_term_led(&self, before: Option<u64>) -> Option<u64> {
+        self.inner.replica.next_term_led(before).await
+    }
+
     /// How far this node's state is behind the cluster's at most. `None` until it has first been up
     /// to date.
     #[must_use]

@@ -161,12 +161,17 @@ impl Recorder {
 
     /// Counts a refused request.
     pub(crate) fn refused(&self, subject: &Subject, cause: &Cause<'_>) {
+        self.refused_at(subject, cause, self.now_ms());
+    }
+
+    /// Counts a request that was refused at the journal's time `at_ms`.
+    pub(crate) fn refused_at(&self, subject: &Subject, cause: &Cause<'_>, at_ms: u64) {
         self.metrics.count(subject.domain(), Outcome::Refused(cause.kind, cause.shed));
         self.count(subject.domain(), |tally| {
             *tally.refused.entry((cause.kind, cause.reason().into())).or_default() += 1;
             tally.requests += 1;
         });
-        self.note(cause.entry(subject, self.now_ms()));
+        self.note(cause.entry(subject, at_ms));
     }
 
     /// Counts a binding's last verdict on one attempt of a request. `None` means that the policy
