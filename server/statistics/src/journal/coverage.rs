@@ -23,7 +23,7 @@ use std::ops::Range;
 const SPANS_MAX: usize = 4_096;
 /// A follower notices within this time that its leader has gone. So its record may name a leader
 /// for this long after the leader's own record ends. That is not reported as a gap.
-const FOLLOWS_ON_MS: u64 = 10_000;
+pub(super) const FOLLOWS_ON_MS: u64 = 10_000;
 /// The time allowed for closing and saving a segment after its end. The node goes on serving
 /// meanwhile, so a crash can come this long after the unsaved segment was due.
 const SAVING_MS: u64 = 3_000;
@@ -70,10 +70,17 @@ pub(crate) struct Span {
     pub(crate) pace: Pace,
 }
 
+impl Span {
+    fn is_frozen(&self) -> bool {
+        self.pace == Pace::Frozen
+    }
+}
+
 /// The spans of all nodes that are on record.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Coverage {
-    /// Sorted by run, then by time. Adjacent spans of the same run and role are joined.
+    /// Sorted by run, then by time. Adjacent spans of the same run and role are joined, except
+    /// that a freeze keeps its own span.
     spans: Vec<Span>,
     /// The start of the oldest record.
     since_ms: Option<u64>,
@@ -132,8 +139,8 @@ impl Coverage {
         self.since_ms = Some(self.since_ms.map_or(span.from_ms, |it| it.min(span.from_ms)));
         self.spans.insert(self.place(span.run, span.from_ms), span);
         self.spans.dedup_by(|next, before| {
-            let is_same = (next.run, next.role) == (before.run, before.role);
-            let touches = is_same && next.from_ms == before.to_ms;
+            let state = |span: &Span| (span.run, span.role, span.is_frozen());
+            let touches = state(next) == state(before) && next.from_ms == before.to_ms;
             if touches {
                 before.to_ms = next.to_ms;
                 before.end = next.end;
@@ -175,7 +182,10 @@ impl Coverage {
             let mut before = &spans[0];
             let mut reached_ms = before.run.started_ms.max(self.settled_ms);
             for span in spans {
-                gaps.extend(self.gap_after(before, reached_ms, span.from_ms));
+                // The minutes in the middle of a long freeze have no segments, and lose nothing.
+                if !(before.is_frozen() && span.is_frozen()) {
+                    gaps.extend(self.gap_after(before, reached_ms, span.from_ms));
+                }
                 before = span;
                 reached_ms = span.to_ms;
             }
@@ -196,11 +206,12 @@ impl Coverage {
     /// A node that led or followed proves that there was a leader. During a leader's gap we assume
     /// that the leader served, unless some node has recorded that it had no leader.
     pub(crate) fn outages(&self, gaps: &[JournalGap], now_ms: u64) -> Vec<Range<u64>> {
-        let mut led = self.times_as(|role| role == Role::Leader);
+        let mut led = self.times_of(|span| span.role == Role::Leader);
         led.extend(self.times_followed());
         led.sort_by_key(|time| time.start);
         let first_ms = led.first().map_or(now_ms, |time| time.start);
-        let leaderless = self.times_as(|role| role == Role::Leaderless);
+        // A frozen node cannot tell whether there was a leader.
+        let leaderless = self.times_of(|span| span.role == Role::Leaderless && !span.is_frozen());
         for gap in gaps.iter().filter(|gap| gap.leader) {
             led.extend(self.cut_off_in(gap));
             led.extend(outside_of(&leaderless, gap.from.0..gap.to.0));
@@ -237,6 +248,14 @@ impl Coverage {
             (was_alone && follows && is_in_gap)
                 .then(|| before.from_ms.max(gap.from.0)..next.from_ms)
         })
+    }
+
+    /// Each node that was frozen, with the time of its freeze.
+    pub(super) fn freezes(&self) -> impl Iterator<Item = (u64, Range<u64>)> {
+        let is_alike =
+            |one: &Span, next: &Span| one.run == next.run && one.is_frozen() == next.is_frozen();
+        let frozen = self.spans.chunk_by(is_alike).filter(|spans| spans[0].is_frozen());
+        frozen.map(|spans| (spans[0].run.node, spans[0].from_ms..spans[spans.len() - 1].to_ms))
     }
 
     /// The last span of each run.
@@ -308,9 +327,9 @@ impl Coverage {
         Some(gap)
     }
 
-    /// The times in which some node had a wanted role, sorted by their start.
-    fn times_as(&self, is_wanted: fn(Role) -> bool) -> Vec<Range<u64>> {
-        let spans = self.spans.iter().filter(|span| is_wanted(span.role));
+    /// The times of the wanted spans, sorted by their start.
+    fn times_of(&self, is_wanted: fn(&Span) -> bool) -> Vec<Range<u64>> {
+        let spans = self.spans.iter().filter(|span| is_wanted(span));
         let mut times: Vec<_> = spans.map(|span| span.from_ms..span.to_ms).collect();
         times.sort_by_key(|time| time.start);
         times
@@ -319,7 +338,7 @@ impl Coverage {
     /// The gaps in which nodes followed a leader that has left no record, as a leader of release
     /// 0.4 does. The leaders' gaps among `known` are not reported again.
     fn unrecorded_leaders(&self, known: &[JournalGap]) -> Vec<JournalGap> {
-        let mut told = self.times_as(|role| role == Role::Leader);
+        let mut told = self.times_of(|span| span.role == Role::Leader);
         told.extend(known.iter().filter(|gap| gap.leader).map(|gap| gap.from.0..gap.to.0));
         let mut gaps = Vec::new();
         for span in &self.spans {
@@ -340,7 +359,7 @@ impl Coverage {
     /// The gaps in which no node has a record, although the cluster may have served. Any other time
     /// without a record is taken as a time in which no node ran.
     fn unrecorded(&self) -> Vec<JournalGap> {
-        let recorded = self.times_as(|_| true);
+        let recorded = self.times_of(|_| true);
         let first_ms = recorded.first().map_or(0, |time| time.start);
         let last_ms = recorded.last().map_or(0, |time| time.start);
         let mut holes = outside_of(&recorded, first_ms..last_ms);

@@ -112,6 +112,13 @@ fn a_follower_that_was_cut_off_in_the_last_minute_of_its_leader_proves_no_outage
 }
 
 #[test]
+fn a_frozen_follower_proves_no_outage_in_the_gap_of_its_leader() {
+    let crashed = Span { pace: Pace::Busy, ..span(1, 0, 0, 120, Role::Leader) };
+    let frozen = Span { pace: Pace::Frozen, ..span(3, 0, 100, 140, Role::Leaderless) };
+    assert_eq!(outages(&[crashed, frozen, span(1, 150, 150, 900, Role::Leader)]), [(128, 150)]);
+}
+
+#[test]
 fn an_outage_begins_only_after_the_last_command() {
     let first = span(1, 0, 0, 120, Role::Leader);
     let second = span(1, 600, 600, 900, Role::Leader);

@@ -38,7 +38,7 @@ pub(crate) const STANDSTILL: &str = "standstill";
 const NAME_BYTES_MAX: usize = 80;
 /// Two sightings of a concern that are at most this far apart belong to one spell. A concern is
 /// noted once a second, and the nodes do not do that at the same moment.
-pub(super) const SAME_SPELL_MS: u64 = 3_000;
+pub(super) const SAME_SPELL_MS: u64 = JournalEntry::CLUSTER_CALM_MS;
 /// The operation of a refusal is stored as its index in this list, so do not reorder it.
 const OPERATIONS: [JournalOperation; 4] = {
     use JournalOperation::{Acquire, Other, Release, Renew};

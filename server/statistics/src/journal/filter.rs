@@ -169,16 +169,17 @@ impl Filter {
     }
 
     /// Whether the entry matches this filter. `search` must be in lower case.
+    ///
+    /// An entry that only counts events matches by the names that they all share. Otherwise a
+    /// client's flood would shrink to its examples when the reader asks for that client.
     fn takes(&self, entry: &Entry, search: Option<&str>) -> bool {
         let contains = |name: &str| search.is_none_or(|text| lower_case(name).contains(text));
-        let is_found = search.is_none()
-            || entry.resource().is_some_and(|name| contains(name.as_str()))
-            || entry.client().is_some_and(|name| contains(name.as_str()));
-        is_found
+        let (lock, client) = entry.shared_names();
+        (contains(lock) || contains(client))
             && self.may_see(entry)
             && self.domain.as_deref().is_none_or(|asked| entry.domain() == Some(asked))
-            && self.resource.as_ref().is_none_or(|asked| entry.resource() == Some(asked))
-            && self.client.as_ref().is_none_or(|asked| entry.client() == Some(asked))
+            && self.resource.as_ref().is_none_or(|asked| asked.as_str() == lock)
+            && self.client.as_ref().is_none_or(|asked| asked.as_str() == client)
     }
 
     /// Whether the reader is allowed to see the entry.

@@ -11,7 +11,7 @@
 //! answered this node. A *spell* is an unbroken stretch of time in which a concern was seen.
 
 use super::counts::Others;
-use super::coverage::{Coverage, End, OUTAGE_MS_MIN, Span, outside_of};
+use super::coverage::{Coverage, End, FOLLOWS_ON_MS, OUTAGE_MS_MIN, Span, outside_of};
 use super::entry::{Entry, Kind, NO_LEADER, Names, SAME_SPELL_MS, STANDSTILL};
 use super::filter::{Filter, Found};
 use super::fold::{Room, fold};
@@ -70,6 +70,7 @@ pub(crate) fn events(
     journal.entries = newest_entries(outages, filter.limit);
     for outage in journal.entries.iter_mut().filter(|outage| !outage.others) {
         outage.detail = nodes_down(&view.contents.coverage, round, outage.at.0..outage.until.0);
+        outage.at_least = follows_crash(&view.contents.coverage, round, outage.at.0);
     }
     let newest_outages = journal.entries.iter().filter(|it| !it.others).take(OUTAGES_COUNTED);
     let outage_times = Vec::from_iter(newest_outages.map(|outage| outage.at.0..outage.until.0));
@@ -89,7 +90,10 @@ pub(crate) fn events(
     } else {
         examples(entries, filter.limit, kinds, &outage_times)
     };
-    journal.entries.extend(listed.into_iter().map(Entry::into_shape));
+    for mut entry in listed.into_iter().map(Entry::into_shape) {
+        entry.at_least = entry.kind == JournalKind::Concern && reaches_edge(&entry, grid);
+        journal.entries.push(entry);
+    }
     journal.capped = is_capped;
     journal.gaps.clone_from(&grid.gaps);
     journal.missing_nodes.clone_from(&round.missing_nodes);
@@ -98,7 +102,7 @@ pub(crate) fn events(
 
 /// Selects the spells of concerns that are worth listing: those that have lasted a few seconds, and
 /// do not repeat an outage or a refusal. If several nodes had the same concern at the same time,
-/// their spells are merged into one.
+/// their spells are merged into one, with the text that was reported last.
 fn notable(mut spells: Vec<Entry>, outages: &[Range<u64>]) -> Vec<Entry> {
     spells.retain(|spell| {
         let overlaps = |time: &Range<u64>| time.start <= spell.until_ms && spell.at_ms <= time.end;
@@ -112,12 +116,22 @@ fn notable(mut spells: Vec<Entry>, outages: &[Range<u64>]) -> Vec<Entry> {
         let is_copy = subject(copy) == subject(first) && copy.at_ms <= first.until_ms;
         let is_of_node = matches!(copy.names, Names::Of { node: Some(_), .. });
         if is_copy && is_of_node {
-            first.until_ms = first.until_ms.max(copy.until_ms);
+            if copy.until_ms > first.until_ms {
+                first.until_ms = copy.until_ms;
+                first.detail = std::mem::take(&mut copy.detail);
+            }
             first.names = Names::Of { resource: None, client: None, node: first.silent_node() };
         }
         is_copy && is_of_node
     });
     spells
+}
+
+/// Whether a concern may go on beyond the period, where its other sightings have not been read.
+fn reaches_edge(concern: &JournalEntry, grid: &Grid) -> bool {
+    let reaches_start = concern.at.0 < grid.from_ms + SAME_SPELL_MS;
+    let reaches_end = grid.to_ms < concern.until.0 + SAME_SPELL_MS;
+    reaches_start || reaches_end
 }
 
 /// The entries for the times without a leader.
@@ -185,7 +199,15 @@ fn join_adjacent(outages: &mut Vec<JournalEntry>) {
     });
 }
 
-/// Names the members that were down during an outage, and why.
+/// Whether a node crashed just before an outage that is on record from `start_ms`. The outage may
+/// then have begun with the crash, which the other nodes noticed only later, if at all.
+fn follows_crash(coverage: &Coverage, round: &Round, start_ms: u64) -> bool {
+    let noticed_by_ms = |last: &Span| coverage.latest_end(last) + OUTAGE_MS_MIN;
+    let crashed = coverage.broken_off(&round.live_runs());
+    crashed.into_iter().any(|last| (last.to_ms..=noticed_by_ms(last)).contains(&start_ms))
+}
+
+/// Names the members that were down or frozen during an outage, and why.
 fn nodes_down(coverage: &Coverage, round: &Round, time: Range<u64>) -> Option<String> {
     let live = round.live_runs();
     let mut nodes: BTreeMap<&str, BTreeSet<u64>> = BTreeMap::new();
@@ -193,13 +215,24 @@ fn nodes_down(coverage: &Coverage, round: &Round, time: Range<u64>) -> Option<St
         let back_ms = coverage.next_start_ms(last.run);
         let was_down =
             back_ms.map_or(round.missing_nodes.contains(&last.run.node), |ms| ms >= time.start);
+        if !was_down || last.end == Some(End::ClockSet) {
+            continue;
+        }
+        // The cluster went on without a node that left long before. "Crashed" would blame the
+        // outage on that crash.
+        let ended_ms = if last.end.is_some() { last.to_ms } else { coverage.latest_end(last) };
         let how = match last.end {
-            Some(End::Shutdown) if was_down => "shut down",
-            None if was_down && back_ms.is_some() => "crashed",
-            None if was_down => "went silent",
-            _ => continue,
+            _ if ended_ms + FOLLOWS_ON_MS < time.start => "had dropped out earlier",
+            Some(_) => "shut down",
+            None if back_ms.is_some() => "crashed",
+            None => "went silent",
         };
         nodes.entry(how).or_default().insert(last.run.node);
+    }
+    for (node, frozen) in coverage.freezes() {
+        if frozen.start < time.end && time.start < frozen.end {
+            nodes.entry("froze").or_default().insert(node);
+        }
     }
     let sentence = |(how, ids): (&str, BTreeSet<u64>)| {
         let noun = if ids.len() == 1 { "Node" } else { "Nodes" };

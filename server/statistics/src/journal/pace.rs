@@ -24,6 +24,9 @@ pub(crate) enum Pace {
     /// As `Busy`, and the node is being removed from the cluster. Members accept no segment from a
     /// removed node, so a record that breaks off at this pace is not reported as a gap.
     Leaving,
+    /// As `Busy`, and the process was frozen during this segment. That explains an outage which no
+    /// crash or shutdown does.
+    Frozen,
 }
 
 impl Pace {
@@ -31,7 +34,7 @@ impl Pace {
     pub(crate) fn due_ms(self, from_ms: u64) -> u64 {
         let step_ms = match self {
             Self::Unmarked | Self::Idle => MINUTE_MS,
-            Self::Busy | Self::Leaving => BUSY_STEP_MS,
+            Self::Busy | Self::Leaving | Self::Frozen => BUSY_STEP_MS,
         };
         (from_ms - from_ms % step_ms).saturating_add(step_ms)
     }

@@ -10,7 +10,7 @@ use super::testing::{Member, acquire, denial, refuse, timings};
 use super::tier::MINUTE_MS;
 use super::{Filter, Period};
 use crate::{Cause, Subject};
-use leasehold_core::{ClientId, Principal, Scope, Token};
+use leasehold_core::{ClientId, Principal, ResourceName, Scope, Token};
 use leasehold_wire::api::journal::JournalOperation;
 use leasehold_wire::api::{Code, Journal, JournalEntry, JournalKind, Problem, RefusalKind, Time};
 use serde_json::json;
@@ -252,6 +252,97 @@ fn a_freeze_of_the_followers_or_of_all_nodes_is_an_outage_and_of_one_follower_no
     assert_eq!(outages(&|leader| leader.recorder.take_role(Role::Leaderless, 22_000)), [(22, 32)]);
     assert_eq!(outages(&|leader| leader.recorder.expect_tick(Some(20_000))), [(20, 32)]);
     assert_eq!(outages(&|_| ()), []);
+}
+
+#[test]
+fn an_outage_names_its_freeze_in_every_period_and_blames_no_earlier_crash() {
+    let [leader, crashed, frozen] = [1, 2, 3].map(|id| member(id, 0));
+    for follower in [&crashed, &frozen] {
+        follower.recorder.take_role(Role::FollowerOf(1), 0);
+    }
+    serve(&crashed, 0..10_000);
+    let thawed_ms = 4 * MINUTE_MS + 2_000;
+    frozen.recorder.expect_tick(Some(40_000));
+    leader.recorder.take_role(Role::Leaderless, 41_000);
+    (1..=4).for_each(|minute| leader.recorder.tick(minute * MINUTE_MS, None));
+    frozen.recorder.take_role(Role::Leaderless, thawed_ms);
+    frozen.recorder.tick(thawed_ms, None);
+    leader.recorder.take_role(Role::Leader, thawed_ms + 500);
+    // The second outage begins just after the thaw, and has nothing to do with the freeze.
+    leader.recorder.take_role(Role::Leaderless, thawed_ms + 1_000);
+    leader.recorder.take_role(Role::Leader, thawed_ms + 4_000);
+    frozen.recorder.stop(thawed_ms + 5_000);
+    for node in [&crashed, &frozen, &member(2, thawed_ms + 5_000)] {
+        offer(node, &leader);
+    }
+
+    let details_in = |minutes: Range<u64>| {
+        let period = between(minutes.start * MINUTE_MS..minutes.end * MINUTE_MS);
+        let journal = leader.list(period, thawed_ms + 6_000, &all());
+        assert!(journal.gaps.iter().all(|gap| gap.node == Some(2)), "{:?}", journal.gaps);
+        let outages = of_kind(&journal, JournalKind::Outage);
+        Vec::from_iter(outages.iter().filter_map(|outage| outage.detail.clone()))
+    };
+    let first = "Node 3 froze. Node 2 had dropped out earlier.";
+    assert_eq!(details_in(0..5), ["Node 2 had dropped out earlier.", first]);
+    assert_eq!(details_in(2..3), [first]);
+}
+
+#[test]
+fn a_concern_that_several_nodes_had_keeps_the_last_text() {
+    let node = member(1, 0);
+    for (id, seconds, detail) in [(1, 1..10, "early"), (2, 5..20, "late")] {
+        let names = Names::Of { resource: None, client: None, node: Some(id) };
+        for second in seconds {
+            let seen = Entry::new(Kind::Concern, names.clone(), second * 1_000);
+            node.recorder.note(Entry { reason: "expiries".into(), detail: detail.into(), ..seen });
+        }
+    }
+    let journal = node.list(Period::Last(HOUR_MS), 30_000, &all());
+    let [concern] = of_kind(&journal, JournalKind::Concern)[..] else { panic!("{journal:?}") };
+    assert_eq!((concern.until, concern.detail.as_deref()), (Time(19_000), Some("late")));
+}
+
+#[test]
+fn a_length_is_only_a_lower_bound_after_a_crash_and_at_the_edge_of_a_period() {
+    let [crashed, stopped] = [0, 2 * MINUTE_MS].map(|now_ms| member(1, now_ms));
+    serve(&crashed, 0..20_000);
+    for second in 150..200 {
+        stopped.recorder.tick(second * 1_000, None);
+        stopped.recorder.note(Entry::of_silence(2, second * 1_000));
+    }
+    stopped.recorder.stop(210_000);
+    let node = member(1, 5 * MINUTE_MS);
+    offer(&crashed, &node);
+    offer(&stopped, &node);
+    let bounds = |kind, minutes: Range<u64>| {
+        let period = between(minutes.start * MINUTE_MS..minutes.end * MINUTE_MS);
+        let journal = node.list(period, 5 * MINUTE_MS + 10, &all());
+        Vec::from_iter(of_kind(&journal, kind).iter().map(|entry| entry.at_least))
+    };
+    assert_eq!(bounds(JournalKind::Outage, 0..6), [false, true]);
+    let concern_in = |minutes| bounds(JournalKind::Concern, minutes);
+    assert_eq!([0..6, 2..3, 3..4].map(concern_in), [[false], [true], [true]]);
+}
+
+#[test]
+fn a_flood_has_its_whole_count_also_for_a_reader_who_names_its_client_or_lock() {
+    let node = member(1, 0);
+    for number in 0..500 {
+        node.recorder.note(denial(&format!("pay/{number}"), "flood", 1));
+        node.recorder.note(denial("hot/lock", &format!("bot-{number}"), 1));
+    }
+    let count = |filter: Filter| {
+        let journal = node.list(Period::Last(HOUR_MS), 10, &filter);
+        of_kind(&journal, JournalKind::Denial).iter().map(|entry| entry.count).sum::<u64>()
+    };
+    let flood = Filter { client: ClientId::parse("flood").ok(), ..all() };
+    assert_eq!(count(flood.clone()), 500);
+    assert_eq!(count(Filter { resource: ResourceName::parse("hot/lock").ok(), ..all() }), 500);
+    assert_eq!(count(Filter { search: Some("FLOO".to_owned()), ..all() }), 500);
+    assert_eq!(count(Filter { client: ClientId::parse("calm").ok(), ..all() }), 0);
+    let of_other_team = Scope::of(["hot/".to_owned()]);
+    assert_eq!(count(Filter { scope: of_other_team, ..flood }), 0);
 }
 
 #[test]

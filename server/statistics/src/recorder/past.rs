@@ -70,6 +70,8 @@ pub(super) struct Past {
     busy_until_ms: u64,
     /// The node counts as being removed from the cluster until this time.
     leaving_until_ms: u64,
+    /// When the process last ran again after a freeze.
+    thawed_ms: u64,
     /// When the next tick is expected. It is `None` if a late tick must not count as a time without
     /// a leader: during a shutdown, and on a lone node, which leads even if frozen.
     next_tick_ms: Option<u64>,
@@ -92,6 +94,7 @@ impl Past {
             pace: Pace::Busy,
             busy_until_ms: now_ms + IDLE_AFTER_MS,
             leaving_until_ms: 0,
+            thawed_ms: 0,
             next_tick_ms: None,
             hold_times: BTreeMap::new(),
         }
@@ -101,8 +104,15 @@ impl Past {
         Tier::Minute.floor(self.from_ms) + MINUTE_MS
     }
 
+    /// Whether the open segment begins within a freeze of the process.
+    fn covers_freeze(&self) -> bool {
+        self.from_ms < self.thawed_ms
+    }
+
     fn pace_at(&self, now_ms: u64) -> Pace {
-        if now_ms < self.leaving_until_ms {
+        if self.covers_freeze() {
+            Pace::Frozen
+        } else if now_ms < self.leaving_until_ms {
             Pace::Leaving
         } else if now_ms < self.busy_until_ms {
             Pace::Busy
@@ -205,7 +215,7 @@ impl Recorder {
         self.past.lock().next_tick_ms = at_ms;
     }
 
-    /// If the expected tick is long overdue, records the time since then as leaderless.
+    /// If the expected tick is long overdue, records the time since then as leaderless and frozen.
     ///
     /// A frozen process has neither led nor followed. If it claimed its role for that time, the
     /// journal would show no outage when a majority was frozen.
@@ -214,6 +224,7 @@ impl Recorder {
         if let Some(frozen_ms) = past.next_tick_ms.take_if(is_missed) {
             self.seal(past, frozen_ms);
             past.role = Role::Leaderless;
+            past.thawed_ms = now_ms;
         }
     }
 
@@ -271,7 +282,7 @@ impl Recorder {
     fn seal_if_due(&self, past: &mut Past, now_ms: u64) {
         // A node that stops being idle seals at once, to tell readers of its faster pace.
         let wakes = past.pace == Pace::Idle && past.pace_at(now_ms) != Pace::Idle;
-        let is_due = wakes || now_ms >= past.pace.due_ms(past.from_ms);
+        let is_due = wakes || past.covers_freeze() || now_ms >= past.pace.due_ms(past.from_ms);
         if !is_due || past.end.is_some() {
             return;
         }
@@ -295,6 +306,10 @@ impl Recorder {
         past.sum.entries = waiting;
         // If the process was frozen, skip the minutes of which it has no record.
         past.from_ms = past.from_ms.max(minute_ms);
+        // The rest of a freeze gets a segment of its own, so that the freeze ends at the thaw.
+        if past.covers_freeze() {
+            self.seal(past, now_ms);
+        }
     }
 
     fn seal(&self, past: &mut Past, now_ms: u64) {

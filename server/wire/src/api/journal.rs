@@ -90,8 +90,9 @@ words! {
         Start = "start",
         /// A node shut down.
         Stop = "stop",
-        /// A node ended without shutting down, at some moment between `at` and `until`. With the
-        /// reason `silent` it has not been heard of since, and may only be cut off.
+        /// A node ended without shutting down. It stopped working at some moment between `at` and
+        /// `until`, and may have been frozen from then until its end. With the reason `silent` it
+        /// has not been heard of since `at`, and may have gone on running.
         Crash = "crash",
         /// A node became the leader.
         Leader = "leader",
@@ -189,6 +190,11 @@ pub struct JournalEntry {
     /// it is set, so is `others`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub scattered: bool,
+    /// Whether an outage or a concern may have lasted longer than from `at` to `until`. That is so
+    /// if an outage follows a crash, whose moment is unknown, or if a concern reaches the start or
+    /// the end of the period.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub at_least: bool,
     /// The operation that was refused, if the event is a refusal and the operation is on record.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operation: Option<JournalOperation>,
@@ -198,7 +204,7 @@ pub struct JournalEntry {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
     /// The message of the policy, the error, the concern or the operator, if any. For an outage,
-    /// the nodes that were down.
+    /// the nodes that were down or frozen.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub detail: Option<String>,
     /// The id of the node, if the event concerns one.
@@ -264,9 +270,28 @@ impl JournalEntry {
     /// entry, and their incident on the dashboard. It is this long because many jobs run only once
     /// in a few minutes.
     pub const CALM_MS: u64 = 300_000;
+    /// The same limit for concerns, and for refusals without a leader. It is short, because
+    /// otherwise two brief outages would read as one long one.
+    pub const CLUSTER_CALM_MS: u64 = 3_000;
     /// The reasons with which a cluster refuses requests while it has no working leader.
     pub const UNAVAILABLE: [&'static str; 5] =
         ["no_leader", "not_ready", "outcome_unknown", "request_timeout", "shutting_down"];
+
+    /// Whether this counts requests that were refused because the cluster had no working leader.
+    #[must_use]
+    pub fn is_unavailable(&self) -> bool {
+        let reason = self.reason.as_deref().unwrap_or_default();
+        self.kind == JournalKind::Refusal && Self::UNAVAILABLE.contains(&reason)
+    }
+
+    /// Whether this is a concern whose figures and names may have changed while it lasted. The
+    /// entry then has those that were reported last.
+    #[must_use]
+    pub fn has_changing_text(&self) -> bool {
+        let is_constant =
+            matches!(self.reason.as_deref(), Some("no_leader" | "members_unreachable"));
+        self.kind == JournalKind::Concern && !is_constant
+    }
 
     /// One event without any of the optional fields.
     #[must_use]
@@ -278,6 +303,7 @@ impl JournalEntry {
             count: 1,
             others: false,
             scattered: false,
+            at_least: false,
             operation: None,
             reason: None,
             detail: None,
