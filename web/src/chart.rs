@@ -275,19 +275,16 @@ impl Axis {
     }
 }
 
-/// The shortest loss of statistics that a page mentions. Statistics are kept by the second, and a
-/// quick failover loses less than that.
-pub(crate) const GAP_MS_MIN: u64 = 1_000;
-
-/// Whether enough statistics of the window are lost to change a figure.
-pub(crate) fn has_notable_gap(window: &Window) -> bool {
-    window.lost_total_ms() >= GAP_MS_MIN
+/// Whether some statistics of the window are lost. Even a short gap may hide the very request that
+/// a visitor looks for.
+pub(crate) fn has_gap(window: &Window) -> bool {
+    window.lost_total_ms() > 0
 }
 
 /// The text for a period without data: `words`, such as "No traffic", unless statistics were lost.
 /// In that case there may have been traffic, so the text says only that none was recorded.
 pub(crate) fn idle(window: &Window, words: &'static str) -> &'static str {
-    if has_notable_gap(window) { "None recorded" } else { words }
+    if has_gap(window) { "None recorded" } else { words }
 }
 
 /// The tooltip of the marker for a change in the cluster. The start of a node gets no marker, since

@@ -8,7 +8,7 @@
 
 use super::entries::{EntryText, REFUSALS, giving_up, has_code};
 use super::grants::{Grant, Grants, behind};
-use super::period::{Period, notable_gaps};
+use super::period::Period;
 use super::prelude::*;
 use api::journal::JournalOperation;
 use api::{Code, GrantRecord, Journal, JournalEntry, JournalKind, Time};
@@ -122,7 +122,7 @@ fn why_incomplete(cx: &Context<'_>, period: Period, journal: &Journal) -> Option
     let (from, _) = period.times(cx.now);
     if journal.capped {
         Some("a flood was counted without its names".to_owned())
-    } else if !journal.missing_nodes.is_empty() || !notable_gaps(journal).is_empty() {
+    } else if !journal.missing_nodes.is_empty() || !journal.gaps.is_empty() {
         Some("some statistics of this period are missing".to_owned())
     } else if journal.kept_since.0 > from.0.saturating_add(CLOCKS_APART_MS) {
         let start = format::when(cx.zone.local(journal.kept_since), cx.zone.local(cx.now));

@@ -52,7 +52,7 @@ pub(super) fn result_label(result: &str) -> (&str, &'static str) {
         "done" => ("Done", "ok"),
         "begun" => ("Begun", "warn"),
         "refused" => ("Refused", "warn"),
-        "not_live" => ("Not held", "warn"),
+        "not_live" => ("Token not held", "warn"),
         "no_lease" => ("No lease", "warn"),
         "version_differs" => ("Conflict", "warn"),
         "full" => ("At limit", "warn"),

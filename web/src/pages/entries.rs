@@ -83,6 +83,17 @@ pub(super) fn is_pause(entry: &JournalEntry) -> bool {
     entry.reason.as_deref() == Some(Problem::NOT_YET)
 }
 
+/// Whether the entry is about a node that has not been heard of since. The API lists that among the
+/// crashes, but nobody knows for how long the node went on running.
+pub(super) fn is_silence(entry: &JournalEntry) -> bool {
+    entry.kind == JournalKind::Crash && entry.reason.as_deref() == Some("silent")
+}
+
+/// The words that go before the length of these entries, if that is only a lower bound.
+pub(super) fn at_least<'a>(mut entries: impl Iterator<Item = &'a JournalEntry>) -> &'static str {
+    if entries.any(|entry| entry.at_least) { "at least " } else { "" }
+}
+
 /// Chooses at most `rows` entries for a summary, worst first. Each kind gets one row before any
 /// kind gets a second, so that a frequent kind does not hide a rare one. Only outages may take up
 /// to half of the rows at once. Call `Journal::merged` first, or the operators' actions, which the
@@ -203,8 +214,8 @@ impl EntryText for JournalEntry {
             JournalKind::Outage => "No leader".to_owned(),
             JournalKind::Start => format!("Node {node} started"),
             JournalKind::Stop => format!("Node {node} shut down"),
-            JournalKind::Crash if reason == "silent" => {
-                format!("Node {node} crashed or was cut off, and has not come back")
+            JournalKind::Crash if is_silence(self) => {
+                format!("Node {node} went silent, and has not come back")
             }
             JournalKind::Crash => format!("Node {node} crashed"),
             JournalKind::Leader => format!("Node {node} became the leader"),
@@ -234,7 +245,7 @@ impl EntryText for JournalEntry {
         let lasted = format::duration(span_ms(self));
         match (self.count, self.end()) {
             (..=1, None) => String::new(),
-            (..=1, Some(_)) => format!("for {lasted}"),
+            (..=1, Some(_)) => format!("for {}{lasted}", at_least([self].into_iter())),
             (_, None) => times,
             _ if self.scattered => format!("{times}, with calms between"),
             (_, Some(_)) => format!("{times} in {lasted}"),
@@ -256,7 +267,14 @@ impl EntryText for JournalEntry {
             JournalKind::Outage if self.detail.is_none() => {
                 Some("Nothing was granted, renewed or released")
             }
-            JournalKind::Concern => None,
+            JournalKind::Crash if is_silence(self) => {
+                Some("It may have crashed, shut down or been cut off")
+            }
+            // Members ask each other every 2 s, and wait 1 s for the response.
+            JournalKind::Concern if self.reason.as_deref() == Some("members_unreachable") => {
+                Some("A silence is noticed up to 4 s late")
+            }
+            JournalKind::Concern => self.has_changing_text().then_some("As last reported"),
             // The row already names the holder that the request waited for.
             _ if self.behind.is_some() => None,
             // The API's message is written for the log of a client, so the dashboard's own

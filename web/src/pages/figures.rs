@@ -182,6 +182,11 @@ impl Figures {
         let gaps = self.journal.gaps.iter().filter(|gap| gap.leader);
         let gaps_ms = gaps.map(|gap| gap.to.0.saturating_sub(gap.from.0));
         let unknown_ms: u64 = gaps_ms.filter(|ms| *ms > CRASH_GAP_MS_MAX).sum();
+        if !outages.is_empty()
+            && (unknown_ms > 0 || self.journal.entries.iter().any(|it| it.at_least))
+        {
+            note.push_str(", perhaps longer");
+        }
         let (value, tone) = match unknown_ms {
             _ if !outages.is_empty() => (format::duration(total_ms), "bad"),
             0 => ("None".to_owned(), ""),

@@ -40,9 +40,11 @@ fn job_of(entry: &JournalEntry) -> impl PartialEq + use<> {
     (forms, kind, operation, reason, domain, binding)
 }
 
-/// Whether two entries overlap, or are at most five minutes (`CALM_MS`) apart.
+/// Whether two entries overlap, or have no calm between them.
 fn is_near(one: &JournalEntry, other: &JournalEntry) -> bool {
-    one.at.max(other.at).0.saturating_sub(one.until.min(other.until).0) <= JournalEntry::CALM_MS
+    let calm_ms =
+        if one.is_unavailable() { JournalEntry::CLUSTER_CALM_MS } else { JournalEntry::CALM_MS };
+    one.at.max(other.at).0.saturating_sub(one.until.min(other.until).0) <= calm_ms
 }
 
 /// Adds the events of `other` to `row`. Where their names differ, the result has a `*`.
@@ -52,6 +54,7 @@ fn absorb(mut row: JournalEntry, other: JournalEntry) -> JournalEntry {
     row.until = row.until.max(other.until);
     row.waited_ms = row.waited_ms.max(other.waited_ms);
     row.held_ms = row.held_ms.max(other.held_ms);
+    row.late_ms = row.late_ms.max(other.late_ms);
     for names in [(&mut row.resource, other.resource), (&mut row.client_id, other.client_id)] {
         if let (Some(own), Some(name)) = names {
             *own = common_name(own, &name);

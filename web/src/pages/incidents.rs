@@ -19,7 +19,7 @@
 use super::audit;
 use super::entries::{self, EntryText, is_pause};
 use super::prelude::*;
-use api::{JournalEntry, JournalKind, Time};
+use api::{Code, Journal, JournalEntry, JournalKind, Time};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
@@ -28,7 +28,7 @@ const CLUSTER_PAUSE_MS: u64 = 15_000;
 /// Nodes only sample whether they have a leader, so the times of an outage can be wrong by this
 /// much.
 const SAMPLED_MS: u64 = 1_500;
-/// The most names that a line lists. The *story* of an incident, such as "Node 1 crashed → Node 2
+/// The most names that a line lists. The *story* of an incident, such as "Node 1 went down → Node 2
 /// became the leader", lists up to twice as many steps.
 const NAMES_SHOWN: usize = 3;
 
@@ -42,7 +42,8 @@ enum Topic<'a> {
     Scattered,
     /// The pauses of one *binding*, which applies a policy to a set of locks.
     Pause(Option<&'a str>),
-    /// A lock that a client went on using after it had lost it.
+    /// The late uses of a lock that a client had lost, and their refusals. The grant's expiry or
+    /// forced release is not among them, because it would be missing from the count of its kind.
     LostLock(&'a str),
     /// The rows of one kind with one reason.
     Reason(JournalKind, Option<&'a str>),
@@ -100,21 +101,22 @@ pub(super) fn of(rows: &[JournalEntry]) -> (Vec<Incident<'_>>, Vec<Incident<'_>>
 /// Whether the row is a step in the life of the cluster, and so has the topic `Cluster`.
 fn is_of_cluster(row: &JournalEntry) -> bool {
     use JournalKind::{Crash, Leader, Member, Outage, Start, Stop};
-    let is_transfer = row.reason.as_deref() == Some("transfer_leadership");
     // A row with `others` counts several older events, and also spans the calms between them.
     !row.others
-        && (is_transfer || matches!(row.kind, Outage | Crash | Leader | Member | Start | Stop))
+        && (is_transfer(row) || matches!(row.kind, Outage | Crash | Leader | Member | Start | Stop))
 }
 
 fn topic<'a>(row: &'a JournalEntry, rows: &[JournalEntry]) -> Topic<'a> {
     let is_by_same_holder = |it: &JournalEntry| {
         it.kind == JournalKind::StaleHolder && it.resource == row.resource && it.token == row.token
     };
+    let is_late_use =
+        row.kind == JournalKind::StaleHolder || entries::has_code(row, Code::GrantEnded);
     match (row.kind, &row.resource) {
         _ if row.scattered => Topic::Scattered,
         _ if is_of_cluster(row) => Topic::Cluster,
         _ if is_pause(row) => Topic::Pause(row.binding.as_deref()),
-        (_, Some(lock)) if row.kind != JournalKind::Wait && rows.iter().any(is_by_same_holder) => {
+        (_, Some(lock)) if is_late_use && rows.iter().any(is_by_same_holder) => {
             Topic::LostLock(lock)
         }
         (JournalKind::Concern | JournalKind::Action | JournalKind::Refusal, _) => {
@@ -131,10 +133,8 @@ fn is_concern(row: &JournalEntry) -> bool {
     row.kind == JournalKind::Concern
 }
 
-/// Whether the row counts requests that were refused because the cluster had no working leader.
-fn is_unavailable(row: &JournalEntry) -> bool {
-    let reason = row.reason.as_deref().unwrap_or_default();
-    row.kind == JournalKind::Refusal && JournalEntry::UNAVAILABLE.contains(&reason)
+fn is_transfer(row: &JournalEntry) -> bool {
+    row.reason.as_deref() == Some("transfer_leadership")
 }
 
 /// The value that `value_of` gives for all rows, or `None` if they differ.
@@ -144,6 +144,17 @@ fn shared<'a, T: PartialEq>(
 ) -> Option<T> {
     let first = value_of(rows.next()?);
     rows.all(|row| value_of(row) == first).then_some(first)
+}
+
+/// The words for one step of a story. A crash is dated by the end of the node's record, but the
+/// node may have been frozen then, and have crashed only after the next steps.
+fn step(row: &JournalEntry) -> String {
+    match row.node {
+        Some(node) if row.kind == JournalKind::Crash && !entries::is_silence(row) => {
+            format!("Node {node} went down")
+        }
+        _ => row.summary(),
+    }
 }
 
 /// The separator between two steps of a story: an arrow if their order is certain, and otherwise a
@@ -160,7 +171,10 @@ impl Incident<'_> {
     fn is_continued_by(&self, topic: &Topic<'_>, row: &JournalEntry) -> bool {
         let pause_ms = match topic {
             Topic::Scattered => return false,
-            Topic::Cluster => CLUSTER_PAUSE_MS,
+            // The line of a concern has no count, and reads as one unbroken time. It may bridge
+            // only the pause that a change of leader causes.
+            Topic::Cluster | Topic::Reason(JournalKind::Concern, _) => CLUSTER_PAUSE_MS,
+            _ if row.is_unavailable() => CLUSTER_PAUSE_MS,
             _ => JournalEntry::CALM_MS,
         };
         // An incident of nothing but starts and elections is the start of the cluster. It ends with
@@ -171,7 +185,12 @@ impl Incident<'_> {
             |it: &JournalEntry| matches!(it.kind, JournalKind::Start | JournalKind::Leader);
         let is_start = has(JournalKind::Start) && self.rows.iter().all(is_start_or_election);
         let is_later_leader = row.kind == JournalKind::Leader && has(JournalKind::Leader);
-        let is_new = is_start && (is_later_leader || !is_start_or_election(row));
+        let follows_start = is_start && (is_later_leader || !is_start_or_election(row));
+        // An operator's transfer needs a working leader. So it is not what has ended an outage or
+        // mended a crash, and must not be told as their last step.
+        let follows_trouble =
+            is_transfer(row) && (has(JournalKind::Outage) || has(JournalKind::Crash));
+        let is_new = follows_start || follows_trouble;
         self.topic == *topic && row.at.0 <= self.to.0 + pause_ms && !is_new
     }
 
@@ -185,7 +204,7 @@ impl Incident<'_> {
     fn explains(&self, row: &JournalEntry) -> bool {
         use JournalKind::{Denial, Expiry, Shed};
         let around = |margin_ms| self.from.0.saturating_sub(margin_ms)..=self.to.0 + margin_ms;
-        if is_unavailable(row) {
+        if row.is_unavailable() {
             // The line says that these requests failed during the incident, so the whole row must
             // lie within its time.
             let within = around(SAMPLED_MS);
@@ -218,13 +237,15 @@ impl Incident<'_> {
         })
     }
 
-    /// Whether the row is the concern about unreachable members, in an incident that otherwise has
-    /// only elections. A frozen node records neither a stop nor a crash, so that concern is the
-    /// only explanation of the election.
+    /// Whether the row is the concern about an unreachable member, and no step of the incident says
+    /// why that member is away. A frozen node records neither a stop nor a crash, so that concern
+    /// is the only explanation of the election that follows.
     fn is_unexplained_silence(&self, row: &JournalEntry) -> bool {
-        let is_election = |it: &JournalEntry| it.kind == JournalKind::Leader;
+        let explains = |step: &JournalEntry| {
+            step.kind != JournalKind::Leader && row.node.is_none_or(|id| step.node == Some(id))
+        };
         row.reason.as_deref() == Some("members_unreachable")
-            && self.rows.iter().filter(|it| is_of_cluster(it)).all(is_election)
+            && !self.rows.iter().filter(|it| is_of_cluster(it)).any(explains)
     }
 
     /// The rows of the same kind as the worst row. The headline describes and counts these rows.
@@ -235,7 +256,8 @@ impl Incident<'_> {
 
     /// Whether it has hurt a client or a node. Waits and orderly changes are routine.
     fn is_trouble(&self) -> bool {
-        matches!(self.worst().title().1, "bad" | "warn") || self.rows.iter().any(is_unavailable)
+        matches!(self.worst().title().1, "bad" | "warn")
+            || self.rows.iter().any(JournalEntry::is_unavailable)
     }
 
     /// What happened, in one line.
@@ -256,6 +278,7 @@ impl Incident<'_> {
             }
             JournalKind::Outage => {
                 let lasted = format::duration(self.alike().map(entries::span_ms).sum());
+                let lasted = format!("{}{lasted}", entries::at_least(self.alike()));
                 match total {
                     1 => format!("{} for {lasted}", worst.summary()),
                     _ => format!("{total} outages, {lasted} in all"),
@@ -277,7 +300,13 @@ impl Incident<'_> {
             // A concern is not counted, because every change of leader gives the same concern a new
             // row.
             _ if total > 1 && !is_concern(worst) => {
-                format!("{}, {}", self.subject(), count("time"))
+                // An action with a `result` has not taken effect.
+                let has_failure = self.alike().any(|row| row.result.is_some());
+                format!(
+                    "{}, {}",
+                    self.subject(),
+                    count(if has_failure { "attempt" } else { "time" })
+                )
             }
             _ => self.subject(),
         }
@@ -306,7 +335,7 @@ impl Incident<'_> {
     }
 
     /// The text below the headline. For an incident of the cluster it lists the steps in their
-    /// order, as in "Node 1 crashed → Node 2 became the leader". For any other it is the
+    /// order, as in "Node 1 went down → Node 2 became the leader". For any other it is the
     /// explanation that the rows share, if there is one.
     pub(super) fn story(&self) -> String {
         match self.topic {
@@ -325,10 +354,10 @@ impl Incident<'_> {
         // member has caused. As a step, it would stand in the wrong order.
         let is_step = |row: &&JournalEntry| is_of_cluster(row) && row.kind != JournalKind::Outage;
         let rows = Vec::from_iter(self.rows.iter().filter(is_step));
-        let mut steps = Vec::from_iter(rows.iter().map(|row| row.summary()));
-        if steps == [self.headline()] {
+        if rows.len() == 1 && rows[0].summary() == self.headline() {
             return String::new();
         }
+        let mut steps = Vec::from_iter(rows.iter().copied().map(step));
         for (step, pair) in steps.iter_mut().zip(rows.windows(2)) {
             step.push_str(separator(pair[0], pair[1]));
         }
@@ -338,12 +367,17 @@ impl Incident<'_> {
         steps.concat()
     }
 
+    /// Whether the incident reaches beyond the period of `journal`, so that it may lack rows.
+    fn is_cut(&self, journal: &Journal) -> bool {
+        self.from < journal.from || journal.to < self.to
+    }
+
     /// Who was hit: a few clients, or everybody.
-    pub(super) fn who(&self) -> String {
+    pub(super) fn who(&self, journal: &Journal) -> String {
         match self.worst() {
             worst if worst.is_unconfirmed() => "The clients of this node".to_owned(),
             worst if worst.kind == JournalKind::Outage => "Every client".to_owned(),
-            worst if worst.kind == JournalKind::Crash && !worst.others => {
+            worst if worst.kind == JournalKind::Crash && !worst.others && !self.is_cut(journal) => {
                 "No outage on record".to_owned()
             }
             _ if self.topic == Topic::Cluster => String::new(),
@@ -356,23 +390,21 @@ impl Incident<'_> {
 
     /// The locks or domains that were hit. For an incident of the cluster, it also says how many
     /// requests failed.
-    pub(super) fn place(&self) -> String {
-        let refused = self.rows.iter().filter(|row| is_unavailable(row)).map(|row| row.count).sum();
+    pub(super) fn place(&self, journal: &Journal) -> String {
+        let refused =
+            self.rows.iter().filter(|row| row.is_unavailable()).map(|row| row.count).sum();
         let has_locks = self.rows.iter().any(|row| row.resource.is_some() && !is_concern(row));
         let names = if has_locks {
             self.names(|row| row.resource.as_ref())
         } else {
             self.names(|row| row.resource.as_ref().or(row.domain.as_ref()))
         };
-        match (refused, &self.topic) {
-            (1.., Topic::Cluster) if names.is_empty() => {
-                format!("{} failed", format::count(refused, "request"))
-            }
-            (1.., Topic::Cluster) => {
-                format!("{} failed in {names}", format::count(refused, "request"))
-            }
-            _ => names,
+        if refused == 0 || self.topic != Topic::Cluster {
+            return names;
         }
+        let of_period = if self.is_cut(journal) { " of this period" } else { "" };
+        let failed = format!("{}{of_period} failed", format::count(refused, "request"));
+        if names.is_empty() { failed } else { format!("{failed} in {names}") }
     }
 
     /// Lists the first few names that `name_of` finds in the rows, with "and more" if there are

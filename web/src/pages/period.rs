@@ -8,7 +8,6 @@
 use super::instant::Fields;
 use super::prelude::*;
 use crate::call::Call;
-use crate::chart::GAP_MS_MIN;
 use api::{Journal, Time};
 
 pub(super) const FIELDS: Fields = Fields { start: "from", end: "to" };
@@ -141,18 +140,13 @@ fn moved(cx: &Context<'_>, from_ms: u64, length_ms: u64) -> Link {
     period.added_to(cx, &cx.here_without_period())
 }
 
-/// The gaps of a journal that are long enough to mention.
-pub(super) fn notable_gaps(journal: &Journal) -> Vec<&api::JournalGap> {
-    journal.gaps.iter().filter(|gap| gap.to.0.saturating_sub(gap.from.0) >= GAP_MS_MIN).collect()
-}
-
 /// A sentence that says which statistics the period lacks, or `None` if it lacks none.
 pub(super) fn missing(cx: &Context<'_>, journal: &Journal) -> Option<String> {
     let when = |at| format::when(cx.zone.local(at), cx.zone.local(cx.now));
     // A node that does not answer has already shared its older record with the other nodes. So it
     // matters only to a period that reaches into the last minute.
     let is_unshared = journal.to.0.saturating_add(MINUTE_MS) >= cx.now.0;
-    let lack = match notable_gaps(journal).as_slice() {
+    let lack = match journal.gaps.as_slice() {
         [] if journal.missing_nodes.is_empty() || !is_unshared => return None,
         [] => "while a node does not answer".to_owned(),
         [only] => {

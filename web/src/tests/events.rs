@@ -125,7 +125,7 @@ fn a_story_gives_no_order_to_what_may_have_preceded_a_crash() {
     ]);
     let [line] = incident_lines(&page)[..] else { panic!("{page}") };
     assert!(line.contains("Crashes, 2 times"), "{line}");
-    assert!(line.contains("Node 2 crashed, Node 3 crashed → Node 2 started"), "{line}");
+    assert!(line.contains("Node 2 went down, Node 3 went down → Node 2 started"), "{line}");
 }
 
 #[test]
@@ -144,8 +144,99 @@ fn a_silent_leader_makes_its_replacement_an_incident_and_a_restart_stays_routine
     );
     assert!(page.contains("<h2>Incidents"));
 
+    entries.push(entry(JournalKind::Stop, 5, &json!({"node": 3})));
+    assert!(journal_of(entries.clone()).contains("<strong>Node 1 did not answer"));
+
     entries.push(entry(JournalKind::Stop, 9, &json!({"node": 1})));
     assert!(!journal_of(entries).contains("<h2>Incidents"));
+}
+
+#[test]
+fn a_concern_does_not_claim_its_last_figure_for_its_whole_time() {
+    let line_of = |reason, detail| {
+        let fields = json!({"reason": reason, "detail": detail, "until": Time(50_000)});
+        incident_lines(&journal_of(vec![entry(JournalKind::Concern, 10, &fields)])).concat()
+    };
+    assert!(line_of("expiries", "40 grants have expired.").contains("As last reported"));
+    assert!(!line_of("members_unreachable", "Node 1 did not answer.").contains("As last"));
+}
+
+#[test]
+fn two_spells_of_a_concern_do_not_read_as_one() {
+    let silent = |second: u64| {
+        let until = Time((second + 10) * 1_000);
+        entry(
+            JournalKind::Concern,
+            second,
+            &json!({"reason": "members_unreachable", "until": until}),
+        )
+    };
+    assert_eq!(incident_lines(&journal_of(vec![silent(240), silent(0)])).len(), 2);
+    assert_eq!(incident_lines(&journal_of(vec![silent(15), silent(0)])).len(), 1);
+}
+
+#[test]
+fn a_late_renewal_takes_no_expiry_out_of_its_count() {
+    let grant =
+        |token: u64| json!({"domain": "pay", "resource": format!("pay/{token}"), "token": token});
+    let mut entries = Vec::from([1, 2, 3].map(|it| entry(JournalKind::Expiry, 10, &grant(it))));
+    entries.push(entry(JournalKind::StaleHolder, 50, &grant(2)));
+    let page = journal_of(entries);
+    let [stale, expiries] = incident_lines(&page)[..] else { panic!("{page}") };
+    assert!(stale.contains("00:00:50") && expiries.contains("3 grants expired"), "{page}");
+}
+
+#[test]
+fn an_incident_that_the_period_cuts_claims_nothing_about_the_rest() {
+    let line_of = |entries| incident_lines(&journal_of(entries)).concat();
+    let until = |second: u64| json!({"until": Time(second * 1_000)});
+    let crash = |second| line_of(vec![entry(JournalKind::Crash, 50, &until(second))]);
+    assert!(crash(58).contains("No outage") && !crash(63).contains("No outage"));
+
+    let refused = entry(JournalKind::Refusal, 55, &json!({"reason": "no_leader"}));
+    let line = line_of(vec![refused, entry(JournalKind::Outage, 50, &until(90))]);
+    assert!(line.contains("1 request of this period failed"), "{line}");
+}
+
+#[test]
+fn an_unknown_time_is_not_stated_as_known() {
+    let outage = json!({"until": Time(12_000), "at_least": true});
+    let page = journal_of(vec![entry(JournalKind::Outage, 10, &outage)]);
+    assert_eq!(page.matches("for at least 2 s").count(), 2, "{page}");
+
+    let silent = json!({"until": Time(18_000), "reason": "silent", "node": 3});
+    let page = journal_of(vec![entry(JournalKind::Crash, 10, &silent)]);
+    assert!(page.contains("Node 3 went silent") && !page.contains("at the latest"), "{page}");
+}
+
+#[test]
+fn a_refused_action_does_not_count_as_done() {
+    let forced = |result: Option<&str>| {
+        entry(JournalKind::Action, 10, &json!({"reason": "force_release", "result": result}))
+    };
+    assert!(journal_of(vec![forced(None), forced(Some("not_live"))]).contains(", 2 attempts"));
+    assert!(journal_of(vec![forced(None), forced(None)]).contains(", 2 times"));
+}
+
+#[test]
+fn a_transfer_is_not_the_end_of_the_outage_before_it() {
+    let page = journal_of(vec![
+        entry(JournalKind::Leader, 26, &json!({"node": 2})),
+        entry(JournalKind::Action, 25, &json!({"reason": "transfer_leadership"})),
+        entry(JournalKind::Leader, 20, &json!({"node": 1})),
+        entry(JournalKind::Outage, 10, &json!({"until": Time(20_000)})),
+    ]);
+    let [outage, transfer] = incident_lines(&page)[..] else { panic!("{page}") };
+    assert!(!outage.contains("Node 2") && transfer.contains("Node 2 became"), "{page}");
+}
+
+#[test]
+fn the_refusals_of_two_outages_do_not_fold_into_one() {
+    let refused = |second| {
+        let job = json!({"reason": "no_leader", "others": true, "resource_pattern": "pay/*"});
+        entry(JournalKind::Refusal, second, &job)
+    };
+    assert_eq!(incident_lines(&journal_of(vec![refused(50), refused(10)])).len(), 2);
 }
 
 #[test]
@@ -227,7 +318,7 @@ fn an_outage_takes_in_its_causes_and_victims_and_comes_before_newer_routine() {
         event(JournalKind::Crash, 9, Some(2)),
     ]);
     let [trouble, routine] = incident_lines(&page)[..] else { panic!("{page}") };
-    let story = "Node 2 crashed → Node 3 shut down → Node 3 started → Node 1 became the leader";
+    let story = "Node 2 went down → Node 3 shut down → Node 3 started → Node 1 became the leader";
     for words in ["No leader for 8 s", story, "Every client", "40 requests failed in pay"] {
         assert!(trouble.contains(words), "no `{words}` in {trouble}");
     }
@@ -247,7 +338,7 @@ fn a_crash_soon_after_the_start_of_a_cluster_is_an_incident_of_its_own() {
     let events = [(Leader, 10, 1), (Crash, 9, 2), (Leader, 8, 2), (Leader, 2, 1), (Start, 1, 1)];
     let page = journal_of(events.map(event).into());
     let [crash, start] = incident_lines(&page)[..] else { panic!("{page}") };
-    assert!(crash.contains("Node 2 became the leader → Node 2 crashed → Node 1"), "{crash}");
+    assert!(crash.contains("Node 2 became the leader → Node 2 went down → Node 1"), "{crash}");
     assert!(!start.contains("Node 2"), "{start}");
 }
 
@@ -308,11 +399,11 @@ fn only_a_refused_acquire_is_an_attempt_at_a_lock() {
 }
 
 #[test]
-fn a_gap_of_under_a_second_gets_no_notice_on_any_page() {
+fn a_gap_of_under_a_second_gets_a_notice_on_every_page() {
     let pages_with_notice = |lost_ms: u64| {
         let api = |call: &Request| {
             let mut journal = Journal::new(Time(0), Time(60_000), Time(0));
-            journal.gaps.push(JournalGap::new(Time(0), Time(lost_ms)));
+            journal.gaps.extend((lost_ms > 0).then(|| JournalGap::new(Time(0), Time(lost_ms))));
             let mut response = sample(call, "pay", 0);
             if call.path == "/v1/journal" {
                 response = answer(&json!(journal));
@@ -327,8 +418,8 @@ fn a_gap_of_under_a_second_gets_no_notice_on_any_page() {
         let has_notice = |page| visit(get(page), api).body.contains("ome statistics");
         ["journal", "domains", "job?resource=pay", "client?client_id=pay"].map(has_notice)
     };
-    assert_eq!(pages_with_notice(999), [false; 4]);
-    assert_eq!(pages_with_notice(1_000), [true; 4]);
+    assert_eq!(pages_with_notice(0), [false; 4]);
+    assert_eq!(pages_with_notice(300), [true; 4]);
 }
 
 #[test]

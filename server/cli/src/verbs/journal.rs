@@ -80,10 +80,13 @@ pub(crate) async fn run(given: &Args, service: &Service) -> Result<(), Failure> 
         ("kind", kinds.as_deref()),
         ("limit", Some(limit.as_str())),
     ];
-    service.show(&service.get::<Journal>("/v1/journal", &query).await?, render)
+    let is_by_name =
+        given.resource.is_some() || given.client_id.is_some() || given.search.is_some();
+    let journal = service.get::<Journal>("/v1/journal", &query).await?;
+    service.show(&journal, |journal| render(journal, is_by_name))
 }
 
-fn render(journal: &Journal) -> String {
+fn render(journal: &Journal, is_by_name: bool) -> String {
     let journal = journal.clone().merged();
     let table = Table::of(&journal.entries)
         .column("TIME", |one| one.at)
@@ -97,8 +100,8 @@ fn render(journal: &Journal) -> String {
     lines.push(table.text_or("Nothing is on record."));
     lines.extend(journal.gaps.iter().map(gap));
     // `capped` means that some events were counted without their lock and client. An `others` entry
-    // in the table would show that already.
-    if journal.capped && !journal.entries.iter().any(|one| one.others) {
+    // in the table shows that already, but a search by name finds only some of those entries.
+    if journal.capped && (is_by_name || !journal.entries.iter().any(|one| one.others)) {
         lines.push(
             "A flood was counted without its names, so some events may be missing.".to_owned(),
         );
@@ -122,6 +125,12 @@ fn details(entry: &JournalEntry) -> String {
     let lasted_ms = entry.until.0.saturating_sub(entry.at.0);
     let holder = if entry.kind == JournalKind::Timeout { "then held by" } else { "behind" };
     let is_action_without_lock = entry.kind == JournalKind::Action && entry.resource.is_none();
+    let is_dated_crash = entry.kind == JournalKind::Crash && entry.reason.is_none();
+    let at_least = if entry.at_least { "at least " } else { "" };
+    // Of several events, the journal keeps the longest time and any one token. Only the uses of a
+    // stale holder all have the same token.
+    let up_to = if entry.count > 1 { "up to " } else { "" };
+    let has_one_token = entry.count == 1 || entry.kind == JournalKind::StaleHolder;
     let parts = [
         entry.reason.clone(),
         entry.operation.map(|operation| operation.to_string()),
@@ -133,16 +142,17 @@ fn details(entry: &JournalEntry) -> String {
         if is_action_without_lock { entry.target.clone() } else { None },
         entry.principal.as_ref().map(|name| format!("by {name}")),
         entry.result.clone(),
-        (entry.kind == JournalKind::Crash).then(|| format!("by {} at the latest", entry.until)),
+        is_dated_crash.then(|| format!("stopped working by {} at the latest", entry.until)),
         (lasted_ms >= 1_000 && entry.kind != JournalKind::Crash && !entry.others)
-            .then(|| format!("for {}", human(lasted_ms))),
-        entry.waited_ms.map(|ms| format!("waited {}", human(ms))),
+            .then(|| format!("for {at_least}{}", human(lasted_ms))),
+        entry.waited_ms.map(|ms| format!("waited {up_to}{}", human(ms))),
         entry.behind.as_ref().map(|client| format!("{holder} {client}")),
-        entry.held_ms.map(|ms| format!("held {}", human(ms))),
-        entry.late_ms.map(|ms| format!("{} late", human(ms))),
-        entry.token.map(|token| format!("token {token}")),
+        entry.held_ms.map(|ms| format!("held {up_to}{}", human(ms))),
+        entry.late_ms.map(|ms| format!("{up_to}{} late", human(ms))),
+        if has_one_token { entry.token.map(|token| format!("token {token}")) } else { None },
         // For a wait behind another client, `detail` would only repeat the time and that client.
         if entry.behind.is_some() { None } else { entry.detail.clone() },
+        entry.has_changing_text().then(|| "as last reported".to_owned()),
     ];
     parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
 }
@@ -155,4 +165,20 @@ fn gap(gap: &JournalGap) -> String {
         None => "Nothing was recorded".to_owned(),
     };
     format!("{what} from {} to {}.", gap.from, gap.to)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use leasehold_wire::api::Time;
+
+    #[test]
+    fn the_figures_of_one_event_do_not_pass_for_those_of_several() {
+        let mut wait = JournalEntry::new(JournalKind::Wait, Time(0));
+        wait.waited_ms = Some(40_000);
+        wait.token = Some(17);
+        assert_eq!(details(&wait), "waited 40s, token 17");
+        wait.count = 3;
+        assert_eq!(details(&wait), "waited up to 40s");
+    }
 }

@@ -96,7 +96,7 @@ impl History {
         let api::Verdicts { window, uncounted_steps, capped, .. } = &self.0;
         if !uncounted_steps.is_empty() {
             Some("A part of this period has no counts, because an earlier release was running.")
-        } else if crate::chart::has_notable_gap(window) || !window.missing_nodes.is_empty() {
+        } else if crate::chart::has_gap(window) || !window.missing_nodes.is_empty() {
             Some("Some statistics of this period are missing, so counts may be too low.")
         } else {
             capped.then_some(
