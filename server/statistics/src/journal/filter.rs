@@ -99,8 +99,12 @@ impl Filter {
             if !row.kinds.iter().any(|kind| wanted(*kind)) {
                 return Ok(());
             }
-            if !self.may_be_in(row.entry_bytes, search.as_deref()) {
+            // `may_be_in` also finds other teams' names. If `is_capped` depended on its result, a
+            // team could spell out those names with repeated searches.
+            if self.has_name() {
                 found.is_capped |= row.others_in.iter().any(|it| self.meets(it.as_deref()));
+            }
+            if !self.may_be_in(row.entry_bytes, search.as_deref()) {
                 return Ok(());
             }
             for mut entry in row.entries()?.into_iter().filter(|entry| wanted(entry.kind)) {

@@ -346,6 +346,21 @@ fn a_flood_has_its_whole_count_also_for_a_reader_who_names_its_client_or_lock() 
 }
 
 #[test]
+fn a_search_tells_a_team_nothing_about_the_names_of_another() {
+    let node = member(1, 0);
+    (0..100).for_each(|number| node.recorder.note(denial(&format!("pay/{number}"), "job", 1)));
+    node.recorder.note(Entry { kind: Kind::Expiry, ..denial("hr/merger", "lawyer", 1) });
+    let search = |text: &str| {
+        let team = Filter::new(Scope::of(["pay/".to_owned()]), 50);
+        let filter = Filter { search: Some(text.to_owned()), ..team };
+        node.read(Period::Last(HOUR_MS), 10, |view, grid, round| {
+            list::events(view, &grid, round, &filter, &[JournalKind::Expiry])
+        })
+    };
+    assert_eq!(search("merger"), search("layoff"));
+}
+
+#[test]
 fn a_refusal_just_after_a_freeze_is_listed_in_its_own_minute() {
     let node = member(1, 0);
     node.recorder.tick(58_000, None);
