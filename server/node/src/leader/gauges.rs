@@ -12,6 +12,11 @@ use crate::storage::state::StateMachine;
 use openraft::async_runtime::WatchReceiver as _;
 use prometheus::IntGauge;
 use std::sync::Arc;
+use std::time::Duration;
+
+/// A new leader learns within this time how long the logs of the running members are. Until then
+/// Raft counts none of their entries, and every election would show the whole log as their lag.
+const LOGS_KNOWN_WITHIN: Duration = Duration::from_secs(5);
 
 pub(crate) struct Gauges {
     pub(crate) metrics: Metrics,
@@ -71,7 +76,9 @@ impl Gauges {
         self.metrics.leader.set_gate(&self.batcher.status());
         let newest = raft.last_log_index.unwrap_or(0);
         let others = raft.replication.iter().flatten().filter(|(id, _)| **id != raft.id);
-        let lags = others.map(|(id, matched)| {
+        let is_new_leader = self.replica.leader_age().is_some_and(|age| age < LOGS_KNOWN_WITHIN);
+        let known = others.filter(|(_, matched)| matched.is_some() || !is_new_leader);
+        let lags = known.map(|(id, matched)| {
             (id.to_string(), newest.saturating_sub(matched.map_or(0, |entry| entry.index)))
         });
         self.metrics.leader.set(oldest.ticket, oldest.grant, &lags.collect());
