@@ -382,7 +382,8 @@ impl Statistics {
         }
     }
 
-    /// Counts a request that this process refused `ago`, before it had any statistics.
+    /// Counts a request that this process refused before it had any statistics. `ago` is the time
+    /// since that refusal.
     ///
     /// Readers look for an event in the rows of its own minute. So a refusal of an earlier minute
     /// is dated at the start of this one.

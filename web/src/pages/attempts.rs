@@ -100,7 +100,8 @@ pub(super) async fn read(cx: &Context<'_>, period: Period, limit: usize) -> Atte
     rows.extend(entries.iter().filter(|entry| is_refused_attempt(entry)).map(Attempt::of_entry));
     rows.sort_by_key(|row| Reverse(row.asked_at));
     let mut rows = fold_bursts(rows);
-    has_more |= rows.len() > limit || entries.iter().any(|entry| entry.others);
+    let named = entries.iter().filter(|entry| !entry.others).count();
+    has_more |= rows.len() > limit || named >= ROWS;
     rows.truncate(limit);
     Attempts { rows, has_more, failures, incomplete }
 }

@@ -30,8 +30,8 @@ pub(super) fn rows() -> Vec<Row> {
                 "List the events of a period",
                 "Lists the outages, changes, concerns, long waits, expiries, stale holders and \
                  refusals of the last week, from all nodes. With `resource`, `client_id` or \
-                 `search`, each attempt has its own entry. A period before the journal's start \
-                 gets a problem whose `reason` is `forgotten`.",
+                 `search`, each attempt has its own entry, except in a flood. A period before the \
+                 journal's start gets a problem whose `reason` is `forgotten`.",
             )
             .with(period())
             .with([

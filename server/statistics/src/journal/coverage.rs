@@ -14,6 +14,7 @@
 //! These types are stored and sent with postcard, so do not reorder their fields or variants.
 
 use super::pace::Pace;
+use super::tier::MINUTE_MS;
 use leasehold_wire::api::{JournalGap, Time};
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
@@ -63,9 +64,9 @@ pub(crate) struct Span {
     pub(crate) role: Role,
     /// `None` if the run goes on, or has crashed.
     pub(crate) end: Option<End>,
-    /// How soon the run's next segment was due, which dates a crash. It is encoded separately,
-    /// after the row or the file's table of contents, because release 0.7.0 ignores trailing bytes
-    /// but not a new field.
+    /// How soon the run's next segment was due, which dates a crash, and whether the process was
+    /// frozen. It is encoded separately, after the row or the file's table of contents, because
+    /// release 0.7.0 ignores trailing bytes but not a new field.
     #[serde(skip)]
     pub(crate) pace: Pace,
 }
@@ -73,6 +74,14 @@ pub(crate) struct Span {
 impl Span {
     fn is_frozen(&self) -> bool {
         self.pace == Pace::Frozen
+    }
+
+    /// Whether `next` belongs to the same freeze as this span. The whole minutes in the middle of a
+    /// freeze have no segments.
+    fn shares_freeze_with(&self, next: &Self) -> bool {
+        let skips_minutes = [self.to_ms, next.from_ms].iter().all(|ms| ms % MINUTE_MS == 0);
+        let is_adjacent = self.run == next.run && (self.to_ms == next.from_ms || skips_minutes);
+        is_adjacent && self.is_frozen() && next.is_frozen()
     }
 }
 
@@ -182,8 +191,7 @@ impl Coverage {
             let mut before = &spans[0];
             let mut reached_ms = before.run.started_ms.max(self.settled_ms);
             for span in spans {
-                // The minutes in the middle of a long freeze have no segments, and lose nothing.
-                if !(before.is_frozen() && span.is_frozen()) {
+                if !before.shares_freeze_with(span) {
                     gaps.extend(self.gap_after(before, reached_ms, span.from_ms));
                 }
                 before = span;
@@ -206,14 +214,14 @@ impl Coverage {
     /// A node that led or followed proves that there was a leader. During a leader's gap we assume
     /// that the leader served, unless some node has recorded that it had no leader.
     pub(crate) fn outages(&self, gaps: &[JournalGap], now_ms: u64) -> Vec<Range<u64>> {
-        let mut led = self.times_of(|span| span.role == Role::Leader);
-        led.extend(self.times_followed());
+        let roles = self.roles();
+        let mut led = Vec::from_iter(times_led(&roles));
         led.sort_by_key(|time| time.start);
         let first_ms = led.first().map_or(now_ms, |time| time.start);
         // A frozen node cannot tell whether there was a leader.
         let leaderless = self.times_of(|span| span.role == Role::Leaderless && !span.is_frozen());
         for gap in gaps.iter().filter(|gap| gap.leader) {
-            led.extend(self.cut_off_in(gap));
+            led.extend(cut_off_in(gap, &roles));
             led.extend(outside_of(&leaderless, gap.from.0..gap.to.0));
         }
         led.sort_by_key(|time| time.start);
@@ -222,39 +230,34 @@ impl Coverage {
         outages
     }
 
-    /// The times in which some node followed a leader.
+    /// The spans as far as they tell who led. Adjacent spans with the same role are joined, also
+    /// across the ends of a freeze.
     ///
-    /// A node that thaws or restarts may follow a leader that has stepped down meanwhile, and would
-    /// hide the outage. So following counts only once the leader's own time without a leader ends.
-    fn times_followed(&self) -> impl Iterator<Item = Range<u64>> {
-        let leaderless = Vec::from_iter(self.spans.iter().filter(|it| it.role == Role::Leaderless));
-        self.spans.iter().filter_map(move |span| {
-            let Role::FollowerOf(leader) = span.role else { return None };
-            let stepped_down = leaderless
-                .iter()
-                .find(|it| it.run.node == leader && (it.from_ms..it.to_ms).contains(&span.from_ms));
-            let from_ms = stepped_down.map_or(span.from_ms, |it| it.to_ms);
-            (from_ms < span.to_ms).then_some(from_ms..span.to_ms)
-        })
-    }
-
-    /// The times within a leader's gap in which a node had no leader, but then followed that same
-    /// leader again. That node was only cut off, so these times are no outages.
-    fn cut_off_in(&self, gap: &JournalGap) -> impl Iterator<Item = Range<u64>> {
-        self.spans.iter().zip(self.spans.iter().skip(1)).filter_map(|(before, next)| {
-            let was_alone = before.run == next.run && before.role == Role::Leaderless;
-            let follows = Some(next.role) == gap.node.map(Role::FollowerOf);
-            let is_in_gap = (gap.from.0..gap.to.0).contains(&next.from_ms);
-            (was_alone && follows && is_in_gap)
-                .then(|| before.from_ms.max(gap.from.0)..next.from_ms)
-        })
+    /// A leader that thaws believes for a moment that it still leads. That moment counts as
+    /// leaderless. Otherwise it would split an outage, or end the gap of the true leader.
+    fn roles(&self) -> Vec<Span> {
+        let mut spans = self.spans.clone();
+        for (span, before) in spans.iter_mut().skip(1).zip(&self.spans) {
+            let has_thawed = before.is_frozen() && before.run == span.run;
+            let is_brief = span.to_ms - span.from_ms < OUTAGE_MS_MIN;
+            if span.role == Role::Leader && has_thawed && is_brief {
+                span.role = Role::Leaderless;
+            }
+        }
+        spans.dedup_by(|next, before| {
+            let is_same = (next.run, next.role) == (before.run, before.role);
+            let touches = is_same && next.from_ms == before.to_ms;
+            if touches {
+                before.to_ms = next.to_ms;
+            }
+            touches
+        });
+        spans
     }
 
     /// Each node that was frozen, with the time of its freeze.
     pub(super) fn freezes(&self) -> impl Iterator<Item = (u64, Range<u64>)> {
-        let is_alike =
-            |one: &Span, next: &Span| one.run == next.run && one.is_frozen() == next.is_frozen();
-        let frozen = self.spans.chunk_by(is_alike).filter(|spans| spans[0].is_frozen());
+        let frozen = self.spans.chunk_by(Span::shares_freeze_with).filter(|it| it[0].is_frozen());
         frozen.map(|spans| (spans[0].run.node, spans[0].from_ms..spans[spans.len() - 1].to_ms))
     }
 
@@ -297,7 +300,9 @@ impl Coverage {
             Some(_) => last.to_ms.saturating_add(SAVING_MS),
             None => self.latest_end(last),
         };
-        let moment = |from_ms| Span { from_ms, to_ms: from_ms + 1, role: Role::Leader, ..*last };
+        let pace = if last.is_frozen() { Pace::Busy } else { last.pace };
+        let moment =
+            |from_ms| Span { from_ms, to_ms: from_ms + 1, role: Role::Leader, pace, ..*last };
         (ended_ms < led_ms).then(|| [last.to_ms, led_ms].map(moment))
     }
 
@@ -314,7 +319,7 @@ impl Coverage {
             return None;
         }
         let has_led = span.role == Role::Leader;
-        let leaders = self.spans.iter().filter(|it| has_led && it.role == Role::Leader);
+        let leaders = self.roles().into_iter().filter(|it| has_led && it.role == Role::Leader);
         let successors = leaders.map(|it| it.from_ms).filter(|began_ms| *began_ms > from_ms);
         let mut gap = JournalGap::new(Time(from_ms), Time(successors.fold(to_ms, u64::min)));
         gap.node = Some(span.run.node);
@@ -380,6 +385,37 @@ impl Coverage {
         let led = self.spans.iter().rfind(|it| it.run.node == leader && it.from_ms < last.to_ms);
         led.is_none_or(|led| led.end.is_none() && self.next_start_ms(led.run).is_none())
     }
+}
+
+/// The times in which some node led or followed a leader, given the [`Coverage::roles`].
+///
+/// A node that thaws or restarts may follow a leader that has stepped down meanwhile, and would
+/// hide the outage. So following counts only once the leader's own time without a leader ends.
+fn times_led(roles: &[Span]) -> impl Iterator<Item = Range<u64>> {
+    let leaderless = Vec::from_iter(roles.iter().filter(|it| it.role == Role::Leaderless));
+    roles.iter().filter_map(move |span| {
+        let leader = match span.role {
+            Role::Leaderless => return None,
+            Role::Leader => return Some(span.from_ms..span.to_ms),
+            Role::FollowerOf(leader) => leader,
+        };
+        let stepped_down = leaderless
+            .iter()
+            .find(|it| it.run.node == leader && (it.from_ms..it.to_ms).contains(&span.from_ms));
+        let from_ms = stepped_down.map_or(span.from_ms, |it| it.to_ms);
+        (from_ms < span.to_ms).then_some(from_ms..span.to_ms)
+    })
+}
+
+/// The times within a leader's gap in which a node had no leader, but then followed that same
+/// leader again. That node was only cut off, so these times are no outages.
+fn cut_off_in(gap: &JournalGap, roles: &[Span]) -> impl Iterator<Item = Range<u64>> {
+    roles.iter().zip(roles.iter().skip(1)).filter_map(|(before, next)| {
+        let was_alone = before.run == next.run && before.role == Role::Leaderless;
+        let follows = Some(next.role) == gap.node.map(Role::FollowerOf);
+        let is_in_gap = (gap.from.0..gap.to.0).contains(&next.from_ms);
+        (was_alone && follows && is_in_gap).then(|| before.from_ms.max(gap.from.0)..next.from_ms)
+    })
 }
 
 /// The parts of `time` that lie in none of `others`, which are sorted by their start.

@@ -119,6 +119,28 @@ fn a_frozen_follower_proves_no_outage_in_the_gap_of_its_leader() {
 }
 
 #[test]
+fn a_leader_that_thaws_neither_splits_an_outage_nor_ends_the_gap_of_its_successor() {
+    let thawed = [
+        span(1, 0, 0, 20, Role::Leader),
+        Span { pace: Pace::Frozen, ..span(1, 0, 20, 30, Role::Leaderless) },
+        span(1, 0, 30, 31, Role::Leader),
+        span(1, 0, 31, 35, Role::Leaderless),
+        span(1, 0, 35, 900, Role::Leader),
+    ];
+    let with = |other: Span| [&[other], &thawed[..]].concat();
+    assert_eq!(outages(&with(span(2, 29, 29, 900, Role::FollowerOf(1)))), [(20, 35)]);
+    let successor = Span { pace: Pace::Busy, ..span(2, 21, 21, 25, Role::Leader) };
+    assert_eq!(gaps(&with(successor)), [(25, 33, Some(2), true)]);
+}
+
+#[test]
+fn a_hole_between_two_freezes_is_a_gap() {
+    let frozen = |from, to| Span { pace: Pace::Frozen, ..span(1, 10, from, to, Role::Leaderless) };
+    assert_eq!(gaps(&[frozen(10, 20), frozen(40, 50)]), [(20, 40, Some(1), false)]);
+    assert_eq!(gaps(&[frozen(10, 60), frozen(180, 190)]), []);
+}
+
+#[test]
 fn an_outage_begins_only_after_the_last_command() {
     let first = span(1, 0, 0, 120, Role::Leader);
     let second = span(1, 600, 600, 900, Role::Leader);

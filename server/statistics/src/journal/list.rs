@@ -15,6 +15,7 @@ use super::coverage::{Coverage, End, FOLLOWS_ON_MS, OUTAGE_MS_MIN, Span, outside
 use super::entry::{Entry, Kind, NO_LEADER, Names, SAME_SPELL_MS, STANDSTILL};
 use super::filter::{Filter, Found};
 use super::fold::{Room, fold};
+use super::pace::Pace;
 use super::period::{Grid, Round};
 use super::row::{self, Change, Changed};
 use super::store::View;
@@ -203,8 +204,9 @@ fn join_adjacent(outages: &mut Vec<JournalEntry>) {
 /// then have begun with the crash, which the other nodes noticed only later, if at all.
 fn follows_crash(coverage: &Coverage, round: &Round, start_ms: u64) -> bool {
     let noticed_by_ms = |last: &Span| coverage.latest_end(last) + OUTAGE_MS_MIN;
-    let crashed = coverage.broken_off(&round.live_runs());
-    crashed.into_iter().any(|last| (last.to_ms..=noticed_by_ms(last)).contains(&start_ms))
+    let broken_off = coverage.broken_off(&round.live_runs());
+    let mut crashed = broken_off.into_iter().filter(|last| last.pace != Pace::Leaving);
+    crashed.any(|last| (last.to_ms..=noticed_by_ms(last)).contains(&start_ms))
 }
 
 /// Names the members that were down or frozen during an outage, and why.

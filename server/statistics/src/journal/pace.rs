@@ -2,7 +2,8 @@
 //!
 //! A node records its journal in *segments*, and seals (closes) and saves one at fixed intervals.
 //! The *pace* is that interval, and each segment states the pace for the next. So a reader can date
-//! a crash: a node that had lived longer would have saved the next segment.
+//! a crash: a node that had lived longer would have saved the next segment. The pace also
+//! marks the segments of a freeze, and those before the node's removal.
 //!
 //! The enum is stored with postcard, so do not reorder its variants.
 

@@ -303,13 +303,13 @@ impl Recorder {
             entry.at_ms = entry.at_ms.max(minute_ms);
             entry.until_ms = entry.until_ms.max(minute_ms);
         }
-        past.sum.entries = waiting;
         // If the process was frozen, skip the minutes of which it has no record.
         past.from_ms = past.from_ms.max(minute_ms);
         // The rest of a freeze gets a segment of its own, so that the freeze ends at the thaw.
         if past.covers_freeze() {
             self.seal(past, now_ms);
         }
+        past.sum.entries = waiting;
     }
 
     fn seal(&self, past: &mut Past, now_ms: u64) {
