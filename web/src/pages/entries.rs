@@ -232,7 +232,7 @@ impl EntryText for JournalEntry {
             JournalKind::Expiry => format!("Held for {}, then not renewed", took(self.held_ms)),
             JournalKind::Wait | JournalKind::Timeout => format!("Waited {}", took(self.waited_ms)),
             JournalKind::GaveUp => {
-                format!("{}, having waited {}", giving_up(reason), took(self.waited_ms))
+                format!("{}, and left the queue after {}", giving_up(reason), took(self.waited_ms))
             }
             JournalKind::Access if reason == "out_of_scope" => "Outside its scope".to_owned(),
             JournalKind::Access if reason == "not_permitted" => "Not permitted".to_owned(),
@@ -275,6 +275,9 @@ impl EntryText for JournalEntry {
                 Some("A silence is noticed up to 4 s late")
             }
             JournalKind::Concern => self.has_changing_text().then_some("As last reported"),
+            JournalKind::GaveUp if self.reason.as_deref() == Some("disconnected") => Some(
+                "The client hung up, or its node stopped. The queue may have kept its place for some seconds more",
+            ),
             // The row already names the holder that the request waited for.
             _ if self.behind.is_some() => None,
             // The API's message is written for the log of a client, so the dashboard's own

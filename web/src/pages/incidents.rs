@@ -177,21 +177,26 @@ impl Incident<'_> {
             _ if row.is_unavailable() => CLUSTER_PAUSE_MS,
             _ => JournalEntry::CALM_MS,
         };
-        // An incident of nothing but starts and elections is the start of the cluster. It ends with
-        // its first leader. Whatever follows begins a new incident, or the line would present the
-        // start as its cause.
-        let has = |kind| self.rows.iter().any(|it| it.kind == kind);
-        let is_start_or_election =
-            |it: &JournalEntry| matches!(it.kind, JournalKind::Start | JournalKind::Leader);
-        let is_start = has(JournalKind::Start) && self.rows.iter().all(is_start_or_election);
-        let is_later_leader = row.kind == JournalKind::Leader && has(JournalKind::Leader);
+        self.topic == *topic && row.at.0 <= self.to.0 + pause_ms && !self.is_over_at(row)
+    }
+
+    /// Whether a step of the cluster has nothing to do with this incident, although it follows
+    /// closely. In one story, the earlier steps would read as its cause.
+    fn is_over_at(&self, row: &JournalEntry) -> bool {
+        use JournalKind::{Crash, Leader, Outage, Start, Stop};
+        let count = |kind| self.rows.iter().filter(|it| it.kind == kind).count();
+        // An incident of nothing but starts and elections is the start of the cluster, and ends
+        // with its first leader.
+        let is_start_or_election = |it: &JournalEntry| matches!(it.kind, Start | Leader);
+        let is_start = count(Start) > 0 && self.rows.iter().all(is_start_or_election);
+        let is_later_leader = row.kind == Leader && count(Leader) > 0;
         let follows_start = is_start && (is_later_leader || !is_start_or_election(row));
-        // An operator's transfer needs a working leader. So it is not what has ended an outage or
-        // mended a crash, and must not be told as their last step.
-        let follows_trouble =
-            is_transfer(row) && (has(JournalKind::Outage) || has(JournalKind::Crash));
-        let is_new = follows_start || follows_trouble;
-        self.topic == *topic && row.at.0 <= self.to.0 + pause_ms && !is_new
+        // An operator's transfer needs a working leader, so it has not ended an outage or a crash.
+        let follows_trouble = is_transfer(row) && count(Outage) + count(Crash) > 0;
+        // A crash in a cluster whose nodes are all back is a new trouble.
+        let has_recovered = self.to < row.at && count(Stop) + count(Crash) <= count(Start);
+        let follows_recovery = row.kind == Crash && has_recovered;
+        self.topic == Topic::Cluster && (follows_start || follows_trouble || follows_recovery)
     }
 
     /// Whether the row is an effect of this incident, at about the same time. There are three

@@ -328,7 +328,7 @@ fn an_outage_takes_in_its_causes_and_victims_and_comes_before_newer_routine() {
 }
 
 #[test]
-fn a_crash_soon_after_the_start_of_a_cluster_is_an_incident_of_its_own() {
+fn a_crash_soon_after_a_start_or_a_recovery_is_an_incident_of_its_own() {
     use JournalKind::{Crash, Leader, Start};
     let event = |(kind, second, node): (JournalKind, u64, u64)| {
         let mut entry = JournalEntry::new(kind, Time(second * 1_000));
@@ -337,9 +337,15 @@ fn a_crash_soon_after_the_start_of_a_cluster_is_an_incident_of_its_own() {
     };
     let events = [(Leader, 10, 1), (Crash, 9, 2), (Leader, 8, 2), (Leader, 2, 1), (Start, 1, 1)];
     let page = journal_of(events.map(event).into());
-    let [crash, start] = incident_lines(&page)[..] else { panic!("{page}") };
-    assert!(crash.contains("Node 2 became the leader → Node 2 went down → Node 1"), "{crash}");
+    let [crash, _election, start] = incident_lines(&page)[..] else { panic!("{page}") };
+    assert!(crash.contains("<small>Node 2 went down → Node 1"), "{crash}");
     assert!(!start.contains("Node 2"), "{start}");
+
+    let lines_with_start_at = |second| {
+        let events = [(Crash, 1, 1), (Start, second, 1), (Crash, 9, 2)];
+        incident_lines(&journal_of(events.map(event).into())).len()
+    };
+    assert_eq!([5, 12].map(lines_with_start_at), [2, 1]);
 }
 
 #[test]

@@ -125,6 +125,8 @@ fn details(entry: &JournalEntry) -> String {
     let lasted_ms = entry.until.0.saturating_sub(entry.at.0);
     let holder = if entry.kind == JournalKind::Timeout { "then held by" } else { "behind" };
     let is_action_without_lock = entry.kind == JournalKind::Action && entry.resource.is_none();
+    // The queue keeps the place of a waiter that has disconnected for some time.
+    let waited = if entry.kind == JournalKind::GaveUp { "left the queue after" } else { "waited" };
     let is_dated_crash = entry.kind == JournalKind::Crash && entry.reason.is_none();
     let at_least = if entry.at_least { "at least " } else { "" };
     // Of several events, the journal keeps the longest time and any one token. Only the uses of a
@@ -134,9 +136,9 @@ fn details(entry: &JournalEntry) -> String {
     let parts = [
         entry.reason.clone(),
         entry.operation.map(|operation| operation.to_string()),
-        // A `scattered` entry sums up events for which the journal had no room, and which may lie
-        // far apart.
-        entry.scattered.then(|| format!("at various times until {}", entry.until)),
+        // An `others` entry only counts events, which may lie far apart.
+        (entry.others && lasted_ms >= 1_000)
+            .then(|| format!("at various times until {}", entry.until)),
         entry.node.map(|id| format!("node {id}")),
         entry.binding.as_ref().map(|name| format!("binding {name}")),
         if is_action_without_lock { entry.target.clone() } else { None },
@@ -145,7 +147,7 @@ fn details(entry: &JournalEntry) -> String {
         is_dated_crash.then(|| format!("stopped working by {} at the latest", entry.until)),
         (lasted_ms >= 1_000 && entry.kind != JournalKind::Crash && !entry.others)
             .then(|| format!("for {at_least}{}", human(lasted_ms))),
-        entry.waited_ms.map(|ms| format!("waited {up_to}{}", human(ms))),
+        entry.waited_ms.map(|ms| format!("{waited} {up_to}{}", human(ms))),
         entry.behind.as_ref().map(|client| format!("{holder} {client}")),
         entry.held_ms.map(|ms| format!("held {up_to}{}", human(ms))),
         entry.late_ms.map(|ms| format!("{up_to}{} late", human(ms))),

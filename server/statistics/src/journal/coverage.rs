@@ -215,7 +215,7 @@ impl Coverage {
     /// that the leader served, unless some node has recorded that it had no leader.
     pub(crate) fn outages(&self, gaps: &[JournalGap], now_ms: u64) -> Vec<Range<u64>> {
         let roles = self.roles();
-        let mut led = Vec::from_iter(times_led(&roles));
+        let mut led = times_led(&roles);
         led.sort_by_key(|time| time.start);
         let first_ms = led.first().map_or(now_ms, |time| time.start);
         // A frozen node cannot tell whether there was a leader.
@@ -389,22 +389,24 @@ impl Coverage {
 
 /// The times in which some node led or followed a leader, given the [`Coverage::roles`].
 ///
-/// A node that thaws or restarts may follow a leader that has stepped down meanwhile, and would
-/// hide the outage. So following counts only once the leader's own time without a leader ends.
-fn times_led(roles: &[Span]) -> impl Iterator<Item = Range<u64>> {
-    let leaderless = Vec::from_iter(roles.iter().filter(|it| it.role == Role::Leaderless));
-    roles.iter().filter_map(move |span| {
-        let leader = match span.role {
-            Role::Leaderless => return None,
-            Role::Leader => return Some(span.from_ms..span.to_ms),
-            Role::FollowerOf(leader) => leader,
-        };
-        let stepped_down = leaderless
-            .iter()
-            .find(|it| it.run.node == leader && (it.from_ms..it.to_ms).contains(&span.from_ms));
-        let from_ms = stepped_down.map_or(span.from_ms, |it| it.to_ms);
-        (from_ms < span.to_ms).then_some(from_ms..span.to_ms)
-    })
+/// A node may follow a leader that is frozen or has stepped down, and would hide a part of the
+/// outage. So following does not count while that leader's own record says that it did not lead.
+fn times_led(roles: &[Span]) -> Vec<Range<u64>> {
+    let mut leaderless = Vec::from_iter(roles.iter().filter(|it| it.role == Role::Leaderless));
+    leaderless.sort_by_key(|span| span.from_ms);
+    let mut led = Vec::new();
+    for span in roles {
+        match span.role {
+            Role::Leaderless => {}
+            Role::Leader => led.push(span.from_ms..span.to_ms),
+            Role::FollowerOf(leader) => {
+                let of_leader = leaderless.iter().filter(|it| it.run.node == leader);
+                let not_led = Vec::from_iter(of_leader.map(|it| it.from_ms..it.to_ms));
+                led.extend(outside_of(&not_led, span.from_ms..span.to_ms));
+            }
+        }
+    }
+    led
 }
 
 /// The times within a leader's gap in which a node had no leader, but then followed that same

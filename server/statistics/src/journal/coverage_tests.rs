@@ -141,6 +141,17 @@ fn a_hole_between_two_freezes_is_a_gap() {
 }
 
 #[test]
+fn an_outage_begins_when_the_leader_freezes_and_not_when_a_follower_notices() {
+    let spans = [
+        span(3, 0, 0, 23, Role::FollowerOf(2)),
+        span(2, 0, 0, 20, Role::Leader),
+        Span { pace: Pace::Frozen, ..span(2, 0, 20, 30, Role::Leaderless) },
+        span(2, 0, 30, 900, Role::Leader),
+    ];
+    assert_eq!(outages(&spans), [(20, 30)]);
+}
+
+#[test]
 fn an_outage_begins_only_after_the_last_command() {
     let first = span(1, 0, 0, 120, Role::Leader);
     let second = span(1, 600, 600, 900, Role::Leader);

@@ -68,6 +68,7 @@ pub(crate) fn events(
         outages.extend(standstills(view, grid)?);
         join_adjacent(&mut outages);
     }
+    outages.retain(|outage| grid.overlaps(&(outage.at.0..outage.until.0)));
     journal.entries = newest_entries(outages, filter.limit);
     for outage in journal.entries.iter_mut().filter(|outage| !outage.others) {
         outage.detail = nodes_down(&view.contents.coverage, round, outage.at.0..outage.until.0);
@@ -160,13 +161,18 @@ fn outages(coverage: &Coverage, grid: &Grid, round: &Round) -> Vec<JournalEntry>
     grid.outages.iter().map(entry).collect()
 }
 
-/// The outages in which a leader was frozen or committed nothing. They affect every client, so the
-/// reader's filter does not apply.
+/// The outages in and around the period in which a leader was frozen or committed nothing. They
+/// affect every client, so the reader's filter does not apply.
 fn standstills(view: &View<'_>, grid: &Grid) -> Result<Vec<JournalEntry>, JournalFault> {
-    // A frozen process notes its standstill when it runs again, which may be after the period.
-    let resumed_ms = view.contents.coverage.resumes_ms(grid.to_ms).unwrap_or(grid.to_ms);
-    let resumed_ms = resumed_ms.min(grid.to_ms.saturating_add(Journal::KEPT_MS));
-    let until_noted = Grid { to_ms: resumed_ms + grid.tier.step_ms(), ..grid.clone() };
+    // An outage that reaches beyond the period may border on a standstill there.
+    let overlapping = || grid.outages.iter().filter(|time| grid.overlaps(time));
+    let starts_ms = overlapping().map(|time| time.start.saturating_sub(OUTAGE_MS_MIN));
+    let from_ms = starts_ms.fold(grid.from_ms, u64::min);
+    let to_ms = overlapping().map(|time| time.end).fold(grid.to_ms, u64::max);
+    // A frozen process notes its standstill when it runs again, which may be later still.
+    let resumed_ms = view.contents.coverage.resumes_ms(to_ms).unwrap_or(to_ms);
+    let resumed_ms = resumed_ms.min(to_ms.saturating_add(Journal::KEPT_MS));
+    let until_noted = Grid { from_ms, to_ms: resumed_ms + grid.tier.step_ms(), ..grid.clone() };
     let mut noted = all_concerns(view, &until_noted)?;
     noted.retain(|entry| entry.reason == STANDSTILL);
 
@@ -175,7 +181,7 @@ fn standstills(view: &View<'_>, grid: &Grid) -> Result<Vec<JournalEntry>, Journa
         let Names::Of { node, .. } = spell.names else { continue };
         // The time without a leader is an outage already, and must not count twice.
         for time in outside_of(&grid.outages, spell.at_ms..spell.until_ms) {
-            if grid.overlaps(&time) && time.end - time.start >= OUTAGE_MS_MIN {
+            if time.end - time.start >= OUTAGE_MS_MIN {
                 let mut outage = lasting(JournalKind::Outage, &time);
                 outage.reason = Some(STANDSTILL.to_owned());
                 outage.node = node;

@@ -3,7 +3,7 @@
 //!
 //! The journal stores rows of a minute, a quarter of an hour and two hours, which are its three
 //! *tiers*. A grid uses the finest tier that is still kept and needs few enough steps. It also
-//! lists the period's *gaps* (times whose record is lost) and *outages* (times without a leader).
+//! lists the period's *gaps* (times whose record is lost) and the *outages* (times without a leader).
 //! Those depend on which members still run, which a [`Round`] tells.
 
 use super::coverage::{Role, Run, Span};
@@ -79,7 +79,8 @@ pub(crate) struct Grid {
     pub(crate) kept_since_ms: u64,
     /// The gaps, cut to the grid's period, oldest first.
     pub(crate) gaps: Vec<JournalGap>,
-    /// The outages that overlap the grid's period, in their full length, oldest first.
+    /// All outages on record, oldest first. One that lies outside the period may still border on an
+    /// event inside it.
     pub(crate) outages: Vec<Range<u64>>,
     pub(crate) ahead: Option<Ahead>,
 }
@@ -178,7 +179,6 @@ impl Grid {
             gap.to = gap.to.min(Time(self.to_ms));
         }
         self.gaps.retain(|gap| gap.from < gap.to);
-        self.outages = self.outages.iter().filter(|time| self.overlaps(time)).cloned().collect();
         self
     }
 

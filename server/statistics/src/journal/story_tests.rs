@@ -361,6 +361,30 @@ fn a_search_tells_a_team_nothing_about_the_names_of_another() {
 }
 
 #[test]
+fn a_standstill_and_the_election_after_it_are_one_outage_in_every_period() {
+    for stepped_down_ms in [58_000, 62_000] {
+        let node = member(1, 0);
+        for second in 50..=70 {
+            let now_ms = second * 1_000;
+            let leads = now_ms < stepped_down_ms || second >= 66;
+            node.recorder.take_role(if leads { Role::Leader } else { Role::Leaderless }, now_ms);
+            node.recorder.tick(now_ms, None);
+            if (55_000..=stepped_down_ms).contains(&now_ms) {
+                node.recorder.note(Entry::of_standstill(1, 50_000..now_ms));
+            }
+        }
+        for minutes in [0..2, 0..1, 1..2] {
+            let period = between(minutes.start * MINUTE_MS..minutes.end * MINUTE_MS);
+            let journal = node.list(period, 70_000, &all());
+            let [outage] = of_kind(&journal, JournalKind::Outage)[..] else {
+                panic!("{journal:?}")
+            };
+            assert_eq!((outage.at.0, outage.until.0), (50_000, 66_000), "{minutes:?}");
+        }
+    }
+}
+
+#[test]
 fn a_refusal_just_after_a_freeze_is_listed_in_its_own_minute() {
     let node = member(1, 0);
     node.recorder.tick(58_000, None);
