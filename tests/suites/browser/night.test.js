@@ -222,6 +222,7 @@ test("the overview begins its events with an outage, and shades it in every char
 
 test("the crash is named, with the time that it lost", async (t) => {
   const page = await fromOverview(t, "Journal");
+  await page.locator("#events summary", { hasText: `Node ${crashed.id} went down` }).click();
   await shows(page, `Node ${crashed.id} crashed`);
   // Orderly stops lose nothing.
   const { gaps } = await journal(crashed);
@@ -236,7 +237,7 @@ test("the Journal folds the outage with its stops, and its strip zooms in on the
   assert.match(outages.join("\n"), /Node \d shut down/, incidents.join("\n"));
   await click(page.locator("#strip a.bad").last());
   assert(new URL(page.url()).searchParams.has("to"), page.url());
-  await shows(page, /No leader for|crashed/);
+  await shows(page, /No leader for|went down/);
 });
 
 test("the flood is one row with its count, and a few examples name its binding", async (t) => {
