@@ -17,8 +17,9 @@ use crate::index::Piece;
 use crate::machine::LockTable;
 use crate::name::{ClientId, DEFAULT_DOMAIN, Owner, ResourceName};
 use crate::scope::Scope;
-use crate::state::{Content, Item, Lease, Lock, State};
+use crate::state::{Content, Item, Lock, State};
 use crate::view::{LeaseView, LockView};
+use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -30,6 +31,9 @@ const DOMAIN_SKIP_COST: usize = 10;
 /// The most grants and tickets of a client id that are checked to decide whether an owner is within
 /// a scope.
 const OWNER_ITEMS_MAX: usize = 256;
+/// If a filter leaves at most this many locks, grants and tickets, a list of one client's locks
+/// reads those instead of a larger number of the client's items.
+const FEW: usize = 256;
 /// The most holders that a list shows for each lock.
 pub(crate) const HOLDERS_SHOWN: usize = 8;
 
@@ -150,6 +154,13 @@ impl<T, K> Page<T, K> {
     }
 }
 
+/// The grants and the tickets of a lock.
+fn items_on(lock: &Lock) -> impl Iterator<Item = Item> {
+    let tickets = lock.queue.iter().flat_map(|queue| queue.all.keys());
+    let grants = lock.holders.iter().map(Item::Grant);
+    grants.chain(tickets.map(|(_, id)| Item::Ticket(*id)))
+}
+
 impl LockTable {
     /// Lists the locks that match `filter`, by name.
     ///
@@ -219,7 +230,7 @@ impl LockTable {
             Some(LocksAfter::Piece(piece)) => Some(piece),
             _ => None,
         };
-        for piece in self.state.index.items_of(client, after) {
+        for piece in self.pieces_to_scan(client, filter, after) {
             if page.is_spent() {
                 return page.cut();
             }
@@ -233,6 +244,37 @@ impl LockTable {
             }
         }
         page.end()
+    }
+
+    /// The client's items after the cursor, in their order. Items on locks that do not match
+    /// `filter` may be left out.
+    ///
+    /// One client id may hold very many locks. A search for it in a small scope or under a rare
+    /// prefix would read them all, so that search begins with the few matching locks instead.
+    fn pieces_to_scan<'a>(
+        &'a self,
+        client: &'a ClientId,
+        filter: &LockFilter,
+        after: Option<Piece>,
+    ) -> Box<dyn Iterator<Item = Piece> + 'a> {
+        let of_client = || self.state.index.items_of(client, after);
+        if of_client().nth(FEW).is_none() {
+            return Box::new(of_client());
+        }
+        let locks = self.locks_by_name(filter, Page::bounded(FEW, FEW), |_, lock| Some(lock));
+        let sizes = locks.items.iter().map(|lock| lock.holders.len() + lock.queue_len());
+        if locks.next.is_some() || sizes.sum::<usize>() > FEW {
+            return Box::new(of_client());
+        }
+        let is_own = |item: &Item| self.item_of(*item).is_some_and(|(_, of)| of.client == *client);
+        let items = locks.items.into_iter().flat_map(items_on).filter(is_own);
+        let pieces = BTreeSet::from_iter(items.filter_map(|item| self.piece_of(item)));
+        Box::new(pieces.into_iter().filter(move |piece| Some(*piece) > after))
+    }
+
+    fn piece_of(&self, item: Item) -> Option<Piece> {
+        let lease = self.state.leases.get(&self.lease_of(item)?)?;
+        Some(Piece::new(item, lease.single()))
     }
 
     /// Whether the list of a client's locks shows this lock at the item `piece`.
@@ -259,18 +301,14 @@ impl LockTable {
             return true;
         }
         let rank = |piece: Piece| (matches!(piece.item(), Item::Ticket(_)), piece);
-        let is_single = |item| self.state.leases.get(&self.lease_of(item)?).map(Lease::single);
         let is_earlier = |item| {
             self.item_of(item).is_some_and(|(on, of)| on == name && of.client == *client)
-                && is_single(item).is_some_and(|it| rank(Piece::new(item, it)) < rank(piece))
+                && self.piece_of(item).is_some_and(|it| rank(it) < rank(piece))
         };
-        let tickets = lock.queue.iter().flat_map(|queue| queue.all.keys());
-        let of_lock = lock.holders.iter().map(Item::Grant);
-        let of_lock = of_lock.chain(tickets.map(|(_, id)| Item::Ticket(*id)));
         let index = &self.state.index;
         let of_client = index.items_of_downwards(client, Some(piece));
         let of_client = of_client.chain(index.items_of(client, Some(piece))).map(Piece::item);
-        let mut pairs = of_lock.zip(of_client).take(SCAN_MAX).inspect(|_| *scanned += 1);
+        let mut pairs = items_on(lock).zip(of_client).take(SCAN_MAX).inspect(|_| *scanned += 1);
         !pairs.any(|(one, other)| is_earlier(one) || is_earlier(other))
     }
 

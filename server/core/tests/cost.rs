@@ -184,6 +184,33 @@ fn many_remembered_requests_are_forgotten_step_by_step() {
 }
 
 #[test]
+fn a_client_with_many_locks_is_found_under_a_rare_prefix_without_reading_them() {
+    let mut table = LockTable::new(Limits::default());
+    // Each of the client's rare locks follows more of its locks than one page may scan.
+    let mut texts = Vec::new();
+    for rare in ["rare/c", "rare/a", "rare/b"] {
+        texts.extend((0..10_001).map(|n| format!("busy/{rare}/{n} by=bulk")));
+        texts.push(format!("{rare} by=bulk"));
+    }
+    texts.push("rare/other by=other".to_owned());
+    for (n, text) in texts.iter().enumerate() {
+        let acquire = format!("acquire {text} lease={:x} ttl=60000", n + 1);
+        table.apply(HEADER, &[command(&acquire)]);
+    }
+    let mut filter = LockFilter {
+        client: ClientId::parse("bulk").ok(),
+        prefix: Some("rare/".to_owned()),
+        ..LockFilter::default()
+    };
+    for (expected, has_next) in [(&["rare/c", "rare/a"][..], true), (&["rare/b"], false)] {
+        let page = table.locks(&filter, 2);
+        let names = Vec::from_iter(page.items.iter().map(|lock| lock.resource.as_str()));
+        assert_eq!((&names[..], page.next.is_some()), (expected, has_next));
+        filter.after = page.next;
+    }
+}
+
+#[test]
 fn a_page_costs_what_it_shows_however_much_there_is_beside_it() {
     // Adds one client's hundred locks, twenty of them contended, and clients that have only ended
     // requests.
