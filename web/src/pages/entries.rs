@@ -229,7 +229,9 @@ impl EntryText for JournalEntry {
             JournalKind::StaleHolder => {
                 format!("{} {} after its grant had ended", stale_use(reason), took(self.late_ms))
             }
-            JournalKind::Expiry => format!("Held for {}, then not renewed", took(self.held_ms)),
+            JournalKind::Expiry => {
+                format!("Not renewed, and expired {} after its grant", took(self.held_ms))
+            }
             JournalKind::Wait | JournalKind::Timeout => format!("Waited {}", took(self.waited_ms)),
             JournalKind::GaveUp => {
                 format!("{}, and left the queue after {}", giving_up(reason), took(self.waited_ms))
@@ -276,7 +278,7 @@ impl EntryText for JournalEntry {
             }
             JournalKind::Concern => self.has_changing_text().then_some("As last reported"),
             JournalKind::GaveUp if self.reason.as_deref() == Some("disconnected") => Some(
-                "The client hung up, or its node stopped. The queue may have kept its place for some seconds more",
+                "Its connection to the leader ended, at either side. The queue may have kept its place for some seconds more",
             ),
             // The row already names the holder that the request waited for.
             _ if self.behind.is_some() => None,

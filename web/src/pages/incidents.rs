@@ -413,7 +413,7 @@ impl Incident<'_> {
     }
 
     /// Lists the first few names that `name_of` finds in the rows, with "and more" if there are
-    /// others.
+    /// others. Events that were counted without their names may or may not have other names.
     fn names(&self, name_of: fn(&JournalEntry) -> Option<&String>) -> String {
         // A concern that has joined its cause only repeats one of its names.
         let is_of_concerns = is_concern(self.worst());
@@ -423,7 +423,9 @@ impl Incident<'_> {
         let names = Vec::from_iter(BTreeSet::from_iter(names));
         match names.split_at_checked(NAMES_SHOWN) {
             Some((shown, [_, ..])) => format!("{} and more", shown.join(", ")),
-            _ if has_unnamed && !names.is_empty() => format!("{} and more", names.join(", ")),
+            _ if has_unnamed && !names.is_empty() => {
+                format!("{} and perhaps more", names.join(", "))
+            }
             _ => names.join(", "),
         }
     }

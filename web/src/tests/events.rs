@@ -240,6 +240,14 @@ fn the_refusals_of_two_outages_do_not_fold_into_one() {
 }
 
 #[test]
+fn a_refusal_does_not_read_as_an_act_of_the_holder() {
+    let refused = |reason| json!({"reason": reason, "behind": "owner"});
+    let page = |reason| journal_of(vec![entry(JournalKind::Refusal, 10, &refused(reason))]);
+    assert!(page("held").contains("Lock held by <a"));
+    assert!(page("not_holder").contains("not the holder; held by <a"));
+}
+
+#[test]
 fn an_outage_takes_in_no_request_that_failed_before_or_after_it() {
     let refused = |second| entry(JournalKind::Refusal, second, &json!({"reason": "no_leader"}));
     let outage = entry(JournalKind::Outage, 20, &json!({"until": Time(25_000)}));
@@ -252,7 +260,10 @@ fn one_example_does_not_pass_for_all_who_were_hit() {
     let example = json!({"domain": "sync", "resource": "sync/9", "client_id": "sync-9"});
     let rest = json!({"domain": "sync", "others": true, "count": 19});
     let page = journal_of([example, rest].map(|it| entry(JournalKind::Expiry, 10, &it)).into());
-    assert!(page.contains("sync-9 and more") && page.contains("sync/9 and more"), "{page}");
+    assert!(
+        page.contains("sync-9 and perhaps more") && page.contains("sync/9 and perhaps more"),
+        "{page}"
+    );
 }
 
 #[test]

@@ -113,6 +113,8 @@ impl Streak {
     }
 
     fn extend(&mut self, event: &Event<'_>, now_ms: u64) {
+        self.resource.clone_from(event.resource);
+        self.client.clone_from(event.client);
         let gap_ms = self.idle_ms(now_ms);
         if self.count > 0 && gap_ms < event.apart_ms {
             return;
@@ -121,8 +123,6 @@ impl Streak {
         self.span_ms = self.span_ms.saturating_add(gap_ms);
         self.gap_ms = self.gap_ms.max(gap_ms);
         self.last_ms += gap_ms;
-        self.resource.clone_from(event.resource);
-        self.client.clone_from(event.client);
         if self.binding.as_deref() != event.binding {
             self.binding = event.binding.map(str::to_owned);
         }

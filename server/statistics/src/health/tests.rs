@@ -66,6 +66,19 @@ fn one_broken_worker_is_found_on_a_lock_that_others_release() {
 }
 
 #[test]
+fn a_streak_names_its_latest_expiry_also_if_that_is_not_counted() {
+    let health = Health::new();
+    for night in 1..=3 {
+        suffer(&health, Trouble::Expired, "pay/report", "host/1", night * DAY_MS);
+    }
+    let (resource, client) = (&lock("pay/report"), &client("host/2"));
+    let event = Event { resource, client, binding: None, apart_ms: MINUTE_MS };
+    health.streaks.count(Trouble::Expired, &event, 3 * DAY_MS + 1);
+    let said = said(&health, 3 * DAY_MS + 1).concat();
+    assert!(said.contains("3 grants for `pay/report` all expired. The latest client was `host/2`"));
+}
+
+#[test]
 fn a_mass_expiry_is_one_event_and_displaces_no_rare_job() {
     let health = Health::new();
     let long_ago_ms = START_MS - DAY_MS;

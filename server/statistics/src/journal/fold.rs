@@ -138,9 +138,12 @@ fn subject(entry: &Entry) -> u64 {
     if entry.kind == Kind::Concern
         && let Names::Of { node, .. } = &entry.names
     {
-        // A concern names its latest lock and client. Those change while it lasts, so they are left
-        // out of the hash.
-        return key((entry.cause(), &entry.code, entry.domain(), node));
+        // A concern is about the names in its first sentence, as in "The last 3 grants for `a/b` all
+        // expired". Any other lock or client is only its latest, and changes while it lasts.
+        let claim = entry.detail.split(". ").next().unwrap_or_default();
+        let (lock, client) = entry.shared_names();
+        let about = [lock, client].map(|name| claim.contains(&format!("`{name}`")).then_some(name));
+        return key((entry.cause(), &entry.code, entry.domain(), node, about));
     }
     let grant = entry.token.filter(|_token| entry.kind == Kind::StaleHolder);
     // The `detail` of a failed access names its principal, and the failures of two principals are
@@ -361,6 +364,21 @@ mod tests {
         });
         let listed = fold(waits.collect(), Room::for_each(1));
         assert_eq!(listed[0].client().map(|it| it.as_str()), Some("worker-7"));
+    }
+
+    #[test]
+    fn a_concern_about_one_lock_does_not_take_over_the_start_of_another() {
+        let starts = |claim: fn(&str) -> String| {
+            let seen = |(lock, at_ms)| Entry {
+                kind: Kind::Concern,
+                detail: format!("{}. The latest was `{lock}`.", claim(lock)),
+                ..denial(lock, "job", at_ms)
+            };
+            let spells = fold([("pay/a", 1_000), ("pay/b", 2_000)].map(seen).into(), Room::BRIEF);
+            Vec::from_iter(spells.iter().map(|spell| spell.at_ms))
+        };
+        assert_eq!(starts(|lock| format!("All requests for `{lock}` were denied")), [2_000, 1_000]);
+        assert_eq!(starts(|_| "All requests in `pay` were denied".to_owned()), [1_000]);
     }
 
     #[test]
