@@ -58,6 +58,13 @@ impl GrantsFilter {
             && self.to_ms.is_none_or(|to_ms| grant.granted_at_ms <= to_ms)
     }
 
+    /// Whether the resource lies outside the prefix. No grant matches then, which the index by
+    /// resource would show only after reading all grants of that resource.
+    fn contradicts_itself(&self) -> bool {
+        let both = self.resource.as_ref().zip(self.prefix.as_ref());
+        both.is_some_and(|(resource, prefix)| !resource.as_str().starts_with(prefix))
+    }
+
     /// If the scope or the prefix selects only a few locks, collects their grants in a list, a
     /// [`Census`]. That is cheaper than scanning the grants of all other locks for them.
     fn census(&self, table: &LockTable) -> Option<Census> {
@@ -273,6 +280,9 @@ impl Node {
         mut before: Option<Cursor>,
         limit: usize,
     ) -> Result<(Vec<Arc<GrantRecord>>, Option<Cursor>), Failure> {
+        if filter.contradicts_itself() {
+            return Ok((Vec::new(), None));
+        }
         let (begun, mut records) = (runtime::now(), Vec::new());
         loop {
             let (index, room) = (filter.index(), limit - records.len());
