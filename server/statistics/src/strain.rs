@@ -67,9 +67,10 @@ impl Strain<'_> {
         let resource = example.resource()?.to_string();
         let client = example.client()?.to_string();
         let message = format!(
-            "{expired} of {ended} grants expired in the last 5 minutes. Recently the client \
-             `{client}` lost the most grants, such as the lock `{resource}`. A holder that \
-             neither renews nor releases has crashed, or keeps working without its lock."
+            "Of the {ended} grants that ended under one leader in the last 5 minutes, {expired} \
+             expired. Recently the client `{client}` lost the most grants, such as the lock \
+             `{resource}`. A holder that neither renews nor releases has crashed, or keeps working \
+             without its lock."
         );
         let about = About { resource: Some(resource), client_id: Some(client), ..About::default() };
         Some(

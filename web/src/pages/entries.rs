@@ -89,9 +89,16 @@ pub(super) fn is_silence(entry: &JournalEntry) -> bool {
     entry.kind == JournalKind::Crash && entry.reason.as_deref() == Some("silent")
 }
 
-/// The words that go before the length of these entries, if that is only a lower bound.
-pub(super) fn at_least<'a>(mut entries: impl Iterator<Item = &'a JournalEntry>) -> &'static str {
-    if entries.any(|entry| entry.at_least) { "at least " } else { "" }
+/// The total length of these entries. If that is only a lower bound, it says so and is rounded
+/// down.
+pub(super) fn length<'a>(entries: impl Iterator<Item = &'a JournalEntry>) -> String {
+    let entries = Vec::from_iter(entries);
+    let ms: u64 = entries.iter().copied().map(span_ms).sum();
+    if entries.iter().any(|entry| entry.at_least) {
+        format!("at least {}", format::duration(ms - ms % MOMENT_MS))
+    } else {
+        format::duration(ms)
+    }
 }
 
 /// Chooses at most `rows` entries for a summary, worst first. Each kind gets one row before any
@@ -244,10 +251,10 @@ impl EntryText for JournalEntry {
 
     fn extent(&self) -> String {
         let times = format::count(self.count, "time");
-        let lasted = format::duration(span_ms(self));
+        let lasted = length([self].into_iter());
         match (self.count, self.end()) {
             (..=1, None) => String::new(),
-            (..=1, Some(_)) => format!("for {}{lasted}", at_least([self].into_iter())),
+            (..=1, Some(_)) => format!("for {lasted}"),
             (_, None) => times,
             _ if self.scattered => format!("{times}, with calms between"),
             (_, Some(_)) => format!("{times} in {lasted}"),
@@ -274,7 +281,7 @@ impl EntryText for JournalEntry {
             }
             // Members ask each other every 2 s, and wait 1 s for the response.
             JournalKind::Concern if self.reason.as_deref() == Some("members_unreachable") => {
-                Some("A silence is noticed up to 4 s late")
+                Some("As last reported. A silence is noticed up to 4 s late")
             }
             JournalKind::Concern => self.has_changing_text().then_some("As last reported"),
             JournalKind::GaveUp if self.reason.as_deref() == Some("disconnected") => Some(

@@ -192,10 +192,14 @@ impl Incident<'_> {
         let is_later_leader = row.kind == Leader && count(Leader) > 0;
         let follows_start = is_start && (is_later_leader || !is_start_or_election(row));
         // An operator's transfer needs a working leader, so it has not ended an outage or a crash.
-        let follows_trouble = is_transfer(row) && count(Outage) + count(Crash) > 0;
-        // A crash in a cluster whose nodes are all back is a new trouble.
-        let has_recovered = self.to < row.at && count(Stop) + count(Crash) <= count(Start);
-        let follows_recovery = row.kind == Crash && has_recovered;
+        let has_trouble = count(Outage) + count(Crash) > 0;
+        let follows_trouble = is_transfer(row) && has_trouble;
+        // Once all nodes are back, a trouble is over, and a new trouble has its own cause. The time
+        // of a crash is its earliest, so it needs no margin.
+        let margin_ms = if row.kind == Crash { 0 } else { SAMPLED_MS };
+        let are_back = count(Stop) + count(Crash) <= count(Start);
+        let has_recovered = are_back && self.to.0 + margin_ms < row.at.0;
+        let follows_recovery = has_recovered && (has_trouble || matches!(row.kind, Crash | Outage));
         self.topic == Topic::Cluster && (follows_start || follows_trouble || follows_recovery)
     }
 
@@ -208,11 +212,11 @@ impl Incident<'_> {
     ///   its grants expired.
     fn explains(&self, row: &JournalEntry) -> bool {
         use JournalKind::{Denial, Expiry, Shed};
-        let around = |margin_ms| self.from.0.saturating_sub(margin_ms)..=self.to.0 + margin_ms;
+        let until = |margin_ms| self.from.0.saturating_sub(SAMPLED_MS)..=self.to.0 + margin_ms;
         if row.is_unavailable() {
             // The line says that these requests failed during the incident, so the whole row must
             // lie within its time.
-            let within = around(SAMPLED_MS);
+            let within = until(SAMPLED_MS);
             let is_within = within.contains(&row.at.0) && within.contains(&row.until.0);
             return self.topic == Topic::Cluster && is_within;
         }
@@ -224,7 +228,7 @@ impl Incident<'_> {
             let is_cause = matches!(first.kind, Denial | Expiry | Shed) && !is_pause(first);
             is_concern(row) && is_same_domain && is_cause && !first.scattered
         };
-        is_effect && around(CLUSTER_PAUSE_MS).contains(&row.at.0)
+        is_effect && until(CLUSTER_PAUSE_MS).contains(&row.at.0)
     }
 
     /// The worst row, which gives the incident its name.
@@ -282,8 +286,7 @@ impl Incident<'_> {
                 )
             }
             JournalKind::Outage => {
-                let lasted = format::duration(self.alike().map(entries::span_ms).sum());
-                let lasted = format!("{}{lasted}", entries::at_least(self.alike()));
+                let lasted = entries::length(self.alike());
                 match total {
                     1 => format!("{} for {lasted}", worst.summary()),
                     _ => format!("{total} outages, {lasted} in all"),

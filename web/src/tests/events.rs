@@ -158,7 +158,7 @@ fn a_concern_does_not_claim_its_last_figure_for_its_whole_time() {
         incident_lines(&journal_of(vec![entry(JournalKind::Concern, 10, &fields)])).concat()
     };
     assert!(line_of("expiries", "40 grants have expired.").contains("As last reported"));
-    assert!(!line_of("members_unreachable", "Node 1 did not answer.").contains("As last"));
+    assert!(!line_of("no_leader", "Node 1 had no leader.").contains("As last"));
 }
 
 #[test]
@@ -200,7 +200,7 @@ fn an_incident_that_the_period_cuts_claims_nothing_about_the_rest() {
 
 #[test]
 fn an_unknown_time_is_not_stated_as_known() {
-    let outage = json!({"until": Time(12_000), "at_least": true});
+    let outage = json!({"until": Time(12_800), "at_least": true});
     let page = journal_of(vec![entry(JournalKind::Outage, 10, &outage)]);
     assert_eq!(page.matches("for at least 2 s").count(), 2, "{page}");
 
@@ -245,6 +245,28 @@ fn a_refusal_does_not_read_as_an_act_of_the_holder() {
     let page = |reason| journal_of(vec![entry(JournalKind::Refusal, 10, &refused(reason))]);
     assert!(page("held").contains("Lock held by <a"));
     assert!(page("not_holder").contains("not the holder; held by <a"));
+}
+
+#[test]
+fn a_restart_soon_after_an_outage_keeps_its_own_steps_and_failed_requests() {
+    let page = journal_of(vec![
+        entry(JournalKind::Refusal, 32, &json!({"reason": "not_ready"})),
+        entry(JournalKind::Start, 32, &json!({"node": 3})),
+        entry(JournalKind::Stop, 30, &json!({"node": 3})),
+        entry(JournalKind::Leader, 21, &json!({"node": 1})),
+        entry(JournalKind::Outage, 10, &json!({"until": Time(20_000)})),
+    ]);
+    let [restart, outage] = incident_lines(&page)[..] else { panic!("{page}") };
+    assert!(restart.contains("1 request failed") && outage.contains("Node 1 became"), "{page}");
+}
+
+#[test]
+fn a_concern_is_no_effect_of_a_later_crash() {
+    let page = journal_of(vec![
+        entry(JournalKind::Crash, 20, &json!({"node": 1})),
+        entry(JournalKind::Concern, 10, &json!({"reason": "members_unreachable", "node": 2})),
+    ]);
+    assert_eq!(incident_lines(&page).len(), 2);
 }
 
 #[test]

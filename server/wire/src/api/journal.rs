@@ -288,9 +288,7 @@ impl JournalEntry {
     /// entry then has those that were reported last.
     #[must_use]
     pub fn has_changing_text(&self) -> bool {
-        let is_constant =
-            matches!(self.reason.as_deref(), Some("no_leader" | "members_unreachable"));
-        self.kind == JournalKind::Concern && !is_constant
+        self.kind == JournalKind::Concern && self.reason.as_deref() != Some("no_leader")
     }
 
     /// One event without any of the optional fields.
