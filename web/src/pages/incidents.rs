@@ -370,7 +370,15 @@ impl Incident<'_> {
             step.push_str(separator(pair[0], pair[1]));
         }
         if steps.len() > 2 * NAMES_SHOWN {
-            steps.splice(NAMES_SHOWN..=steps.len() - NAMES_SHOWN, ["… → ".to_owned()]);
+            // A long story keeps its last steps, and those that led to its outage. Without an
+            // outage, it keeps its first steps instead.
+            let outage = self.rows.iter().find(|row| row.kind == JournalKind::Outage);
+            let causes = outage.map_or(0, |outage| rows.partition_point(|row| row.at <= outage.at));
+            let kept_until = causes.max(NAMES_SHOWN);
+            let left_out = [kept_until..steps.len() - NAMES_SHOWN + 1, 0..kept_until - NAMES_SHOWN];
+            for range in left_out.into_iter().filter(|range| !range.is_empty()) {
+                steps.splice(range, ["… → ".to_owned()]);
+            }
         }
         steps.concat()
     }

@@ -270,6 +270,17 @@ fn a_concern_is_no_effect_of_a_later_crash() {
 }
 
 #[test]
+fn a_long_story_keeps_the_steps_that_led_to_its_outage() {
+    use JournalKind::{Leader, Outage, Start, Stop};
+    let kinds = [Stop, Leader, Start, Stop, Stop, Outage, Start, Start, Leader];
+    let event = |(kind, second)| entry(kind, second, &json!({"node": second}));
+    let page = journal_of(kinds.into_iter().zip(1..).map(event).collect());
+    let story =
+        "… → Node 3 started → Node 4 shut down → Node 5 shut down → … → Node 8 started → Node 9";
+    assert!(incident_lines(&page)[0].contains(story), "{page}");
+}
+
+#[test]
 fn an_outage_takes_in_no_request_that_failed_before_or_after_it() {
     let refused = |second| entry(JournalKind::Refusal, second, &json!({"reason": "no_leader"}));
     let outage = entry(JournalKind::Outage, 20, &json!({"until": Time(25_000)}));

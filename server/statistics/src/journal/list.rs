@@ -36,6 +36,9 @@ const EXAMPLES_PER_JOB: usize = 5;
 const RESTATING: [&str; 3] = ["shedding", "always_shed", STANDSTILL];
 /// How many of the newest outages get entries of their own that count the requests they refused.
 const OUTAGES_COUNTED: usize = 20;
+/// A cluster that has a leader notes a member's silence within this time of that member's last
+/// record, even if the member was idle.
+const SILENCE_NOTED_MS: u64 = 120_000;
 
 /// The events of a period that are of these `kinds`, or of any kind if that is empty. They are
 /// neither sorted nor totalled, which `Journal::merged` does.
@@ -286,11 +289,16 @@ fn was_removed_dead(
     if round.missing_nodes.contains(&last.run.node) {
         return Ok(false);
     }
-    let to_ms = last.to_ms.saturating_add(Tier::TwoHours.step_ms());
-    let after = Grid { tier: Tier::TwoHours, from_ms: last.to_ms, to_ms, ..grid.clone() };
     let is_its_silence =
         |it: &Entry| it.silent_node() == Some(last.run.node) && it.until_ms >= last.to_ms;
-    Ok(all_concerns(view, &after)?.iter().any(is_its_silence))
+    let is_noted_in = |tier, length_ms| {
+        let to_ms = last.to_ms.saturating_add(length_ms);
+        let after = Grid { tier, from_ms: last.to_ms, to_ms, ..grid.clone() };
+        all_concerns(view, &after).map(|concerns| concerns.iter().any(is_its_silence))
+    };
+    // The rows of two hours are kept longest, but after much trouble they have no room for the note.
+    Ok(is_noted_in(Tier::TwoHours, Tier::TwoHours.step_ms())?
+        || is_noted_in(Tier::Minute, SILENCE_NOTED_MS)?)
 }
 
 fn all_concerns(view: &View<'_>, grid: &Grid) -> Result<Vec<Entry>, JournalFault> {

@@ -385,6 +385,21 @@ fn a_standstill_and_the_election_after_it_are_one_outage_in_every_period() {
 }
 
 #[test]
+fn the_crash_of_a_removed_node_stays_listed_after_much_other_trouble() {
+    let files = tempfile::tempdir().expect("a directory");
+    let mut reader = Member::start(9, files.path(), BUDGET, 0);
+    offer(&member(1, 0), &reader);
+    reader.recorder.note(Entry::of_silence(1, 3_000));
+    for at_ms in (10_000..HOUR_MS).step_by(10_000) {
+        reader.recorder.tick(at_ms, None);
+        reader.recorder.note(Entry::of_silence(2, at_ms));
+    }
+    reader.writer.save().expect("it is saved");
+    let journal = reader.list(Period::Last(2 * HOUR_MS), HOUR_MS, &all());
+    assert_eq!(of_kind(&journal, JournalKind::Crash).len(), 1);
+}
+
+#[test]
 fn a_refusal_just_after_a_freeze_is_listed_in_its_own_minute() {
     let node = member(1, 0);
     node.recorder.tick(58_000, None);
