@@ -222,7 +222,7 @@ test("the overview begins its events with an outage, and shades it in every char
 
 test("the crash is named, with the time that it lost", async (t) => {
   const page = await fromOverview(t, "Journal");
-  await page.locator("#events summary", { hasText: `Node ${crashed.id} went down` }).click();
+  await page.locator("#events details", { hasText: `Node ${crashed.id} crashed` }).locator("summary").click();
   await shows(page, `Node ${crashed.id} crashed`);
   // Orderly stops lose nothing.
   const { gaps } = await journal(crashed);

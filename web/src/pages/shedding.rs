@@ -41,7 +41,7 @@ pub(super) fn explain(reason: &str) -> (&str, &'static str) {
         "outcome_unknown" => ("Not confirmed", "The request may or may not have taken effect"),
         "not_ready" => ("Not ready", "The node could not serve yet"),
         "shutting_down" => ("Shutting down", "The node was being stopped"),
-        "grant_ended" => (Code::GrantEnded.title(), "The grant had already ended"),
+        "grant_ended" => ("No live grant", "The token's grant had ended, or was never issued"),
         "held" => ("Lock held", "The client chose not to wait"),
         "wait_timeout" => ("Wait timed out", "The lock stayed held"),
         _ => {

@@ -240,10 +240,11 @@ fn the_refusals_of_two_outages_do_not_fold_into_one() {
 }
 
 #[test]
-fn a_refusal_does_not_read_as_an_act_of_the_holder() {
+fn a_refusal_neither_blames_the_holder_nor_invents_a_grant() {
     let refused = |reason| json!({"reason": reason, "behind": "owner"});
     let page = |reason| journal_of(vec![entry(JournalKind::Refusal, 10, &refused(reason))]);
     assert!(page("held").contains("Lock held by <a"));
+    assert!(!page("grant_ended").contains("has ended"), "the token may be made up");
     assert!(page("not_holder").contains("not the holder; held by <a"));
 }
 
