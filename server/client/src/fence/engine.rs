@@ -11,7 +11,9 @@
 //! the row, waits, or returns a [`Pass`], the permission for one write.
 
 use super::counts::Counts;
-use super::lanes::{Aim, Call, Job, LaneUser, Lanes, Next, Pass, Wait, storage_timed_out};
+use super::lanes::{
+    Aim, Call, Job, LaneUser, Lanes, Next, Pass, Wait, abandoned, storage_timed_out,
+};
 use super::options::{Options, Stats};
 use super::refused::{Refused, StorageFault};
 use super::row::{self, Row};
@@ -138,7 +140,7 @@ impl<S: Store> Engine<S> {
                     self.store.submit(job);
                     let reply =
                         timeout(STORAGE_TIMEOUT, reply).await.map_err(|_| storage_timed_out())?;
-                    let before = reply.map_err(|_| storage_timed_out())??;
+                    let before = reply.map_err(|_| abandoned())??;
                     call.before.get_or_insert(before.highest());
                     call.used_up |= change.use_up;
                 }
@@ -189,6 +191,8 @@ mod tests {
     use parking_lot::Mutex;
     use std::collections::HashMap;
     use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+    use std::sync::mpsc;
+    use std::task::{Context, Wake, Waker};
     use tokio::sync::oneshot;
 
     #[derive(Default)]
@@ -219,6 +223,14 @@ mod tests {
         }
     }
 
+    struct OnWake<F>(F);
+
+    impl<T, F: Fn() -> T> Wake for OnWake<F> {
+        fn wake(self: Arc<Self>) {
+            self.0();
+        }
+    }
+
     fn engine() -> Engine<Rows> {
         Engine::new(Options::new(), Arc::default(), Rows::default())
     }
@@ -244,6 +256,26 @@ mod tests {
         assert!(matches!(late, Err(Refused::Stale { highest: 7, .. })), "{late:?}");
         assert_eq!(engine.store.loads.load(Relaxed), loads + 1);
         assert_eq!(engine.stats().resources_busy, 0);
+    }
+
+    #[test]
+    fn a_change_has_left_its_lane_when_its_call_is_woken() {
+        for outcome in [Some(Ok(Ok((Row::default(), Row::default())))), None] {
+            let lanes = engine().lanes;
+            let user = lanes.enter("a", 0).expect("open");
+            let Ok(Next::Store(job, mut reply)) = user.advance(&mut Call::new(7, Aim::Seal)) else {
+                panic!("a new token is stored");
+            };
+            drop(user);
+            let (seen, busy) = mpsc::channel();
+            let waker = Waker::from(Arc::new(OnWake(move || seen.send(lanes.busy()))));
+            assert!(reply.poll_unpin(&mut Context::from_waker(&waker)).is_pending());
+            match outcome {
+                Some(outcome) => job.done(outcome),
+                None => drop(job),
+            }
+            assert_eq!(busy.try_recv(), Ok((0, 0)));
+        }
     }
 
     #[tokio::test]

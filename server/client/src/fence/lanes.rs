@@ -332,6 +332,11 @@ impl LaneUser {
     }
 }
 
+/// The error for a call whose job was dropped unfinished.
+pub(super) fn abandoned() -> Refused {
+    Refused::Storage(StorageFault::plain("the fence was closed while this write was waiting"))
+}
+
 pub(super) fn storage_timed_out() -> Refused {
     Refused::Storage(StorageFault::plain("the storage of the fence did not answer in time"))
 }
@@ -422,7 +427,8 @@ pub(super) struct Job {
     user: LaneUser,
     pub(super) change: Change,
     /// Wakes the call that waits for this change. `None` for a job that only marks a token as
-    /// cleared: nobody waits for such a job, and it is not listed in [`Lane::pending`].
+    /// cleared: nobody waits for such a job, and it is not listed in [`Lane::pending`]. It is
+    /// declared after `user`, so that a dropped job also leaves its lane before the call is woken.
     answer: Option<oneshot::Sender<StoreReply>>,
 }
 
@@ -437,41 +443,40 @@ impl Job {
 
     /// Reports that the change is durable, was rejected, or has failed.
     pub(super) fn done(mut self, outcome: Outcome) {
-        self.settle(outcome);
+        let (learned, reply) = match outcome {
+            Ok(Ok((before, after))) => (Some(after), Ok(before)),
+            Ok(Err((rejection, row))) => {
+                (Some(row), Err(rejection.refused(&self.user.resource, self.change.token)))
+            }
+            Err(fault) => (None, Err(Refused::Storage(fault))),
+        };
+        self.settle(learned);
+        let answer = self.answer.take();
+        // The job leaves the lane before the call is woken. Otherwise the resource could still
+        // count as busy after its last call has returned.
+        drop(self);
+        // The caller may be gone.
+        _ = answer.map(|answer| answer.send(reply));
     }
 
-    fn settle(&mut self, outcome: Outcome) {
-        let token = self.change.token;
-        let learned = match &outcome {
-            Ok(Ok((_, row)) | Err((_, row))) => Some(*row),
-            Err(_) => None,
-        };
-        let answer = self.answer.take();
+    /// Tells the lane that the change has ended, and the row that the store has reported.
+    fn settle(&self, learned: Option<Row>) {
         self.user.with(|lane| {
             learned.into_iter().for_each(|row| lane.learn(row));
-            if answer.is_some()
-                && let Some(at) = lane.pending.iter().position(|pending| *pending == token)
+            if self.answer.is_some()
+                && let Some(at) = lane.pending.iter().position(|it| *it == self.change.token)
             {
                 lane.pending.swap_remove(at);
             }
             lane.changed.notify_waiters();
         });
-        let reply = match outcome {
-            Ok(Ok((before, _))) => Ok(before),
-            Ok(Err((rejection, _))) => Err(rejection.refused(&self.user.resource, token)),
-            Err(fault) => Err(Refused::Storage(fault)),
-        };
-        // The caller may be gone.
-        answer.into_iter().for_each(|answer| drop(answer.send(reply.clone())));
     }
 }
 
 impl Drop for Job {
     fn drop(&mut self) {
         if self.answer.is_some() {
-            self.settle(Err(StorageFault::plain(
-                "the fence was closed while this write was waiting",
-            )));
+            self.settle(None);
         }
     }
 }
