@@ -153,9 +153,9 @@ impl HolderLimit {
     /// Decides whether there is room for one more holder. The error is the current limit.
     ///
     /// `unapplied` is the number of acquires that were admitted and are not granted yet. A caller
-    /// `is_patient` if it has a long wait, and so will retry after a refusal. It gets a little more
-    /// room, or callers that arrive more often would take every free place.
-    pub fn admit(&mut self, unapplied: u64, is_patient: bool) -> Result<(), u64> {
+    /// that `has_long_wait` will retry after a refusal. It gets a little more room, or callers that
+    /// arrive more often would take every free place.
+    pub fn admit(&mut self, unapplied: u64, has_long_wait: bool) -> Result<(), u64> {
         if self.limited_slots == 0 && self.has_stalled() {
             // The holders have stopped releasing, and the releases in the older half of the last
             // target are from before that stall. Counting them would set the limit to the
@@ -164,7 +164,7 @@ impl HolderLimit {
             self.limited_slots = SLOTS;
         }
         let limit = self.limit();
-        let extra = if is_patient { 1 + limit / 8 } else { 0 };
+        let extra = if has_long_wait { 1 + limit / 8 } else { 0 };
         let has_room = self.holders() + unapplied < limit + extra;
         if has_room || (self.limited_slots == 0 && !self.is_slow()) {
             return Ok(());

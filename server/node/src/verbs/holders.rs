@@ -83,7 +83,7 @@ impl Node {
         let repeats = wait.is_some_and(|wait| wait.ms > 0 && !wait.shed_early);
         let asking = match wait {
             None => Asking::Judged,
-            Some(wait) if repeats && wait.ms > SHORT_WAIT_MS_MAX => Asking::Patiently,
+            Some(wait) if repeats && wait.ms > SHORT_WAIT_MS_MAX => Asking::WithLongWait,
             Some(_) => Asking::Once,
         };
         let status = match self.hub().holders.admit(table, request, asking) {

@@ -62,7 +62,7 @@ pub(crate) enum Asking {
     Once,
     /// The caller has a long wait, and retries if it is refused. It gets a little extra room, or
     /// callers that arrive more often would take every free place.
-    Patiently,
+    WithLongWait,
     /// The acquire is part of a batch that was already admitted as a whole. It is counted, and
     /// never refused.
     Judged,
@@ -124,7 +124,9 @@ impl HolderLimits {
             if asking != Asking::Judged && !is_inside {
                 // One reference is the domain's own.
                 let unapplied = Arc::strong_count(&admitted.0) as u64 - 1;
-                limit.admit(unapplied, asking == Asking::Patiently).map_err(|_| limit.status())?;
+                limit
+                    .admit(unapplied, asking == Asking::WithLongWait)
+                    .map_err(|_| limit.status())?;
             }
             Ok(admitted.clone())
         });
