@@ -27,6 +27,8 @@ pub(super) const REFUSALS: &str = "timeout,gave_up,denial,access,shed,refusal";
 /// The prefixes of the operators' actions that hurt clients: forced releases, revocations, and
 /// `hold`, which stops all new grants for a time and is unrelated to a policy's pause.
 const HARSH_ACTIONS: [&str; 3] = ["force_release", "revoke", "hold"];
+/// The concerns that stay for minutes or hours after the last of the failures that they report.
+const LINGERING: [&str; 3] = ["expiries", "grants_lost", "policy_denies"];
 /// A link to an event shows this much time on each side of it.
 const MARGIN_MS: u64 = 120_000;
 /// Times are shown in whole seconds, so an entry that is shorter than this is shown without an end.
@@ -49,7 +51,8 @@ pub(super) fn names(kind: &JournalKind) -> (&'static str, &'static str, &'static
         JournalKind::Action => ("Operator", "Operators' actions", "info"),
         JournalKind::Concern => ("Concern", "Concerns", "warn"),
         JournalKind::Wait => ("Long wait", "Long waits", "info"),
-        JournalKind::GaveUp => ("Gave up", "Waits given up", "warn"),
+        // The labels blame nobody, because a leader that goes away also ends its waiters' calls.
+        JournalKind::GaveUp => ("Broken off", "Waits broken off", "warn"),
         JournalKind::Refusal => ("Refused", "Other refusals", ""),
         JournalKind::Binding => ("Binding", "Changes of bindings", ""),
         JournalKind::Leader => ("New leader", "Changes of leader", ""),
@@ -81,6 +84,18 @@ pub(super) fn counts(journal: &Journal) -> Vec<(&'static str, JournalKind, &'sta
 /// but the policy works as intended, so pages do not show it as trouble.
 pub(super) fn is_pause(entry: &JournalEntry) -> bool {
     entry.reason.as_deref() == Some(Problem::NOT_YET)
+}
+
+/// Whether the event has hurt a client or a node.
+pub(super) fn is_harm(entry: &JournalEntry) -> bool {
+    use JournalKind::{
+        Access, Concern, Crash, Denial, Expiry, GaveUp, Outage, Shed, StaleHolder, Timeout,
+    };
+    match entry.kind {
+        Outage | Crash | Shed | StaleHolder | Expiry | Access | Timeout | Concern | GaveUp => true,
+        Denial => !is_pause(entry),
+        _ => has_code(entry, Code::OutcomeUnknown),
+    }
 }
 
 /// Whether the entry is about a node that has not been heard of since. The API lists that among the
@@ -254,6 +269,10 @@ impl EntryText for JournalEntry {
         let lasted = length([self].into_iter());
         match (self.count, self.end()) {
             (..=1, None) => String::new(),
+            // A concern can stay for minutes after the last of the failures that it reports.
+            (..=1, Some(_)) if self.kind == JournalKind::Concern => {
+                format!("reported for {lasted}")
+            }
             (..=1, Some(_)) => format!("for {lasted}"),
             (_, None) => times,
             _ if self.scattered => format!("{times}, with calms between"),
@@ -282,6 +301,11 @@ impl EntryText for JournalEntry {
             // Members ask each other every 2 s, and wait 1 s for the response.
             JournalKind::Concern if self.reason.as_deref() == Some("members_unreachable") => {
                 Some("As last reported. A silence is noticed up to 4 s late")
+            }
+            JournalKind::Concern
+                if LINGERING.iter().any(|it| self.reason.as_deref() == Some(it)) =>
+            {
+                Some("As last reported. The failures that it counts may lie before this time")
             }
             JournalKind::Concern => self.has_changing_text().then_some("As last reported"),
             JournalKind::GaveUp if self.reason.as_deref() == Some("disconnected") => Some(

@@ -265,8 +265,7 @@ impl Incident<'_> {
 
     /// Whether it has hurt a client or a node. Waits and orderly changes are routine.
     fn is_trouble(&self) -> bool {
-        matches!(self.worst().title().1, "bad" | "warn")
-            || self.rows.iter().any(JournalEntry::is_unavailable)
+        entries::is_harm(self.worst()) || self.rows.iter().any(JournalEntry::is_unavailable)
     }
 
     /// What happened, in one line.
@@ -383,6 +382,20 @@ impl Incident<'_> {
         steps.concat()
     }
 
+    /// Names the nodes that were frozen during the incident's outages. A freeze has no row of its
+    /// own, and so is no step of the story.
+    pub(super) fn freezes(&self) -> String {
+        let outages = self.rows.iter().filter(|row| row.kind == JournalKind::Outage);
+        let sentences =
+            outages.filter_map(|row| row.detail.as_deref()).flat_map(|it| it.split('.'));
+        let nodes =
+            BTreeSet::from_iter(sentences.filter_map(|it| it.trim().strip_suffix(" froze")));
+        if nodes.is_empty() {
+            return String::new();
+        }
+        format!("(frozen: {})", Vec::from_iter(nodes).join("; ").to_lowercase())
+    }
+
     /// Whether the incident reaches beyond the period of `journal`, so that it may lack rows.
     fn is_cut(&self, journal: &Journal) -> bool {
         self.from < journal.from || journal.to < self.to
@@ -435,17 +448,19 @@ impl Incident<'_> {
         match names.split_at_checked(NAMES_SHOWN) {
             Some((shown, [_, ..])) => format!("{} and more", shown.join(", ")),
             _ if has_unnamed && !names.is_empty() => {
-                format!("{} and perhaps more", names.join(", "))
+                format!("{} and perhaps others", names.join(", "))
             }
             _ => names.join(", "),
         }
     }
 
-    /// Whether the incident's end is only the latest moment at which its crash can have happened.
-    /// The page then writes "or later", because a range would read as the time for which the node
-    /// was down.
-    pub(super) fn ends_vaguely(&self) -> bool {
-        self.worst().kind == JournalKind::Crash && self.worst().until == self.to
+    /// Whether the incident's start or end is only the earliest or the latest moment at which a
+    /// crash can have happened. The page then writes "or later" after the start, because a range
+    /// would read as the time for which the node was down.
+    pub(super) fn is_vague(&self) -> bool {
+        let mut crashes =
+            self.rows.iter().filter(|row| row.kind == JournalKind::Crash && !row.others);
+        crashes.any(|crash| crash.at == self.from || crash.until == self.to)
     }
 
     /// Identifies the incident across refreshes of the page. It does not change when later rows

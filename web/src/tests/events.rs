@@ -116,6 +116,39 @@ fn a_line_quotes_nothing_that_one_of_its_rows_lacks() {
 }
 
 #[test]
+fn a_story_names_the_freeze_behind_an_outage() {
+    let line_with = |detail| {
+        let outage = json!({"until": Time(14_000), "detail": detail});
+        let page = journal_of(vec![
+            entry(JournalKind::Leader, 14, &json!({"node": 2})),
+            entry(JournalKind::Outage, 10, &outage),
+        ]);
+        incident_lines(&page).concat()
+    };
+    let line = line_with("Node 4 crashed. Nodes 1, 3 froze. Node 5 had shut down earlier.");
+    assert!(line.contains("Node 2 became the leader (frozen: nodes 1, 3)<"), "{line}");
+    assert!(!line_with("Node 5 had shut down earlier.").contains("frozen"));
+}
+
+#[test]
+fn the_bounds_of_a_crash_do_not_pass_for_the_times_of_its_incident() {
+    let crash = entry(JournalKind::Crash, 10, &json!({"node": 1, "until": Time(50_000)}));
+    let outage = entry(JournalKind::Outage, 20, &json!({"until": Time(23_000)}));
+    let start = entry(JournalKind::Start, 55, &json!({"node": 1}));
+    for later in [outage, start] {
+        let line = incident_lines(&journal_of(vec![later, crash.clone()])).concat();
+        assert!(line.contains("<small>or later") && !line.contains("<small>to "), "{line}");
+    }
+}
+
+#[test]
+fn the_time_of_a_concern_does_not_pass_for_the_time_of_its_cause() {
+    assert!(journal_with(JournalKind::Concern, 1).contains("<b>reported for 55 s"));
+    let denials = entry(JournalKind::Concern, 10, &json!({"reason": "policy_denies"}));
+    assert!(incident_lines(&journal_of(vec![denials]))[0].contains("may lie before this time"));
+}
+
+#[test]
 fn a_story_gives_no_order_to_what_may_have_preceded_a_crash() {
     let crash = |node| json!({"node": node, "until": Time(18_000)});
     let page = journal_of(vec![
@@ -295,7 +328,7 @@ fn one_example_does_not_pass_for_all_who_were_hit() {
     let rest = json!({"domain": "sync", "others": true, "count": 19});
     let page = journal_of([example, rest].map(|it| entry(JournalKind::Expiry, 10, &it)).into());
     assert!(
-        page.contains("sync-9 and perhaps more") && page.contains("sync/9 and perhaps more"),
+        page.contains("sync-9 and perhaps others") && page.contains("sync/9 and perhaps others"),
         "{page}"
     );
 }

@@ -127,7 +127,8 @@ fn details(entry: &JournalEntry) -> String {
     let is_action_without_lock = entry.kind == JournalKind::Action && entry.resource.is_none();
     // The queue keeps the place of a waiter that has disconnected for some time.
     let waited = if entry.kind == JournalKind::GaveUp { "left the queue after" } else { "waited" };
-    let is_dated_crash = entry.kind == JournalKind::Crash && entry.reason.is_none();
+    // A concern can stay for minutes after the last of the failures that it reports.
+    let lasted = if entry.kind == JournalKind::Concern { "reported for" } else { "for" };
     let at_least = if entry.at_least { "at least " } else { "" };
     // Of several events, the journal keeps the longest time and any one token. Only the uses of a
     // stale holder all have the same token.
@@ -144,9 +145,9 @@ fn details(entry: &JournalEntry) -> String {
         if is_action_without_lock { entry.target.clone() } else { None },
         entry.principal.as_ref().map(|name| format!("by {name}")),
         entry.result.clone(),
-        is_dated_crash.then(|| format!("stopped working by {} at the latest", entry.until)),
+        (entry.kind == JournalKind::Crash && !entry.others).then(|| moment_of_crash(entry)),
         (lasted_ms >= 1_000 && entry.kind != JournalKind::Crash && !entry.others)
-            .then(|| format!("for {at_least}{}", human(lasted_ms))),
+            .then(|| format!("{lasted} {at_least}{}", human(lasted_ms))),
         entry.waited_ms.map(|ms| format!("{waited} {up_to}{}", human(ms))),
         entry.behind.as_ref().map(|client| format!("{holder} {client}")),
         entry.held_ms.map(|ms| format!("held {up_to}{}", human(ms))),
@@ -157,6 +158,14 @@ fn details(entry: &JournalEntry) -> String {
         entry.has_changing_text().then(|| "as last reported".to_owned()),
     ];
     parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
+}
+
+/// Says how little is known of a crash, whose time in the table is only the node's last record.
+fn moment_of_crash(crash: &JournalEntry) -> String {
+    match crash.reason {
+        Some(_) => "may have crashed, shut down or been cut off at this time or later".to_owned(),
+        None => format!("stopped working by {} at the latest", crash.until),
+    }
 }
 
 /// Describes a period for which the journal is incomplete.
@@ -182,5 +191,12 @@ mod tests {
         assert_eq!(details(&wait), "waited 40s, token 17");
         wait.count = 3;
         assert_eq!(details(&wait), "waited up to 40s");
+    }
+
+    #[test]
+    fn the_last_record_of_a_silent_node_does_not_pass_for_its_crash() {
+        let mut silence = JournalEntry::new(JournalKind::Crash, Time(0));
+        silence.reason = Some("silent".to_owned());
+        assert!(details(&silence).ends_with("cut off at this time or later"));
     }
 }

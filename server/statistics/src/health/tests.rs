@@ -71,7 +71,8 @@ fn a_streak_names_its_latest_expiry_also_if_that_is_not_counted() {
     for night in 1..=3 {
         suffer(&health, Trouble::Expired, "pay/report", "host/1", night * DAY_MS);
     }
-    let (resource, client) = (&lock("pay/report"), &client("host/2"));
+    let resource = &lock("pay/report");
+    let client = &client("host/2");
     let event = Event { resource, client, binding: None, apart_ms: MINUTE_MS };
     health.streaks.count(Trouble::Expired, &event, 3 * DAY_MS + 1);
     let said = said(&health, 3 * DAY_MS + 1).concat();

@@ -76,6 +76,16 @@ impl Span {
         self.pace == Pace::Frozen
     }
 
+    /// Extends this span by `next`, if that continues it in the same run and role. Returns whether
+    /// it does.
+    fn absorb(&mut self, next: &Self) -> bool {
+        let continues = (next.run, next.role, next.from_ms) == (self.run, self.role, self.to_ms);
+        if continues {
+            *self = Self { from_ms: self.from_ms, ..*next };
+        }
+        continues
+    }
+
     /// Whether `next` belongs to the same freeze as this span. The whole minutes in the middle of a
     /// freeze have no segments.
     fn shares_freeze_with(&self, next: &Self) -> bool {
@@ -147,16 +157,8 @@ impl Coverage {
     pub(crate) fn add(&mut self, span: Span) {
         self.since_ms = Some(self.since_ms.map_or(span.from_ms, |it| it.min(span.from_ms)));
         self.spans.insert(self.place(span.run, span.from_ms), span);
-        self.spans.dedup_by(|next, before| {
-            let state = |span: &Span| (span.run, span.role, span.is_frozen());
-            let touches = state(next) == state(before) && next.from_ms == before.to_ms;
-            if touches {
-                before.to_ms = next.to_ms;
-                before.end = next.end;
-                before.pace = next.pace;
-            }
-            touches
-        });
+        self.spans
+            .dedup_by(|next, before| before.is_frozen() == next.is_frozen() && before.absorb(next));
         if self.spans.len() > SPANS_MAX {
             self.settle(self.spans.iter().map(|it| it.to_ms).min().unwrap_or_default());
         }
@@ -244,14 +246,7 @@ impl Coverage {
                 span.role = Role::Leaderless;
             }
         }
-        spans.dedup_by(|next, before| {
-            let is_same = (next.run, next.role) == (before.run, before.role);
-            let touches = is_same && next.from_ms == before.to_ms;
-            if touches {
-                before.to_ms = next.to_ms;
-            }
-            touches
-        });
+        spans.dedup_by(|next, before| before.absorb(next));
         spans
     }
 

@@ -75,7 +75,8 @@ pub(crate) fn events(
     journal.entries = newest_entries(outages, filter.limit);
     for outage in journal.entries.iter_mut().filter(|outage| !outage.others) {
         outage.detail = nodes_down(&view.contents.coverage, round, outage.at.0..outage.until.0);
-        outage.at_least = follows_crash(&view.contents.coverage, round, outage.at.0);
+        outage.at_least = follows_crash(&view.contents.coverage, round, outage.at.0)
+            || follows_departure(&view.contents.coverage, outage.at.0);
     }
     let newest_outages = journal.entries.iter().filter(|it| !it.others).take(OUTAGES_COUNTED);
     let outage_times = Vec::from_iter(newest_outages.map(|outage| outage.at.0..outage.until.0));
@@ -96,7 +97,9 @@ pub(crate) fn events(
         examples(entries, filter.limit, kinds, &outage_times)
     };
     for mut entry in listed.into_iter().map(Entry::into_shape) {
-        entry.at_least = entry.kind == JournalKind::Concern && reaches_edge(&entry, grid);
+        // A concern's latest lock and client change, so a name finds only a part of its time.
+        entry.at_least =
+            entry.kind == JournalKind::Concern && (filter.has_name() || reaches_edge(&entry, grid));
         journal.entries.push(entry);
     }
     journal.capped = is_capped;
@@ -218,6 +221,15 @@ fn follows_crash(coverage: &Coverage, round: &Round, start_ms: u64) -> bool {
     crashed.any(|last| (last.to_ms..=noticed_by_ms(last)).contains(&start_ms))
 }
 
+/// Whether a node shut down or froze just before an outage that is on record from `start_ms`. The
+/// leader may then have been without a majority since that moment, and have noticed only later.
+fn follows_departure(coverage: &Coverage, start_ms: u64) -> bool {
+    let stopped = coverage.lasts().filter(|last| last.end == Some(End::Shutdown));
+    let freezes_ms = coverage.freezes().map(|(_, time)| time.start);
+    let mut left_ms = stopped.map(|last| last.to_ms).chain(freezes_ms);
+    left_ms.any(|left_ms| left_ms < start_ms && start_ms <= left_ms + FOLLOWS_ON_MS)
+}
+
 /// Names the members that were down or frozen during an outage, and why.
 fn nodes_down(coverage: &Coverage, round: &Round, time: Range<u64>) -> Option<String> {
     let live = round.live_runs();
@@ -232,9 +244,11 @@ fn nodes_down(coverage: &Coverage, round: &Round, time: Range<u64>) -> Option<St
         // The cluster went on without a node that left long before. "Crashed" would blame the
         // outage on that crash.
         let ended_ms = if last.end.is_some() { last.to_ms } else { coverage.latest_end(last) };
+        let is_earlier = ended_ms + FOLLOWS_ON_MS < time.start;
         let how = match last.end {
-            _ if ended_ms + FOLLOWS_ON_MS < time.start => "had dropped out earlier",
+            Some(_) if is_earlier => "had shut down earlier",
             Some(_) => "shut down",
+            None if is_earlier => "had dropped out earlier",
             None if back_ms.is_some() => "crashed",
             None => "went silent",
         };

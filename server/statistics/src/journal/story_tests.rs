@@ -326,6 +326,49 @@ fn a_length_is_only_a_lower_bound_after_a_crash_and_at_the_edge_of_a_period() {
 }
 
 #[test]
+fn a_concern_that_is_found_by_a_passing_name_has_only_a_lower_bound() {
+    let node = member(1, 0);
+    for second in 10..150 {
+        node.recorder.tick(second * 1_000, None);
+        let lock = if second < 60 { "pay/early" } else { "pay/late" };
+        node.recorder.note(Entry { kind: Kind::Concern, ..denial(lock, "job", second * 1_000) });
+    }
+    let concern = |resource| {
+        let journal = node.list(Period::Last(HOUR_MS), 200_000, &Filter { resource, ..all() });
+        let [it] = of_kind(&journal, JournalKind::Concern)[..] else { panic!("{journal:?}") };
+        (it.at.0 / 1_000..it.until.0 / 1_000, it.at_least)
+    };
+    assert_eq!(concern(None), (10..149, false));
+    assert_eq!(concern(ResourceName::parse("pay/early").ok()), (10..59, true));
+}
+
+#[test]
+fn an_outage_is_only_a_lower_bound_if_the_leader_had_to_notice_that_it_was_alone() {
+    let outage_after = |lose_follower: fn(&Member)| {
+        let [leader, follower] = [1, 2].map(|node| member(node, 0));
+        follower.recorder.take_role(Role::FollowerOf(1), 0);
+        lose_follower(&follower);
+        leader.recorder.take_role(Role::Leaderless, 22_000);
+        leader.recorder.take_role(Role::Leader, 40_000);
+        offer(&follower, &leader);
+        offer(&member(2, 46_000), &leader);
+        let journal = leader.list(Period::Last(HOUR_MS), 50_000, &all());
+        let [outage] = of_kind(&journal, JournalKind::Outage)[..] else { panic!("{journal:?}") };
+        (outage.at_least, outage.detail.clone().unwrap_or_default())
+    };
+    let just_before = outage_after(|follower| follower.recorder.stop(20_000));
+    assert_eq!(just_before, (true, "Node 2 shut down.".to_owned()));
+    let long_before = outage_after(|follower| follower.recorder.stop(10_000));
+    assert_eq!(long_before, (false, "Node 2 had shut down earlier.".to_owned()));
+    let frozen = outage_after(|follower| {
+        follower.recorder.expect_tick(Some(20_000));
+        follower.recorder.tick(39_000, None);
+        follower.recorder.stop(45_000);
+    });
+    assert_eq!(frozen, (true, "Node 2 froze.".to_owned()));
+}
+
+#[test]
 fn a_flood_has_its_whole_count_also_for_a_reader_who_names_its_client_or_lock() {
     let node = member(1, 0);
     for number in 0..500 {

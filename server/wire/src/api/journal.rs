@@ -191,8 +191,8 @@ pub struct JournalEntry {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub scattered: bool,
     /// Whether an outage or a concern may have lasted longer than from `at` to `until`. That is so
-    /// if an outage follows a crash, whose moment is unknown, or if a concern reaches the start or
-    /// the end of the period.
+    /// if an outage follows the loss of a node, which the others notice late, or if a concern
+    /// reaches the start or the end of the period, or was found by a lock or a client.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub at_least: bool,
     /// The operation that was refused, if the event is a refusal and the operation is on record.
