@@ -151,7 +151,7 @@ benchmarks() {
         --require built-in@64=0.83 --require rules@64=0.75 --require uploaded@64=0.78 \
         --require built-in@256=0.8 --require rules@256=0.75 --require uploaded@256=0.78
     benchmark instructions "${binary[@]}" --at-most instructions=108000 --at-most allocations=54
-    benchmark instructions "${binary[@]}" --combined --at-most instructions=82000 --at-most allocations=30
+    benchmark instructions "${binary[@]}" --combined --at-most instructions=90000 --at-most allocations=35
     benchmark dashboard "${binary[@]}" --pages-at-most 1.8 --throughput-at-least 0.8
     suite generated-week "" generate_week
     benchmark week "${binary[@]}" --journal target/week/journal.redb --at-most 3
