@@ -239,8 +239,11 @@ impl Coverage {
     /// leaderless. Otherwise it would split an outage, or end the gap of the true leader.
     fn roles(&self) -> Vec<Span> {
         let mut spans = self.spans.clone();
-        for (span, before) in spans.iter_mut().skip(1).zip(&self.spans) {
-            let has_thawed = before.is_frozen() && before.run == span.run;
+        let mut freeze: Option<Span> = None;
+        for span in &mut spans {
+            freeze = if span.is_frozen() { Some(*span) } else { freeze };
+            let has_thawed = freeze
+                .is_some_and(|it| it.run == span.run && span.from_ms < it.to_ms + OUTAGE_MS_MIN);
             let is_brief = span.to_ms - span.from_ms < OUTAGE_MS_MIN;
             if span.role == Role::Leader && has_thawed && is_brief {
                 span.role = Role::Leaderless;

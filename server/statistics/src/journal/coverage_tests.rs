@@ -131,6 +131,12 @@ fn a_leader_that_thaws_neither_splits_an_outage_nor_ends_the_gap_of_its_successo
     assert_eq!(outages(&with(span(2, 29, 29, 900, Role::FollowerOf(1)))), [(20, 35)]);
     let successor = Span { pace: Pace::Busy, ..span(2, 21, 21, 25, Role::Leader) };
     assert_eq!(gaps(&with(successor)), [(25, 33, Some(2), true)]);
+
+    // A reader may make the node seal its freeze a moment before it samples its role.
+    let mut read_first = with(successor);
+    read_first[3].from_ms += 2;
+    read_first.push(Span { to_ms: read_first[3].from_ms, ..span(1, 0, 30, 30, Role::Leaderless) });
+    assert_eq!(gaps(&read_first), [(25, 33, Some(2), true)]);
 }
 
 #[test]

@@ -224,6 +224,11 @@ impl Entry {
     /// The longest pause within one spell of such events. It is short for concerns and for refusals
     /// without a leader, because otherwise two brief outages would read as one long one.
     pub(super) fn pause_max_ms(&self) -> u64 {
+        // Each note of a standstill has its whole time so far, so its notes overlap. In any pause
+        // between two notes the leader has served.
+        if self.kind == Kind::Concern && self.reason == STANDSTILL {
+            return 0;
+        }
         let is_of_cluster = self.kind == Kind::Concern || self.is_unavailable();
         if is_of_cluster { SAME_SPELL_MS } else { JournalEntry::CALM_MS }
     }

@@ -404,6 +404,18 @@ fn a_search_tells_a_team_nothing_about_the_names_of_another() {
 }
 
 #[test]
+fn two_standstills_with_a_moment_of_service_between_them_are_two_outages() {
+    let node = member(1, 0);
+    for time_ms in [10_000..15_000, 10_001..16_000, 17_000..23_000] {
+        node.recorder.note(Entry::of_standstill(1, time_ms));
+    }
+    let journal = node.list(Period::Last(HOUR_MS), 30_000, &all());
+    let outages = of_kind(&journal, JournalKind::Outage);
+    let times_ms = Vec::from_iter(outages.iter().map(|outage| outage.at.0..outage.until.0));
+    assert_eq!(times_ms, [17_000..23_000, 10_000..16_000]);
+}
+
+#[test]
 fn a_standstill_and_the_election_after_it_are_one_outage_in_every_period() {
     for stepped_down_ms in [58_000, 62_000] {
         let node = member(1, 0);
