@@ -94,7 +94,7 @@ pub(super) fn of(rows: &[JournalEntry]) -> (Vec<Incident<'_>>, Vec<Incident<'_>>
     for incident in &mut incidents {
         incident.rows.sort_by_cached_key(order);
     }
-    incidents.sort_by_key(|incident| Reverse(incident.from));
+    incidents.sort_by_cached_key(|incident| Reverse(incident.times().0));
     incidents.into_iter().partition(Incident::is_trouble)
 }
 
@@ -454,13 +454,22 @@ impl Incident<'_> {
         }
     }
 
-    /// Whether the incident's start or end is only the earliest or the latest moment at which a
-    /// crash can have happened. The page then writes "or later" after the start, because a range
-    /// would read as the time for which the node was down.
-    pub(super) fn is_vague(&self) -> bool {
-        let mut crashes =
-            self.rows.iter().filter(|row| row.kind == JournalKind::Crash && !row.others);
-        crashes.any(|crash| crash.at == self.from || crash.until == self.to)
+    /// The start and the end that the line shows. For an outage, these are the times in which
+    /// clients were refused, without the steps before and after.
+    ///
+    /// The end is `None` if either time is only the earliest or the latest moment of a crash. The
+    /// page then writes "or later", because a range would read as the time for which the node was
+    /// down.
+    pub(super) fn times(&self) -> (Time, Option<Time>) {
+        let is_felt = |row: &&JournalEntry| row.kind == JournalKind::Outage || row.is_unavailable();
+        if self.worst().kind == JournalKind::Outage {
+            let felt = self.rows.iter().filter(is_felt);
+            let from = felt.clone().map(|row| row.at).min().unwrap_or(self.from);
+            return (from, felt.map(|row| row.until).max());
+        }
+        let mut crashes = self.rows.iter().filter(|it| it.kind == JournalKind::Crash && !it.others);
+        let is_vague = crashes.any(|crash| crash.at == self.from || crash.until == self.to);
+        (self.from, (!is_vague).then_some(self.to))
     }
 
     /// Identifies the incident across refreshes of the page. It does not change when later rows

@@ -135,10 +135,16 @@ fn the_bounds_of_a_crash_do_not_pass_for_the_times_of_its_incident() {
     let crash = entry(JournalKind::Crash, 10, &json!({"node": 1, "until": Time(50_000)}));
     let outage = entry(JournalKind::Outage, 20, &json!({"until": Time(23_000)}));
     let start = entry(JournalKind::Start, 55, &json!({"node": 1}));
-    for later in [outage, start] {
-        let line = incident_lines(&journal_of(vec![later, crash.clone()])).concat();
-        assert!(line.contains("<small>or later") && !line.contains("<small>to "), "{line}");
-    }
+    let line = incident_lines(&journal_of(vec![start.clone(), crash.clone()])).concat();
+    assert!(
+        line.contains("00:00:10</time> <small>or later") && !line.contains("00:00:55"),
+        "{line}"
+    );
+
+    // The line of an outage has the times in which clients were refused.
+    let refused = entry(JournalKind::Refusal, 19, &json!({"reason": "no_leader"}));
+    let line = incident_lines(&journal_of(vec![start, outage, refused, crash])).concat();
+    assert!(line.contains("00:00:19</time> <small>to ") && line.contains("00:00:23"), "{line}");
 }
 
 #[test]

@@ -129,7 +129,10 @@ fn details(entry: &JournalEntry) -> String {
     let waited = if entry.kind == JournalKind::GaveUp { "left the queue after" } else { "waited" };
     // A concern can stay for minutes after the last of the failures that it reports.
     let lasted = if entry.kind == JournalKind::Concern { "reported for" } else { "for" };
-    let at_least = if entry.at_least { "at least " } else { "" };
+    let length =
+        if entry.at_least { format!("at least {}", human(lasted_ms)) } else { rounded(lasted_ms) };
+    // The text of that concern names its nodes, and says which of them did not answer.
+    let node = entry.node.filter(|_| entry.reason.as_deref() != Some("members_unreachable"));
     // Of several events, the journal keeps the longest time and any one token. Only the uses of a
     // stale holder all have the same token.
     let up_to = if entry.count > 1 { "up to " } else { "" };
@@ -140,24 +143,35 @@ fn details(entry: &JournalEntry) -> String {
         // An `others` entry only counts events, which may lie far apart.
         (entry.others && lasted_ms >= 1_000)
             .then(|| format!("at various times until {}", entry.until)),
-        entry.node.map(|id| format!("node {id}")),
+        node.map(|id| format!("node {id}")),
         entry.binding.as_ref().map(|name| format!("binding {name}")),
         if is_action_without_lock { entry.target.clone() } else { None },
         entry.principal.as_ref().map(|name| format!("by {name}")),
         entry.result.clone(),
         (entry.kind == JournalKind::Crash && !entry.others).then(|| moment_of_crash(entry)),
         (lasted_ms >= 1_000 && entry.kind != JournalKind::Crash && !entry.others)
-            .then(|| format!("{lasted} {at_least}{}", human(lasted_ms))),
-        entry.waited_ms.map(|ms| format!("{waited} {up_to}{}", human(ms))),
+            .then(|| format!("{lasted} {length}")),
+        entry.waited_ms.map(|ms| format!("{waited} {up_to}{}", rounded(ms))),
         entry.behind.as_ref().map(|client| format!("{holder} {client}")),
-        entry.held_ms.map(|ms| format!("held {up_to}{}", human(ms))),
-        entry.late_ms.map(|ms| format!("{up_to}{} late", human(ms))),
+        entry.held_ms.map(|ms| format!("held {up_to}{}", rounded(ms))),
+        entry.late_ms.map(|ms| format!("{up_to}{} late", rounded(ms))),
         if has_one_token { entry.token.map(|token| format!("token {token}")) } else { None },
         // For a wait behind another client, `detail` would only repeat the time and that client.
         if entry.behind.is_some() { None } else { entry.detail.clone() },
         entry.has_changing_text().then(|| "as last reported".to_owned()),
     ];
     parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
+}
+
+/// Like [`human`], which rounds down, but to the nearest tenth of a second or second. A grant that
+/// expired after 1,993 ms would otherwise seem to have ended before its TTL of 2 s.
+fn rounded(ms: u64) -> String {
+    let step_ms = match ms {
+        ..1_000 => 1,
+        1_000..10_000 => 100,
+        _ => 1_000,
+    };
+    human(ms.saturating_add(step_ms / 2) / step_ms * step_ms)
 }
 
 /// Says how little is known of a crash, whose time in the table is only the node's last record.
@@ -191,6 +205,18 @@ mod tests {
         assert_eq!(details(&wait), "waited 40s, token 17");
         wait.count = 3;
         assert_eq!(details(&wait), "waited up to 40s");
+    }
+
+    #[test]
+    fn a_time_is_rounded_unless_it_is_a_lower_bound() {
+        let mut expiry = JournalEntry::new(JournalKind::Expiry, Time(0));
+        expiry.held_ms = Some(1_993);
+        assert_eq!(details(&expiry), "held 2s");
+        let mut outage = JournalEntry::new(JournalKind::Outage, Time(0));
+        outage.until = Time(18_700);
+        assert_eq!(details(&outage), "for 19s");
+        outage.at_least = true;
+        assert_eq!(details(&outage), "for at least 18s");
     }
 
     #[test]
