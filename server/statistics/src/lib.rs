@@ -227,17 +227,26 @@ impl Statistics {
             // stays the leader even if it is frozen, so its freeze is recorded as a standstill
             // instead.
             recorder.expect_tick((!node.other_members().is_empty()).then_some(now_ms + wait_ms));
-            tokio::time::sleep(Duration::from_millis(wait_ms)).await;
+            let next_tick = tokio::time::Instant::now() + Duration::from_millis(wait_ms);
+            // Note at once if the leader is back. If that leader crashed before the next tick, this
+            // node would seem to have been without a leader all along.
+            if role == Role::Leaderless
+                && let Ok(leader) =
+                    tokio::time::timeout_at(next_tick, self.confirmed_leader()).await
+                && leader != node.id()
+            {
+                recorder.take_role(Role::FollowerOf(leader), recorder.now_ms());
+            }
+            tokio::time::sleep_until(next_tick).await;
         }
     }
 
     /// Adds the leader's latest standstill to the journal: a time in which it was frozen, or
     /// committed nothing.
     fn note_standstill(&self) {
-        let Some(ages) = self.node.take_standstill() else { return };
-        let now_ms = self.recorder.now_ms();
-        let [from_ms, to_ms] = ages.map(|age| now_ms.saturating_sub(age.as_millis() as u64));
-        self.recorder.note(Entry::of_standstill(self.node.id(), from_ms..to_ms));
+        let Some(time) = self.node.take_standstill() else { return };
+        let [from_ms, to_ms] = [time.start, time.end].map(|it| self.recorder.clock.ms_of(it));
+        self.recorder.note_and_seal(Entry::of_standstill(self.node.id(), from_ms..to_ms));
     }
 
     /// Flushes the recorder between two ticks when it asks for that: in a flood of events, or when
@@ -268,7 +277,7 @@ impl Statistics {
     /// Notes at once that this node follows a new leader, because that leader may be gone by the
     /// next tick. It never returns.
     async fn note_other_leaders(&self) {
-        let mut leader = self.first_leader().await;
+        let mut leader = self.confirmed_leader().await;
         while let Some(successor) = self.node.successor_of(leader).await {
             if successor != self.node.id() {
                 self.recorder.take_role(Role::FollowerOf(successor), self.recorder.now_ms());
@@ -279,7 +288,7 @@ impl Statistics {
     }
 
     /// Waits for a confirmed leader: after a restart, Raft still names the one that it last knew.
-    async fn first_leader(&self) -> u64 {
+    async fn confirmed_leader(&self) -> u64 {
         /// No event announces the confirmation, so we poll, much more often than the statistics
         /// tick.
         const POLL_EVERY: Duration = Duration::from_millis(50);

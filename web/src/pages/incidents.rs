@@ -159,11 +159,10 @@ fn step(row: &JournalEntry) -> String {
 
 /// The separator between two steps of a story: an arrow if their order is certain, and otherwise a
 /// comma. The moment of a crash is only known to lie between two times, so a step between those
-/// times may have come before it. An election gets the arrow anyway, because the crash is what
-/// causes it.
+/// times may have come before it.
 fn separator(step: &JournalEntry, next: &JournalEntry) -> &'static str {
     let may_be_later = step.kind == JournalKind::Crash && next.at < step.until;
-    if may_be_later && next.kind != JournalKind::Leader { ", " } else { " → " }
+    if may_be_later { ", " } else { " → " }
 }
 
 impl Incident<'_> {

@@ -165,6 +165,11 @@ fn a_story_gives_no_order_to_what_may_have_preceded_a_crash() {
     let [line] = incident_lines(&page)[..] else { panic!("{page}") };
     assert!(line.contains("Crashes, 2 times"), "{line}");
     assert!(line.contains("Node 2 went down, Node 3 went down → Node 2 started"), "{line}");
+
+    // A follower's record may end just before an election that the follower has outlived.
+    let election = entry(JournalKind::Leader, 11, &json!({"node": 1}));
+    let page = journal_of(vec![election, entry(JournalKind::Crash, 10, &crash(3))]);
+    assert!(page.contains("Node 3 went down, Node 1 became the leader"), "{page}");
 }
 
 #[test]

@@ -23,8 +23,9 @@ use crate::verbs::administer::Operator;
 use futures_util::future::BoxFuture;
 use leasehold_core::{ClusterId, Command};
 use openraft::async_runtime::WatchReceiver as _;
+use std::ops::Range;
 use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// A body above this size is forwarded over a separate connection, so that other requests do not
 /// queue behind it.
@@ -212,12 +213,11 @@ impl Node {
     }
 
     /// Takes the record of this leader's latest *standstill*, a time of 5 s or more in which it was
-    /// frozen or committed nothing. Returns how long ago that began, and how long ago it was last
-    /// seen. `None` if nothing new has been recorded since the last call.
+    /// frozen or committed nothing. The time ends when the standstill was last seen. `None` if
+    /// nothing new has been recorded since the last call.
     #[must_use]
-    pub fn take_standstill(&self) -> Option<[Duration; 2]> {
-        let time = self.inner.leader.hub.standstill.lock().take()?;
-        Some([time.start, time.end].map(runtime::since))
+    pub fn take_standstill(&self) -> Option<Range<Instant>> {
+        self.inner.leader.hub.standstill.lock().take()
     }
 
     /// Asks all members for their status. One that takes over a second counts as unreachable.

@@ -42,6 +42,11 @@ impl Clock {
         self.at(self.steady_ms())
     }
 
+    /// The journal's time of an instant. Each call gives the same, unless the clock has jumped.
+    pub(crate) fn ms_of(&self, instant: Instant) -> u64 {
+        self.at(self.started_ms + instant.duration_since(self.started).as_millis() as u64)
+    }
+
     /// Converts a steady time into the journal's time.
     pub(crate) fn at(&self, steady_ms: u64) -> u64 {
         steady_ms.saturating_add_signed(self.shift_ms.load(Relaxed))

@@ -214,7 +214,7 @@ impl Coverage {
     /// leader is no outage.
     ///
     /// A node that led or followed proves that there was a leader. During a leader's gap we assume
-    /// that the leader served, unless some node has recorded that it had no leader.
+    /// that the leader served, unless some node has recorded that it lost its leader.
     pub(crate) fn outages(&self, gaps: &[JournalGap], now_ms: u64) -> Vec<Range<u64>> {
         let roles = self.roles();
         let mut led = times_led(&roles);
@@ -224,7 +224,11 @@ impl Coverage {
         let leaderless = self.times_of(|span| span.role == Role::Leaderless && !span.is_frozen());
         for gap in gaps.iter().filter(|gap| gap.leader) {
             led.extend(cut_off_in(gap, &roles));
-            led.extend(outside_of(&leaderless, gap.from.0..gap.to.0));
+            // A node that had no leader while the leader was still on record was only cut off.
+            let was_on_record =
+                roles.iter().any(|it| it.role == Role::Leader && it.to_ms == gap.from.0);
+            let cut_off = leaderless.partition_point(|it| was_on_record && it.start < gap.from.0);
+            led.extend(outside_of(&leaderless[cut_off..], gap.from.0..gap.to.0));
         }
         led.sort_by_key(|time| time.start);
         let mut outages = outside_of(&led, first_ms..now_ms);
@@ -322,9 +326,12 @@ impl Coverage {
         let mut gap = JournalGap::new(Time(from_ms), Time(successors.fold(to_ms, u64::min)));
         gap.node = Some(span.run.node);
         // A new leader may crash before it has saved its role. Its followers' records then show
-        // that it led.
+        // that it led. A node that has followed it for longer is only late to notice a hand-over.
+        let began_ms = span.from_ms.min(from_ms)..to_ms;
         let is_follower = |it: &Span| {
-            it.role == Role::FollowerOf(span.run.node) && it.from_ms < to_ms && from_ms < it.to_ms
+            it.role == Role::FollowerOf(span.run.node)
+                && began_ms.contains(&it.from_ms)
+                && from_ms < it.to_ms
         };
         gap.leader = has_led || self.spans.iter().any(is_follower);
         Some(gap)

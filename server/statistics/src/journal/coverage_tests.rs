@@ -112,6 +112,24 @@ fn a_follower_that_was_cut_off_in_the_last_minute_of_its_leader_proves_no_outage
 }
 
 #[test]
+fn a_node_that_was_already_cut_off_proves_no_outage_in_the_gap_of_the_leader() {
+    let crashed = Span { pace: Pace::Busy, ..span(1, 0, 0, 120, Role::Leader) };
+    let alone = span(3, 0, 100, 150, Role::Leaderless);
+    assert_eq!(outages(&[crashed, alone, span(1, 150, 150, 900, Role::Leader)]), [(128, 150)]);
+}
+
+#[test]
+fn the_gap_of_a_node_that_has_just_handed_over_is_no_leaders_gap() {
+    let spans = [
+        span(1, 0, 0, 120, Role::Leader),
+        Span { pace: Pace::Busy, ..span(1, 0, 120, 121, Role::FollowerOf(2)) },
+        Span { end: Some(End::Shutdown), ..span(3, 0, 0, 122, Role::FollowerOf(1)) },
+        span(2, 120, 120, 900, Role::Leader),
+    ];
+    assert_eq!(gaps(&spans), [(121, 128, Some(1), false)]);
+}
+
+#[test]
 fn a_frozen_follower_proves_no_outage_in_the_gap_of_its_leader() {
     let crashed = Span { pace: Pace::Busy, ..span(1, 0, 0, 120, Role::Leader) };
     let frozen = Span { pace: Pace::Frozen, ..span(3, 0, 100, 140, Role::Leaderless) };

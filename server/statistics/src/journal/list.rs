@@ -178,9 +178,17 @@ fn standstills(view: &View<'_>, grid: &Grid) -> Result<Vec<JournalEntry>, Journa
     // A frozen process notes its standstill when it runs again, which may be later still.
     let resumed_ms = view.contents.coverage.resumes_ms(to_ms).unwrap_or(to_ms);
     let resumed_ms = resumed_ms.min(to_ms.saturating_add(Journal::KEPT_MS));
-    let until_noted = Grid { from_ms, to_ms: resumed_ms + grid.tier.step_ms(), ..grid.clone() };
-    let mut noted = all_concerns(view, &until_noted)?;
-    noted.retain(|entry| entry.reason == STANDSTILL);
+    let mut read = Grid { from_ms, to_ms: resumed_ms + grid.tier.step_ms(), ..grid.clone() };
+    // A leader whose disk has stalled notes that every second, each time with a later end.
+    let noted = loop {
+        let mut noted = all_concerns(view, &read)?;
+        noted.retain(|entry| entry.reason == STANDSTILL);
+        let may_go_on = noted.iter().any(|entry| read.to_ms <= entry.until_ms + SAME_SPELL_MS);
+        if !may_go_on || grid.now_ms <= read.to_ms {
+            break noted;
+        }
+        read.to_ms += read.to_ms - from_ms;
+    };
 
     let mut outages = Vec::new();
     for spell in fold(noted, Room::for_each(usize::MAX)) {
@@ -241,9 +249,13 @@ fn nodes_down(coverage: &Coverage, round: &Round, time: Range<u64>) -> Option<St
         if !was_down || last.end == Some(End::ClockSet) {
             continue;
         }
+        let ended_ms = if last.end.is_some() { last.to_ms } else { coverage.latest_end(last) };
+        // The node still ran in the outage, and may have crashed only after it.
+        if time.start < last.to_ms && time.end < ended_ms {
+            continue;
+        }
         // The cluster went on without a node that left long before. "Crashed" would blame the
         // outage on that crash.
-        let ended_ms = if last.end.is_some() { last.to_ms } else { coverage.latest_end(last) };
         let is_earlier = ended_ms + FOLLOWS_ON_MS < time.start;
         let how = match last.end {
             Some(_) if is_earlier => "had shut down earlier",

@@ -139,6 +139,10 @@ pub(crate) fn tidy(changes: &mut Vec<Change>) {
     changes.sort_by_key(|change| change.at_ms);
     let mut last_election: Option<Change> = None;
     changes.retain(|change| {
+        if let Changed::Start(node) = change.what {
+            // A node that has restarted is elected anew, however soon.
+            last_election.take_if(|last| last.what == Changed::Leader(node));
+        }
         if !matches!(change.what, Changed::Leader(_)) {
             return true;
         }

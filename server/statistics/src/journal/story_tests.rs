@@ -416,6 +416,60 @@ fn two_standstills_with_a_moment_of_service_between_them_are_two_outages() {
 }
 
 #[test]
+fn an_outage_is_not_blamed_on_a_node_that_may_have_crashed_after_it() {
+    let [leader, follower] = [1, 2].map(|node| member(node, 0));
+    for node in [&leader, &follower] {
+        node.recorder.take_role(Role::Leaderless, 10_000);
+    }
+    follower.recorder.take_role(Role::FollowerOf(1), 19_990);
+    leader.recorder.take_role(Role::Leader, 20_000);
+    offer(&follower, &leader);
+    offer(&member(2, 40_000), &leader);
+    let journal = leader.list(Period::Last(HOUR_MS), 50_000, &all());
+    let [outage] = of_kind(&journal, JournalKind::Outage)[..] else { panic!("{journal:?}") };
+    assert_eq!(outage.detail, None);
+}
+
+#[test]
+fn a_long_stall_of_the_disk_has_its_whole_length_in_each_of_its_minutes() {
+    let node = member(1, 0);
+    for now_ms in (1_000..20 * MINUTE_MS).step_by(1_000) {
+        node.recorder.tick(now_ms, None);
+        if (15_000..=10 * MINUTE_MS).contains(&now_ms) {
+            node.recorder.note(Entry::of_standstill(1, 10_000..now_ms));
+        }
+    }
+    for minutes in [0..20, 0..1, 4..5, 9..10] {
+        let period = between(minutes.start * MINUTE_MS..minutes.end * MINUTE_MS);
+        let journal = node.list(period, 20 * MINUTE_MS, &all());
+        let [outage] = of_kind(&journal, JournalKind::Outage)[..] else { panic!("{journal:?}") };
+        assert_eq!(outage.at.0..outage.until.0, 10_000..10 * MINUTE_MS, "{minutes:?}");
+    }
+}
+
+#[test]
+fn a_standstill_outlives_a_crash_just_after_it() {
+    let crashed = member(1, 0);
+    crashed.recorder.tick(6_000, None);
+    crashed.recorder.note_and_seal(Entry::of_standstill(1, 500..6_000));
+    let back = member(1, 7_000);
+    offer(&crashed, &back);
+    let journal = back.list(Period::Last(HOUR_MS), 10_000, &all());
+    let [outage] = of_kind(&journal, JournalKind::Outage)[..] else { panic!("{journal:?}") };
+    assert_eq!(outage.at.0..outage.until.0, 500..6_000);
+}
+
+#[test]
+fn a_node_that_restarts_at_once_is_elected_twice() {
+    let [crashed, back] = [0, 1_000].map(|now_ms| member(1, now_ms));
+    crashed.recorder.elected(100);
+    back.recorder.elected(1_100);
+    offer(&crashed, &back);
+    let journal = back.list(Period::Last(HOUR_MS), 5_000, &all());
+    assert_eq!(of_kind(&journal, JournalKind::Leader).len(), 2);
+}
+
+#[test]
 fn a_standstill_and_the_election_after_it_are_one_outage_in_every_period() {
     for stepped_down_ms in [58_000, 62_000] {
         let node = member(1, 0);

@@ -114,7 +114,7 @@ impl Keeper {
         // Note if the member does not answer. After the removal, nothing else would tell a member
         // that had crashed from a healthy one.
         if self.fetch(false).await.missing_nodes.contains(&member) {
-            recorder.note(Entry::of_silence(member, recorder.now_ms()));
+            recorder.note_and_seal(Entry::of_silence(member, recorder.now_ms()));
         }
         self.publish().await;
         saver.save();

@@ -190,6 +190,16 @@ impl Recorder {
         self.seal(past, now_ms + 1);
     }
 
+    /// Notes an event and seals at once. Use it for an event from before the last seal, or of
+    /// another node. If a crash lost such an event, no gap in the record would show that.
+    pub(crate) fn note_and_seal(&self, entry: Entry) {
+        self.note(entry);
+        let past = &mut *self.past.lock();
+        let now_ms = self.now_ms();
+        self.flush(past, now_ms);
+        self.seal(past, now_ms);
+    }
+
     /// If this node is the `member` that is about to be removed, seals a segment that says so. The
     /// end of this node's record is then not mistaken for a loss.
     pub(crate) fn before_removal(&self, member: u64, steady_ms: u64) {
