@@ -176,15 +176,17 @@ impl Figures {
         let outages = &self.outages;
         let total_ms = outages.iter().map(|it| it.end.0 - it.start.0).sum();
         let mut note = format::count(outages.len() as u64, "outage");
-        if self.journal.entries.iter().any(|it| it.reason.as_deref() == Some("unconfirmed")) {
+        // The journal's period is rounded to minutes, and so can reach beyond the window.
+        let Window { from, to, .. } = self.performance.window;
+        let mut listed = self.journal.entries.iter().filter(|it| it.at < to && from < it.until);
+        if listed.clone().any(|it| it.reason.as_deref() == Some("unconfirmed")) {
             note.push_str(", as this node sees it");
         }
         let gaps = self.journal.gaps.iter().filter(|gap| gap.leader);
-        let gaps_ms = gaps.map(|gap| gap.to.0.saturating_sub(gap.from.0));
-        let unknown_ms: u64 = gaps_ms.filter(|ms| *ms > CRASH_GAP_MS_MAX).sum();
-        if !outages.is_empty()
-            && (unknown_ms > 0 || self.journal.entries.iter().any(|it| it.at_least))
-        {
+        let long = gaps.filter(|gap| gap.to.0.saturating_sub(gap.from.0) > CRASH_GAP_MS_MAX);
+        let unknown_ms: u64 =
+            long.map(|it| it.to.min(to).0.saturating_sub(it.from.max(from).0)).sum();
+        if !outages.is_empty() && (unknown_ms > 0 || listed.any(|it| it.at_least)) {
             note.push_str(", perhaps longer");
         }
         let (value, tone) = match unknown_ms {

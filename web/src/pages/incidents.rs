@@ -453,22 +453,25 @@ impl Incident<'_> {
         }
     }
 
-    /// The start and the end that the line shows. For an outage, these are the times in which
-    /// clients were refused, without the steps before and after.
+    /// The start and the end that the line shows. For an outage, these are its own times, without
+    /// the steps before and after.
     ///
     /// The end is `None` if either time is only the earliest or the latest moment of a crash. The
     /// page then writes "or later", because a range would read as the time for which the node was
     /// down.
     pub(super) fn times(&self) -> (Time, Option<Time>) {
-        let is_felt = |row: &&JournalEntry| row.kind == JournalKind::Outage || row.is_unavailable();
         if self.worst().kind == JournalKind::Outage {
-            let felt = self.rows.iter().filter(is_felt);
-            let from = felt.clone().map(|row| row.at).min().unwrap_or(self.from);
-            return (from, felt.map(|row| row.until).max());
+            let from = self.alike().map(|row| row.at).min().unwrap_or(self.from);
+            return (from, self.alike().map(|row| row.until).max());
         }
         let mut crashes = self.rows.iter().filter(|it| it.kind == JournalKind::Crash && !it.others);
         let is_vague = crashes.any(|crash| crash.at == self.from || crash.until == self.to);
         (self.from, (!is_vague).then_some(self.to))
+    }
+
+    /// Whether the line is about a concern that may have lasted longer than the line's times.
+    pub(super) fn may_be_longer(&self) -> bool {
+        self.alike().any(|row| is_concern(row) && row.at_least)
     }
 
     /// Identifies the incident across refreshes of the page. It does not change when later rows

@@ -141,10 +141,20 @@ fn the_bounds_of_a_crash_do_not_pass_for_the_times_of_its_incident() {
         "{line}"
     );
 
-    // The line of an outage has the times in which clients were refused.
+    // The line of an outage has the times of the outage itself.
     let refused = entry(JournalKind::Refusal, 19, &json!({"reason": "no_leader"}));
     let line = incident_lines(&journal_of(vec![start, outage, refused, crash])).concat();
-    assert!(line.contains("00:00:19</time> <small>to ") && line.contains("00:00:23"), "{line}");
+    assert!(line.contains("00:00:20</time> <small>to ") && line.contains("00:00:23"), "{line}");
+}
+
+#[test]
+fn the_line_of_a_concern_does_not_end_at_the_border_of_the_period() {
+    let is_hedged = |at_least| {
+        let fields = json!({"until": Time(59_000), "at_least": at_least});
+        let page = journal_of(vec![entry(JournalKind::Concern, 0, &fields)]);
+        incident_lines(&page)[0].contains("00:00:59</time> at least")
+    };
+    assert_eq!([true, false].map(is_hedged), [true, false]);
 }
 
 #[test]

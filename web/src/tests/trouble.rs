@@ -50,17 +50,22 @@ fn a_share_and_a_rate_agree_with_their_count_beside_a_crash() {
 
 #[test]
 fn a_long_gap_in_the_record_of_the_leader_leaves_the_downtime_unknown() {
-    for (second, leader, words) in [
-        ("48", true, "Downtime: Unknown"),
-        ("08", true, "Downtime: None"),
-        ("48", false, "Downtime: None"),
+    for (minute, second, leader, words) in [
+        ("02:59", "48", true, "Downtime: Unknown"),
+        ("02:59", "08", true, "Downtime: None"),
+        ("02:59", "48", false, "Downtime: None"),
+        // The journal's period is rounded to minutes, and can begin before the figures' window.
+        ("00:59", "48", true, "Downtime: None"),
     ] {
         let seen = visit(get(""), |call| {
             let mut body: Value = serde_json::from_slice(&troubled(call).body).expect("JSON");
             if call.path == "/v1/journal" {
-                let [from, to] = ["00", second].map(|it| format!("2026-05-04T02:59:{it}.000Z"));
+                let [from, to] = ["00", second].map(|it| format!("2026-05-04T{minute}:{it}.000Z"));
                 body["entries"] = json!([]);
                 body["gaps"] = json!([{"from": from, "to": to, "node": 1, "leader": leader}]);
+            } else if call.path == "/v1/performance" {
+                body["window"]["from"] = json!("2026-05-04T02:58:00.000Z");
+                body["window"]["to"] = json!("2026-05-04T03:00:00.000Z");
             }
             answer(&body)
         });

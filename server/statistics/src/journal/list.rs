@@ -176,9 +176,10 @@ fn standstills(view: &View<'_>, grid: &Grid) -> Result<Vec<JournalEntry>, Journa
     let from_ms = starts_ms.fold(grid.from_ms, u64::min);
     let to_ms = overlapping().map(|time| time.end).fold(grid.to_ms, u64::max);
     // A frozen process notes its standstill when it runs again, which may be later still.
+    // If that is at the end of a step, the note is in the next step.
     let resumed_ms = view.contents.coverage.resumes_ms(to_ms).unwrap_or(to_ms);
     let resumed_ms = resumed_ms.min(to_ms.saturating_add(Journal::KEPT_MS));
-    let mut read = Grid { from_ms, to_ms: resumed_ms + grid.tier.step_ms(), ..grid.clone() };
+    let mut read = Grid { from_ms, to_ms: resumed_ms + 2 * grid.tier.step_ms(), ..grid.clone() };
     // A leader whose disk has stalled notes that every second, each time with a later end.
     let noted = loop {
         let mut noted = all_concerns(view, &read)?;

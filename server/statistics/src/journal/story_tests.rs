@@ -448,6 +448,18 @@ fn a_long_stall_of_the_disk_has_its_whole_length_in_each_of_its_minutes() {
 }
 
 #[test]
+fn the_freeze_of_a_lone_node_is_in_each_of_its_minutes_if_it_is_noted_before_a_tick() {
+    let node = member(1, 0);
+    node.recorder.tick(30_000, None);
+    let thawed_ms = 10 * MINUTE_MS + 30_000;
+    node.recorder.clock.set(thawed_ms);
+    node.recorder.note_and_seal(Entry::of_standstill(1, 30_000..thawed_ms));
+    let journal = node.list(between(4 * MINUTE_MS..5 * MINUTE_MS), thawed_ms + 1_000, &all());
+    let [outage] = of_kind(&journal, JournalKind::Outage)[..] else { panic!("{journal:?}") };
+    assert_eq!(outage.at.0..outage.until.0, 30_000..thawed_ms);
+}
+
+#[test]
 fn a_standstill_outlives_a_crash_just_after_it() {
     let crashed = member(1, 0);
     crashed.recorder.tick(6_000, None);

@@ -193,10 +193,12 @@ impl Recorder {
     /// Notes an event and seals at once. Use it for an event from before the last seal, or of
     /// another node. If a crash lost such an event, no gap in the record would show that.
     pub(crate) fn note_and_seal(&self, entry: Entry) {
-        self.note(entry);
         let past = &mut *self.past.lock();
         let now_ms = self.now_ms();
+        // The flush comes first. After a freeze it closes the old minute, in which readers of the
+        // later minutes would not look for the event.
         self.flush(past, now_ms);
+        past.sum.entries.push(entry);
         self.seal(past, now_ms);
     }
 

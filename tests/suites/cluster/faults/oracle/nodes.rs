@@ -150,8 +150,13 @@ fn judge_incidents(reading: &mut Reading<'_>, log: &Log) -> Option<()> {
         if !line.iter().any(|word| word == "Outage") {
             continue;
         }
-        let around = times_of_line(incident).widened(LATE_MS);
-        let own: Vec<_> = outages.extract_if(.., |outage| around.covers(*outage)).collect();
+        let summary = incident.split("</summary>").next().unwrap_or_default();
+        let of_line = times_in(summary);
+        let own: Vec<_> =
+            outages.extract_if(.., |it| of_line.widened(SAMPLE_MS).covers(*it)).collect();
+        // Requests may also fail in the incident's other steps, such as a node's start.
+        let around =
+            times_in(incident.split("</details>").next().unwrap_or_default()).widened(LATE_MS);
         let told = number_before(&line, "request").unwrap_or_default();
         let what = format!("the count of failed requests in \"{}\"", line.join(" "));
         reading.compare(&what, told, failed(log, &own, around));
@@ -169,10 +174,10 @@ fn failed(log: &Log, outages: &[Span], around: Span) -> RangeInclusive<u64> {
     log.bounds(&[Outcome::NoLeader], |call| around.meets(call.time), is_lost)
 }
 
-fn times_of_line(incident: &str) -> Span {
-    let line = incident.split("</summary>").next().unwrap_or_default();
-    let dates = line.split("datetime=\"").skip(1).filter_map(|rest| rest.split('"').next());
-    let mut times = dates.map(|date| Time::parse(date).expect("a time").0);
-    let from = times.next().expect("a line has a time");
-    Span { from, to: times.next().unwrap_or(from) }
+/// From the earliest to the latest time that `html` shows.
+fn times_in(html: &str) -> Span {
+    let dates = html.split("datetime=\"").skip(1).filter_map(|rest| rest.split('"').next());
+    let times = dates.map(|date| Time::parse(date).expect("a time").0);
+    let from = times.clone().min().expect("a line has a time");
+    Span { from, to: times.max().unwrap_or(from) }
 }
