@@ -431,7 +431,8 @@ impl Incident<'_> {
             return names;
         }
         let of_period = if self.is_cut(journal) { " of this period" } else { "" };
-        let failed = format!("{}{of_period} failed", format::count(refused, "request"));
+        // A request that no node has answered is on no record.
+        let failed = format!("At least {}{of_period} failed", format::count(refused, "request"));
         if names.is_empty() { failed } else { format!("{failed} in {names}") }
     }
 

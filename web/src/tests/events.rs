@@ -144,6 +144,7 @@ fn the_bounds_of_a_crash_do_not_pass_for_the_times_of_its_incident() {
     // The line of an outage has the times of the outage itself.
     let refused = entry(JournalKind::Refusal, 19, &json!({"reason": "no_leader"}));
     let line = incident_lines(&journal_of(vec![start, outage, refused, crash])).concat();
+    assert!(line.contains("At least 1 request failed"), "{line}");
     assert!(line.contains("00:00:20</time> <small>to ") && line.contains("00:00:23"), "{line}");
 }
 

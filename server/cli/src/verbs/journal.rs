@@ -139,6 +139,8 @@ fn details(entry: &JournalEntry) -> String {
     let has_one_token = entry.count == 1 || entry.kind == JournalKind::StaleHolder;
     let parts = [
         entry.reason.clone(),
+        // A node that dies also ends the connections of its waiters.
+        (entry.reason.as_deref() == Some("disconnected")).then(|| "at either side".to_owned()),
         entry.operation.map(|operation| operation.to_string()),
         // An `others` entry only counts events, which may lie far apart.
         (entry.others && lasted_ms >= 1_000)
