@@ -60,7 +60,9 @@ impl Disk {
         let options = ["-t", "ext4", "-b", "4096", "-O", "^has_journal", "-E", "nodiscard"];
         let made = as_root("mke2fs", &options, &image);
         assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
-        let disk = Self::mount_with(&["-o", "loop", &image.to_string_lossy()]);
+        // By default, ext4 marks new blocks as written only afterwards. If that fails, reading them
+        // fails too once the kernel has dropped them from its cache, which it may do at any time.
+        let disk = Self::mount_with(&["-o", "loop,dioread_lock", &image.to_string_lossy()]);
         as_root("chmod", &["777"], disk.path());
         disk
     }
