@@ -84,6 +84,8 @@ describe("a lock", { concurrency: true }, () => {
     test(`outlives a gateway that ${name}`, async (t) => {
       const node = await MockNode.start(t);
       node.next("batch", ...Array.from({ length: 100 }, () => rule));
+      // An answer would change the state that the test asserts.
+      node.next("renew-lock", silence, silence);
       const client = new Client({ servers: node.url, combine: false });
       // The first lock is not due yet, but joins the renewal of the second.
       const validFor = (ms: number) => (call: Call) =>
@@ -91,7 +93,9 @@ describe("a lock", { concurrency: true }, () => {
       node.next("acquire-lock", validFor(0.7 * HOUR), validFor(HOUR / 2));
       await using early = await client.acquire("early", { ttlMs: HOUR });
       await using due = await client.acquire("due", { ttlMs: HOUR });
-      const { body } = await node.until("renew-lock");
+      // The two locks are renewed on separate connections, so either may arrive first.
+      const first = await node.until("renew-lock");
+      const { body } = first.body.resource === "due" ? first : await node.until("renew-lock", 2);
       assert.deepEqual(body, { resource: "due", token: due.token });
       assert.ok(node.seen("batch").length > 0);
       assert.equal(early.state, name === "fails batches" ? "uncertain" : "held");
