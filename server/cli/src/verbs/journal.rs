@@ -131,8 +131,9 @@ fn details(entry: &JournalEntry) -> String {
     let lasted = if entry.kind == JournalKind::Concern { "reported for" } else { "for" };
     let length =
         if entry.at_least { format!("at least {}", human(lasted_ms)) } else { rounded(lasted_ms) };
-    // The text of that concern names its nodes, and says which of them did not answer.
-    let node = entry.node.filter(|_| entry.reason.as_deref() != Some("members_unreachable"));
+    // The concern about unreachable members names its nodes, and says which did not answer.
+    let text_names_nodes = entry.reason.as_deref() == Some("members_unreachable");
+    let node = if text_names_nodes { None } else { entry.node };
     // Of several events, the journal keeps the longest time and any one token. Only the uses of a
     // stale holder all have the same token.
     let up_to = if entry.count > 1 { "up to " } else { "" };
