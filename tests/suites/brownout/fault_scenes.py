@@ -76,7 +76,7 @@ def control(trial: Trial) -> Figures:
 def jobs(trial: Trial) -> Figures:
     trial.use_hold_target()
     target_s = JOB_TARGETS * trial.target_s if trial.stated_s else None
-    job = Caller(DOMAIN, JOB_WAIT_S, target_s, write=trial.pool.write)
+    job = Caller(DOMAIN, JOB_WAIT_S, target_s, pool=trial.pool)
     # The jobs alone could keep every connection busy.
     workers = 4 * trial.options.pool // 3 + 1
     with trial.handlers():
@@ -103,7 +103,7 @@ def poller(trial: Trial) -> Figures:
 def query_timeout(trial: Trial) -> Figures:
     """The target is half of the query's time limit, as the manual advises."""
     trial.use_hold_target()
-    pool = Pool(trial.ledger, trial.options.pool, limit_s=DEADLINE_TARGETS * trial.target_s)
+    pool = Pool(trial.program, trial.options.pool, limit_s=DEADLINE_TARGETS * trial.target_s)
     with pool, trial.handlers(pool=pool):
         began = trial.after_targets(WARM_UP_TARGETS)
         with trial.ledger.slowed(trial.options.slowdown):
@@ -129,7 +129,7 @@ def useful_with_oversized_pools(trial: Trial, timeout_s: float) -> float:
     with contextlib.ExitStack() as instances:
         for _ in range(INSTANCES):
             pool = instances.enter_context(
-                Pool(trial.ledger, OVERSIZED_POOL, timeout_s, deadline_s)
+                Pool(trial.program, OVERSIZED_POOL, timeout_s, deadline_s)
             )
             instances.enter_context(trial.handlers(trial.steady(1 / INSTANCES), pool=pool))
         trial.after_targets(WARM_UP_TARGETS)

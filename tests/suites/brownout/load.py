@@ -3,7 +3,7 @@
 import itertools
 import math
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from random import Random
 
 # Rising times, in seconds from the application's start. They do not slow down when it does.
@@ -16,7 +16,8 @@ class Request:
     arrived: float
     # For how long the request keeps its lock after the work, without using the database.
     lingers_s: float
-    id: int = field(default_factory=itertools.count().__next__)
+    # Its row in the table of payments. This and the fields below are set when it has ended.
+    id: int = 0
     # When a thread took it from the queue.
     began: float = 0
     granted: float = math.inf
@@ -26,10 +27,6 @@ class Request:
     # "served", "refused" because the holders are slow, "held" by another request, "timed out" in
     # the pool or the database, or an error.
     outcome: str = ""
-
-
-class TimedOut(Exception):
-    """The application has given up on a write."""
 
 
 def poisson(draw: Random, rate_at: Callable[[float], float]) -> Arrivals:

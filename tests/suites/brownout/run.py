@@ -8,6 +8,7 @@ Its handlers wait 2 s for a lock and state their target. Its callers leave after
 import argparse
 import json
 import os
+import shutil
 import statistics
 import subprocess
 import sys
@@ -22,7 +23,7 @@ HERE = Path(__file__).resolve().parent
 TOP = HERE.parents[2]
 # This interpreter has psycopg. `tests/run` installs it.
 PYTHON = TOP / "target/tools/lint/bin/python"
-CLIENT = "plugins/clients/python"
+CLIENT = "plugins/clients/go"
 LIBRARIES = ["plugins/clients/conformance", "tests/suites/clients", "tests/suites/packaging"]
 
 
@@ -43,7 +44,7 @@ def read_options() -> argparse.Namespace:
     every_scene = [*HEALTHY_SCENES, *FAULT_SCENES]
     parser.add_argument("scenes", nargs="*", metavar="SCENE", default=every_scene)
     parser.add_argument("--binary", required=True, type=os.path.abspath)
-    parser.add_argument("--client", metavar="COMMIT", help="use the Python client of this commit")
+    parser.add_argument("--client", metavar="COMMIT", help="use the Go client of this commit")
     parser.add_argument(
         "--domain-target",
         action="store_true",
@@ -72,20 +73,36 @@ def read_options() -> argparse.Namespace:
     return options
 
 
-def find_client(commit: str | None, home: Path) -> Path:
-    """Returns the client's entry for PYTHONPATH."""
-    if not commit:
-        return TOP / CLIENT
-    archive = home / "client.zip"
-    subprocess.run(["git", "archive", "-o", archive, f"{commit}:{CLIENT}"], cwd=TOP, check=True)
-    return archive
+def build_program(commit: str | None, home: Path) -> Path:
+    """Builds the program in go/ with the client of the commit, or else of the working tree."""
+    # `tests/run` installs Go there if the machine lacks it.
+    path = f"{TOP / 'target/tools/bin'}:{os.environ['PATH']}"
+    env = os.environ | {"PATH": path, "GOTOOLCHAIN": "local", "CGO_ENABLED": "0"}
+    # It could name another Go than ours.
+    env.pop("GOROOT", None)
+
+    def go(*arguments: str | Path) -> None:
+        subprocess.run(["go", *arguments], cwd=HERE / "go", env=env, check=True)
+
+    for name in "go.mod", "go.sum":
+        shutil.copy(HERE / "go" / name, home)
+    modfile = f"-modfile={home / 'go.mod'}"
+    if commit:
+        archive, client = home / "client.zip", home / "client"
+        subprocess.run(["git", "archive", "-o", archive, f"{commit}:{CLIENT}"], cwd=TOP, check=True)
+        shutil.unpack_archive(archive, client)
+        go("mod", "edit", modfile, f"-replace=leasehold.invalid/leasehold.git/{CLIENT}={client}")
+    program = home / "program"
+    go("build", modfile, "-buildvcs=false", "-o", program)
+    return program
 
 
-def play(scene: str, seed: int, options: argparse.Namespace, client: Path) -> dict[str, float]:
+def play(scene: str, seed: int, options: argparse.Namespace, program: Path) -> dict[str, float]:
     """Returns the figures of one run, or none if it has failed."""
-    path = ":".join(map(str, [client, *(TOP / library for library in LIBRARIES)]))
+    path = ":".join(str(TOP / library) for library in LIBRARIES)
     env = {"PATH": os.environ["PATH"], "PYTHONPATH": path, "TMPDIR": tempfile.gettempdir()}
-    command = [PYTHON, "-B", HERE / "scenes.py", scene, json.dumps(vars(options) | {"seed": seed})]
+    settings = vars(options) | {"seed": seed, "program": str(program)}
+    command = [PYTHON, "-B", HERE / "scenes.py", scene, json.dumps(settings)]
     started = time.monotonic()
     done = subprocess.run(command, env=env, capture_output=True, text=True)
     verdict = "FAILED" if done.returncode else "done"
@@ -118,11 +135,11 @@ def main() -> int:
     options = read_options()
     seeds = range(options.seed, options.seed + options.rounds)
     with tempfile.TemporaryDirectory() as home, ThreadPoolExecutor(options.jobs) as jobs:
-        client = find_client(options.client, Path(home))
+        program = build_program(options.client, Path(home))
         runs = [(scene, seed) for scene in options.scenes for seed in seeds]
         # If it is interrupted, `map` cancels the runs that have not begun.
         figures = dict(
-            zip(runs, jobs.map(lambda it: play(*it, options, client), runs), strict=True)
+            zip(runs, jobs.map(lambda it: play(*it, options, program), runs), strict=True)
         )
     passed = [report(it, [figures[it, seed] for seed in seeds], options) for it in options.scenes]
     return 0 if all(passed) else 1

@@ -2,7 +2,6 @@
 
 import contextlib
 import itertools
-import multiprocessing
 import sys
 import time
 from argparse import Namespace
@@ -11,11 +10,12 @@ from collections.abc import Iterator
 from contextlib import AbstractContextManager
 from random import Random
 
-from application import Application, Caller, Lingering, run_neighbour
+from application import Application, Caller, Lingering
 from cluster import Cluster
 from database import Ledger, Pool
 from load import Arrivals, Request, poisson
 from local_postgres import local_postgres
+from program import Program
 
 DOMAIN = "payments"
 # The leader's counts reach back for two targets.
@@ -24,6 +24,7 @@ DEADLINE_TARGETS = 2
 JOB_TARGETS = 10
 # Unless a scene says otherwise, an application has a thread for each request of so many targets.
 THREAD_TARGETS = 4
+NEIGHBOUR_RATE = 20
 
 
 class Trial:
@@ -32,12 +33,15 @@ class Trial:
         self.target_s: float = options.target
         self.cluster = Cluster(options.binary, exits)
         database = exits.enter_context(local_postgres(options.binary))
-        self.ledger = Ledger(database.url, options.write, bearable_writers=options.pool)
-        self.pool = exits.enter_context(Pool(self.ledger, options.pool))
+        self.ledger = Ledger(database.url, options.write)
+        self.program = exits.enter_context(
+            Program(options.program, self.cluster.servers, database.url, options.pool)
+        )
+        self.pool = exits.enter_context(Pool(self.program, options.pool))
         self.cluster.wait_until_ready()
         # The target that the handlers state.
         self.stated_s: float | None = None
-        # The requests that have ended. The neighbour's arrive only when it stops.
+        # The requests that have ended.
         self.payments: list[Request] = []
         self.jobs: list[Request] = []
         self.neighbours: list[Request] = []
@@ -71,26 +75,21 @@ class Trial:
         lingering: Lingering | None = None,
     ) -> AbstractContextManager[None]:
         """Runs an instance of the application that takes payments."""
-        write = (pool or self.pool).write
-        caller = Caller(DOMAIN, target_s=self.stated_s, write=write, lingering=lingering)
-        application = Application(self.cluster.servers, caller, self.draw(), self.payments)
+        caller = Caller(DOMAIN, target_s=self.stated_s, pool=pool or self.pool, lingering=lingering)
+        application = Application(self.program, caller, self.draw(), self.payments)
         plenty = round(THREAD_TARGETS * self.target_s * self.options.rate)
         return application.serving(arrivals or self.steady(), threads or plenty)
 
     def batch(self, workers: int, caller: Caller) -> AbstractContextManager[None]:
-        return Application(self.cluster.servers, caller, self.draw(), self.jobs).working(workers)
+        return Application(self.program, caller, self.draw(), self.jobs).working(workers)
 
     @contextlib.contextmanager
     def neighbour(self) -> Iterator[None]:
-        processes = multiprocessing.get_context("spawn")
-        pipe, its_end = processes.Pipe()
-        arguments = (self.cluster.servers, self.options.seed, its_end)
-        processes.Process(target=run_neighbour, args=arguments, daemon=True).start()
-        its_end.close()
-        pipe.recv()
-        yield
-        pipe.send("stop")
-        self.neighbours = pipe.recv()
+        """Runs an application that uses the locks of another domain."""
+        draw = Random(f"neighbour {self.options.seed}")
+        application = Application(self.program, Caller("reports"), draw, self.neighbours)
+        with application.serving(poisson(draw, lambda _: NEIGHBOUR_RATE), threads=8):
+            yield
         outcomes = Counter(request.outcome for request in self.neighbours)
         assert outcomes["served"] and not outcomes["refused"], f"the neighbour got {outcomes}"
 

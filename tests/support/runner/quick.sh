@@ -49,6 +49,14 @@ python_lints() {
     MYPYPATH=plugins/examples/python/tests mypy plugins/examples/python/*.py
 }
 
+brownout_lints() (
+    cd tests/suites/brownout/go || exit
+    export GOTOOLCHAIN=local CGO_ENABLED=0
+    # It would name another Go than ours.
+    unset GOROOT
+    ! gofmt -l . | grep . && go vet ./... && staticcheck ./...
+)
+
 shell_lints() {
     "$python_tools/bin/shellcheck" --external-sources --check-sourced \
         .ci/run tests/run tests/*/*/run tests/support/runner/{apt-install,as-root,isolated,launch} \
@@ -68,6 +76,7 @@ suites_without_a_node() {
     fi
     if runs clients; then
         suite client-units "$CLIENT_NEEDS" tests/suites/clients/run units
+        suite brownout-lints "Go, staticcheck" brownout_lints
     fi
     if runs monitoring; then
         suite alert-rules "$MONITORING_NEEDS" npm --prefix tests run -s alert-rules
@@ -85,7 +94,7 @@ suites_with_deadlines() {
     fi
     if runs clients; then
         client_suites "" --short
-        suite brownout "Python tools, PostgreSQL" tests/suites/brownout/run.py short \
+        suite brownout "Python tools, Go, PostgreSQL" tests/suites/brownout/run.py short \
             --binary "$LEASEHOLD_BIN" --rate 60 --pool 4 --write 0.0025 --target 0.5
     fi
     if runs browser; then
