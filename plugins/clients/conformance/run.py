@@ -14,7 +14,16 @@ import traceback
 from pathlib import Path
 
 import scenarios
-from scene import ALONE, HEAVY, NEED_NAMESPACES, SCENARIOS, TOGETHER, WITH_A_CLUSTER, Scene
+from scene import (
+    ALONE,
+    HEAVY,
+    NEED_JOBS,
+    NEED_NAMESPACES,
+    SCENARIOS,
+    TOGETHER,
+    WITH_A_CLUSTER,
+    Scene,
+)
 from stage import Node
 
 # Most scenarios wait. With more at once, two cores miss the renewals of a short TTL.
@@ -87,13 +96,16 @@ async def main(options: argparse.Namespace, home: Path) -> list[bool]:
         async with heavy_seat if name in HEAVY else seats:
             return await play(node, name, commands, options.full)
 
-    names = [name for name in SCENARIOS if is_chosen(name, options)]
-    plays = [(name, group) for name in names for group in groups_for(name, clients, options.short)]
-    side_by_side = [it for it in plays if it[0] not in ALONE]
-    on_the_node = [it for it in side_by_side if it[0] not in WITH_A_CLUSTER]
-    on_clusters = [it for it in side_by_side if it[0] in WITH_A_CLUSTER]
     try:
         await node.ready()
+        names = [name for name in SCENARIOS if is_chosen(name, options)]
+        if (await node.call("/v1/jobs")).get("code") == "not_found":
+            print("conformance: the node has no jobs, so their scenarios are left out")
+            names = [name for name in names if name not in NEED_JOBS]
+        plays = [(name, it) for name in names for it in groups_for(name, clients, options.short)]
+        side_by_side = [it for it in plays if it[0] not in ALONE]
+        on_the_node = [it for it in side_by_side if it[0] not in WITH_A_CLUSTER]
+        on_clusters = [it for it in side_by_side if it[0] in WITH_A_CLUSTER]
         # Compiles the policies while the machine is idle.
         await node.command(
             "policy", "bind", "first", "--pattern", "first", "--policy", "ttl-limits"

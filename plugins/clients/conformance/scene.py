@@ -192,6 +192,7 @@ HEAVY: set[str] = set()
 TOGETHER: set[str] = set()
 WITH_A_CLUSTER: set[str] = set()
 NEED_NAMESPACES: set[str] = set()
+NEED_JOBS: set[str] = set()
 
 
 def scenario(function: Scenario) -> Scenario:
@@ -225,4 +226,10 @@ def with_a_cluster(function: Scenario) -> Scenario:
 
 def needs_namespaces(function: Scenario) -> Scenario:
     NEED_NAMESPACES.add(function.__name__)
+    return function
+
+
+def needs_jobs(function: Scenario) -> Scenario:
+    """It is left out if the node is of release 0.8.0, which has no jobs."""
+    NEED_JOBS.add(function.__name__)
     return function

@@ -21,6 +21,7 @@ SUBJECTS = [
     "combining",
     "bursts",
     "semaphores",
+    "jobs",
     "hold_target",
     "answers",
     "deadlocks",

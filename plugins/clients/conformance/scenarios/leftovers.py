@@ -22,7 +22,7 @@ async def every_kind_of_grant_is_freed_after_an_outage(s: Scene) -> None:
 
     proxy = await s.proxy()
     client = await s.driver(proxy, TIMEOUT_MS=10_000)
-    kinds = ("exclusive", "shared", "first", "second", "job", "hung", "unanswered")
+    kinds = ("exclusive", "shared", "first", "second", "hung", "unanswered")
     names = {kind: f"{s.resource}/{kind}" for kind in kinds}
 
     def request(kind: str, **more: object) -> Json:
@@ -32,7 +32,6 @@ async def every_kind_of_grant_is_freed_after_an_outage(s: Scene) -> None:
     await client.ask("acquire", "shared", **request("shared", shared=True))
     several = [names["first"], names["second"]]
     await client.ask("acquire", "several", resources=several, ttl_ms=HOUR_MS)
-    await client.ask("once", "job", **request("job", at_least_ms=2000))
     await client.ask("acquire", "hung", **request("hung", max_hold_ms=1000, hangs=True))
     proxy.next("acquire", begin_outage)
     client.tell("acquire", "unanswered", **request("unanswered"))

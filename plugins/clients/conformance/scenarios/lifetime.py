@@ -1,10 +1,8 @@
-"""How long a lock stays: the longest hold, at-least, forks and shutdown."""
+"""How long a lock stays: the longest hold, forks and shutdown."""
 
-import asyncio
 import time
-from collections.abc import Awaitable
 
-from proxy import BAD_GATEWAY, pass_on, withhold_answer
+from proxy import withhold_answer
 from scene import (
     HOUR_MS,
     ROOMY_TTL_MS,
@@ -24,49 +22,6 @@ async def the_longest_hold_ends_it(s: Scene) -> None:
     assert await client.state() == "lost"
     # A driver may release the lock before it writes the event.
     await until("it reports the loss", lambda: client.losses)
-
-
-@scenario
-async def a_run_keeps_the_lock_at_least_so_long_even_if_its_process_ends(s: Scene) -> None:
-    _, client = await s.begin()
-    for dies in (False, True):
-        began = time.monotonic()
-        for ran in (True, False):
-            assert (
-                await client.ask(
-                    "once", **s.ask(ttl_ms=1000 if dies else HOUR_MS, at_least_ms=4000)
-                )
-            )["ran"] == ran
-        if dies:
-            await client.stop()
-        await s.free(await s.rival(wait_ms=60_000))
-        assert time.monotonic() - began >= 4
-
-
-@scenario
-async def a_delayed_try_runs_its_job_only_if_nobody_has_run_it_meanwhile(s: Scene) -> None:
-    async def try_after_outage(outage: Awaitable[object]) -> bool:
-        earlier = len(proxy.seen("acquire"))
-        proxy.otherwise = BAD_GATEWAY
-        client.tell("once", **s.ask(ttl_ms=HOUR_MS, at_least_ms=100))
-        await until("it has begun to ask", lambda: len(proxy.seen("acquire")) > earlier)
-        await outage
-        await asyncio.sleep(1.5)
-        proxy.otherwise = pass_on
-        return bool((await client.hear(event="ran"))["ran"])
-
-    async def run_elsewhere() -> None:
-        await s.free(await s.rival(wait_ms=60_000))
-
-    proxy = await s.proxy()
-    client = await s.driver(proxy, TIMEOUT_MS=HOUR_MS)
-    await run_elsewhere()
-    # That run is long over when the first try begins.
-    await asyncio.sleep(3)
-    assert await try_after_outage(asyncio.sleep(0))
-    await s.until_released(s.resource, times=2)
-    assert not await try_after_outage(run_elsewhere())
-    await s.until_released(s.resource, times=4)
 
 
 @scenario
@@ -115,15 +70,12 @@ async def a_shutdown_ends_waits_and_frees_a_lock_when_its_work_ends(s: Scene) ->
 
 
 @scenario
-async def a_shutdown_leaves_hanging_work_and_at_least_to_the_ttl(s: Scene) -> None:
+async def a_shutdown_leaves_hanging_work_to_the_ttl(s: Scene) -> None:
     proxy, client = await s.begin()
-    job = f"{s.resource}/job"
-    await client.ask("once", "job", **s.ask(resource=job, at_least_ms=600_000))
     await client.ask("acquire", **s.ask(hangs=True))
     assert not (await client.ask("close", "close", timeout_ms=200))["freed"]
     assert "token" in await s.rival(wait_ms=30_000), "it renews after the shutdown"
     assert not proxy.seen("release")
-    assert await s.ends(job) == ["held"]
 
 
 @scenario
