@@ -41,6 +41,10 @@ KINDS: dict[type[BaseException], str] = {
 trace: ContextVar[str | None] = ContextVar("trace", default=None)
 
 
+class TaskFailed(Exception):
+    """The failure that the field `fails` asks for."""
+
+
 def add_trace(headers: dict[str, str]) -> None:
     if traceparent := trace.get():
         headers["traceparent"] = traceparent
@@ -118,9 +122,9 @@ class Driver:
         return self._client.lock(order["resource"], **self._options(order))
 
     def _options(self, order: Order) -> dict[str, Any]:
-        as_given = ("shared", "shed_early", "permits", "metadata")
+        as_given = ("shared", "shed_early", "permits", "metadata", "period", "until_success")
         options = {name: order[name] for name in as_given if name in order}
-        for name in ("ttl", "wait", "max_hold", "hold_target", "at_least"):
+        for name in ("ttl", "wait", "max_hold", "hold_target", "at_least", "alert_after"):
             if f"{name}_ms" in order:
                 options[name] = order[f"{name}_ms"] / 1000
         for earlier in order.get("holding", []):
@@ -130,6 +134,8 @@ class Driver:
         return options
 
     async def release(self, order: Order) -> None:
+        if order.get("fails"):
+            self._guards[order["id"]].fail()
         self._release_orders[order["id"]].set()
         block = self._blocks.pop(order["id"], None)
         if block is None:
@@ -149,9 +155,17 @@ class Driver:
         say(order, "state", state=guard.state, remaining_ms=guard.remaining * 1000)
 
     async def once(self, order: Order) -> None:
-        ran = await self._client.run_if_free_async(
-            order["resource"], lambda _: asyncio.sleep(0), **self._options(order)
-        )
+        async def task(_: Guard) -> None:
+            await asyncio.sleep(order.get("work_ms", 0) / 1000)
+            if order.get("fails"):
+                raise TaskFailed
+
+        try:
+            ran = await self._client.run_if_free_async(
+                order["resource"], task, **self._options(order)
+            )
+        except TaskFailed:
+            ran = True
         say(order, "ran", ran=ran)
 
     async def lead(self, order: Order) -> None:

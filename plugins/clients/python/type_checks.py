@@ -5,7 +5,7 @@ each such comment that hides no error.
 """
 
 from collections.abc import Callable
-from datetime import timedelta
+from datetime import date, timedelta
 
 from leasehold_client import Client, Guard
 
@@ -24,6 +24,8 @@ def options_are_checked(locks: Client) -> None:
     locks.run_if_free("a", Guard.check, at_least=1, permits=2, metadata={"job": "a"})
     locks.run_if_free("a", Guard.check, at_least=1, tll=3)  # type: ignore[call-arg]
     locks.run_if_free("a", Guard.check, at_least=1, wait="x")  # type: ignore[arg-type]
+    locks.run_if_free("a", Guard.fail, period="2027-01", until_success=True, alert_after=3600)
+    locks.run_if_free("a", Guard.check, period=date.today())  # type: ignore[arg-type]
 
 
 async def options_are_checked_with_asyncio(locks: Client) -> None:

@@ -7,8 +7,9 @@ renews the client's locks.
 
 An acquire is *in doubt* if the service may have queued or granted it without our knowledge, as
 after a timeout or a cancellation. The lock could then be held for nobody until its TTL ends. So a
-*clean-up* runs in the background: it withdraws the request id, or releases the grant if we have
-one. A clean-up that fails joins the *leftovers*, which are retried until the service answers.
+*clean-up* runs in the background: it withdraws the request id, or has the keeper free the grant if
+we have one. A clean-up that fails joins the *leftovers*, which are retried until the service
+answers.
 
 Functions that return `Steps` are generators that yield where they would block (see `_steps.py`).
 """
@@ -71,8 +72,8 @@ class Acquisition:
         try:
             grant = yield from self._get_grant()
             options = self._request.options
-            renewal = Renewal(grant, self._service.now(), options.max_hold, options.at_least)
-            self._hold = Hold(grant, renewal)
+            renewal = Renewal(grant, self._service.now(), options.max_hold)
+            self._hold = Hold(grant, renewal, self._withdrawal() if options.job else None)
             self._keeper.keep(self._hold)
             return self._hold
         except BaseException as error:
@@ -170,7 +171,7 @@ class Acquisition:
         yield Wait(boot() + CLEAN_UP, (self.ended,))
         yield from self._outlast_batch()
         if self._hold:
-            self._keeper.end_work(self._hold, keeps_at_least=False)
+            self._keeper.end_work(self._hold, "unused")
             yield from self._keeper.release(self._hold, self._call.headers)
         elif self._call.is_in_doubt and self._keeper.clean_ups.count > CLEAN_UPS_MAX:
             self._note_failed_withdrawal(Unavailable("too many clean-ups are under way"))
@@ -218,16 +219,21 @@ class Acquisition:
         if self._unwanted_grant:
             yield from self._service.call(Release(self._unwanted_grant), call)
             return
-        request = self._request
-        withdraw = Withdraw(request.client_id, request.request_id, request.options.resource)
         began = boot()
         try:
-            yield from self._service.call(withdraw, call)
-        except NoSuchRoute:
+            yield from self._service.call(self._withdrawal(), call)
+        except NoSuchRoute as refusal:
+            if self._request.options.job:
+                # If the acquire has never arrived, the fallback's repeat would use up the run.
+                raise LeaseholdError(f"a job needs the route /v1/withdraw: {refusal}") from None
             # The fallback needs up to three requests. On a slow network it could not spare the time
             # that the refused request has taken.
             call.deadline += boot() - began
             yield from self._cancel_or_release(call)
+
+    def _withdrawal(self) -> Withdraw:
+        request = self._request
+        return Withdraw(request.client_id, request.request_id, request.options.resource)
 
     def _cancel_or_release(self, call: Call) -> Steps[None]:
         """Undoes the acquire where a gateway does not pass `/v1/withdraw`.

@@ -20,12 +20,11 @@ from ._election import Candidate, election_metadata
 from ._errors import NOT_FREE, NotAcquired
 from ._guard import Guard
 from ._headers import AddHeaders, ExtraHeaders, Headers
-from ._late_try import JobTry
 from ._lock import Lock
 from ._multi_lock import MultiLock, lock_order
 from ._options import JobOptions, LockAllOptions
 from ._process import Process, current_process
-from ._requests import AT_LEAST_MARGIN, GrantId, Leader, LockOptions, ReadLeader
+from ._requests import GrantId, Job, Leader, LockOptions, ReadLeader
 from ._runtime import HOLDING_MAX, Runtime
 from ._settings import (
     FOREVER,
@@ -46,6 +45,7 @@ DEFAULT_TTL = 10
 # The error codes for which `run_if_free` returns False. `would_deadlock` means that the job would
 # wait for a lock that its own caller holds or blocks, so that lock is not free either.
 JOB_NOT_FREE = (*NOT_FREE, "would_deadlock")
+NO_JOB = Job()
 # The service's limit on the permits of a semaphore.
 PERMITS_MAX = 1024
 # The service's limits on a hold target, in seconds.
@@ -121,6 +121,9 @@ class Client:
         metadata: Mapping[str, str] | None = None,
         holding: Iterable[Guard] = (),
         at_least: Duration = 0,
+        period: str | None = None,
+        until_success: bool = False,
+        alert_after: Duration | None = None,
     ) -> Lock:
         """Describes a lock to take with `with`, `async with` or `acquire()`. It sends nothing yet.
 
@@ -138,16 +141,23 @@ class Client:
         - `metadata`: key-value pairs that others see when they inspect the lock.
         - `holding`: guards that the caller holds besides those of the enclosing `with` blocks. A
           wait that would deadlock with either kind is refused at once.
-        - `at_least`: keeps the lock for this long from its start, even if the block ends sooner.
+
+        Each of the following makes the lock a *job*, whose runs the service remembers. A run that
+        would repeat another raises NotAcquired. A job cannot wait or share its lock, and it ignores
+        `hold_target`.
+
+        - `at_least`: the least time from the start of this run to the start of another.
+        - `period`: the name of the period that this run is for, such as a date. Each runs once.
+        - `until_success`: lets this run repeat one that has failed or was lost.
+        - `alert_after`: the job is overdue if no run that began within this time has succeeded.
         """
         _check_resource(resource)
         if permits is not None:
             _check_permits(permits, shared)
-        at_least = seconds("at_least", at_least, least=0)
         options = LockOptions(
             resource=resource,
-            ttl=max(seconds("ttl", ttl), at_least * AT_LEAST_MARGIN),
-            at_least=at_least,
+            ttl=seconds("ttl", ttl),
+            job=_job(at_least, period, until_success, alert_after),
             wait=seconds("wait", wait, least=0),
             shared=bool(shared or permits),
             permits=permits,
@@ -156,6 +166,11 @@ class Client:
             shed_early=shed_early,
             metadata=dict(metadata or {}),
         )
+        if options.job and (options.wait or options.shared):
+            raise ValueError(
+                "at_least, period, until_success and alert_after make the lock a job, which takes "
+                "no wait, shared or permits: to keep such a lock for longer, sleep inside the lock"
+            )
         return Lock(self._runtime, options, _guards(holding))
 
     def lock_all(self, resources: Iterable[str], **options: Unpack[LockAllOptions]) -> MultiLock:
@@ -218,34 +233,27 @@ class Client:
         resource: str,
         task: Callable[[Guard], object],
         *,
-        at_least: Duration,
+        at_least: Duration = 0,
         **options: Unpack[JobOptions],
     ) -> bool:
-        """Runs the task unless the lock is held, and returns whether it did.
+        """Runs the task unless the lock is held or the job has run, and returns whether it did.
 
-        Nobody else gets the lock until `at_least` after the task's start, so another machine does
-        not repeat a short job. The TTL is raised to cover that time, in case this process dies.
-        Takes the options of `lock`.
-
-        An outage can delay the acquire until another machine has run the job and released the lock.
-        So if an exclusive acquire without a wait took a second or more, this reads the lock's
-        history, and returns False if another run's `at_least` overlapped the delay. If that read
-        fails, it raises the error.
+        Takes the options of `lock`. With none of those for a job, it only tries the lock. An
+        exception from the task is raised again, and the service records the run as failed.
         """
-        job_try = self._job_try(resource, at_least, options)
+        lock = self._job_lock(resource, at_least, options)
         try:
-            guard = job_try.lock.acquire()
+            guard = lock.acquire()
         except NotAcquired as error:
             if error.code in JOB_NOT_FREE:
                 return False
             raise
-        if not job_try.confirm(guard):
-            return False
         with guard:
             result = task(guard)
             if inspect.isawaitable(result):
                 if inspect.iscoroutine(result):
                     result.close()
+                guard.fail()
                 guard.release()
                 raise TypeError(
                     "the task returned a coroutine, which was not run: use run_if_free_async"
@@ -257,19 +265,17 @@ class Client:
         resource: str,
         task: Callable[[Guard], Awaitable[object]],
         *,
-        at_least: Duration,
+        at_least: Duration = 0,
         **options: Unpack[JobOptions],
     ) -> bool:
         """Like `run_if_free`. A loss cancels the task."""
-        job_try = self._job_try(resource, at_least, options)
+        lock = self._job_lock(resource, at_least, options)
         try:
-            guard = await job_try.lock.acquire_async()
+            guard = await lock.acquire_async()
         except NotAcquired as error:
             if error.code in JOB_NOT_FREE:
                 return False
             raise
-        if not await job_try.confirm_async(guard):
-            return False
         async with guard:
             await task(guard)
         return True
@@ -337,20 +343,22 @@ class Client:
     async def __aexit__(self, kind: object, error: object, trace: object) -> None:
         await self.shutdown_async()
 
-    def _job_try(self, resource: str, at_least: Duration, options: JobOptions) -> JobTry:
-        """Prepares the acquire of `run_if_free`.
+    def _job_lock(self, resource: str, at_least: Duration, options: JobOptions) -> Lock:
+        """The lock of `run_if_free`.
 
-        A subclass may override `lock`. If the override dropped `at_least`, the lock would be
-        released early and another machine could repeat the job, so that raises TypeError.
+        A subclass may override `lock`. If the override dropped `at_least` or `period`, another
+        machine could repeat the job, so that raises TypeError.
         """
         at_least = seconds("at_least", at_least, least=0)
         lock = self.lock(resource, at_least=at_least, **options)
-        if not isinstance(lock, Lock) or lock._options.at_least < at_least:
-            raise TypeError(
-                f"{type(self).__name__}.lock() must pass at_least on to Client.lock() and return "
-                "its result, or the job could run twice"
-            )
-        return JobTry(lock, at_least)
+        if isinstance(lock, Lock):
+            job = lock._options.job or NO_JOB
+            if job.at_least >= at_least and options.get("period") in (None, job.period):
+                return lock
+        raise TypeError(
+            f"{type(self).__name__}.lock() must pass at_least and period on to Client.lock() and "
+            "return its result, or the job could run twice"
+        )
 
     def _candidate(
         self, resource: str, ttl: Duration, metadata: Mapping[str, str] | None
@@ -394,6 +402,16 @@ def _check_permits(permits: object, shared: bool | None) -> None:
             f"permits={permits!r} makes the lock a semaphore, which needs the shared mode: "
             f"leave out shared={shared!r}"
         )
+
+
+def _job(
+    at_least: Duration, period: str | None, until_success: bool, alert_after: Duration | None
+) -> Job | None:
+    if not isinstance(period, str | None):
+        raise ValueError(f"period={period!r} is not a string")
+    alert_after = None if alert_after is None else seconds("alert_after", alert_after)
+    job = Job(seconds("at_least", at_least, least=0), period, until_success, alert_after)
+    return None if job == NO_JOB else job
 
 
 def _hold_target(value: Duration) -> float:

@@ -151,6 +151,7 @@ class Term[T]:
             yield
         except Exception as error:
             self._error = error
+            self._guard.fail()
         self.is_last = not self._guard._was_lost
         if not self.is_last and not isinstance(self._error, LockLost | None):
             log.warning(

@@ -80,8 +80,10 @@ def refusal(problem: Json) -> Exception:
     detail = problem["detail"]
     if status in (401, 403):
         return Denied(detail, problem)
+    # A cluster that has no jobs yet answers 409. A caller would take NotAcquired for a held lock,
+    # and skip its job without a word.
+    if status in (400, 413, 422) or problem.get("field") == "job":
+        return ValueError(detail)
     if status in (409, 410, 429):
         return NotAcquired(detail, problem)
-    if status in (400, 413, 422):
-        return ValueError(detail)
     return Unavailable(detail, problem)

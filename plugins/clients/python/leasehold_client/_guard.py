@@ -6,8 +6,7 @@ pause of the process, the first check already finds that the lock is lost, witho
 timer to fire.
 
 A lock's *work* is the application's code under it, which ends with the block or the release. The
-argument `keeps_at_least` says whether the lock then stays held for the rest of its minimum hold
-time, the option `at_least`. It does at the end of a `with` block, but not at an explicit release.
+release tells the service if the work has failed, which includes work whose lock was lost.
 
 A guard is *inherited* in a forked child. It counts as lost there and releases nothing, because the
 lock belongs to the parent. See also "The guard" in docs/client-design.md.
@@ -26,7 +25,7 @@ from ._blocks import Block, current_task
 from ._cancel import CancelOnLoss
 from ._clock import boot
 from ._errors import LockLost
-from ._keeper import Hold, Keeper
+from ._keeper import Ending, Hold, Keeper
 from ._process import current_process
 from ._settings import Duration
 from ._steps import Steps, Wait, block, run_blocking
@@ -113,17 +112,26 @@ class BaseGuard(ABC):
         for hold in self._holds:
             self._keeper.on_lost(hold, call_once)
 
+    def fail(self) -> None:
+        """Marks the work as failed, which the release then tells the service. The lock stays held.
+
+        A block that raises an exception need not call this. After the release it has no effect.
+        """
+        for hold in self._holds:
+            self._keeper.fail(hold)
+
     def release(self) -> None:
         """Frees the lock, and raises LockLost if it was lost first. A second call does nothing.
 
-        If the service cannot be reached, the release is repeated in the background.
+        Unlike the end of a block, it gives up the rest of `at_least`. If the service cannot be
+        reached, the release is repeated in the background.
         """
-        if self._release(keeps_at_least=False):
+        if self._release("released"):
             self._raise_loss()
 
     async def release_async(self) -> None:
         """Like `release`. If it is cancelled, the release goes on in the background."""
-        if await self._release_async(keeps_at_least=False):
+        if await self._release_async("released"):
             self._raise_loss()
 
     def __enter__(self) -> Self:
@@ -131,7 +139,7 @@ class BaseGuard(ABC):
             raise RuntimeError(f"the guard of {self._name!r} is already used by a `with` block")
         if not self.remaining:
             # The block will not run, so no `__exit__` would release the lock. `check` raises.
-            self._release_in_background(keeps_at_least=False)
+            self._release_in_background("left")
             self.check()
         for guard in self._members():
             self._blocks.append(Block(guard, self._keeper))
@@ -141,7 +149,9 @@ class BaseGuard(ABC):
         """Releases the lock, and raises LockLost for a loss unless the block has raised."""
         # The release comes first, so that an exception from a signal handler does not skip it.
         try:
-            if self._release(keeps_at_least=True) and error is None:
+            if error is not None:
+                self.fail()
+            if self._release("left") and error is None:
                 self._raise_loss()
         finally:
             self._leave_block()
@@ -154,14 +164,16 @@ class BaseGuard(ABC):
 
     async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
         self._leave_block()
+        if error is not None:
+            self.fail()
         was_cancelled = isinstance(error, asyncio.CancelledError)
         was_for_loss = self._cancel_on_loss is not None and self._cancel_on_loss.disarm()
         if isinstance(error, GeneratorExit) and current_task() is None:
             # The coroutine has outlived its loop and is being collected, so it cannot await.
-            self._release_in_background(keeps_at_least=True)
+            self._release_in_background("left")
             return
         timeout = RELEASE_WAIT_IF_CANCELLED if was_cancelled and not was_for_loss else None
-        has_released = await self._release_async(keeps_at_least=True, timeout=timeout)
+        has_released = await self._release_async("left", timeout=timeout)
         if (has_released and error is None) or (was_cancelled and was_for_loss):
             self._raise_loss()
 
@@ -194,26 +206,29 @@ class BaseGuard(ABC):
         while self._blocks:
             self._blocks.pop().leave()
 
-    def _end_work(self, keeps_at_least: bool) -> list[Hold]:
+    def _end_work(self, ending: Ending) -> list[Hold]:
         """Tells the keeper that the work is over. Returns the locks for which that is news."""
         if self._is_inherited:
             return []
-        return [hold for hold in self._holds if self._keeper.end_work(hold, keeps_at_least)]
+        if len(self._holds) > 1 and self._was_lost:
+            # The work has failed under all its locks, and not only under the one that is lost.
+            self.fail()
+        return [hold for hold in self._holds if self._keeper.end_work(hold, ending)]
 
-    def _release(self, keeps_at_least: bool) -> bool:
+    def _release(self, ending: Ending) -> bool:
         """Releases the locks. Returns False if they had all been released before."""
         try:
-            if ended := self._end_work(keeps_at_least):
+            if ended := self._end_work(ending):
                 run_blocking(self._release_steps(ended))
         except BaseException:
             # An interruption, such as KeyboardInterrupt, must not leave the lock held.
-            self._release_in_background(keeps_at_least)
+            self._release_in_background(ending)
             raise
         return bool(ended)
 
-    async def _release_async(self, keeps_at_least: bool, timeout: float | None = None) -> bool:
+    async def _release_async(self, ending: Ending, timeout: float | None = None) -> bool:
         """Like `_release`, but after `timeout` it leaves the release to the background."""
-        ended = self._end_work(keeps_at_least)
+        ended = self._end_work(ending)
         if not ended:
             return False
         release = run_async(self._release_steps(ended), self._keeper.clean_ups.spawn)
@@ -224,9 +239,9 @@ class BaseGuard(ABC):
             release.cancel()
         return True
 
-    def _release_in_background(self, keeps_at_least: bool) -> None:
+    def _release_in_background(self, ending: Ending) -> None:
         if not self._is_inherited:
-            self._end_work(keeps_at_least)
+            self._end_work(ending)
             self._keeper.clean_ups.spawn(self._release_steps(self._holds))
 
     def _release_steps(self, holds: Sequence[Hold]) -> Steps[None]:

@@ -24,7 +24,7 @@ BYTES_MAX = 16 * 1024
 # The client sets these, or they would change how a request is framed or what it means.
 RESERVED = re.compile(
     "accept-encoding|connection|content-(encoding|length|type)|expect|host|if-(none-)?match"
-    "|keep-alive|leasehold-.*|te|trailer|transfer-encoding|upgrade|user-agent"
+    "|keep-alive|leasehold-.*|te|trailer|transfer-encoding|upgrade|user-agent|work-(outcome|exit-code)"
 )
 
 

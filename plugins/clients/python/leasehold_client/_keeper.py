@@ -2,9 +2,7 @@
 
 Each lock has a `Hold`, whose `Renewal` is the state machine that decides what is due and when (see
 `_renewal.py`). A lock's *validity* is the time for which the service has confirmed it. Its *work*
-is the application's code under the lock, which ends with the block or the release. A lock *lingers*
-if it is kept after its work has ended or was told to stop, as for `at_least`, the minimum hold
-time.
+is the application's code under the lock, which ends with the block or the release.
 
 The keeper's loop runs on the process's *renewals thread*. `_plan` puts a lock into the heap
 `_timers`, at the next moment at which it needs attention. `_wake` takes out the locks whose moment
@@ -15,7 +13,7 @@ their number.
 
 A request that times out counts as failed, and its locks are tried again. But it stays open as
 *overdue*, because on a slow network its late response still renews them. A release that fails goes
-to the *leftovers*, which retry it in the background.
+to the *leftovers*, which retry it in the background. They also release the lock of work that hangs.
 
 Only the renewals thread touches the heaps, so a signal handler that releases a lock never finds one
 half changed. Other code puts a lock into `_unplanned`. Most locks are released before the keeper
@@ -26,6 +24,7 @@ Times are seconds. Functions that return `Steps` are generators that yield where
 (see `_steps.py`). "The keeper" in docs/client-design.md has the rules for all languages.
 """
 
+import contextlib
 import heapq
 import itertools
 import math
@@ -34,17 +33,17 @@ import time
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any, NamedTuple
+from typing import Any, Literal, NamedTuple
 
 from ._call import Call
 from ._clock import Instant, boot
-from ._errors import ENDED, LeaseholdError, LockLost, Unavailable, is_definite
+from ._errors import LeaseholdError, LockLost, Unavailable, is_definite
 from ._headers import ExtraHeaders, Headers
 from ._leftovers import Leftover, Leftovers
 from ._log import log
 from ._process import CleanUps, Process
 from ._renewal import Phase, Renewal, State
-from ._requests import Batch, Grant, GrantId, Operation, Outcome, Release, Renew, Request, Validity
+from ._requests import Batch, Grant, GrantId, Outcome, Release, Renew, Request, Validity, Withdraw
 from ._server import ATTEMPT_MAX
 from ._steps import Flag, Steps, Wait
 from ._transport import CONNECTIONS_MAX, PAUSE_MAX, NoSuchRoute, Service
@@ -72,6 +71,10 @@ YIELD_INTERVAL = 0.02
 REPEATED = "releasing %s failed, and is repeated in the background: %r"
 LEFT_TO_TTL = "releasing %s failed, so the lock may stay held until its TTL expires: %r"
 
+#: How the application has let go of a lock: it has left the block ("left"), it has called `release`
+#: ("released"), or the work has never begun ("unused").
+Ending = Literal["left", "released", "unused"]
+
 
 @dataclass(eq=False)
 class Hold:
@@ -79,6 +82,11 @@ class Hold:
 
     grant: Grant
     renewal: Renewal
+    #: For the run of a job, the request that undoes its acquire. None for other locks.
+    withdrawal: Withdraw | None = None
+    ending: Ending | None = None
+    #: Whether the work has raised an exception, or has called `Guard.fail`.
+    has_failed: bool = False
     #: Set when the lock is lost or its work has ended.
     over: Flag = field(default_factory=Flag)
     #: Set when no release can follow: the grant has ended, or is left to expire after its work.
@@ -88,9 +96,6 @@ class Hold:
     callbacks: list[Callable[[LockLost], object]] = field(default_factory=list)
     #: The number of the lock's current `Timer`. Heap entries with another number are stale.
     timer: int | None = None
-
-
-Operations = dict[Hold, Operation]
 
 
 class Timer(NamedTuple):
@@ -199,21 +204,22 @@ class Keeper:
         self._report(holds)
         return [hold.grant.id for hold in holds]
 
-    def end_work(self, hold: Hold, keeps_at_least: bool) -> bool:
+    def fail(self, hold: Hold) -> None:
+        """Records that the work has failed, unless it has ended already."""
+        if not hold.renewal.has_work_ended:
+            hold.has_failed = True
+
+    def end_work(self, hold: Hold, ending: Ending) -> bool:
         """Records that the application is done with the lock.
 
-        Returns False if that was recorded before. After True, the caller must run `release`. With
-        `keeps_at_least`, the lock lingers until its `at_least` is over.
+        Returns False if that was recorded before. After True, the caller must run `release`.
         """
         with self._mutex:
             at = self._service.now()
             if hold.renewal.has_work_ended:
                 return False
-            hold.renewal.end_work(at, keeps_at_least)
-            if self._held_at_shutdown is not None:
-                # After the shutdown has begun, no lock may start to linger, not even one that was
-                # lost earlier. The shutdown would have to wait for its `at_least`.
-                hold.renewal.shut_down(at)
+            hold.ending = ending
+            hold.renewal.end_work(at)
             if not hold.renewal.loss:
                 hold.callbacks.clear()
             if hold.renewal.phase is not Phase.IDLE:
@@ -224,14 +230,14 @@ class Keeper:
         return True
 
     def release(self, hold: Hold, headers: Headers) -> Steps[None]:
-        """Sends the release after `end_work`, unless the lock lingers or its grant has ended.
+        """Sends the release after `end_work`, unless the grant has ended.
 
         It is safe to run this again after an interruption.
         """
         if hold.renewal.phase is Phase.RELEASING:
             call = Call(boot() + min(hold.grant.ttl, ATTEMPT_MAX), headers, may_combine=True)
             try:
-                yield from self._service.call(Release(hold.grant.id), call)
+                yield from self._free(hold, call)
             except LeaseholdError as error:
                 self._release_failed(hold, error)
             except ValueError as error:
@@ -243,6 +249,23 @@ class Keeper:
                 self._report([hold])
         if not self._holds and self.process.is_uwsgi_master:
             yield from self._wait_for_idle_thread()
+
+    def _free(self, hold: Hold, call: Call) -> Steps[None]:
+        """Makes the call that ends the grant, and tells the service how the work has ended."""
+        release = Release(hold.grant.id)
+        has_failed = hold.has_failed or hold.renewal.loss is not None
+        if hold.withdrawal and hold.ending == "unused":
+            # A release would count as a run, so it is only for a gateway that lacks the route.
+            with contextlib.suppress(NoSuchRoute):
+                return (yield from self._service.call(hold.withdrawal, call))
+            release = Release(hold.grant.id, "failed", keeps_at_least=False)
+        elif hold.withdrawal:
+            outcome: Literal["succeeded", "failed"] = "failed" if has_failed else "succeeded"
+            release = Release(hold.grant.id, outcome, keeps_at_least=hold.ending != "released")
+        elif has_failed and hold.ending != "unused":
+            # A node of 0.8.0 ignores the header. A call with a header of its own is not combined.
+            call.headers = {**call.headers, "Work-Outcome": "failed"}
+        yield from self._service.call(release, call)
 
     def release_all(self, holds: Sequence[Hold], headers: Headers) -> Steps[None]:
         """Releases several locks that were acquired in the given order.
@@ -275,7 +298,10 @@ class Keeper:
     def _release_failed(self, hold: Hold, error: LeaseholdError | ValueError) -> None:
         """Has the release retried in the background, unless the service's refusal is final."""
         if not is_definite(error):
-            self._repeat_releases([hold], error)
+            with self._mutex:
+                left = self._hand_to_leftovers([hold])
+            self._report([hold])
+            _warn(LEFT_TO_TTL if left else REPEATED, [hold], error)
             return
         refusal = error if isinstance(error, LeaseholdError) else _as_failure(error)
         with self._mutex:
@@ -284,32 +310,28 @@ class Keeper:
         if hold.renewal.state is not State.ENDED:
             _warn(LEFT_TO_TTL, [hold], error)
 
-    def _repeat_releases(self, holds: Sequence[Hold], why: Exception | None) -> None:
-        """Hands failed releases to the leftovers. A lock that they refuse is left to expire."""
-        taken = []
+    def _hand_to_leftovers(self, holds: Iterable[Hold]) -> list[Hold]:
+        """Has the locks released in the background. The caller holds the mutex.
+
+        Returns those for which the leftovers have no room, and which are left to expire.
+        """
         left = []
-        with self._mutex:
-            for hold in holds:
-                # The grant may have ended meanwhile, for example through a concurrent release.
-                if hold.renewal.state is State.ENDED:
-                    continue
-                grant = hold.grant.id
-                free = partial(self._service.call, Release(grant))
-                if self.leftovers.add(Leftover(grant.resource, free)):
-                    hold.renewal.end()
-                    taken.append(hold)
-                else:
-                    hold.renewal.give_up()
-                    left.append(hold)
-        self._report(holds)
-        _warn(REPEATED, taken, why)
-        _warn(LEFT_TO_TTL, left, why)
+        for hold in holds:
+            # The grant may have ended meanwhile, for example through a concurrent release.
+            if hold.renewal.state is State.ENDED:
+                continue
+            if self.leftovers.add(Leftover(hold.grant.id.resource, partial(self._free, hold))):
+                hold.renewal.end()
+            else:
+                hold.renewal.give_up()
+                left.append(hold)
+        return left
 
     def shut_down(self, deadline: float) -> Steps[bool]:
         """Reports every lock as lost, and waits until the deadline for their releases.
 
         The locks are renewed meanwhile, because their work may still be running. Returns whether
-        each lock was released, or left to expire on purpose to honour its `at_least`.
+        each lock was released.
         """
         with self._mutex:
             if self._held_at_shutdown is None:
@@ -327,7 +349,7 @@ class Keeper:
                 for hold in holds:
                     hold.renewal.stop_renewing()
             self._report(holds)
-        return all(hold.renewal.state is State.ENDED or hold.renewal.is_left for hold in holds)
+        return all(hold.renewal.state is State.ENDED for hold in holds)
 
     def _report(self, holds: Iterable[Hold]) -> None:
         """Acts on the state of these locks, and must follow every change of that state.
@@ -402,11 +424,14 @@ class Keeper:
             with self._mutex:
                 at = self._service.now()
                 touched = self._wake(at)
+                hung = [hold for hold in touched if hold.renewal.is_release_due(at)]
+                left = self._hand_to_leftovers(hung)
                 moment = self._timers[0].moment if _first(self._timers) else math.inf
                 delay = min(moment - self._heap_time, SLEEP_MAX)
                 sleep = Wait(at.boot + delay, (Flag(),)) if self._holds else None
                 self._sleep = sleep
             self._report(touched)
+            _warn(LEFT_TO_TTL, left, Unavailable("too many releases are pending"))
 
     def _wake(self, at: Instant) -> set[Hold]:
         """Starts the requests that are due, and returns the locks whose state may have changed."""
@@ -471,24 +496,23 @@ class Keeper:
 
     def _start(self, holds: Sequence[Hold], among: set[Call], at: Instant) -> None:
         """Starts one request for these locks, and adds it to `among`, a set of open requests."""
-        operations = {hold: hold.renewal.begin_operation(at) for hold in holds}
-        # A lock that has joined early has lost its timer. It needs a new one, because its validity
-        # can end while the request is open.
         for hold in holds:
+            hold.renewal.begin_attempt()
+            # A lock that has joined early has lost its timer. It needs a new one, because its
+            # validity can end while the request is open.
             if hold.timer is None:
                 self._plan(hold, at)
         call = Call(is_renewal=True)
         among.add(call)
-        self.process.renewals.spawn(self._send(operations, call, among))
+        self.process.renewals.spawn(self._send(holds, call, among))
 
-    def _send(self, operations: Operations, call: Call, among: set[Call]) -> Steps[None]:
+    def _send(self, holds: Sequence[Hold], call: Call, among: set[Call]) -> Steps[None]:
         """Makes one attempt of a request, and applies its outcome to the locks."""
-        holds = list(operations)
         timeout = min(ATTEMPT_MAX, *(TIMEOUT_SHARE * hold.grant.ttl for hold in holds))
         call.headers = yield from self.headers.for_background(self.process, boot() + timeout)
         began = self._service.now()
         call.deadline = began.boot + max(timeout, self._helpful_for(holds, began))
-        request = _request(operations)
+        request = _request(holds)
 
         def on_silence(failure: Unavailable) -> bool:
             """Makes the request overdue at its timeout. Returns whether to keep waiting for it."""
@@ -497,7 +521,7 @@ class Keeper:
                 self._overdue.append(call)
                 for oldest in self._overdue[:-OVERDUE_MAX]:
                     oldest.abort()
-                self._settle(operations, [_as_failure(failure)] * len(holds))
+                self._settle(holds, [_as_failure(failure)] * len(holds))
             return self._helpful_for(holds, began) > 0
 
         try:
@@ -515,7 +539,7 @@ class Keeper:
             outcomes = [_as_failure(error)] * len(holds)
         is_late = call in self._overdue
         (self._overdue if is_late else among).remove(call)
-        self._settle(operations, outcomes, is_late)
+        self._settle(holds, outcomes, is_late)
 
     def _helpful_for(self, holds: Sequence[Hold], began: Instant) -> float:
         """How much longer the answer to a request is worth waiting for."""
@@ -525,7 +549,7 @@ class Keeper:
         return min(longest, began.boot + SILENCE_MAX - at.boot)
 
     def _settle(
-        self, operations: Operations, outcomes: Sequence[Outcome | None], is_late: bool = False
+        self, holds: Sequence[Hold], outcomes: Sequence[Outcome | None], is_late: bool = False
     ) -> None:
         """Applies the outcomes of a request to its locks.
 
@@ -535,28 +559,22 @@ class Keeper:
         # All locks get the same random backoff, so that their retries share a batch again.
         jitter = self.process.random.uniform(0.5, 1)
         # We warn only of a lock's first failure in a row.
-        were_well = [hold for hold in operations if not hold.renewal.failure]
-        unreleased: dict[Hold, LeaseholdError] = {}
+        were_well = [hold for hold in holds if not hold.renewal.failure]
         with self._mutex:
             at = self._service.now()
-            for (hold, operation), outcome in zip(operations.items(), outcomes, strict=True):
+            for hold, outcome in zip(holds, outcomes, strict=True):
                 if is_late:
                     hold.renewal.answered_late(outcome, at)
                 elif outcome is None:
-                    hold.renewal.refused(operation)
+                    # That says nothing about the grant, so the renewal is due without a backoff.
+                    hold.renewal.end_attempt()
                 elif isinstance(outcome, Validity):
                     hold.renewal.renewed(outcome, at)
-                elif operation == "renew" and isinstance(outcome, LeaseholdError):
-                    hold.renewal.failed(outcome, at, jitter)
-                elif isinstance(outcome, LeaseholdError) and outcome.code not in ENDED:
-                    unreleased[hold] = outcome
                 else:
-                    hold.renewal.end()
-            self._unplanned.update(operations)
+                    hold.renewal.failed(outcome, at, jitter)
+            self._unplanned.update(holds)
             self._end_sleep()
-        self._report(operations)
-        if unreleased:
-            self._repeat_releases(list(unreleased), unreleased.popitem()[1])
+        self._report(holds)
         failing = [hold for hold in were_well if hold.renewal.failure and hold.renewal.is_kept]
         if failing:
             message = "a renewal failed, so the state of %s is uncertain: %r"
@@ -570,12 +588,10 @@ def _first(heap: list[Timer]) -> Hold | None:
     return heap[0].hold if heap else None
 
 
-def _request(operations: Operations) -> Request[Any]:
-    """Builds the request. A single operation uses its own route, in case batches are refused."""
-    if len(operations) > 1:
-        return Batch([(operation, hold.grant.id) for hold, operation in operations.items()])
-    ((hold, operation),) = operations.items()
-    return Renew(hold.grant.id) if operation == "renew" else Release(hold.grant.id)
+def _request(holds: Sequence[Hold]) -> Request[Any]:
+    """Builds the request. A single renewal uses its own route, in case batches are refused."""
+    grants = [hold.grant.id for hold in holds]
+    return Batch(grants) if len(grants) > 1 else Renew(grants[0])
 
 
 def _as_failure(error: Exception) -> Unavailable:

@@ -83,9 +83,9 @@ class BaseLock[G: BaseGuard](ABC):
         def locked(*args: Any, **kwargs: Any) -> Any:
             with self.acquire():
                 result = function(*args, **kwargs)
-            if inspect.iscoroutine(result):
-                result.close()
-                raise TypeError(f"{function!r} returns a coroutine: decorate the `async def`")
+                if inspect.iscoroutine(result):
+                    result.close()
+                    raise TypeError(f"{function!r} returns a coroutine: decorate the `async def`")
             return result
 
         @functools.wraps(function)

@@ -90,11 +90,11 @@ class MultiLock(BaseLock[MultiGuard]):
         except Exception:
             # A release that is refused has been logged, and must not hide why the call failed.
             with contextlib.suppress(ValueError):
-                MultiGuard(runtime.keeper, taken)._release(keeps_at_least=False)
+                MultiGuard(runtime.keeper, taken)._release("unused")
             raise
         except BaseException:
             # An interruption, such as KeyboardInterrupt, must not wait for the releases.
-            MultiGuard(runtime.keeper, taken)._release_in_background(keeps_at_least=False)
+            MultiGuard(runtime.keeper, taken)._release_in_background("unused")
             raise
 
     async def acquire_async(self) -> MultiGuard:
@@ -108,10 +108,10 @@ class MultiLock(BaseLock[MultiGuard]):
             return _checked(runtime, taken)
         except Exception:
             with contextlib.suppress(ValueError):
-                await MultiGuard(runtime.keeper, taken)._release_async(keeps_at_least=False)
+                await MultiGuard(runtime.keeper, taken)._release_async("unused")
             raise
         except BaseException:
-            MultiGuard(runtime.keeper, taken)._release_in_background(keeps_at_least=False)
+            MultiGuard(runtime.keeper, taken)._release_in_background("unused")
             raise
 
     def _options_of_each(self) -> Iterator[LockOptions]:

@@ -19,6 +19,9 @@ class CommonOptions(TypedDict, total=False):
     shed_early: bool
     metadata: Mapping[str, str] | None
     holding: Iterable[Guard]
+    period: str | None
+    until_success: bool
+    alert_after: Duration | None
 
 
 class LockAllOptions(CommonOptions, total=False):
@@ -29,6 +32,6 @@ class LockAllOptions(CommonOptions, total=False):
 
 
 class JobOptions(CommonOptions, total=False):
-    """The options of `run_if_free`, which has `at_least` as a required parameter of its own."""
+    """The options of `run_if_free`, which has `at_least` as a parameter of its own."""
 
     permits: int | None

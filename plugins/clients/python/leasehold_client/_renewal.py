@@ -12,9 +12,8 @@ clock and the wall clock has run further. `remaining` first calls `advance`, so 
 process its result does not depend on a timer that has yet to fire. A lost lock stays lost even if a
 renewal succeeds later, because the work may already have been told to stop.
 
-Two options of the application matter here: the lock counts as lost after `max_hold`, and is kept
-until `at_least` even if the work ends sooner. Times are seconds. See also "The guard" in
-docs/client-design.md.
+The lock also counts as lost after the application's option `max_hold`. Times are seconds. See also
+"The guard" in docs/client-design.md.
 """
 
 import enum
@@ -22,7 +21,7 @@ import math
 
 from ._clock import Instant
 from ._errors import ENDED, Json, LeaseholdError, LockLost
-from ._requests import Grant, Operation, Outcome, Validity
+from ._requests import Grant, Outcome, Validity
 
 # We end a validity this much early, so that a timer that fires a little late still reports the loss
 # before the service can give the lock to somebody else.
@@ -74,12 +73,11 @@ class Phase(enum.Enum):
     WORKING = enum.auto()
     #: The client shuts down. The work was told to stop, and the grant is renewed meanwhile.
     STOPPING = enum.auto()
-    #: The work has ended before `at_least`, or has exceeded `max_hold`. The grant is kept until
-    #: `at_least` or `GRACE` is over, and then released. An expired grant is released too, because a
-    #: restart of the service would give it its whole TTL again.
-    LINGERING = enum.auto()
-    #: The release is being sent, by the caller whose work has ended, or after LINGERING by the
-    #: keeper.
+    #: The work has exceeded `max_hold`. The grant is kept until `GRACE` is over, and then released.
+    #: An expired grant is released too, because a restart of the service would give it its whole
+    #: TTL again.
+    OVERTIME = enum.auto()
+    #: The work has ended, and its caller is sending the release.
     RELEASING = enum.auto()
     #: The keeper sends nothing for the grant. If the service still has it, it expires with its TTL.
     IDLE = enum.auto()
@@ -89,11 +87,11 @@ RENEWABLE = (State.CONFIRMED, State.SENDING, State.BACKOFF)
 # The phases in which the grant is renewed for work that is running.
 UNDER_WORK = (Phase.WORKING, Phase.STOPPING)
 # The phases in which the keeper has a renewal or a release to schedule.
-KEPT = (*UNDER_WORK, Phase.LINGERING)
+KEPT = (*UNDER_WORK, Phase.OVERTIME)
 
 
 class Renewal:
-    def __init__(self, grant: Grant, at: Instant, max_hold: float, at_least: float) -> None:
+    def __init__(self, grant: Grant, at: Instant, max_hold: float) -> None:
         self.state = State.CONFIRMED
         self.phase = Phase.WORKING
         #: Why the lock was lost before its work ended. It never changes once it is set.
@@ -101,9 +99,6 @@ class Renewal:
         #: The error of the last renewal, or None if that has succeeded.
         self.failure: LeaseholdError | None = None
         self.has_work_ended = False
-        #: Whether a shutdown has left the grant to expire, because a release would cut `at_least`
-        #: short.
-        self.is_left = False
         self._grant = grant
         self._validity = grant.validity
         self._began = at
@@ -111,10 +106,9 @@ class Renewal:
         # Whether a late response to an earlier attempt has renewed the lock during the present
         # attempt. A failure of the present attempt then does not make the lock uncertain.
         self._is_renewed_meanwhile = False
-        # Times on the boot clock: the end of `at_least`, the release of a lingering grant, and the
-        # earliest moment for the next renewal.
-        self._keep_until = at.boot + at_least
-        self._release_at = self._keep_until
+        # Times on the boot clock: the release after `max_hold`, and the earliest moment for the
+        # next renewal.
+        self._release_at = math.inf
         self._send_from = at.boot
 
     @property
@@ -136,8 +130,8 @@ class Renewal:
         """Declares the lock lost if `max_hold` or the validity has run out. Nothing undoes that."""
         if self.phase in UNDER_WORK and self._hold_left(at) <= 0:
             self._lose(self._clock_jump(at) or "the lock reached its maximum hold time (max_hold)")
-            self.phase = Phase.LINGERING
-            self._release_at = max(at.boot + GRACE, self._keep_until)
+            self.phase = Phase.OVERTIME
+            self._release_at = at.boot + GRACE
         if self.is_kept and self._validity_left(at) <= 0:
             why = self.failure or "this process has stalled, or the answer is late"
             late = f"no renewal was confirmed in time ({why})"
@@ -146,22 +140,21 @@ class Renewal:
             if self.phase in UNDER_WORK:
                 self.phase = Phase.IDLE
 
+    def is_release_due(self, at: Instant) -> bool:
+        """Whether the keeper must release the grant of work that has not stopped at `max_hold`."""
+        return self.phase is Phase.OVERTIME and at.boot >= self._release_at
+
     def until_transition(self, at: Instant) -> float:
-        """The time until `advance` has something to do."""
-        if self.phase is Phase.LINGERING:
-            return math.inf if self.state is State.EXPIRED else self._validity_left(at)
+        """The time until `advance` has something to do, or `is_release_due` becomes true."""
+        if self.phase is Phase.OVERTIME:
+            return self._release_at - at.boot
         return min(self._validity_left(at), self._hold_left(at))
 
     def until_due(self, at: Instant, early: float = 0) -> float:
-        """The time until the keeper must send a renewal or a release.
-
-        A renewal counts as due `early` seconds sooner, but a release does not.
-        """
-        if self.state is State.SENDING or not self.is_kept:
+        """The time until the keeper must send a renewal, which counts as due `early` s sooner."""
+        is_needed = self.is_kept and self._release_at - at.boot >= self._validity_left(at)
+        if not is_needed or self.state not in (State.CONFIRMED, State.BACKOFF):
             return math.inf
-        until_release = self._release_at - at.boot if self.phase is Phase.LINGERING else math.inf
-        if self.state not in RENEWABLE or until_release < self._validity_left(at):
-            return until_release
         return max(self.until_renewal(at) - early, self._send_from - at.boot)
 
     def until_renewal(self, at: Instant) -> float:
@@ -182,24 +175,15 @@ class Renewal:
         is_unanswered = self.failure is not None and self.failure.code is None
         return is_unanswered and self._validity_left(at) < ALONE_BELOW_SHARE * self._grant.ttl
 
-    def begin_operation(self, at: Instant) -> Operation:
-        """Records that the keeper is sending what is due, and returns which operation that is."""
-        if self.phase is Phase.LINGERING and at.boot >= self._release_at:
-            self.phase = Phase.RELEASING
-            return "release"
+    def begin_attempt(self) -> None:
+        """Records that the keeper is sending a renewal."""
         self.state = State.SENDING
         self._is_renewed_meanwhile = False
-        return "renew"
 
-    def refused(self, operation: Operation) -> None:
-        """Records that the whole batch with this operation was refused, as by a gateway.
-
-        That says nothing about the grant, so the operation is due again without a backoff.
-        """
-        if operation == "renew":
-            self._end_attempt()
-        elif self.phase is Phase.RELEASING:
-            self.phase = Phase.LINGERING
+    def end_attempt(self) -> None:
+        """Ends the attempt. Unless it has renewed the lock or failed, the next is due at once."""
+        if self.state is State.SENDING:
+            self.state = State.BACKOFF if self.failure else State.CONFIRMED
 
     def helpful_for(self, began: Instant, at: Instant) -> float:
         """For how much longer a response to the renewal that started at `began` could still help.
@@ -214,7 +198,7 @@ class Renewal:
     def renewed(self, validity: Validity, at: Instant) -> None:
         self._send_from = validity.sent.boot + INTERVAL_SHARE * self._grant.ttl
         self._extend(validity, at)
-        self._end_attempt()
+        self.end_attempt()
 
     def answered_late(self, outcome: Outcome | None, at: Instant) -> None:
         """Applies the outcome of an attempt that has timed out, and so has counted as failed.
@@ -253,23 +237,14 @@ class Renewal:
             # We obey the server's `retry_after` only so far that time is left for the retry.
             advice = min(error.retry_after, self._validity_left(at) / 2)
             self._send_from = at.boot + backoff + advice
-            self._end_attempt()
+            self.end_attempt()
 
-    def _end_attempt(self) -> None:
-        if self.state is State.SENDING:
-            self.state = State.BACKOFF if self.failure else State.CONFIRMED
-
-    def end_work(self, at: Instant, keeps_at_least: bool) -> None:
-        """Records the end of the work. With `keeps_at_least`, the release waits for `at_least`."""
+    def end_work(self, at: Instant) -> None:
+        """Records the end of the work."""
         self.advance(at)
         self.has_work_ended = True
-        if self.state is State.ENDED:
-            return
-        if not keeps_at_least or at.boot >= self._keep_until:
+        if self.state is not State.ENDED:
             self.phase = Phase.RELEASING
-        else:
-            self.phase = Phase.LINGERING
-            self._release_at = self._keep_until
 
     def end(self) -> None:
         """Records that the grant is over, or that its release is no longer the keeper's job."""
@@ -298,22 +273,15 @@ class Renewal:
             self.loss = LockLost(f"{self._grant.id.resource}: {error}", error.problem)
 
     def shut_down(self, at: Instant) -> None:
-        """Applies the client's shutdown: running work is told that its lock is lost.
-
-        A grant that is kept only for `at_least` is left to expire, because its TTL covers that
-        time. The keeper calls this again for work that ends during the shutdown.
-        """
+        """Applies the client's shutdown: running work is told that its lock is lost."""
         self.advance(at)
         if self.phase is Phase.WORKING:
             self._lose("the client is shut down")
             self.phase = Phase.STOPPING
-        elif self.phase is Phase.LINGERING and self.has_work_ended and at.boot < self._keep_until:
-            self.is_left = True
-            self.give_up()
 
     def stop_renewing(self) -> None:
         """Leaves the grant to expire, once the shutdown has stopped waiting for it."""
-        if self.phase in (Phase.STOPPING, Phase.LINGERING):
+        if self.phase in (Phase.STOPPING, Phase.OVERTIME):
             self.give_up()
 
     def _lose(self, why: str, problem: Json | None = None, cause: Exception | None = None) -> None:

@@ -10,21 +10,18 @@ seconds here, and milliseconds in the fields whose names end in `_ms`.
 """
 
 import base64
-import math
 import os
 import re
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, field
-from datetime import datetime
+from datetime import UTC, datetime
 from typing import ClassVar, Literal, NamedTuple
 from urllib.parse import quote
 
-from ._clock import Instant, boot
+from ._clock import Instant, boot, now
 from ._errors import Json, LeaseholdError
-
-Operation = Literal["renew", "release"]
 
 PROBLEM_PREFIX = "urn:leasehold:problem:"
 # A longer wait for a lock is sent as several requests, called *parts*, of at most this length.
@@ -33,9 +30,10 @@ PART_MAX = 25.0
 # This metadata key marks a candidate in a leader election. Candidates wait for a long time by
 # design, so the service raises no alert for their waits.
 ELECTION_KEY = "leasehold.election"
-# A lock with the option `at_least` must stay held for that long even if the process dies. So its
-# TTL is at least `at_least` times this factor, whose excess leaves time for the release.
-AT_LEAST_MARGIN = 1.04
+UPGRADE_FOR_JOBS = (
+    "the service cannot run jobs yet: upgrade every node, and wait until "
+    "`leasehold cluster status` shows command version 9"
+)
 # A node stores an id of this length without an allocation.
 REQUEST_ID_LENGTH = 23
 DIGITS = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
@@ -81,6 +79,26 @@ class Leader:
     metadata: Mapping[str, str]
 
 
+class Job(NamedTuple):
+    """The arguments of `Client.lock` that make the lock a job, whose runs the service remembers."""
+
+    at_least: float = 0
+    period: str | None = None
+    until_success: bool = False
+    alert_after: float | None = None
+
+    def body(self, due_at: float) -> Json:
+        date = datetime.fromtimestamp(due_at, UTC).isoformat(timespec="milliseconds")
+        body: Json = {"due_at": date, "at_least_ms": round(self.at_least * 1000)}
+        if self.period is not None:
+            body["period"] = self.period
+        if self.until_success:
+            body["until_success"] = True
+        if self.alert_after:
+            body["alert_after_ms"] = round(self.alert_after * 1000)
+        return body
+
+
 @dataclass(frozen=True)
 class LockOptions:
     """The checked arguments of `Client.lock`, which explains them."""
@@ -91,7 +109,7 @@ class LockOptions:
     shared: bool
     max_hold: float
     hold_target: float | None
-    at_least: float
+    job: Job | None
     shed_early: bool
     metadata: Mapping[str, str]
     permits: int | None
@@ -162,6 +180,9 @@ class Acquire(Request[Grant]):
     #: The grants that the caller holds, with which the service detects deadlocks.
     holding: Sequence[GrantId] = ()
     request_id: str = field(default_factory=new_request_id)
+    #: When a job's run was due, on the wall clock. Every attempt sends the same time, by which the
+    #: service recognises a delayed request for a run that another machine has made meanwhile.
+    due_at: float = field(default_factory=lambda: now().wall)
     #: Whether the last `body()` asked for a part of the wait that is not the last. The service then
     #: keeps our place in the queue after it has answered `wait_timeout`.
     keeps_place: bool = False
@@ -180,7 +201,9 @@ class Acquire(Request[Grant]):
         }
         if self.options.permits:
             body["permits"] = self.options.permits
-        if self.options.hold_target:
+        if self.options.job:
+            body["job"] = self.options.job.body(self.due_at)
+        elif self.options.hold_target:
             body["hold_target_ms"] = round(self.options.hold_target * 1000)
         if self.options.metadata:
             body["metadata"] = self.options.metadata
@@ -207,18 +230,15 @@ class Acquire(Request[Grant]):
         return Grant(grant, self.options.shared, ttl, validity, self._slot(answer))
 
     def reword(self, problem: Json) -> Json:
-        """Explains a refused TTL in seconds, and names `at_least` if that has raised the TTL."""
+        """Explains a refused TTL in seconds, and what to do if the service has no jobs yet."""
+        if problem.get("field") == "job":
+            return problem | {"detail": UPGRADE_FOR_JOBS}
         bounds = re.fullmatch("([0-9]{1,20}) to ([0-9]{1,20})", str(problem.get("allowed")))
         if problem.get("field") != "ttl_ms" or not bounds:
             return problem
         least, most = (int(ms) / 1000 for ms in bounds.groups())
-        ttl = self.options.ttl
-        at_least = self.options.at_least
-        given = f"ttl is {ttl:.10g} s"
-        if ttl == at_least * AT_LEAST_MARGIN:
-            given = f"at_least is {at_least:.10g} s, which needs a TTL of {ttl:.10g} s"
         allowed = f"the service allows a TTL of {least:.10g} to {most:.10g} s"
-        return problem | {"detail": f"{given}, but {allowed}"}
+        return problem | {"detail": f"ttl is {self.options.ttl:.10g} s, but {allowed}"}
 
     def _slot(self, answer: object) -> int | None:
         """The slot of a semaphore's permit, or None for other locks.
@@ -260,33 +280,6 @@ def _leader(holder: Json) -> Leader:
     pairs = _field(holder, "metadata", dict) if "metadata" in holder else {}
     metadata = {key: _field(pairs, key, str) for key in pairs if key != ELECTION_KEY}
     return Leader(_field(holder, "client_id", str), _number(holder, "token", least=1), metadata)
-
-
-@dataclass
-class ReadGap(Request[float]):
-    """Reads from a lock's history the seconds between a grant and the grant before it.
-
-    Both times are the service's. The result is infinite if the history has no earlier grant, and 0
-    if its newest grant is not the given one.
-    """
-
-    method = "GET"
-    path = "/v1/grants"
-
-    grant: GrantId
-
-    @property
-    def target(self) -> str:
-        return f"{self.path}?resource={quote(self.grant.resource, safe='')}&limit=2"
-
-    def read(self, answer: object, sent: Instant) -> float:
-        newest_first = _field(answer, "items", list)
-        if any(_field(item, "resource", str) != self.grant.resource for item in newest_first):
-            raise MisdirectedAnswer
-        times = [_time(item, "granted_at") for item in newest_first]
-        if not newest_first or _number(newest_first[0], "token") != self.grant.token:
-            return 0
-        return times[0] - times[1] if len(times) > 1 else math.inf
 
 
 @dataclass
@@ -334,9 +327,18 @@ class Release(Request[bool]):
     path = "/v1/release-lock"
 
     grant: GrantId
+    #: How the run of a job has ended. None for other grants, because a node of 0.8.0 refuses it.
+    outcome: Literal["succeeded", "failed"] | None = None
+    #: If False, the run no longer blocks others for the rest of its `at_least`.
+    keeps_at_least: bool = True
 
     def body(self) -> Json:
-        return self.grant._asdict()
+        body = self.grant._asdict()
+        if self.outcome:
+            body["outcome"] = self.outcome
+        if not self.keeps_at_least:
+            body["at_least_ms"] = 0
+        return body
 
     def read(self, answer: object, sent: Instant) -> bool:
         return _field(answer, "released", bool)
@@ -359,27 +361,24 @@ class Renew(Request[Validity]):
         return _validity(answer, sent)
 
 
-#: The result of one operation in a `Batch`: a renewal's validity, whether a release has freed the
-#: lock, or the error of either.
-Outcome = Validity | bool | LeaseholdError
+#: The result of one renewal in a `Batch`.
+Outcome = Validity | LeaseholdError
 
 
 @dataclass
 class Batch(Request[list[Outcome]]):
-    """Renews or releases several grants in one request, with an outcome for each."""
+    """Renews several grants in one request, with an outcome for each."""
 
     path = "/v1/batch"
     is_batch = True
 
-    operations: Sequence[tuple[Operation, GrantId]]
+    grants: Sequence[GrantId]
 
     def body(self) -> Json:
-        return {"operations": [{"op": op, **grant._asdict()} for op, grant in self.operations]}
+        return {"operations": [{"op": "renew", **grant._asdict()} for grant in self.grants]}
 
     def read(self, answer: object, sent: Instant) -> list[Outcome]:
-        results = read_results(answer, len(self.operations))
-        pairs = zip(self.operations, results, strict=True)
-        return [_outcome(operation, result, sent) for (operation, _), result in pairs]
+        return [_outcome(result, sent) for result in read_results(answer, len(self.grants))]
 
 
 def read_results(answer: object, count: int) -> list[Json]:
@@ -392,14 +391,12 @@ def read_results(answer: object, count: int) -> list[Json]:
     return results
 
 
-def _outcome(operation: Operation, result: Json, sent: Instant) -> Outcome:
+def _outcome(result: Json, sent: Instant) -> Outcome:
     status = result["status"]
     if status != 200:
         problem = read_problem(_field(result, "problem", dict), status)
         return LeaseholdError(problem["detail"], problem)
-    if operation == "renew":
-        return _validity(_field(result, "renewed", dict), sent)
-    return _field(_field(result, "released", dict), "released", bool)
+    return _validity(_field(result, "renewed", dict), sent)
 
 
 def read_problem(answer: object, status: int) -> Json:
@@ -418,15 +415,6 @@ def make_problem(status: int, code: str, detail: str, **more: object) -> Json:
 
 def _validity(answer: object, sent: Instant) -> Validity:
     return Validity(sent, _number(answer, "valid_for_ms") / 1000)
-
-
-def _time(answer: object, name: str) -> float:
-    # Without an offset, `fromisoformat` would read the text as a local time.
-    text = _field(answer, name, str).removesuffix("Z") + "+00:00"
-    try:
-        return datetime.fromisoformat(text).timestamp()
-    except ValueError:
-        raise ForeignAnswer from None
 
 
 def _number(answer: object, name: str, least: int = 0) -> int:

@@ -19,7 +19,7 @@ from ._clock import boot
 from ._errors import ENDED, NOT_FREE, LeaseholdError, LockLost, NotAcquired, Unavailable
 from ._guard import Guard
 from ._headers import ExtraHeaders
-from ._keeper import Keeper
+from ._keeper import Hold, Keeper
 from ._process import CLEAN_UP_WAIT, Process
 from ._requests import Acquire, GrantId, LockOptions, Release, Request, make_problem
 from ._steps import Flag, Steps, Wait, run_blocking
@@ -59,13 +59,23 @@ class Runtime:
         lost meanwhile, the wait ends with LockLost.
         """
         with self._acquiring(options, holding, needed) as acquisition:
-            return Guard(self.keeper, run_blocking(acquisition.run()))
+            return self._new_guard(run_blocking(acquisition.run()))
 
     async def acquire_async(
         self, options: LockOptions, holding: Sequence[Guard], needed: Sequence[Guard] = ()
     ) -> Guard:
         with self._acquiring(options, holding, needed) as acquisition:
-            return Guard(self.keeper, await run_async(acquisition.run(), self.process.calls.spawn))
+            return self._new_guard(await run_async(acquisition.run(), self.process.calls.spawn))
+
+    def _new_guard(self, hold: Hold) -> Guard:
+        """Raises LockLost for a job that is lost already, so that `_acquiring` withdraws it.
+
+        Once the application has the guard, we can no longer be sure that no work has begun.
+        """
+        guard = Guard(self.keeper, hold)
+        if hold.withdrawal:
+            guard.check()
+        return guard
 
     @contextlib.contextmanager
     def _acquiring(
@@ -185,7 +195,7 @@ class Runtime:
     def shut_down(self, timeout: float) -> Steps[bool]:
         """Aborts the acquires, and waits for all releases and withdrawals until the timeout.
 
-        Returns whether nothing was left behind, apart from locks that are kept for `at_least`.
+        Returns whether nothing was left behind.
         """
         deadline = boot() + timeout
         leftovers = self.keeper.leftovers

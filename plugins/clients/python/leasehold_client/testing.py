@@ -18,7 +18,7 @@ from ._client import Client
 from ._clock import Instant, boot, now
 from ._errors import Json, LeaseholdError, NotAcquired
 from ._process import Process
-from ._requests import Acquire, Batch, GrantId, ReadGap, ReadLeader, Release, Request, make_problem
+from ._requests import Acquire, GrantId, Job, ReadLeader, Release, Request, Withdraw, make_problem
 from ._settings import FOREVER
 from ._steps import Flag, Steps
 from ._transport import OnSilence, Service
@@ -32,6 +32,8 @@ _VALID_FOR_MS = int(2 * FOREVER * 1000)
 # A repeated release of one of the last so many grants returns False. An older one fails, as it does
 # once the real service has forgotten the grant.
 _RELEASES_REMEMBERED = 10_000
+# As many runs of a job as the real service remembers.
+_RUNS_REMEMBERED = 20
 
 
 class FakeClient(Client):
@@ -113,6 +115,20 @@ class _Ticket:
     granted: Flag = field(default_factory=Flag)
 
 
+@dataclass
+class _Run:
+    """One run of a job. `began` is on the clock `boot`."""
+
+    job: Job
+    began: float
+    has_succeeded: bool = False
+
+    def blocks(self, period: str | None) -> bool:
+        """In one process no request is late, so the service's rules for two clocks become one."""
+        is_same_period = period is not None and period == self.job.period
+        return is_same_period or boot() - self.began < self.job.at_least
+
+
 class _MemoryService:
     """Implements the `Service` protocol of `_transport.py` with a queue for each lock."""
 
@@ -123,6 +139,8 @@ class _MemoryService:
         # The queue of each lock that is held: first its holders, and then its waiters in order.
         self._lines: dict[str, list[_Ticket]] = {}
         self._released: deque[GrantId] = deque(maxlen=_RELEASES_REMEMBERED)
+        # The runs of each job, oldest first.
+        self._runs: dict[str, list[_Run]] = {}
 
     def __reduce__(self) -> NoReturn:
         raise TypeError("a FakeClient cannot be pickled, because its locks exist in one process")
@@ -156,10 +174,16 @@ class _MemoryService:
                     return True
         return False
 
-    def _release(self, grant: GrantId) -> Json:
+    def _release(self, request: Release) -> Json:
+        grant = request.grant
         with self._mutex:
             if self.end(grant):
                 self._released.append(grant)
+                if request.outcome:
+                    run = self._runs[grant.resource][-1]
+                    run.has_succeeded = request.outcome == "succeeded"
+                    if not request.keeps_at_least:
+                        run.job = run.job._replace(at_least=0)
                 return {"released": True}
             if grant in self._released:
                 return {"released": False}
@@ -170,23 +194,18 @@ class _MemoryService:
         if isinstance(request, Acquire):
             return (yield from self._acquire(request, call))
         if isinstance(request, Release):
-            return self._release(request.grant)
+            return self._release(request)
         if isinstance(request, ReadLeader):
             call.check()
             return self._read_lock(request.resource)
-        if isinstance(request, ReadGap):
-            # The fake keeps no history, so each grant looks like the lock's first.
-            return {"items": [{**request.grant._asdict(), "granted_at": "1970-01-01T00:00:00Z"}]}
-        # The fake never needs a withdrawal or a renewal. So the only other request is a batch of
-        # releases that were delayed by `at_least` or `max_hold`.
-        assert isinstance(request, Batch)
-        return {"results": [self._late_release(grant) for _, grant in request.operations]}
-
-    def _late_release(self, grant: GrantId) -> Json:
-        try:
-            return {"status": 200, "released": self._release(grant)}
-        except NotAcquired as refusal:
-            return {"status": 409, "problem": refusal.problem}
+        # The fake never needs a renewal, and withdraws only the run of a job that has not begun.
+        assert isinstance(request, Withdraw)
+        with self._mutex:
+            for ticket in self._lines.get(request.resource, [])[:1]:
+                if ticket.request.request_id == request.request_id:
+                    self._runs[request.resource].pop()
+                    self._leave(ticket)
+        return {"request_id": request.request_id, "was": "holding"}
 
     def _read_lock(self, resource: str) -> Json:
         with self._mutex:
@@ -202,9 +221,15 @@ class _MemoryService:
             raise _not_free("would_deadlock", [request.client_id])
         ticket = _Ticket(request)
         with self._mutex:
+            if resource not in self._lines and self._has_run(request):
+                detail = f"the job {resource!r} has already run"
+                raise NotAcquired(detail, make_problem(409, "held", detail, reason="already_ran"))
             line = self._lines.setdefault(resource, [])
             line.append(ticket)
             self._grant_first(line)
+            if ticket.token and (job := request.options.job):
+                earlier = self._runs.get(resource, [])[-_RUNS_REMEMBERED:]
+                self._runs[resource] = [*earlier, _Run(job, boot())]
         try:
             if request.wait_ends is not None:
                 yield from call.sleep_until(request.wait_ends, ticket.granted)
@@ -215,6 +240,13 @@ class _MemoryService:
             self._leave(ticket)
             raise
         return _grant(ticket)
+
+    def _has_run(self, request: Acquire) -> bool:
+        """Whether an earlier run of a job keeps the acquire from its free lock."""
+        job = request.options.job or Job()
+        runs = self._runs.get(request.options.resource, [])[-_RUNS_REMEMBERED:]
+        counted = [run for run in runs if run.has_succeeded or not job.until_success]
+        return not request.waits and any(run.blocks(job.period) for run in counted)
 
     def _leave(self, ticket: _Ticket) -> None:
         resource = ticket.request.options.resource

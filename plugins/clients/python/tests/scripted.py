@@ -113,7 +113,6 @@ class Scripted(ThreadingHTTPServer):
         self.seen: dict[str, list[Seen]] = defaultdict(list)
         self._rules: dict[str, list[Rule]] = defaultdict(list)
         self._ttls: dict[int, int] = {}
-        self._last_grant: Json = {}
         self._tokens = itertools.count(1)
         self._arrived = threading.Condition()
         threading.Thread(target=self.serve_forever, args=(0.01,), daemon=True).start()
@@ -151,15 +150,11 @@ class Scripted(ThreadingHTTPServer):
         if verb == "acquire":
             token = next(self._tokens)
             self._ttls[token] = body["ttl_ms"]
-            self._last_grant = body | {"token": token, "valid_for_ms": body["ttl_ms"]}
-            return self._last_grant
+            return body | {"token": token, "valid_for_ms": body["ttl_ms"]}
         if verb == "renew":
             return {"valid_for_ms": self._ttls[body["token"]]}
         if verb == "withdraw":
             return {"request_id": body["request_id"], "was": "waiting"}
-        if verb == "grants":
-            # On a slow machine, any job may read the history.
-            return {"items": [self._last_grant | {"granted_at": "2030-01-01T00:00:00.000Z"}]}
         return {"released": True} if verb == "release" else {"cancelled": True}
 
     def _result(self, operation: Json) -> Json:

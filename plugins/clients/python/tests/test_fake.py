@@ -128,20 +128,25 @@ def test_a_loss_cancels_an_asynchronous_task_and_a_release_does_not(fake: FakeCl
     asyncio.run(main())
 
 
-def test_at_least_keeps_the_lock_and_then_frees_it(fake: FakeClient) -> None:
-    assert fake.run_if_free("long", Guard.check, at_least=HOUR)
-    assert fake.run_if_free("short", Guard.check, at_least=0.05)
-    assert fake.run_if_free("short", Guard.check, at_least=0, wait=TIMEOUT)
-    assert fake.shutdown()
-    assert fake.held() == {"long"}
+def test_at_least_frees_the_lock_but_refuses_tries_until_it_is_over(
+    fake: FakeClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    assert fake.run_if_free("a", Guard.check, at_least=HOUR)
+    assert not fake.held()
+    assert not fake.run_if_free("a", Guard.check, at_least=1)
+    assert not fake.run_if_free("a", Guard.check)
+    assert fake.run_if_free("a", Guard.check, wait=TIMEOUT)
+    monkeypatch.setattr("leasehold_client.testing.boot", lambda: boot() + HOUR)
+    assert fake.run_if_free("a", Guard.release, at_least=HOUR)
+    assert fake.run_if_free("a", Guard.check), "an explicit release gives the time up"
 
 
-def test_the_end_of_one_job_leaves_the_next_its_at_least(fake: FakeClient) -> None:
-    assert fake.run_if_free("first", Guard.check, at_least=0.1)
-    with fake.lock("second", ttl=100 * HOUR, at_least=HOUR):
-        pass
-    assert fake.run_if_free("first", Guard.check, at_least=0, wait=TIMEOUT)
-    assert fake.held() == {"second"}
+def test_a_period_runs_once_or_until_it_has_succeeded(fake: FakeClient) -> None:
+    assert fake.run_if_free("a", Guard.fail, period="monday")
+    assert fake.run_if_free("a", Guard.check, period="tuesday")
+    assert not fake.run_if_free("a", Guard.check, period="monday")
+    assert fake.run_if_free("a", Guard.check, period="monday", until_success=True)
+    assert not fake.run_if_free("a", Guard.check, period="monday", until_success=True)
 
 
 def test_a_shutdown_frees_nothing_under_running_work(fake: FakeClient) -> None:

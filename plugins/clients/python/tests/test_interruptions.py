@@ -142,13 +142,3 @@ def test_a_shutdown_ends_the_wait_of_a_thread(server: Scripted, client: Client) 
         client.lock("a", wait=HOUR).acquire()
     stopper.join()
     assert server.seen["withdraw"]
-
-
-def test_a_shutdown_reports_a_lock_that_is_not_freed_after_at_least(
-    server: Scripted, client: Client
-) -> None:
-    server.script("release", *[lambda _: http(404, "")] * 1000)
-    with client.lock("a", ttl=HOUR, at_least=0.5):
-        pass
-    server.wait_for("release")
-    assert not client.shutdown(timeout=0)

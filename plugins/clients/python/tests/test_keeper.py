@@ -4,6 +4,7 @@ import math
 from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from leasehold_client import NotAcquired, Unavailable, _keeper
@@ -41,27 +42,25 @@ class Rig:
         return {}
 
     def attempt(self, request: Request[Any], call: Call, *_: object) -> Steps[Any]:
-        count = len(request.operations) if isinstance(request, Batch) else 1
+        count = len(request.grants) if isinstance(request, Batch) else 1
         self.sent.append((request.path, count))
         if self.is_silent:
             yield Wait(math.inf, (Flag(),))
         if error := self.gateway(count):
             raise error
         renewed = {"valid_for_ms": round((TTL + TIMER_MARGIN) * 1000)}
-        result = {"status": 200, "renewed": renewed, "released": {"released": True}}
-        return request.read({"results": [result] * count, "released": True, **renewed}, self.now())
+        result = {"status": 200, "renewed": renewed}
+        return request.read({"results": [result] * count, **renewed}, self.now())
 
-    def take(
-        self, count: int, ttl: float = TTL, max_hold: float = math.inf, at_least: float = 0
-    ) -> list[Hold]:
+    def take(self, count: int, ttl: float = TTL, max_hold: float = math.inf) -> list[Hold]:
         grant = Grant(GrantId("a", 1), True, ttl, Validity(self.now(), ttl + TIMER_MARGIN))
-        holds = [Hold(grant, Renewal(grant, self.now(), max_hold, at_least)) for _ in range(count)]
+        holds = [Hold(grant, Renewal(grant, self.now(), max_hold)) for _ in range(count)]
         for hold in holds:
             self.keeper.keep(hold)
         return holds
 
     def release(self, hold: Hold) -> None:
-        self.keeper.end_work(hold, keeps_at_least=False)
+        self.keeper.end_work(hold, "released")
         hold.renewal.end()
         self.keeper._report([hold])
 
@@ -148,12 +147,19 @@ def test_refused_batches_shrink_until_they_pass_and_grow_again_later(
     assert rig.sent[0] == ("/v1/batch", 32)
 
 
-def test_releases_of_the_keeper_go_alone_after_a_refusal(rig: Rig) -> None:
-    rig.gateway = lambda count: NoSuchRoute("no such route") if count > 1 else None
+def test_hung_work_is_released_after_the_grace_or_left_to_expire_with_a_warning(
+    rig: Rig, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("leasehold_client._leftovers.LEFTOVERS_MAX", 1)
+    rig.keeper.process.calls = Mock()
     holds = rig.take(2, max_hold=1)
-    rig.run_until(2.5)
-    assert rig.sent == [("/v1/batch", 2), *[("/v1/release-lock", 1)] * 2]
-    assert states(holds) == {State.ENDED}
+    rig.run_until(1.9)
+    assert states(holds) == {State.CONFIRMED}
+    rig.run_until(2.1)
+    assert states(holds) == {State.ENDED, State.CONFIRMED}
+    assert "may stay held until its TTL" in caplog.text
+    rig.run_until(TTL)
+    assert not rig.sent
 
 
 def test_late_renewals_go_alone_within_a_bound_if_batches_fail(
@@ -185,14 +191,3 @@ def test_a_single_renewal_takes_only_an_answer_about_its_grant(
     holds = rig.take(1)
     rig.run_until(3.1)
     assert states(holds) == {state}
-
-
-@pytest.mark.parametrize("was_lost_before", [False, True])
-def test_work_that_ends_in_a_shutdown_does_not_linger(rig: Rig, was_lost_before: bool) -> None:
-    rig.is_silent = True
-    (hold,) = rig.take(1, at_least=2 * TTL)
-    rig.run_until(TTL + 1 if was_lost_before else 1)
-    shutdown = rig.keeper.shut_down(math.inf)
-    next(shutdown, None)
-    rig.keeper.end_work(hold, keeps_at_least=True)
-    assert hold.renewal.loss and hold.renewal.is_left and hold.finished.is_set

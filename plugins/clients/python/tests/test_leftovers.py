@@ -3,8 +3,8 @@
 import threading
 
 import pytest
-from leasehold_client import Client, LockLost, Unavailable
-from scripted import HOUR, TIMEOUT, Rule, Scripted, Seen, altered, http, problem, reply
+from leasehold_client import Client, Unavailable
+from scripted import HOUR, TIMEOUT, Rule, Scripted, Seen, http, problem, reply
 
 NOT_FOUND = reply(404, "<h1>Not Found</h1>")
 NO_SUCH_ROUTE = problem(404, "not_found")
@@ -68,25 +68,6 @@ def test_a_failed_entry_goes_to_the_back_and_the_queue_is_bounded(
     client.close()
     assert released(server) == ["a", "a", "b", "c", "b", "a"]
     assert "the lock 'c' failed, so the lock may stay held until its TTL" in caplog.text
-
-
-def test_the_release_after_at_least_is_repeated_alone(server: Scripted, client: Client) -> None:
-    server.script("release", NOT_FOUND)
-    with client.lock("a", ttl=HOUR, at_least=0.2):
-        pass
-    server.wait_for("release", 2)
-    assert client.shutdown(TIMEOUT)
-    assert server.seen["release"][1].body == {"resource": "a", "token": 1}
-
-
-def test_a_block_that_has_lost_its_lock_releases_it_after_at_least(
-    server: Scripted, client: Client
-) -> None:
-    server.script("acquire", *[altered(valid_for_ms=1000)] * 100)
-    server.script("renew", *[NOT_FOUND] * 100)
-    with pytest.raises(LockLost), client.lock("a", ttl=HOUR, at_least=1.5) as guard:
-        assert guard.wait_lost(TIMEOUT)
-    server.wait_for("release")
 
 
 def test_a_clean_up_goes_on_from_the_step_that_has_failed(server: Scripted, client: Client) -> None:

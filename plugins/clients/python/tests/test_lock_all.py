@@ -49,12 +49,13 @@ def test_a_bad_list_is_refused(names: Any) -> None:
 
 
 @both_styles
-def test_a_refusal_frees_the_earlier_locks_despite_at_least(take: Take) -> None:
+def test_a_refusal_frees_the_earlier_locks_and_is_no_run(take: Take) -> None:
     locks = FakeClient()
     locks.refuse("c")
     with pytest.raises(NotAcquired):
         take(locks.lock_all(["a", "b", "c"], at_least=HOUR))
     assert not locks.held()
+    take(locks.lock_all(["a", "b"], at_least=HOUR)).release()
 
 
 @both_styles

@@ -20,14 +20,14 @@ def sent_at(seconds: float) -> Validity:
     return Validity(at(seconds), 9 + TIMER_MARGIN)
 
 
-def granted(max_hold: float = math.inf, at_least: float = 0) -> Renewal:
-    return Renewal(Grant(GrantId("a", 1), False, 9, sent_at(0)), at(0), max_hold, at_least)
+def granted(max_hold: float = math.inf) -> Renewal:
+    return Renewal(Grant(GrantId("a", 1), False, 9, sent_at(0)), at(0), max_hold)
 
 
 def test_it_renews_after_a_third_and_counts_from_the_sending() -> None:
     renewal = granted()
     assert renewal.until_due(at(0)) == 3
-    assert renewal.begin_operation(at(3)) == "renew"
+    renewal.begin_attempt()
     assert renewal.until_due(at(4)) == math.inf
     renewal.renewed(sent_at(3), at(5))
     assert renewal.remaining(at(5)) == 7
@@ -69,13 +69,10 @@ def test_only_the_wall_clock_alone_is_blamed(moment: Instant, max_hold: float, r
 
 
 def test_a_refused_batch_leaves_a_lock_certain_and_due() -> None:
-    renewal = granted(at_least=5)
-    renewal.refused(renewal.begin_operation(at(3)))
+    renewal = granted()
+    renewal.begin_attempt()
+    renewal.end_attempt()
     assert (renewal.state, renewal.until_due(at(3))) == (State.CONFIRMED, 0)
-    renewal.end_work(at(4), keeps_at_least=True)
-    renewal.refused(renewal.begin_operation(at(5)))
-    assert renewal.until_due(at(5)) == 0
-    assert renewal.begin_operation(at(5)) == "release"
 
 
 def test_it_avoids_batches_only_late_and_without_an_answer_from_leasehold() -> None:
@@ -86,13 +83,6 @@ def test_it_avoids_batches_only_late_and_without_an_answer_from_leasehold() -> N
     assert renewal.must_avoid_batches(at(5))
     renewal.failed(Unavailable("electing", {"code": "no_leader"}), at(5), jitter=0)
     assert not renewal.must_avoid_batches(at(5))
-
-
-def test_a_release_that_is_nearly_due_brings_no_renewal() -> None:
-    renewal = granted(at_least=5)
-    assert renewal.is_nearly_due(at(2.5))
-    renewal.end_work(at(2.5), keeps_at_least=True)
-    assert not renewal.is_nearly_due(at(4.5))
 
 
 def test_a_renewal_that_has_gained_little_does_not_join_the_next_request() -> None:
@@ -110,9 +100,9 @@ def test_a_late_answer_revives_nothing() -> None:
 def in_its_second_attempt() -> Renewal:
     """The first has begun at 3 and is overdue, and the second has begun at 5."""
     renewal = granted()
-    renewal.begin_operation(at(3))
+    renewal.begin_attempt()
     renewal.failed(SILENCE, at(5), jitter=0)
-    renewal.begin_operation(at(5))
+    renewal.begin_attempt()
     return renewal
 
 
@@ -123,7 +113,7 @@ def test_an_overdue_answer_counts_and_makes_the_next_failure_moot() -> None:
     assert renewal.until_due(at(6)) == math.inf
     renewal.failed(SILENCE, at(7), jitter=0)
     assert renewal.failure is None
-    renewal.begin_operation(at(7))
+    renewal.begin_attempt()
     renewal.failed(SILENCE, at(9), jitter=0)
     assert renewal.failure is SILENCE
 
@@ -151,7 +141,7 @@ def test_an_overdue_answer_can_end_a_lock_but_not_revive_it(
 def test_advice_leaves_time_for_a_retry_and_the_loss_has_its_cause() -> None:
     renewal = granted()
     failure = Unavailable("busy", {"retry_after_ms": 60_000})
-    renewal.begin_operation(at(5))
+    renewal.begin_attempt()
     renewal.failed(failure, at(5), jitter=1)
     assert renewal.state is State.BACKOFF
     assert renewal.until_due(at(5)) == pytest.approx(2.3)
@@ -169,36 +159,20 @@ def test_a_draining_grant_runs_out_without_renewals() -> None:
 def test_an_ended_grant_is_lost_and_needs_no_release() -> None:
     renewal = granted()
     renewal.failed(EXPIRED, at(3), jitter=1)
-    renewal.end_work(at(4), keeps_at_least=True)
+    renewal.end_work(at(4))
     assert renewal.state is State.ENDED
     assert renewal.loss and renewal.loss.code == "grant_ended"
 
 
-@pytest.mark.parametrize(("at_least", "release_at"), [(0, 3), (7, 7)])
-def test_max_hold_releases_after_the_grace_and_at_least(at_least: float, release_at: float) -> None:
-    renewal = granted(max_hold=2, at_least=at_least)
-    assert renewal.remaining(at(2)) == 0
-    assert renewal.until_due(at(2)) == release_at - 2
-    assert renewal.begin_operation(at(release_at)) == "release"
-
-
-def test_at_least_renews_only_until_the_validity_covers_it() -> None:
-    renewal = granted(at_least=11)
-    renewal.end_work(at(1), keeps_at_least=True)
-    assert renewal.until_due(at(1)) == 2
-    renewal.renewed(sent_at(3), at(3))
-    assert renewal.until_due(at(3)) == 8
-    assert renewal.loss is None
-
-
-def test_at_least_ends_with_a_release_even_after_the_validity() -> None:
-    renewal = granted(at_least=11)
-    renewal.end_work(at(1), keeps_at_least=True)
-    renewal.failed(Unavailable("down"), at(8), jitter=1)
-    renewal.advance(at(10))
-    assert renewal.until_transition(at(10)) == math.inf
-    assert renewal.until_due(at(10)) == 1
-    assert renewal.begin_operation(at(11)) == "release"
+@pytest.mark.parametrize(("max_hold", "is_renewed"), [(4, False), (8.5, True)])
+def test_max_hold_keeps_the_grant_for_the_grace(max_hold: float, is_renewed: bool) -> None:
+    renewal = granted(max_hold)
+    assert renewal.remaining(at(max_hold)) == 0
+    assert (renewal.until_due(at(max_hold)) <= 0) == is_renewed
+    assert renewal.until_transition(at(max_hold)) == 1
+    assert not renewal.is_release_due(at(max_hold + 0.9))
+    renewal.advance(at(max_hold + 1))
+    assert renewal.is_release_due(at(max_hold + 1))
 
 
 def test_a_shutdown_renews_for_the_work_but_never_releases_under_it() -> None:
@@ -213,16 +187,6 @@ def test_a_shutdown_renews_for_the_work_but_never_releases_under_it() -> None:
 @pytest.mark.parametrize(("answered_at", "is_lost"), [(8, True), (10, False)])
 def test_a_release_that_finds_an_early_expiry_is_a_loss(answered_at: float, is_lost: bool) -> None:
     renewal = granted()
-    renewal.end_work(at(7), keeps_at_least=True)
+    renewal.end_work(at(7))
     renewal.release_failed(EXPIRED, at(answered_at))
     assert bool(renewal.loss) == is_lost
-
-
-@pytest.mark.parametrize("max_hold", [1, math.inf])
-def test_work_that_ends_in_a_shutdown_leaves_its_lock_for_at_least(max_hold: float) -> None:
-    renewal = granted(max_hold=max_hold, at_least=7)
-    renewal.shut_down(at(2))
-    renewal.end_work(at(3), keeps_at_least=True)
-    renewal.shut_down(at(3))
-    assert renewal.is_left
-    assert renewal.is_finished

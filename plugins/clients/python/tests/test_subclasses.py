@@ -60,8 +60,7 @@ def test_a_job_goes_through_an_override_of_lock_and_keeps_its_at_least(
         assert run(client)
     (acquire,) = server.seen["acquire"]
     assert acquire.body["resource"] == "app/job"
-    assert acquire.body["ttl_ms"] > HOUR * 1000
-    assert not server.seen["release"]
+    assert acquire.body["job"]["at_least_ms"] == HOUR * 1000
 
 
 @pytest.mark.parametrize("run", [run, run_async])
@@ -74,3 +73,8 @@ def test_a_job_does_not_run_if_an_override_could_lose_its_at_least(
     with kind(server.url) as client, pytest.raises(TypeError, match="at_least"):
         run(client)
     assert not server.seen["acquire"]
+
+
+def test_a_job_does_not_run_if_an_override_drops_its_period(server: Scripted) -> None:
+    with DroppingOtherOptions(server.url) as client, pytest.raises(TypeError, match="period"):
+        client.run_if_free("job", Guard.check, period="monday")
