@@ -44,8 +44,6 @@ const (
 type acquisition struct {
 	client  *Client
 	options Options
-	// atLeast is how long [Client.RunIfFree] keeps the lock after the grant, or zero.
-	atLeast time.Duration
 	// request has no wait. nextPart adds the wait of each part to a copy.
 	request  api.Acquire
 	waitEnds time.Time
@@ -63,12 +61,18 @@ type acquisition struct {
 }
 
 // acquire is the common path of all calls that take a lock. It refuses a wait for a lock that the
-// caller is known to hold (a re-entry) without asking the service.
+// caller is known to hold (a re-entry) without asking the service. job is nil for a plain lock.
 func (c *Client) acquire(
-	ctx context.Context, resource string, options Options, atLeast time.Duration,
+	ctx context.Context, resource string, options Options, job *api.Job,
 ) (*Guard, error) {
-	if err := cmp.Or(c.validate(resource, atLeast), options.validate(), ctx.Err()); err != nil {
+	if err := cmp.Or(c.validate(resource), options.validate(), ctx.Err()); err != nil {
 		return nil, err
+	}
+	if job != nil {
+		// A job cannot wait, so it would miss its run if a hold target shed it.
+		options.HoldTarget = 0
+	} else if options.describesJob() {
+		return nil, invalidf("Period, UntilSuccess and AlertAfter are only for RunIfFree")
 	}
 	holding, isReentry := c.holding(ctx, resource, options)
 	if isReentry && options.Wait > 0 {
@@ -77,16 +81,16 @@ func (c *Client) acquire(
 	a := &acquisition{
 		client:  c,
 		options: options,
-		atLeast: atLeast,
 		request: api.Acquire{
 			Resource:     resource,
 			ClientID:     c.id,
 			RequestID:    api.NewID(),
 			Mode:         options.mode(),
 			Permits:      options.permits(),
-			TTL:          api.ToMillis(options.ttl(atLeast)),
+			TTL:          api.ToMillis(options.ttl()),
 			HoldTarget:   api.ToMillis(options.HoldTarget),
 			Holding:      holding,
+			Job:          job,
 			MayBeBatched: len(holding) == 0 && options.Permits == nil,
 			// The map is copied because a withdrawal may read it after the call has returned.
 			Metadata: maps.Clone(options.Metadata),
@@ -94,23 +98,26 @@ func (c *Client) acquire(
 	}
 	a.setDeadlines(ctx)
 	guard, err := a.run(ctx)
-	if problem, ok := api.AsProblem(err); ok && isReentry && problem.Code == api.CodeHeld {
+	switch problem, ok := api.AsProblem(err); {
+	case ok && isReentry && problem.Code == api.CodeHeld:
 		return nil, problemError(ErrNotAcquired, problem, reentryDetail(resource))
-	}
-	if problem, ok := api.AsProblem(err); ok && problem.Field == "ttl_ms" {
-		return nil, problemError(ErrInvalid, problem, options.explainTTL(atLeast, problem))
+	case ok && problem.Field == "ttl_ms":
+		return nil, problemError(ErrInvalid, problem, options.explainTTL(problem))
+	case ok && problem.Field == "job":
+		// Either the node does not know the field, or the cluster's upgrade is not finished.
+		return nil, problemError(ErrInvalid, problem, upgradeDetail)
 	}
 	return guard, publicError(err)
 }
 
-func (c *Client) validate(resource string, atLeast time.Duration) error {
+func (c *Client) validate(resource string) error {
 	if c.service == nil {
 		return invalidf("the Client was not created with leasehold.New")
 	}
 	if !utf8.ValidString(resource) {
 		return invalidf("the resource %q is not UTF-8", resource)
 	}
-	return cmp.Or(validateDuration("Timeout", c.timeout), validateDuration("atLeast", atLeast))
+	return validateDuration("Timeout", c.timeout)
 }
 
 func reentryDetail(resource string) string {
@@ -143,7 +150,11 @@ func (a *acquisition) run(ctx context.Context) (*Guard, error) {
 
 	guard, err := a.obtain(untilClosed)
 	if err == nil {
-		return a.client.handOut(ctx, guard)
+		if a.client.handOut(ctx, guard) {
+			return guard, nil
+		}
+		// No work has begun. A release would make the grant count as a job's run, so it is withdrawn.
+		a.needsCleanUp, err = true, closedError()
 	}
 	if a.needsCleanUp {
 		w := &withdrawal{client: a.client, request: a.request, batchEnded: a.batchEnded}
@@ -156,16 +167,13 @@ func (a *acquisition) run(ctx context.Context) (*Guard, error) {
 	return nil, err
 }
 
-// handOut starts the renewals of a new guard, or releases it if the client was closed meanwhile.
-func (c *Client) handOut(ctx context.Context, guard *Guard) (*Guard, error) {
+// handOut starts the renewals of a new guard. It returns false if the caller has given up or the
+// client was closed meanwhile.
+func (c *Client) handOut(ctx context.Context, guard *Guard) bool {
 	if c.onGuard != nil {
 		c.onGuard(guard)
 	}
-	if !c.keeper.add(guard) {
-		guard.releaseInBackground(ctx)
-		return nil, closedError()
-	}
-	return guard, nil
+	return ctx.Err() == nil && c.keeper.add(guard)
 }
 
 // obtain sends requests until one brings a usable grant or a final refusal.
@@ -181,11 +189,11 @@ func (a *acquisition) obtain(ctx context.Context) (*Guard, error) {
 			}
 			continue
 		}
-		terms := renewal.Terms{TTL: grant.TTL.Duration(), MaxHold: a.options.MaxHold, AtLeast: a.atLeast}
+		terms := renewal.Terms{TTL: grant.TTL.Duration(), MaxHold: a.options.MaxHold}
 		r := renewal.New(clock.Now(), delivery.SentAt, grant.ValidFor.Duration(), terms)
 		if r.Phase() == renewal.Active && !r.IsShortAfterWait() {
-			origin := context.WithoutCancel(ctx)
-			return &Guard{client: a.client, grant: grant, origin: origin, renewal: r}, nil
+			origin, isRun := context.WithoutCancel(ctx), a.request.Job != nil
+			return &Guard{client: a.client, grant: grant, isRun: isRun, origin: origin, renewal: r}, nil
 		}
 		// The wait or the network has used up the grant's validity. Repeating the request with the same
 		// id renews the grant.

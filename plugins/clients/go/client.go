@@ -70,13 +70,14 @@ func newClient(service api.Service, config Config) *Client {
 // Acquire takes the lock, which the caller must release. The end of the context cancels the
 // acquire, but has no effect on a lock that has been returned.
 func (c *Client) Acquire(ctx context.Context, resource string, options Options) (*Guard, error) {
-	return c.acquire(ctx, resource, options, 0)
+	return c.acquire(ctx, resource, options, nil)
 }
 
 // Do takes the lock, runs the task, and releases the lock. If it cannot get the lock, it returns an
 // error such as [ErrNotAcquired], [ErrDenied] or [ErrUnavailable] without running the task. If the
 // lock is lost during the task, it returns [ErrLost], joined with the error of the task. If the
-// context has ended, a slow release is finished in the background.
+// context has ended, a slow release is finished in the background. If the task returns an error or
+// panics, the release tells the service that the work has failed.
 func (c *Client) Do(ctx context.Context, resource string, options Options, task Task) error {
 	guard, err := c.Acquire(ctx, resource, options)
 	if err != nil {
@@ -85,39 +86,29 @@ func (c *Client) Do(ctx context.Context, resource string, options Options, task 
 	return run(ctx, guard, task)
 }
 
-// RunIfFree runs the task unless the lock is held, and returns whether it did. It is meant for a
-// scheduled job that several machines start. A wait that would deadlock counts as held, and any
-// other refusal is an error. The duration atLeast is the least time for which the lock stays held:
-// with one minute, nobody else gets it until a minute after the task's start. That is so even if
-// the task fails or this process dies, because the TTL is raised to cover that time.
-//
-// An outage can delay the acquire until another machine has run the job and freed the lock. So if
-// an exclusive acquire without a wait has taken a second or more, RunIfFree reads the lock's
-// history. It returns false if the previous grant began during the acquire or less than atLeast
-// before it, and an error if the history cannot be read.
-func (c *Client) RunIfFree(
-	ctx context.Context, resource string, atLeast time.Duration, options Options, task Task,
-) (bool, error) {
-	began := time.Now()
-	guard, err := c.acquire(ctx, resource, options, atLeast)
-	if isNotFree(err) {
-		return false, nil
-	}
-	if err != nil {
-		return false, err
-	}
-	hasRun, err := c.hasRunMeanwhile(ctx, guard, options, atLeast, time.Since(began))
-	if hasRun || err != nil {
-		guard.releaseUnused(ctx)
-		return false, err
-	}
-	return true, run(ctx, guard, task)
-}
-
 // run calls the task and then releases the lock, even if the task panics.
 func run(ctx context.Context, guard *Guard, task Task) (err error) {
 	defer func() { err = withLoss(err, guard.endTask(ctx)) }()
-	return task(guard.newContext(withScope(ctx, guard)), guard)
+	return guard.perform(ctx, task)
+}
+
+// perform calls the task under the guard, and leaves the release to the caller.
+func (g *Guard) perform(ctx context.Context, task Task) error {
+	return noteFailure(g.Fail, func() error { return task(g.newContext(withScope(ctx, g)), g) })
+}
+
+// noteFailure calls work, and then calls fail if work has returned an error or has not returned at
+// all, as in a panic.
+func noteFailure(fail func(), work func() error) error {
+	hasSucceeded := false
+	defer func() {
+		if !hasSucceeded {
+			fail()
+		}
+	}()
+	err := work()
+	hasSucceeded = err == nil
+	return err
 }
 
 // withLoss adds a loss to the error of a task, unless the task has returned that very loss.
@@ -135,7 +126,7 @@ func withLoss(err, loss error) error {
 //
 // Close waits until the context ends, or for [Config.Timeout] if the context has no deadline. A
 // lock whose work is still running then is not released, and expires after its TTL. The result is
-// nil if all locks were freed, apart from those that [Client.RunIfFree] keeps on purpose.
+// nil if all locks were freed.
 func (c *Client) Close(ctx context.Context) error {
 	if c.service == nil {
 		return nil

@@ -89,20 +89,18 @@ func TestCloseEndsWaitsAndFreesALockOnceItsWorkHasEnded(t *testing.T) {
 	expect.Equal(t, len(fake.Held()), 0)
 }
 
-func TestCloseReleasesNeitherUnfinishedWorkNorAKeptLock(t *testing.T) {
+func TestCloseDoesNotReleaseUnfinishedWork(t *testing.T) {
 	var fake leaseholdtest.Fake
 	client := fake.Client()
-	_, err := client.RunIfFree(ctx, "kept", time.Hour, once, nothing)
-	expect.NoError(t, err)
 	guard := acquire(t, client, "working", once)
-	err = client.Close(ended())
+	err := client.Close(ended())
 	expect.Is(t, err, context.Canceled)
 	expect.Contains(t, err.Error(), `"working"`)
-	expect.Equal(t, len(fake.Held()), 2)
+	expect.Equal(t, len(fake.Held()), 1)
 
 	expect.Is(t, guard.Release(), leasehold.ErrLost)
 	expect.NoError(t, client.Close(ctx))
-	expect.Equal(t, len(fake.Held()), 1)
+	expect.Equal(t, len(fake.Held()), 0)
 }
 
 type logLines chan string
@@ -168,10 +166,11 @@ func TestABadConfigurationIsNamedWithoutItsSecrets(t *testing.T) {
 func TestABadOptionIsNamed(t *testing.T) {
 	client := new(leaseholdtest.Fake).Client()
 	for part, options := range map[string]leasehold.Options{
-		"TTL is 10ns":       {TTL: 10},
-		"Wait is -1s":       {Wait: -time.Second},
-		"Holding[0] is nil": {Holding: make([]*leasehold.Guard, 1)},
-		"has 257 guards":    {Holding: make([]*leasehold.Guard, 257)},
+		"TTL is 10ns":        {TTL: 10},
+		"Wait is -1s":        {Wait: -time.Second},
+		"Holding[0] is nil":  {Holding: make([]*leasehold.Guard, 1)},
+		"only for RunIfFree": {Period: "today"},
+		"has 257 guards":     {Holding: make([]*leasehold.Guard, 257)},
 	} {
 		err := client.Do(ctx, "a", options, nothing)
 		expect.Is(t, err, leasehold.ErrInvalid)

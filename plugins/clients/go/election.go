@@ -64,7 +64,7 @@ func (c *Client) Lead(ctx context.Context, resource string, options LeadOptions,
 	if task == nil {
 		return invalidf("the leader's task function is nil")
 	}
-	if err := c.validate(resource, 0); err != nil {
+	if err := c.validate(resource); err != nil {
 		return err
 	}
 	lockOptions := options.lockOptions()
@@ -138,13 +138,13 @@ func runTerm(ctx context.Context, guard *Guard, task Task) (wasLost bool, err er
 		state := guard.snapshot()
 		wasLost = loss != nil || state.loss() != nil
 	}()
-	return false, task(guard.newContext(withScope(ctx, guard)), guard)
+	return false, guard.perform(ctx, task)
 }
 
 // Leader returns the exclusive holder of the lock, or nil if there is none. A leader that has died
 // is still returned until its TTL ends.
 func (c *Client) Leader(ctx context.Context, resource string) (*Leader, error) {
-	if err := cmp.Or(c.validate(resource, 0), ctx.Err()); err != nil {
+	if err := cmp.Or(c.validate(resource), ctx.Err()); err != nil {
 		return nil, err
 	}
 	if c.activity.isClosed() {

@@ -37,9 +37,14 @@ const (
 type Guard struct {
 	client *Client
 	grant  api.Grant
+	// isRun is set if the grant is the run of a scheduled job.
+	isRun bool
 	// origin has the values of the acquire's context, for a release that is given no context.
 	origin     context.Context
 	isReleased atomic.Bool
+	hasFailed  atomic.Bool
+	// waivesAtLeast is set if the application has released the lock itself, and not by ending a task.
+	waivesAtLeast atomic.Bool
 	// isLossLogged keeps the keeper and the holder from both logging the same loss.
 	isLossLogged atomic.Bool
 	// isLeftover is set once a failed release has been queued for retries in the background.

@@ -48,25 +48,7 @@ func TestMaxHoldEndsTheContextsAndFreesTheLockOfWorkThatHangs(t *testing.T) {
 	expect.Receive(t, derived.Done())
 	expect.Is(t, context.Cause(derived), leasehold.ErrLost)
 	expect.Eventually(t, func() bool { return len(node.seen(releasePath)) > 0 })
-}
-
-func TestAPanicReleasesTheLock(t *testing.T) {
-	node, client := start(t)
-	defer func() {
-		expect.Equal(t, recover(), "in the task")
-		expect.Equal(t, len(node.seen(releasePath)), 1)
-	}()
-	_ = client.Do(ctx, "a", once, func(context.Context, *leasehold.Guard) error {
-		panic("in the task")
-	})
-}
-
-func TestATaskThatReleasesItsLockWaivesAtLeast(t *testing.T) {
-	node, client := start(t)
-	task := func(_ context.Context, guard *leasehold.Guard) error { return guard.Release() }
-	_, err := client.RunIfFree(ctx, "a", time.Hour, once, task)
-	expect.NoError(t, err)
-	expect.Equal(t, len(node.seen(releasePath)), 1)
+	expect.Equal(t, node.seen(releasePath)[0].header.Get(outcomeHeader), "failed")
 }
 
 func TestATaskMayReleaseWithItsOwnContext(t *testing.T) {

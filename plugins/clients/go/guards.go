@@ -54,6 +54,13 @@ func (g *Guards) Context(parent context.Context) context.Context {
 	return ctx
 }
 
+// Fail calls [Guard.Fail] for every lock.
+func (g *Guards) Fail() {
+	for _, guard := range g.sorted {
+		guard.Fail()
+	}
+}
+
 // Release frees every lock as [Guard.Release] does, and returns [ErrLost] if one was lost first.
 func (g *Guards) Release() error { return g.releaseEach((*Guard).Release) }
 

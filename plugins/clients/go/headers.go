@@ -22,7 +22,7 @@ var (
 	reservedHeaders = []string{
 		"Accept-Encoding", "Connection", "Content-Encoding", "Content-Length", "Content-Type",
 		"Expect", "Host", "If-Match", "If-None-Match", "Keep-Alive", "Te", "Trailer",
-		"Transfer-Encoding", "Upgrade", "User-Agent",
+		"Transfer-Encoding", "Upgrade", "User-Agent", "Work-Exit-Code", "Work-Outcome",
 	}
 )
 

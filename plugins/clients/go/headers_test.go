@@ -69,6 +69,7 @@ func TestABadHeaderIsNamedWithoutItsValue(t *testing.T) {
 		`"Key:..." is not the name`:           {"Key: secret": nil},
 		`"" is not the name`:                  {"": {"secret"}},
 		`may set the header "content-LENGTH"`: {"content-LENGTH": {"secret"}},
+		`may set the header "Work-Outcome"`:   {"Work-Outcome": {"secret"}},
 		"18007 bytes, and the limit is 16384": {"Baggage": {strings.Repeat("secret", 3000)}},
 	} {
 		_, err := leasehold.New(leasehold.Config{Headers: headers})

@@ -9,6 +9,7 @@
 package leasehold
 
 import (
+	"context"
 	"log/slog"
 	"slices"
 	"sync"
@@ -34,9 +35,8 @@ const (
 	sleepMin = 5 * time.Millisecond
 )
 
-// keeper renews the locks of a client, and reports their loss. It also sends the releases that are
-// due at a set time: when the minimum hold time of [Client.RunIfFree] is over, or after
-// [Options.MaxHold]. docs/client-design.md has its rules and their reasons.
+// keeper renews the locks of a client, and reports their loss. It also starts the release of a lock
+// whose work hangs after [Options.MaxHold]. docs/client-design.md has its rules and their reasons.
 //
 // Every change to a lock is followed by k.plan. It puts the lock into the heap k.timers at the next
 // moment at which it needs attention, and into the heap k.due if it needs a request now. k.wake
@@ -113,7 +113,7 @@ func (k *keeper) add(g *Guard) (isAdded bool) {
 			// are released before this short sleep ends, and so never need that timer.
 			k.alarm.RingWithin(clock.ShortSleep)
 		}
-		if isAdded && !k.timers.has(&g.timer) {
+		if isAdded {
 			g.timer.guard, g.due.guard = g, g
 			k.timers.put(&g.timer, k.now)
 			k.byGrant[g.grant.GrantID] = g
@@ -152,7 +152,11 @@ func (k *keeper) plan(g *Guard) {
 	k.advance(s.now)
 	k.lost.addLoss(g, s.loss())
 	k.due.remove(&g.due)
-	if s.renewal.Phase().IsOver() {
+	if s.renewal.Phase() == renewal.PastMaxHold && s.renewal.UntilChange(s.now) <= 0 {
+		s = g.update((*renewal.Renewal).EndWork)
+		g.releaseInBackground(context.Background())
+	}
+	if s.renewal.Phase() == renewal.Over {
 		k.timers.remove(&g.timer)
 		delete(k.byGrant, g.grant.GrantID)
 		k.activity.end()
@@ -194,39 +198,39 @@ func (k *keeper) wake() {
 // nextRequest takes due locks for one request: either a single fallback, or up to batchSize other
 // locks. It returns nil if no lock is due, or if too many requests are open.
 func (k *keeper) nextRequest() *renewalRequest {
-	var jobs []job
+	var guards []*Guard
 	hasRoom := k.open*k.batchSize < renewalsOpenMax && k.open < transport.ConnectionsMax
-	for len(k.due) > 0 && len(jobs) < k.batchSize {
+	for len(k.due) > 0 && len(guards) < k.batchSize {
 		g := k.due[0].guard
 		s := g.snapshot()
 		isFallback := s.renewal.GoesAlone(s.now) && k.openFallbacks < transport.ConnectionsMax
-		if (isFallback && len(jobs) > 0) || (!isFallback && !hasRoom) {
+		if (isFallback && len(guards) > 0) || (!isFallback && !hasRoom) {
 			break
 		}
-		if k.take(g, &jobs) && isFallback {
-			return &renewalRequest{jobs: jobs, counter: &k.openFallbacks}
+		if k.take(g, &guards) && isFallback {
+			return &renewalRequest{guards: guards, counter: &k.openFallbacks}
 		}
 	}
-	if len(jobs) == 0 {
+	if len(guards) == 0 {
 		return nil
 	}
 	// Locks that will soon be due join the request. So locks that were taken at different times come
 	// to share their renewals.
-	for len(jobs) < k.batchSize && len(k.timers) > 0 {
-		if !k.take(k.timers[0].guard, &jobs) {
+	for len(guards) < k.batchSize && len(k.timers) > 0 {
+		if !k.take(k.timers[0].guard, &guards) {
 			break
 		}
 	}
-	return &renewalRequest{jobs: jobs, counter: &k.open}
+	return &renewalRequest{guards: guards, counter: &k.open}
 }
 
-// take adds a lock to the jobs of a request, and reports whether it did. It asks the renewal again,
+// take adds a lock to those of a request, and reports whether it did. It asks the renewal again,
 // because the holder may have ended its work since the lock was planned.
-func (k *keeper) take(g *Guard, jobs *[]job) (isTaken bool) {
+func (k *keeper) take(g *Guard, guards *[]*Guard) (isTaken bool) {
 	g.update(func(r *renewal.Renewal, now clock.Instant) {
 		if step, ok := r.Next(now); ok && step.In <= step.Slack {
-			r.Send(step.Verb)
-			*jobs = append(*jobs, job{guard: g, verb: step.Verb})
+			r.Send()
+			*guards = append(*guards, g)
 			isTaken = true
 		}
 	})

@@ -25,15 +25,9 @@ import (
 // with two thirds of the TTL left, so three attempts fit in before the lock is lost.
 const timeoutShare = 1.0 / 5
 
-// job is the renewal or the release of one lock.
-type job struct {
-	guard *Guard
-	verb  api.Verb
-}
-
-// renewalRequest is one HTTP request of the keeper. It is a batch if it has several jobs.
+// renewalRequest is one HTTP request of the keeper. It is a batch if it renews several locks.
 type renewalRequest struct {
-	jobs []job
+	guards []*Guard
 	// counter points to the keeper's count that includes this request: k.open, or k.openFallbacks for
 	// a renewal that is retried outside a batch because it got no answer.
 	counter *int
@@ -51,10 +45,10 @@ func (k *keeper) send(r *renewalRequest) {
 	r.began, r.hangUp = clock.Now(), hangUp
 	limits := api.Limits{Timeout: transport.AttemptMax}
 	limits.OnOverdue = func(failure error) { k.settle(r, nil, failure, true) }
-	operations := make([]api.Operation, len(r.jobs))
-	for i, job := range r.jobs {
-		operations[i] = api.Operation{Verb: job.verb, GrantID: job.guard.grant.GrantID}
-		ttl := job.guard.grant.TTL.Duration()
+	operations := make([]api.Operation, len(r.guards))
+	for i, g := range r.guards {
+		operations[i] = api.Operation{Verb: api.Renew, GrantID: g.grant.GrantID}
+		ttl := g.grant.TTL.Duration()
 		limits.Timeout = min(limits.Timeout, renewal.Share(ttl, timeoutShare))
 		limits.HangUpAfter = max(limits.HangUpAfter, ttl)
 	}
@@ -70,12 +64,6 @@ func (k *keeper) send(r *renewalRequest) {
 func (k *keeper) settle(r *renewalRequest, results []api.Result, failure error, staysOpen bool) {
 	o := outcome{results: results, failure: failure, isLate: r.isOverdue, jitter: rand.Float64()}
 	isRefused := errors.Is(failure, api.ErrRouteRefused)
-	// A failed release can write to the log, which must not happen under the mutex.
-	for i, job := range r.jobs {
-		if job.verb == api.Release && !o.isLate && !isRefused {
-			o.applyRelease(job.guard, i)
-		}
-	}
 	// The renewals are applied under the keeper's mutex. So locks that are lost together make one
 	// line in the log, before each of their holders can log a line of its own.
 	k.update(func() {
@@ -88,20 +76,20 @@ func (k *keeper) settle(r *renewalRequest, results []api.Result, failure error, 
 			r.isOverdue = true
 			k.overdue = append(k.overdue, r)
 		}
-		for i, job := range r.jobs {
+		for i, g := range r.guards {
 			switch {
 			// The timeout has already counted as this request's failure.
 			case o.isLate && failure != nil:
 			case isRefused:
-				job.guard.update((*renewal.Renewal).Resend)
-			case job.verb == api.Renew:
-				o.applyRenewal(job.guard, i)
+				g.update((*renewal.Renewal).Resend)
+			default:
+				o.applyRenewal(g, i)
 			}
-			k.plan(job.guard)
+			k.plan(g)
 		}
 		if isRefused {
 			// The refusal of an older, larger batch must not raise the size again.
-			k.batchSize = min(k.batchSize, max(len(r.jobs)/4, 1))
+			k.batchSize = min(k.batchSize, max(len(r.guards)/4, 1))
 			k.fullSizeAt = k.now + transport.PauseMax
 		}
 	})
@@ -110,8 +98,8 @@ func (k *keeper) settle(r *renewalRequest, results []api.Result, failure error, 
 
 // canHelp reports whether the answer to the request can still lengthen the validity of any lock.
 func (r *renewalRequest) canHelp() bool {
-	return slices.ContainsFunc(r.jobs, func(j job) bool {
-		s := j.guard.snapshot()
+	return slices.ContainsFunc(r.guards, func(g *Guard) bool {
+		s := g.snapshot()
 		return s.renewal.CanGainFrom(s.now, r.began)
 	})
 }
@@ -127,27 +115,10 @@ type outcome struct {
 	// are due together and share a batch again.
 	jitter float64
 
-	uncertain, unreleased, failedAgain, heldAgain tally
+	uncertain, failedAgain, heldAgain tally
 }
 
-// applyRelease applies the outcome of job i, a release. A failed release is retried in the
-// background. That includes one that the service has refused, because a rotated credential may get
-// it accepted.
-func (o *outcome) applyRelease(g *Guard, i int) {
-	failure := o.failure
-	if failure == nil && o.results[i].Problem != nil && !o.results[i].Problem.EndsGrant() {
-		failure = o.results[i].Problem
-	}
-	if failure == nil {
-		g.update(func(r *renewal.Renewal, _ clock.Instant) { r.Released() })
-		return
-	}
-	o.unreleased.add(g, failure)
-	g.repeatRelease()
-	g.update(func(r *renewal.Renewal, _ clock.Instant) { r.Abandon() })
-}
-
-// applyRenewal applies the outcome of job i, a renewal, and notes any change for the log.
+// applyRenewal applies the outcome of renewal i, and notes any change for the log.
 func (o *outcome) applyRenewal(g *Guard, i int) {
 	wasFailing := false
 	s := g.update(func(r *renewal.Renewal, now clock.Instant) {
@@ -168,7 +139,7 @@ func (o *outcome) applyRenewal(g *Guard, i int) {
 		}
 	})
 	switch failure := s.renewal.Failure(); {
-	case s.renewal.Phase().IsOver():
+	case s.renewal.Phase() == renewal.Over:
 	case failure != nil && wasFailing:
 		o.failedAgain.add(g, failure)
 	case failure != nil:
@@ -180,7 +151,6 @@ func (o *outcome) applyRenewal(g *Guard, i int) {
 
 func (o *outcome) log(logger *slog.Logger) {
 	o.uncertain.log(logger, slog.LevelWarn, messageUncertain)
-	o.unreleased.log(logger, slog.LevelWarn, messageReleaseFailed)
 	o.failedAgain.log(logger, slog.LevelDebug, "leasehold: retrying a renewal")
 	o.heldAgain.log(logger, slog.LevelInfo, messageHeldAgain)
 }

@@ -10,9 +10,7 @@ import (
 	"time"
 
 	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/api"
-	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/clock"
 	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/expect"
-	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/renewal"
 )
 
 func TestAFailedLeftoverGoesToTheBackUntilItsAnswerIsDefinite(t *testing.T) {
@@ -50,37 +48,6 @@ func TestLeftoversAreBoundedAndEndWithTheClient(t *testing.T) {
 	expect.Equal(t, len(queue.abandon()), maxLeftovers)
 	expect.NoError(t, queue.activity.wait(context.Background()))
 	expect.Equal(t, strings.Count(log.String(), "left to its TTL"), 1)
-}
-
-// releaser shows the verb of each request. On a slow machine at-least is over before the work ends,
-// and the release is then a request of its own.
-type releaser struct {
-	api.Service
-	verbs chan api.Verb
-}
-
-func (r releaser) Release(context.Context, api.GrantID, time.Time) error {
-	r.verbs <- api.Release
-	return nil
-}
-
-func (r releaser) Keep(
-	_ context.Context, operations []api.Operation, _ api.Limits,
-) ([]api.Result, error) {
-	r.verbs <- operations[0].Verb
-	return make([]api.Result, 1), nil
-}
-
-func TestAJobThatHasLostItsLockReleasesItAfterAtLeast(t *testing.T) {
-	t.Parallel()
-	service := releaser{verbs: make(chan api.Verb, 1)}
-	client := newClient(service, Config{})
-	now := clock.Now()
-	expired := renewal.New(now, now, 0, renewal.Terms{TTL: time.Hour, AtLeast: time.Second})
-	guard := &Guard{client: client, renewal: expired}
-	client.keeper.add(guard)
-	expect.Is(t, guard.endTask(context.Background()), ErrLost)
-	expect.Equal(t, expect.Receive(t, service.verbs), api.Release)
 }
 
 // withdrawer loses the answer to an acquire in a batch, and shows for each withdrawal whether that

@@ -26,7 +26,6 @@ const (
 	cancelPath   = "/v1/cancel-wait"
 	renewPath    = "/v1/renew-lock"
 	batchPath    = "/v1/batch"
-	grantsPath   = "/v1/grants"
 )
 
 var (
@@ -56,6 +55,7 @@ type node struct {
 type request struct {
 	api.Acquire
 	api.Batch
+	body   string
 	peer   string
 	header http.Header
 }
@@ -85,6 +85,7 @@ func (n *node) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	got := request{peer: r.RemoteAddr, header: r.Header}
 	data, _ := io.ReadAll(r.Body)
 	_ = json.Unmarshal(data, &got)
+	got.body = string(data)
 	r.Body = io.NopCloser(bytes.NewReader(data))
 	n.record(r.URL.Path, got)(w, r)
 }
@@ -106,11 +107,6 @@ func (n *node) record(path string, got request) http.HandlerFunc {
 	case batchPath:
 		result := `,{"renewed":{"valid_for_ms":36000000},"released":{"released":true}}`
 		return answer(200, `{"results":[`+strings.Repeat(result, len(got.Operations))[1:]+`]}`)
-	case grantsPath:
-		// On a slow machine, any job may read the history.
-		acquires := n.requests[acquirePath]
-		format := `{"items":[{"resource":%q,"token":%d,"granted_at":"2026-01-02T00:00:00Z"}]}`
-		return answer(200, fmt.Sprintf(format, acquires[len(acquires)-1].Resource, len(acquires)))
 	case withdrawPath:
 		return answer(200, fmt.Sprintf(`{"request_id":%q,"was":"unknown"}`, got.RequestID))
 	case cancelPath:

@@ -41,6 +41,18 @@ type Options struct {
 	// Permits, unless it is nil, makes the lock a semaphore for 1 to 1024 holders, and implies
 	// Shared. Set it with [Permits]. Each holder has a [Guard.Slot].
 	Permits *int
+
+	// The remaining options describe a scheduled job, and are only for [Client.RunIfFree].
+
+	// Period names the period that the run is for, such as "2027-01-08", in at most 64 bytes. Each
+	// period runs only once.
+	Period string
+	// UntilSuccess lets the run repeat one that has failed or was lost. Set it only for work that is
+	// safe to repeat.
+	UntilSuccess bool
+	// AlertAfter, unless it is 0, makes the job overdue if no run that began within this time has
+	// succeeded.
+	AlertAfter time.Duration
 }
 
 // Permits returns a value for [Options.Permits]. The field is a pointer so that a limit of 0, as
@@ -90,24 +102,14 @@ func (o Options) permits() int {
 	return *o.Permits
 }
 
-// ttl returns the TTL to ask for. [Client.RunIfFree] keeps its lock for a minimum time, atLeast,
-// even if the process dies. So the TTL covers that time, and 4% more to leave time for the release.
-func (o Options) ttl(atLeast time.Duration) time.Duration {
-	atLeast = min(atLeast, api.Forever)
-	return max(cmp.Or(o.TTL, defaultTTL), atLeast+atLeast/25)
-}
+func (o Options) ttl() time.Duration { return cmp.Or(o.TTL, defaultTTL) }
 
-// explainTTL words the service's refusal of the TTL in terms of the caller's arguments. If atLeast
-// has raised the TTL, the service's own text would name a number that the caller never gave.
-func (o Options) explainTTL(atLeast time.Duration, refusal *api.Problem) string {
+// explainTTL words the service's refusal of the TTL in terms of the caller's option.
+func (o Options) explainTTL(refusal *api.Problem) string {
 	var least, most api.Millis
 	if _, err := fmt.Sscanf(refusal.Allowed, "%d to %d", &least, &most); err != nil {
 		return refusal.Detail
 	}
-	given := fmt.Sprintf("TTL is %v", o.ttl(0))
-	if needed := o.ttl(atLeast); needed > o.ttl(0) {
-		given = fmt.Sprintf("atLeast is %v, which needs a TTL of %v", atLeast, needed)
-	}
-	return fmt.Sprintf("%s, but the service allows a TTL of %v to %v",
-		given, least.Duration(), most.Duration())
+	return fmt.Sprintf("TTL is %v, but the service allows a TTL of %v to %v",
+		o.ttl(), least.Duration(), most.Duration())
 }

@@ -5,9 +5,7 @@
 // caller's context ends, the request is finished in the background. If the request gets no final
 // answer, it becomes a leftover, which the client retries until the service answers.
 //
-// One release is not sent when the work ends. [Client.RunIfFree] keeps its lock for a minimum time,
-// its argument atLeast, even if the task ends sooner. The keeper, which renews the client's locks,
-// then sends the release when that time is over.
+// A release also reports how the work has ended. See Guard.report.
 
 package leasehold
 
@@ -35,7 +33,7 @@ func (c *Client) Release(ctx context.Context, resource string, token int64) (boo
 	if token < 1 {
 		return false, invalidf("the token is %d, and must be at least 1", token)
 	}
-	if err := cmp.Or(c.validate(resource, 0), ctx.Err()); err != nil {
+	if err := cmp.Or(c.validate(resource), ctx.Err()); err != nil {
 		return false, err
 	}
 	if c.activity.isClosed() {
@@ -54,7 +52,8 @@ func (c *Client) Release(ctx context.Context, resource string, token int64) (boo
 			defer cancel()
 		}
 	}
-	isReleased, err := c.service.ReleaseByToken(ctx, grant, time.Now().Add(c.timeout))
+	report := api.Report{GrantID: grant}
+	isReleased, err := c.service.ReleaseByToken(ctx, report, time.Now().Add(c.timeout))
 	if err != nil {
 		return false, cmp.Or(ctx.Err(), releaseError(resource, err))
 	}
@@ -72,14 +71,42 @@ func releaseError(resource string, err error) error {
 	return publicError(err)
 }
 
+// Fail makes the release tell the service that the work has failed. Call it after [Client.Acquire],
+// or in a task that fails without returning an error. After the release it does nothing.
+func (g *Guard) Fail() {
+	if !g.isReleased.Load() {
+		g.hasFailed.Store(true)
+	}
+}
+
+// report returns what the release says. Work that has lost its lock counts as failed, whether by an
+// expiry, [Options.MaxHold] or [Client.Close], because it may have been cut short.
+func (g *Guard) report() api.Report {
+	s := g.snapshot()
+	hasFailed := g.hasFailed.Load() || s.loss() != nil
+	report := api.Report{GrantID: g.grant.GrantID}
+	if !g.isRun {
+		report.HasFailureHeader = hasFailed
+		return report
+	}
+	report.Outcome = api.Succeeded
+	if hasFailed {
+		report.Outcome = api.Failed
+	}
+	if g.waivesAtLeast.Load() {
+		report.AtLeast = new(api.Millis(0))
+	}
+	return report
+}
+
 // Release frees the lock, and returns [ErrLost] if it was lost first. A second call does nothing.
 // If the service cannot be reached within 5 s, or within the TTL if that is shorter, the failure is
 // logged, and the release is retried in the background until the service answers or the client has
 // closed.
 //
-// In a task of [Client.RunIfFree], Release frees the lock even if its minimum hold time is not
-// over. The request has the values of the context with which the lock was acquired, such as its
-// trace.
+// In a task of [Client.RunIfFree], Release ends the run and cancels its atLeast. The run has then
+// succeeded, whatever the task returns, unless [Guard.Fail] was called first. The request has the
+// values of the context with which the lock was acquired, such as its trace.
 func (g *Guard) Release() error { return g.ReleaseContext(cmp.Or(g.origin, context.Background())) }
 
 // ReleaseContext is like [Guard.Release], but returns the context's error as soon as the context
@@ -91,10 +118,8 @@ func (g *Guard) ReleaseContext(ctx context.Context) error {
 	if g.isReleased.Swap(true) {
 		return nil
 	}
-	s := g.update(func(r *renewal.Renewal, now clock.Instant) {
-		r.WaiveAtLeast()
-		r.EndWork(now)
-	})
+	g.waivesAtLeast.Store(true)
+	s := g.update((*renewal.Renewal).EndWork)
 	if errors.Is(context.Cause(ctx), s.err) {
 		var cancel context.CancelFunc
 		ctx, cancel = withDeadlineOnly(ctx)
@@ -116,8 +141,7 @@ func withDeadlineOnly(ctx context.Context) (context.Context, context.CancelFunc)
 	return context.WithCancel(context.WithoutCancel(ctx))
 }
 
-// endTask is called when a task has returned. Unless the task has released the lock itself, endTask
-// releases it, or has it kept until atLeast is over.
+// endTask releases the lock when a task has ended, unless the task has done so itself.
 func (g *Guard) endTask(ctx context.Context) (loss error) {
 	if g.isReleased.Swap(true) {
 		return nil
@@ -129,26 +153,15 @@ func (g *Guard) endTask(ctx context.Context) (loss error) {
 	return loss
 }
 
-// releaseUnused frees a lock under which no work has run, without waiting for atLeast.
-func (g *Guard) releaseUnused(ctx context.Context) {
-	g.update(func(r *renewal.Renewal, _ clock.Instant) { r.WaiveAtLeast() })
-	_ = g.endTask(ctx) // Without work, a loss does no harm.
-}
-
-// release does what the snapshot s, taken at the end of the work, calls for: it sends the release,
-// or leaves the lock to the keeper, or does nothing if the grant has already ended. If the context
-// has ended, the release goes on in the background, and pending is closed when it is over.
+// release sends the release, unless the snapshot s, taken at the end of the work, shows that the
+// grant has already ended. If the context has ended, the release goes on in the background, and
+// pending is closed when it is over.
 func (g *Guard) release(ctx context.Context, s snapshot) (pending <-chan struct{}, loss error) {
 	if g.client == nil {
 		return nil, s.err
 	}
 	loss = s.loss()
 	g.logLoss(loss)
-	if s.renewal.Phase() == renewal.Kept {
-		// If the lock's validity ran out during the work, the keeper has dropped the lock. The keeper
-		// needs it again, to send the release at the end of atLeast.
-		g.client.keeper.add(g)
-	}
 	if s.renewal.Phase() != renewal.Releasing {
 		g.client.keeper.replan(g)
 		return nil, loss
@@ -173,7 +186,7 @@ func (g *Guard) releaseInBackground(ctx context.Context) <-chan struct{} {
 func (g *Guard) sendRelease(ctx context.Context) error {
 	// The caller does not wait for longer than the lock would take to expire.
 	timeout := min(g.grant.TTL.Duration(), transport.AttemptMax)
-	return releaseFailure(g.client.service.Release(ctx, g.grant.GrantID, time.Now().Add(timeout)))
+	return releaseFailure(g.client.service.Release(ctx, g.report(), time.Now().Add(timeout)))
 }
 
 // releaseFailure turns the code not_found into a plain error, which counts as no answer. A release
@@ -221,7 +234,7 @@ func (g *Guard) repeatRelease() {
 
 // free is one background retry of the release.
 func (g *Guard) free(ctx context.Context, timeout time.Duration) error {
-	_, err := g.client.service.ReleaseByToken(ctx, g.grant.GrantID, time.Now().Add(timeout))
+	_, err := g.client.service.ReleaseByToken(ctx, g.report(), time.Now().Add(timeout))
 	if err = releaseFailure(err); err == nil || endsGrant(err) {
 		g.update(func(r *renewal.Renewal, _ clock.Instant) { r.Released() })
 	}

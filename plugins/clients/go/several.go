@@ -33,7 +33,7 @@ func (c *Client) DoAll(
 	for _, guard := range held.sorted {
 		scoped = withScope(scoped, guard)
 	}
-	return task(held.Context(scoped), held)
+	return noteFailure(held.Fail, func() error { return task(held.Context(scoped), held) })
 }
 
 // AcquireAll takes 1 to 16 locks, all or none, which the caller must release. It drops duplicates
@@ -84,7 +84,7 @@ func (c *Client) validateAll(names []string, options Options) error {
 		return invalidf("one of the resources %q is empty", names)
 	}
 	for _, name := range names {
-		if err := c.validate(name, 0); err != nil {
+		if err := c.validate(name); err != nil {
 			return err
 		}
 	}

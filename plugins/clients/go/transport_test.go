@@ -180,15 +180,13 @@ func TestARefusedProxyLoginNeedsNoCleanUp(t *testing.T) {
 	expect.Equal(t, len(node.seen(withdrawPath)), 0)
 }
 
-func TestARefusedTTLIsNamedByTheArgumentBehindIt(t *testing.T) {
+func TestARefusedTTLIsNamedByItsOption(t *testing.T) {
 	const allowed = ", but the service allows a TTL of 500ms to 24h0m0s"
 	refusal := answer(400, `{"type":"urn:leasehold:problem:invalid_request","code":"invalid_request",
 		"field":"ttl_ms","allowed":"500 to 86400000"}`)
 	node, client := start(t)
-	node.next(acquirePath, refusal, refusal)
-	_, err := client.RunIfFree(ctx, "a", 144*time.Hour, leasehold.Options{}, nothing)
+	node.next(acquirePath, refusal)
+	err := client.Do(ctx, "a", leasehold.Options{TTL: 48 * time.Hour}, nothing)
 	expect.Is(t, err, leasehold.ErrInvalid)
-	expect.Contains(t, err.Error(), "atLeast is 144h0m0s, which needs a TTL of 149h45m36s"+allowed)
-	_, err = client.RunIfFree(ctx, "a", time.Hour, leasehold.Options{TTL: 48 * time.Hour}, nothing)
 	expect.Contains(t, err.Error(), "TTL is 48h0m0s"+allowed)
 }

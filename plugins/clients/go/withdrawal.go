@@ -10,6 +10,7 @@ package leasehold
 import (
 	"context"
 	"errors"
+	"net/http"
 	"time"
 
 	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/api"
@@ -20,7 +21,13 @@ import (
 // next server.
 const cleanUpTimeout = 2500 * time.Millisecond
 
-var errTooManyCleanUps = errors.New("too many clean-ups are running")
+var (
+	errTooManyCleanUps = errors.New("too many clean-ups are running")
+	// errRunNotWithdrawn is a Problem, so that it counts as a final answer.
+	errRunNotWithdrawn = &api.Problem{
+		Status: http.StatusNotFound, Code: "not_found", Detail: "a gateway refuses /v1/withdraw",
+	}
+)
 
 // withdrawal is the clean-up of one acquire that may have left a place in the queue or a grant.
 type withdrawal struct {
@@ -36,7 +43,7 @@ type withdrawal struct {
 	wasMisdirected bool
 	// grant is set once the fallback, freeInSteps, has found the request's grant by repeating the
 	// acquire. A retry then only releases that grant, because another repeat would renew it.
-	grant *api.GrantID
+	grant *api.Report
 }
 
 // start makes the first try in the background, with the values of the caller's context. If the
@@ -88,6 +95,11 @@ func (w *withdrawal) free(ctx context.Context, timeout time.Duration) error {
 	if err := service.Withdraw(ctx, w.request, deadline); !errors.Is(err, api.ErrRouteRefused) {
 		return err
 	}
+	if w.request.Job != nil {
+		// If the acquire has never arrived, the fallback's repeat would begin a run that nobody works
+		// on, and so use up the job's period.
+		return errRunNotWithdrawn
+	}
 	// A gateway lacks the route for withdrawals. The fallback gets a whole timeout of its own,
 	// because on a slow network the rest of the first timeout might never suffice.
 	return w.freeInSteps(ctx, time.Now().Add(timeout))
@@ -112,6 +124,6 @@ func (w *withdrawal) freeInSteps(ctx context.Context, deadline time.Time) error 
 	if err != nil {
 		return err
 	}
-	w.grant = &grant.GrantID
+	w.grant = &api.Report{GrantID: grant.GrantID}
 	return service.Release(ctx, *w.grant, deadline)
 }

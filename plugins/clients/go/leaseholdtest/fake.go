@@ -11,9 +11,9 @@ import (
 	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/testhook"
 )
 
-// Fake is a lock service with rising tokens, shared and exclusive locks, semaphores and queues. It
-// opens no socket, and works under testing/synctest. Its locks never expire. The only deadlock that
-// it detects is a wait for a lock that the caller holds itself.
+// Fake is a lock service with rising tokens, shared and exclusive locks, semaphores, queues and
+// jobs. It opens no socket, and works under testing/synctest. Its locks never expire. The only
+// deadlock that it detects is a wait for a lock that the caller holds itself.
 //
 // The zero value is ready for use. Any goroutine may use it.
 type Fake struct {
@@ -30,6 +30,8 @@ type Fake struct {
 	refusals map[string]error
 	// released has the last grants that were released, the oldest first.
 	released []api.GrantID
+	// runs has the last runs of each job, the oldest first.
+	runs map[string][]run
 }
 
 // Grant is a lock that is held.
@@ -88,7 +90,7 @@ func (f *Fake) Lose(resource string) bool {
 			Detail: "the test has ended the grant",
 		})
 		f.mu.Lock()
-		f.endLocked(c.grant())
+		f.endLocked(api.Report{GrantID: c.grant()})
 		f.mu.Unlock()
 	}
 	return len(lost) > 0

@@ -47,6 +47,9 @@ func (f *Fake) enqueue(request api.Acquire) (*claim, error) {
 	if err := f.refusals[request.Resource]; err != nil {
 		return nil, err
 	}
+	if err := f.refuseRepeatLocked(request); err != nil {
+		return nil, err
+	}
 	if waitsForOwnPermit(request) {
 		return nil, notFree(api.CodeWouldDeadlock, request.Resource, nil)
 	}
@@ -67,8 +70,7 @@ func (f *Fake) giveUp(c *claim) error {
 	for _, other := range f.holdersLocked(c.Resource) {
 		holders = append(holders, api.Holder{ClientID: other.ClientID})
 	}
-	f.claims = slices.DeleteFunc(f.claims, func(other *claim) bool { return other == c })
-	f.grantLocked()
+	f.removeLocked(c.RequestID)
 	if c.Wait > 0 {
 		return notFree(api.CodeWaitTimeout, c.Resource, holders)
 	}
@@ -102,16 +104,16 @@ func (f *Fake) holderOf(grant api.GrantID) *claim {
 }
 
 // release ends the grant and remembers it as released. It reports whether the grant was held.
-func (f *Fake) release(grant api.GrantID) bool {
+func (f *Fake) release(report api.Report) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if !f.endLocked(grant) {
+	if !f.endLocked(report) {
 		return false
 	}
 	if len(f.released) == maxReleased {
 		f.released = f.released[1:]
 	}
-	f.released = append(f.released, grant)
+	f.released = append(f.released, report.GrantID)
 	return true
 }
 
@@ -122,11 +124,19 @@ func (f *Fake) wasReleased(grant api.GrantID) bool {
 }
 
 // endLocked ends the grant and passes the lock on. It reports whether the grant was held.
-func (f *Fake) endLocked(grant api.GrantID) bool {
-	before := len(f.claims)
-	f.claims = slices.DeleteFunc(f.claims, func(c *claim) bool { return c.grant() == grant })
+func (f *Fake) endLocked(report api.Report) bool {
+	i := slices.IndexFunc(f.claims, func(c *claim) bool { return c.grant() == report.GrantID })
+	if i >= 0 {
+		f.rememberLocked(f.claims[i], report)
+		f.removeLocked(f.claims[i].RequestID)
+	}
+	return i >= 0
+}
+
+// removeLocked takes a request out of the table, whether it waits or holds, and passes the lock on.
+func (f *Fake) removeLocked(requestID string) {
+	f.claims = slices.DeleteFunc(f.claims, func(c *claim) bool { return c.RequestID == requestID })
 	f.grantLocked()
-	return len(f.claims) < before
 }
 
 // grantLocked grants the waiting claims that fit beside the holders. For each lock it stops at the

@@ -62,26 +62,31 @@ func (c *claim) await(ctx context.Context, nextPart func() api.Acquire) {
 	}
 }
 
-// Withdraw has nothing to do, because Acquire takes a failed request out of the queue itself.
-func (service) Withdraw(context.Context, api.Acquire, time.Time) error { return nil }
+func (s service) Withdraw(_ context.Context, request api.Acquire, _ time.Time) error {
+	s.fake.mu.Lock()
+	defer s.fake.mu.Unlock()
+	s.fake.removeLocked(request.RequestID)
+	return nil
+}
 
 func (service) CancelWait(context.Context, api.Acquire, time.Time) (bool, error) {
 	return true, nil
 }
 
-func (s service) Release(_ context.Context, grant api.GrantID, _ time.Time) error {
-	s.fake.release(grant)
+func (s service) Release(_ context.Context, report api.Report, _ time.Time) error {
+	s.fake.release(report)
 	return nil
 }
 
 // ReleaseByToken tells the holder of its loss at once. A real holder would learn of it at its next
 // renewal, but the fake's locks are never renewed.
-func (s service) ReleaseByToken(_ context.Context, grant api.GrantID, _ time.Time) (bool, error) {
+func (s service) ReleaseByToken(_ context.Context, report api.Report, _ time.Time) (bool, error) {
+	grant := report.GrantID
 	if holder := s.fake.holderOf(grant); holder != nil {
 		<-holder.hasGuard
 		holder.lose(api.ReleasedByToken())
 	}
-	if s.fake.release(grant) {
+	if s.fake.release(report) {
 		return true, nil
 	}
 	if s.fake.wasReleased(grant) {
@@ -104,20 +109,11 @@ func (s service) Holders(
 	return holders, nil
 }
 
-// GapBefore says that there was no earlier grant, because the fake keeps no history. So
-// Client.RunIfFree never skips a job as having run already.
-func (service) GapBefore(context.Context, api.GrantID, time.Time) (time.Duration, error) {
-	return api.NoEarlierGrant, nil
-}
-
-func (s service) Keep(
+func (service) Keep(
 	_ context.Context, operations []api.Operation, _ api.Limits,
 ) ([]api.Result, error) {
 	results := make([]api.Result, len(operations))
-	for i, operation := range operations {
-		if operation.Verb == api.Release {
-			s.fake.release(operation.GrantID)
-		}
+	for i := range results {
 		results[i] = api.Result{ValidFor: validity, SentAt: clock.Now()}
 	}
 	return results, nil

@@ -52,6 +52,7 @@ type Acquire struct {
 	HoldTarget Millis            `json:"hold_target_ms,omitempty"`
 	Holding    []GrantID         `json:"holding,omitempty"`
 	Metadata   map[string]string `json:"metadata,omitempty"`
+	Job        *Job              `json:"job,omitempty"`
 	// MayBeBatched is set if the request may travel in a batch with other calls. That is so only for
 	// the first request of a call, and only without Permits and Holding.
 	MayBeBatched bool `json:"-"`
@@ -59,6 +60,36 @@ type Acquire struct {
 	// request that may wait in the lock's queue for long, and for one that only serves to find and
 	// release the grant of an abandoned acquire.
 	IsWaiter bool `json:"-"`
+}
+
+// Job describes the run of a scheduled job that an [Acquire] is for. DueAt is from the caller's
+// clock, and must be the same in every attempt.
+type Job struct {
+	DueAt        time.Time `json:"due_at"`
+	AtLeast      Millis    `json:"at_least_ms,omitempty"`
+	Period       string    `json:"period,omitempty"`
+	UntilSuccess bool      `json:"until_success,omitempty"`
+	AlertAfter   Millis    `json:"alert_after_ms,omitempty"`
+}
+
+// Outcome says how the work under a lock has ended.
+type Outcome string
+
+// The outcomes, as the service spells them.
+const (
+	Succeeded Outcome = "succeeded"
+	Failed    Outcome = "failed"
+)
+
+// Report is a release: the grant to end, and what its holder says about the work.
+type Report struct {
+	GrantID
+	// Outcome is set only for the run of a job. AtLeast, unless it is nil, replaces the run's value.
+	Outcome Outcome `json:"outcome,omitempty"`
+	AtLeast *Millis `json:"at_least_ms,omitempty"`
+	// HasFailureHeader reports the failure of work under any other lock. That travels in a header,
+	// because a node of release 0.8.0 would refuse the field, and leave the lock held.
+	HasFailureHeader bool `json:"-"`
 }
 
 // Grant is the answer to an [Acquire].
@@ -90,7 +121,7 @@ const (
 	Release Verb = "release"
 )
 
-// Batch renews and releases many grants with one request.
+// Batch renews many grants with one request.
 type Batch struct {
 	Operations []Operation `json:"operations"`
 }
@@ -103,7 +134,7 @@ type Operation struct {
 
 // Result is the outcome of an [Operation].
 type Result struct {
-	// Problem is nil if the operation was done.
+	// Problem is nil if the grant was renewed.
 	Problem *Problem
 	// ValidFor is the validity that a renewal gives, counted from SentAt.
 	ValidFor Millis

@@ -8,7 +8,6 @@ package api
 
 import (
 	"context"
-	"math"
 	"math/rand/v2"
 	"time"
 
@@ -29,19 +28,15 @@ type Service interface {
 	// CancelWait takes an acquire out of its queue, and reports whether it was there.
 	CancelWait(ctx context.Context, request Acquire, deadline time.Time) (bool, error)
 	// Release ends a grant of this client. It may travel in a batch with other calls.
-	Release(ctx context.Context, grant GrantID, deadline time.Time) error
+	Release(ctx context.Context, report Report, deadline time.Time) error
 	// ReleaseByToken ends a grant of any client, and reports false if the grant was released before.
 	// It never travels in a batch, so the background retries of a failed Release use it too.
-	ReleaseByToken(ctx context.Context, grant GrantID, deadline time.Time) (bool, error)
+	ReleaseByToken(ctx context.Context, report Report, deadline time.Time) (bool, error)
 	// Holders returns the current holders of a lock.
 	Holders(ctx context.Context, resource string, deadline time.Time) ([]LockHolder, error)
-	// GapBefore returns the time from the start of the lock's previous grant to the start of this
-	// one. The result is [NoEarlierGrant] if there is no previous grant, and zero if this grant is
-	// not the newest.
-	GapBefore(ctx context.Context, grant GrantID, deadline time.Time) (time.Duration, error)
-	// Keep makes one attempt at some renewals and releases for the keeper, which renews a client's
-	// locks and times its own retries. It returns a result for each operation. Several operations are
-	// sent as a batch, which can also fail with [ErrRouteRefused].
+	// Keep makes one attempt at some renewals for the keeper, which times its own retries. It returns
+	// a result for each operation. Several operations are sent as a batch, which can also fail with
+	// [ErrRouteRefused].
 	Keep(ctx context.Context, operations []Operation, limits Limits) ([]Result, error)
 	// IsAddressPlausible reports whether the configured servers may be Leasehold. It is false while
 	// every attempt so far has failed with a sign of a wrong setting, such as a bad certificate. Any
@@ -77,9 +72,6 @@ type Delivery struct {
 
 // Forever outlasts any process, and is short enough that a sum of two does not overflow.
 const Forever = 100 * 365 * 24 * time.Hour
-
-// NoEarlierGrant is longer than any gap between two grants.
-const NoEarlierGrant time.Duration = math.MaxInt64
 
 // Millis is a duration in milliseconds, as in the service's JSON.
 type Millis int64

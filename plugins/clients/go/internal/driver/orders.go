@@ -35,6 +35,12 @@ type order struct {
 	Workers    int        `json:"workers"`
 	Cycles     int        `json:"cycles"`
 
+	Period       string     `json:"period"`
+	UntilSuccess bool       `json:"until_success"`
+	AlertAfter   api.Millis `json:"alert_after_ms"`
+	Work         api.Millis `json:"work_ms"`
+	Fails        bool       `json:"fails"`
+
 	Resources []string          `json:"resources"`
 	Permits   *int              `json:"permits"`
 	Metadata  map[string]string `json:"metadata"`
@@ -45,6 +51,7 @@ type event map[string]any
 // holdable is one guard or several.
 type holdable interface {
 	Context(parent context.Context) context.Context
+	Fail()
 	Release() error
 }
 
@@ -124,8 +131,7 @@ func (d *driver) obey(ctx context.Context, o order) (event, error) {
 	case "state":
 		return d.state(o), nil
 	case "once":
-		ran, err := d.client.RunIfFree(ctx, o.Resource, o.AtLeast.Duration(), d.options(o), nothing)
-		return event{"event": "ran", "ran": ran}, err
+		return d.once(ctx, o)
 	case "lead":
 		return event{"event": "ended"}, d.lead(ctx, o)
 	case "leader":
@@ -157,6 +163,25 @@ func (d *driver) options(o order) leasehold.Options {
 		options.Holding = append(options.Holding, d.lock(id).taken.Load().guards...)
 	}
 	return options
+}
+
+var errTask = errors.New("the task has failed, as ordered")
+
+func (d *driver) once(ctx context.Context, o order) (event, error) {
+	options := d.options(o)
+	options.Period, options.UntilSuccess = o.Period, o.UntilSuccess
+	options.AlertAfter = o.AlertAfter.Duration()
+	task := func(ctx context.Context, _ *leasehold.Guard) error {
+		if err := clock.Sleep(ctx, o.Work.Duration()); err != nil || !o.Fails {
+			return err
+		}
+		return errTask
+	}
+	ran, err := d.client.RunIfFree(ctx, o.Resource, o.AtLeast.Duration(), options, task)
+	if errors.Is(err, errTask) {
+		err = nil
+	}
+	return event{"event": "ran", "ran": ran}, err
 }
 
 func (d *driver) acquire(ctx context.Context, o order) (event, error) {
@@ -219,6 +244,9 @@ func (d *driver) takeAll(ctx context.Context, o order) (*taken, event, error) {
 
 func (d *driver) release(o order) error {
 	l := d.lock(o.ID)
+	if o.Fails {
+		l.taken.Load().Fail()
+	}
 	if l.isReleased.Swap(true) {
 		// It is for the client to ignore a second release.
 		return l.taken.Load().Release()

@@ -95,21 +95,9 @@ const (
 	// PastMaxHold means that the work has run for longer than MaxHold, and has been told that its
 	// lock is lost. The grant is released after stopGrace.
 	PastMaxHold
-	// Kept means that the work has ended, and the grant stays until its minimum hold time,
-	// [Terms.AtLeast], is over.
-	Kept
-	// Releasing means that the holder is sending the release.
+	// Releasing means that the release is being sent.
 	Releasing
-	// Left means that the client has shut down before that minimum hold time was over. The grant is
-	// not released, and expires after its TTL.
-	Left
 )
-
-// IsOver reports whether the keeper has stopped looking after the grant.
-func (p Phase) IsOver() bool { return p == Over || p == Left }
-
-// isPlanned reports whether the keeper may send requests in this phase.
-func (p Phase) isPlanned() bool { return !p.IsOver() && p != Releasing }
 
 // isWorking reports whether the grant is renewed because work is running under it. Only in these
 // phases does the end of the validity end the phase. A grant that waits for its release must be
@@ -123,9 +111,6 @@ type Terms struct {
 	// MaxHold is the time after which the lock counts as lost, even if its work goes on. It counts
 	// from the arrival of the grant. Zero means no limit.
 	MaxHold time.Duration
-	// AtLeast is the time for which the grant is kept, even if its work ends sooner. It counts from
-	// the arrival of the grant.
-	AtLeast time.Duration
 }
 
 // deadline is a span from an instant. The two stay apart because the clocks can disagree about
@@ -148,12 +133,9 @@ type Renewal struct {
 	// grace ends when the grant is released in the phase PastMaxHold.
 	grace deadline
 	// slack is how much earlier than nextTry a confirmed lock may be renewed.
-	slack time.Duration
-	// isReleaseSent is set while a release of the keeper is under way.
-	isReleaseSent bool
-	isShutDown    bool
-	failure       error
-	loss          error
+	slack   time.Duration
+	failure error
+	loss    error
 }
 
 // New returns the renewal of a grant that was asked for at sentAt, and has arrived now.
@@ -199,8 +181,12 @@ func (r *Renewal) Remaining(now clock.Instant) time.Duration {
 	return r.UntilChange(now)
 }
 
-// UntilChange is how long it takes until time alone changes the phase.
+// UntilChange is how long it takes until time alone ends the phase. When the phase PastMaxHold is
+// over, the keeper must call [Renewal.EndWork].
 func (r *Renewal) UntilChange(now clock.Instant) time.Duration {
+	if r.phase == PastMaxHold {
+		return r.grace.left(now)
+	}
 	if !r.phase.isWorking() {
 		return api.Forever
 	}
@@ -232,37 +218,24 @@ func (r *Renewal) Advance(now clock.Instant) {
 	}
 }
 
-// Step is a request that a grant will need.
+// Step is a renewal that a grant will need.
 type Step struct {
-	Verb api.Verb
 	// In is the time until it is due.
 	In time.Duration
 	// Slack is how much earlier it may be sent, to share a batch with others.
 	Slack time.Duration
 }
 
-// Next returns the next request, if there is one to plan. A grant is renewed while its work runs,
-// and afterwards if its validity would end before AtLeast. Otherwise the next request is its
-// release.
+// Next returns the next renewal, if there is one to plan.
 func (r *Renewal) Next(now clock.Instant) (Step, bool) {
-	if !r.phase.isPlanned() || r.state == sending || r.isReleaseSent {
+	if !r.isRenewable() || r.state == sending {
 		return Step{}, false
 	}
-	if r.isRenewable() && (r.phase.isWorking() || r.Validity(now) <= r.untilAtLeast(now)) {
-		renew := Step{Verb: api.Renew, In: r.nextTry.left(now)}
-		if r.state == confirmed {
-			renew.Slack = r.slack
-		}
-		return renew, true
+	step := Step{In: r.nextTry.left(now)}
+	if r.state == confirmed {
+		step.Slack = r.slack
 	}
-	if r.phase.isWorking() {
-		return Step{}, false
-	}
-	release := Step{Verb: api.Release, In: r.untilAtLeast(now)}
-	if r.phase == PastMaxHold {
-		release.In = max(release.In, r.grace.left(now))
-	}
-	return release, true
+	return step, true
 }
 
 // GoesAlone reports whether the next renewal should be a request of its own, and not part of a
@@ -274,19 +247,12 @@ func (r *Renewal) GoesAlone(now clock.Instant) bool {
 	return r.state == backoff && !wasAnswered && r.Validity(now) < Share(r.terms.TTL, aloneBelowShare)
 }
 
-// Send notes that the next request is on its way.
-func (r *Renewal) Send(verb api.Verb) {
-	if verb == api.Release {
-		r.isReleaseSent = true
-	} else {
-		r.state = sending
-	}
-}
+// Send notes that the next renewal is on its way.
+func (r *Renewal) Send() { r.state = sending }
 
 // Resend makes the request due again at once, after a gateway has refused the batch that it was in.
 // That does not count as a failure, so the lock does not become uncertain.
 func (r *Renewal) Resend(now clock.Instant) {
-	r.isReleaseSent = false
 	r.nextTry = deadline{from: now}
 	if r.failure == nil {
 		r.enter(confirmed)
@@ -342,20 +308,11 @@ func (r *Renewal) Refused(now clock.Instant, problem *api.Problem, jitter float6
 	}
 }
 
-// WaiveAtLeast lets the grant be released as soon as its work ends.
-func (r *Renewal) WaiveAtLeast() { r.terms.AtLeast = 0 }
-
 // EndWork notes that the work has ended. If the phase is then Releasing, the caller must send the
 // release. That includes an expired grant, which a failover may have prolonged.
-func (r *Renewal) EndWork(now clock.Instant) {
-	switch {
-	case r.state == ended:
-	case r.untilAtLeast(now) <= 0:
+func (r *Renewal) EndWork(clock.Instant) {
+	if r.state != ended {
 		r.phase = Releasing
-	case r.isShutDown:
-		r.phase = Left
-	default:
-		r.phase = Kept
 	}
 }
 
@@ -363,22 +320,14 @@ func (r *Renewal) EndWork(now clock.Instant) {
 func (r *Renewal) Released() { r.state, r.phase = ended, Over }
 
 // ShutDown tells the work that its lock is lost, but keeps the grant until the work has ended.
-func (r *Renewal) ShutDown(now clock.Instant) {
-	r.isShutDown = true
-	switch {
-	case r.phase == Active:
+func (r *Renewal) ShutDown(clock.Instant) {
+	if r.phase == Active {
 		r.lose(Stopping, ErrShutdown)
-	case r.phase == Kept && r.untilAtLeast(now) > 0:
-		r.phase = Left
 	}
 }
 
 // Abandon gives up on a grant whose release has failed, or whose work has outlasted a shutdown.
-func (r *Renewal) Abandon() {
-	if !r.phase.IsOver() {
-		r.lose(Over, ErrShutdown)
-	}
-}
+func (r *Renewal) Abandon() { r.lose(Over, ErrShutdown) }
 
 // lose moves to the next phase. The cause counts as the loss only if the work still relied on the
 // lock.
@@ -396,7 +345,7 @@ func (r *Renewal) enter(next state) {
 	}
 }
 
-func (r *Renewal) isRenewable() bool { return r.phase.isPlanned() && r.state < draining }
+func (r *Renewal) isRenewable() bool { return r.phase.isWorking() && r.state < draining }
 
 // extend adopts the given validity if it ends later than the current one, and reports whether it
 // did.
@@ -422,10 +371,6 @@ func (r *Renewal) confirm(now clock.Instant) {
 
 func (r *Renewal) untilRenewal(now clock.Instant) time.Duration {
 	return r.validity.left(now) - Share(r.terms.TTL, renewAtShare)
-}
-
-func (r *Renewal) untilAtLeast(now clock.Instant) time.Duration {
-	return r.terms.AtLeast - now.Since(r.began)
 }
 
 func (r *Renewal) untilMaxHold(now clock.Instant) time.Duration {

@@ -25,17 +25,19 @@ func granted(terms Terms) Renewal {
 	return New(at(0), at(0), validFor, terms)
 }
 
-func expectNext(t *testing.T, r *Renewal, age time.Duration, verb api.Verb, in time.Duration) {
+func expectRenewal(t *testing.T, r *Renewal, age, in time.Duration) {
 	t.Helper()
 	r.Advance(at(age))
-	step, _ := r.Next(at(age))
-	expect.Equal(t, step.Verb, verb)
+	step, ok := r.Next(at(age))
+	expect.Equal(t, ok, true)
 	expect.Equal(t, step.In, in)
 }
 
 func expectNoRequest(t *testing.T, r *Renewal, age time.Duration) {
 	t.Helper()
-	expectNext(t, r, age, "", 0)
+	r.Advance(at(age))
+	_, ok := r.Next(at(age))
+	expect.Equal(t, ok, false)
 }
 
 func TestAGrantAtAnyPointOfAWaitIsRepeatedOrUsable(t *testing.T) {
@@ -62,11 +64,11 @@ func TestValidityCountsFromTheSending(t *testing.T) {
 
 func TestOneRenewalIsSentAfterAThirdOfTheTTL(t *testing.T) {
 	r := granted(Terms{})
-	expectNext(t, &r, 0, api.Renew, 3*second)
-	r.Send(api.Renew)
+	expectRenewal(t, &r, 0, 3*second)
+	r.Send()
 	expectNoRequest(t, &r, 3*second)
 	r.Renewed(at(4*second), at(3*second), validFor)
-	expectNext(t, &r, 4*second, api.Renew, 2*second)
+	expectRenewal(t, &r, 4*second, 2*second)
 }
 
 func TestARenewalThatHasGainedLittleDoesNotJoinTheNextRequest(t *testing.T) {
@@ -80,7 +82,7 @@ func TestAShortRenewalNeitherShortensNorFloods(t *testing.T) {
 	r := granted(Terms{})
 	r.Renewed(at(3*second), at(3*second), 0)
 	expect.Equal(t, r.Remaining(at(3*second)), 6*second)
-	expectNext(t, &r, 3*second, api.Renew, ttl/10)
+	expectRenewal(t, &r, 3*second, ttl/10)
 }
 
 func TestALossIsFinalAndKeepsItsCause(t *testing.T) {
@@ -117,23 +119,17 @@ func TestARenewalGoesAloneOnlyAfterNoAnswerAndWithLessThanHalfLeft(t *testing.T)
 }
 
 func TestTheRequestOfARefusedBatchIsDueAgainAtOnce(t *testing.T) {
-	r := granted(Terms{AtLeast: 2 * second})
-	r.Send(api.Renew)
+	r := granted(Terms{})
+	r.Send()
 	r.Resend(at(second))
-	expectNext(t, &r, second, api.Renew, 0)
+	expectRenewal(t, &r, second, 0)
 	expect.NoError(t, r.Failure())
-
-	r.EndWork(at(second))
-	r.Send(api.Release)
-	expectNoRequest(t, &r, 2*second)
-	r.Resend(at(2 * second))
-	expectNext(t, &r, 2*second, api.Release, 0)
 }
 
 func TestALateAnswerCountsFromItsOwnSendingAndLeavesTheNextAttemptAlone(t *testing.T) {
 	r := granted(Terms{})
 	r.Failed(at(5*second), io.EOF, 0)
-	r.Send(api.Renew)
+	r.Send()
 	r.RenewedLate(at(6*second), at(3*second), validFor)
 	expect.Equal(t, r.Remaining(at(6*second)), 6*second)
 	expect.NoError(t, r.Failure())
@@ -161,7 +157,7 @@ func TestALateAnswerUndoesNothingNewer(t *testing.T) {
 func TestRetryAfterLeavesTimeForAnotherAttempt(t *testing.T) {
 	r := granted(Terms{})
 	r.Failed(at(7*second), &api.Problem{RetryAfter: 60_000}, 0)
-	expectNext(t, &r, 7*second, api.Renew, second+backoffMax/2)
+	expectRenewal(t, &r, 7*second, second+backoffMax/2)
 }
 
 func TestOnlyARefusalOfTheGrantItselfEndsIt(t *testing.T) {
@@ -182,56 +178,23 @@ func TestADrainingGrantKeepsItsValidity(t *testing.T) {
 	expect.Equal(t, r.Remaining(at(4*second)), 5*second)
 }
 
-func TestMaxHoldReleasesAfterAGraceButNotBeforeAtLeast(t *testing.T) {
-	r := granted(Terms{MaxHold: 2 * second})
-	expect.Equal(t, r.Remaining(at(0)), 2*second)
-	expectNext(t, &r, 2*second, api.Release, stopGrace)
-	expect.Is(t, r.Loss(), ErrMaxHold)
-
-	stalled := granted(Terms{MaxHold: 2 * second})
-	expectNext(t, &stalled, 4*second, api.Release, stopGrace)
-	expectNext(t, &stalled, 5*second, api.Release, 0)
-
-	r = granted(Terms{MaxHold: 2 * second, AtLeast: 7 * second})
-	expectNext(t, &r, 2*second, api.Release, 5*second)
-}
-
-func TestAKeptGrantIsRenewedUntilItsValidityCoversAtLeast(t *testing.T) {
-	r := granted(Terms{AtLeast: 11 * second})
-	r.EndWork(at(second))
-	expectNext(t, &r, second, api.Renew, 2*second)
-	r.Renewed(at(3*second), at(3*second), validFor)
-	expectNext(t, &r, 3*second, api.Release, 8*second)
-	r.ShutDown(at(3 * second))
-	expect.Equal(t, r.Phase(), Left)
-	expect.NoError(t, r.Loss())
-}
-
-func TestAGrantIsReleasedAtTheEndOfAtLeastWhateverItsValidity(t *testing.T) {
-	terms := Terms{AtLeast: 20 * second}
-	kept := granted(terms)
-	kept.EndWork(at(second))
-	expectNext(t, &kept, ttl, api.Release, 11*second)
-	expect.Equal(t, kept.UntilChange(at(ttl)), api.Forever)
-
-	drained := granted(terms)
-	drained.Refused(at(3*second), &api.Problem{Code: "conflict", Reason: "draining"}, 0)
-	drained.EndWork(at(4 * second))
-	expectNext(t, &drained, 4*second, api.Release, 16*second)
-
-	lost := granted(terms)
-	lost.Send(api.Renew)
-	lost.Advance(at(ttl))
-	lost.Renewed(at(ttl), at(8*second), validFor)
-	lost.EndWork(at(ttl))
-	expectNext(t, &lost, ttl, api.Release, 11*second)
+func TestTheGraceAfterMaxHoldCountsFromWhenTheWorkIsTold(t *testing.T) {
+	for _, told := range []time.Duration{2 * second, 4 * second, 2 * ttl} {
+		r := granted(Terms{MaxHold: 2 * second})
+		expect.Equal(t, r.Remaining(at(0)), 2*second)
+		expectNoRequest(t, &r, told)
+		expect.Is(t, r.Loss(), ErrMaxHold)
+		expect.Equal(t, r.UntilChange(at(told)), stopGrace)
+		expectNoRequest(t, &r, told+stopGrace)
+		expect.Equal(t, r.UntilChange(at(told+stopGrace)), 0)
+	}
 }
 
 func TestAShutdownRenewsUntilTheWorkEnds(t *testing.T) {
 	r := granted(Terms{})
 	r.ShutDown(at(second))
 	expect.Is(t, r.Loss(), ErrShutdown)
-	expectNext(t, &r, second, api.Renew, 2*second)
+	expectRenewal(t, &r, second, 2*second)
 	r.Abandon()
 	expectNoRequest(t, &r, 3*second)
 	r.EndWork(at(4 * second))

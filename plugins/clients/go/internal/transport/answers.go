@@ -14,7 +14,6 @@ import (
 	"encoding/json"
 	"net/http"
 	"strings"
-	"time"
 
 	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/api"
 )
@@ -80,33 +79,6 @@ func decodeHolders(data []byte, resource string) ([]api.LockHolder, error) {
 	return answer.Holders, nil
 }
 
-// decodeGap reads a lock's history, which has the newest grant first. It returns the time from the
-// previous grant to the grant own, or zero if own is not the newest.
-func decodeGap(data []byte, own api.GrantID) (time.Duration, error) {
-	var answer struct {
-		Items []struct {
-			api.GrantID
-			GrantedAt time.Time `json:"granted_at"`
-		} `json:"items"`
-	}
-	if err := json.Unmarshal(data, &answer); err != nil || answer.Items == nil {
-		return 0, errForeignOK
-	}
-	grants := answer.Items
-	for _, grant := range grants {
-		if grant.Resource != own.Resource || grant.GrantedAt.IsZero() {
-			return 0, errForeignOK
-		}
-	}
-	switch {
-	case len(grants) == 0 || grants[0].Token != own.Token:
-		return 0, nil
-	case len(grants) == 1:
-		return api.NoEarlierGrant, nil
-	}
-	return grants[0].GrantedAt.Sub(grants[1].GrantedAt), nil
-}
-
 func decodeWithdrawn(data []byte, requestID string) error {
 	var answer struct {
 		RequestID string `json:"request_id"`
@@ -140,13 +112,8 @@ func readReleased(answer *lockAnswer) (bool, error) {
 	return *answer.Released, nil
 }
 
-// readKeeperAnswer reads the answer to a renewal or a release by the keeper, which renews a
-// client's locks. It stores the validity of a renewal in result.
+// readKeeperAnswer reads the answer to a renewal, and stores its validity in result.
 func readKeeperAnswer(answer *lockAnswer, operation api.Operation, result *api.Result) error {
-	if operation.Verb == api.Release {
-		_, err := readReleased(answer)
-		return err
-	}
 	if answer.ValidFor == nil {
 		return errForeignOK
 	}

@@ -493,3 +493,19 @@ func TestACallKeepsItsOwnDeadline(t *testing.T) {
 	batch.results(released, granted("a"))
 	expect.Receive(t, delivery.BatchEnded)
 }
+
+func TestAReleaseKeepsItsOutcomeInABatchOrGoesAloneWithItsHeader(t *testing.T) {
+	r := start(t)
+	release := func(report api.Report) call {
+		return inBackground(func() error {
+			return r.transport.Release(t.Context(), report, time.Now().Add(time.Hour))
+		})
+	}
+	unblock := r.block()
+	r.queued(1, r.release("a"))
+	r.queued(2, release(api.Report{Resource: "job", Outcome: api.Failed}))
+	release(api.Report{Resource: "plain", HasFailureHeader: true})
+	expect.Equal(t, r.next("release plain").header.Get("Work-Outcome"), "failed")
+	unblock()
+	expect.Contains(t, r.next("[release a, release job]").body, `"outcome":"failed"`)
+}

@@ -125,6 +125,9 @@ func (s *server) newRequest(ctx context.Context, c *call, body []byte) (*http.Re
 	}
 	request.Header.Set("User-Agent", "leasehold-go")
 	request.Header.Set(correlationHeader, api.NewID())
+	if c.outcome != "" {
+		request.Header.Set("Work-Outcome", string(c.outcome))
+	}
 	if c.credential != "" {
 		request.Header.Set("Authorization", "Bearer "+c.credential)
 	}

@@ -13,14 +13,14 @@ import (
 func (r *rig) keep(status int, body string) (results []api.Result, err error) {
 	operations := []api.Operation{
 		{Verb: api.Renew, Resource: "a"},
-		{Verb: api.Release, Resource: "b"},
+		{Verb: api.Renew, Resource: "b"},
 	}
 	attempt := inBackground(func() (err error) {
 		limits := api.Limits{Timeout: time.Hour, HangUpAfter: time.Hour}
 		results, err = r.transport.Keep(ctx, operations, limits)
 		return err
 	})
-	r.next("[renew a, release b]").answer(status, body)
+	r.next("[renew a, renew b]").answer(status, body)
 	err = expect.Receive(r, attempt)
 	return results, err
 }

@@ -230,7 +230,7 @@ func (r *rig) release(lock string) call {
 	ctx, cancel := context.WithCancel(ctx)
 	r.Cleanup(cancel)
 	return inBackground(func() error {
-		return r.transport.Release(ctx, grant, time.Now().Add(time.Hour))
+		return r.transport.Release(ctx, api.Report{GrantID: grant}, time.Now().Add(time.Hour))
 	})
 }
 

@@ -24,6 +24,8 @@ type call struct {
 	// waiting for a lock. If omitWait is true, an acquire is sent without its wait, so that in a
 	// burst it frees its connection soon. If the JSON is nil, the request is a GET.
 	body func(omitWait bool) (data []byte, wait time.Duration)
+	// outcome, unless it is empty, is sent in the header Work-Outcome.
+	outcome api.Outcome
 	// decode checks the body of an answer with the status 200, and stores its content for the caller.
 	decode func(data []byte) error
 	// check is like decode for an answer that is already parsed, such as a result in a batch. It is
@@ -65,7 +67,7 @@ func fixedBody(data []byte) func(bool) ([]byte, time.Duration) {
 }
 
 func encode(request any) []byte {
-	data, _ := json.Marshal(request) // Strings and integers cannot fail.
+	data, _ := json.Marshal(request) // Strings, integers and the present time cannot fail.
 	return data
 }
 
@@ -141,18 +143,30 @@ func namesOf(request api.Acquire) map[string]string {
 }
 
 // Release implements [api.Service].
-func (t *Transport) Release(ctx context.Context, grant api.GrantID, deadline time.Time) error {
-	c := newCall("/v1/release-lock", encode(grant), deadline)
-	c.lock, c.verb = grant.Resource, api.Release
+func (t *Transport) Release(ctx context.Context, report api.Report, deadline time.Time) error {
+	c := newRelease(report, deadline)
+	c.lock = report.Resource
+	// An operation in a batch has no headers of its own.
+	if c.outcome == "" {
+		c.verb = api.Release
+	}
 	_, err := askLock(ctx, t, c, readReleased)
 	return err
 }
 
 // ReleaseByToken implements [api.Service].
 func (t *Transport) ReleaseByToken(
-	ctx context.Context, grant api.GrantID, deadline time.Time,
+	ctx context.Context, report api.Report, deadline time.Time,
 ) (bool, error) {
-	return askLock(ctx, t, newCall("/v1/release-lock", encode(grant), deadline), readReleased)
+	return askLock(ctx, t, newRelease(report, deadline), readReleased)
+}
+
+func newRelease(report api.Report, deadline time.Time) *call {
+	c := newCall("/v1/release-lock", encode(report), deadline)
+	if report.HasFailureHeader {
+		c.outcome = api.Failed
+	}
+	return c
 }
 
 // Holders implements [api.Service].
@@ -161,15 +175,6 @@ func (t *Transport) Holders(
 ) ([]api.LockHolder, error) {
 	path := "/v1/lock?resource=" + url.QueryEscape(resource)
 	decode := func(data []byte) ([]api.LockHolder, error) { return decodeHolders(data, resource) }
-	return ask(ctx, t, newCall(path, nil, deadline), decode)
-}
-
-// GapBefore implements [api.Service].
-func (t *Transport) GapBefore(
-	ctx context.Context, grant api.GrantID, deadline time.Time,
-) (time.Duration, error) {
-	path := "/v1/grants?limit=2&resource=" + url.QueryEscape(grant.Resource)
-	decode := func(data []byte) (time.Duration, error) { return decodeGap(data, grant) }
 	return ask(ctx, t, newCall(path, nil, deadline), decode)
 }
 
@@ -185,7 +190,7 @@ func (t *Transport) Keep(
 		c.decode = func(data []byte) error { return decodeResults(data, operations, results) }
 	} else {
 		only := operations[0]
-		c.path, c.body = "/v1/"+string(only.Verb)+"-lock", fixedBody(encode(only.GrantID))
+		c.path, c.body = "/v1/renew-lock", fixedBody(encode(only.GrantID))
 		c.decode = c.decodeLockAnswer
 		c.check = func(answer *lockAnswer) error { return readKeeperAnswer(answer, only, &results[0]) }
 	}
