@@ -6,6 +6,7 @@ import { once } from "node:events";
 import http from "node:http";
 import https from "node:https";
 import { createInterface } from "node:readline";
+import { setTimeout } from "node:timers/promises";
 import { Client } from "leasehold-client";
 import { now } from "./dist/cjs/clock.js";
 
@@ -18,6 +19,8 @@ const KINDS = {
   AbortError: "cancelled",
   TimeoutError: "cancelled",
 };
+
+const ORDERED_FAILURE = new Error("the task has failed, as ordered");
 
 const trace = new AsyncLocalStorage();
 let isTracing = false;
@@ -108,8 +111,9 @@ const operations = {
   cancel({ id }) {
     cancels.get(id).abort();
   },
-  async release({ id }) {
+  async release({ id, fails }) {
     const guard = guards.get(id);
+    if (fails) guard.fail();
     await trace.run(traces.get(id), () => guard[Symbol.asyncDispose]());
     await earlyReleases.get(guard);
     say(id, "released");
@@ -121,8 +125,22 @@ const operations = {
     say(id, "state", { state, remaining_ms: remainingMs });
   },
   async once(order) {
-    const options = { ...lockOptions(order), atLeastMs: order.at_least_ms };
-    say(order.id, "ran", { ran: await client.runIfFree(order.resource, options, () => {}) });
+    const options = {
+      ...lockOptions(order),
+      atLeastMs: order.at_least_ms,
+      period: order.period,
+      untilSuccess: order.until_success,
+      alertAfterMs: order.alert_after_ms,
+    };
+    const task = async ({ signal }) => {
+      if (order.work_ms) await setTimeout(order.work_ms, undefined, { signal });
+      if (order.fails) throw ORDERED_FAILURE;
+    };
+    const ran = await client.runIfFree(order.resource, options, task).catch((error) => {
+      if (error !== ORDERED_FAILURE) throw error;
+      return true;
+    });
+    say(order.id, "ran", { ran });
   },
   async close({ id, timeout_ms }) {
     say(id, "closed", { freed: await client.close({ timeoutMs: timeout_ms }) });

@@ -4,16 +4,22 @@
 // over HTTP or to an in-memory fake for tests. The `Keeper` renews the locks in the background, and
 // has a `Hold` with the state of each. A `Guard` is the application's handle on one such lock.
 
-import { steadyNow } from "./clock.js";
 import { Candidate, electionRequest, type Leader, leaderAmong } from "./election.js";
 import { ignoreLoss, LeaseholdError, LockLost, NotAcquired, Unavailable } from "./errors.js";
-import { type Guard, LockGuard, type Permit, runAndRelease, type Task } from "./guard.js";
+import {
+  type Failable,
+  type Guard,
+  LockGuard,
+  type Permit,
+  runAndRelease,
+  type Task,
+} from "./guard.js";
 import type { Hold } from "./hold.js";
 import { HttpService } from "./http/service.js";
 import { Keeper } from "./keeper.js";
-import { confirmTry } from "./late-try.js";
 import { createLog, quote } from "./log.js";
 import {
+  acquireOptions,
   checkClientOptions,
   checkResource,
   checkTask,
@@ -21,8 +27,7 @@ import {
   type ClientOptions,
   type CloseOptions,
   closeTimeoutMs,
-  explainJobTtl,
-  jobOptions,
+  type JobOptions,
   type LeadOptions,
   type LockOptions,
   lockRequest,
@@ -36,7 +41,6 @@ import {
   saysGrantHasEnded,
   saysNotFree,
   type Service,
-  TtlRefused,
 } from "./service.js";
 import { acquireInOrder, type Guards } from "./several.js";
 import { startTimer } from "./timers.js";
@@ -79,67 +83,56 @@ export class Client implements AsyncDisposable {
   /**
    * Takes the lock, runs the task, and releases the lock. If it cannot get the lock, it throws
    * NotAcquired, Denied or Unavailable without running the task. If the lock was lost during the
-   * task, it throws LockLost afterwards, unless the task has thrown an error of its own.
+   * task, it throws LockLost afterwards, unless the task has thrown an error of its own. In both
+   * cases, the release tells the service that the work has failed.
    */
   request<T>(resource: string, options: LockOptions, task: Task<T>): Promise<T>;
   async request<T>(resource: string, options: LockOptions, task: Task<T, Permit>): Promise<T> {
     checkTask(task, "request(resource, options, task)");
-    return await this.#run(await this.acquire(resource, options), task as Task<T>, 0);
+    return await this.#run(await this.acquire(resource, options), task as Task<T>);
   }
 
   /** Runs the task if the semaphore has a permit for it. */
   runIfFree(
     resource: string,
-    options: PermitOptions & { atLeastMs: number },
+    options: PermitOptions & JobOptions,
     task: Task<unknown, Permit>,
   ): Promise<boolean>;
   /**
-   * Runs the task unless the lock is held, and returns whether it did. It is meant for a scheduled
-   * job that several machines start. Nobody else gets the lock until `atLeastMs` after the task's
-   * start, even if the task fails or this process dies, because the TTL is raised to cover that
-   * time.
+   * Runs the task unless the lock is held or the job has already run, and returns whether it did.
    *
-   * An outage can delay the acquire until another machine has run the job and freed the lock. So if
-   * an exclusive acquire without a wait has taken a second or more, this reads the lock's history.
-   * It returns false if the previous grant began during the acquire or less than `atLeastMs` before
-   * it, and throws if the history cannot be read.
+   * The call is a run of a scheduled job if it has an `atLeastMs` above 0, `period`, `untilSuccess`
+   * or `alertAfterMs`. The lock is released as soon as the task ends, but the service refuses
+   * another run until `atLeastMs` after this one's start, even if the task fails or this process
+   * dies. The run has failed if the task throws, calls `fail` or loses its lock. A job cannot wait,
+   * be shared or have permits.
    */
-  runIfFree(
-    resource: string,
-    options: LockOptions & { atLeastMs: number },
-    task: Task<unknown>,
-  ): Promise<boolean>;
+  runIfFree(resource: string, options: JobOptions, task: Task<unknown>): Promise<boolean>;
   async runIfFree(
     resource: string,
-    options: LockOptions & { atLeastMs: number },
+    options: JobOptions,
     task: Task<unknown, Permit>,
   ): Promise<boolean> {
-    const job = jobOptions(options);
-    const { atLeastMs, ...lockOptions } = job;
+    const lockOptions = acquireOptions(options);
     checkTask(task, "runIfFree(resource, options, task)");
-    const began = steadyNow();
-    let guard: Guard;
+    let guard: Guard & Failable;
     try {
       guard = await this.acquire(resource, lockOptions);
     } catch (error) {
-      if (error instanceof TtlRefused) throw explainJobTtl(error, lockOptions.ttlMs, atLeastMs);
       if (!(error instanceof NotAcquired)) throw error;
       // A wait that would deadlock also means that the lock is held, so it is no error.
       if (saysNotFree(error.problem) || error.code === "would_deadlock") return false;
       throw error;
     }
-    const readGapMs = () =>
-      this.#untilClosed(options.signal, (signal) => this.#service.gapMs(guard, signal));
-    if (!(await confirmTry(guard, job, steadyNow() - began, readGapMs))) return false;
-    await this.#run(guard, task as Task<unknown>, atLeastMs);
+    await this.#run(guard, task as Task<unknown>);
     return true;
   }
 
   /** Takes a permit of the semaphore. */
-  acquire(resource: string, options: PermitOptions): Promise<Permit>;
+  acquire(resource: string, options: PermitOptions): Promise<Permit & Failable>;
   /** Takes the lock for `await using`. Without that, the caller must release it. */
-  acquire(resource: string, options?: LockOptions): Promise<Guard>;
-  async acquire(resource: string, options: LockOptions = {}): Promise<Guard> {
+  acquire(resource: string, options?: LockOptions): Promise<Guard & Failable>;
+  async acquire(resource: string, options: LockOptions = {}): Promise<Guard & Failable> {
     const request = lockRequest(resource, options);
     const spares = this.#spareControllers;
     const cancel = spares.pop() ?? new AbortController();
@@ -153,12 +146,12 @@ export class Client implements AsyncDisposable {
   async requestAll<T>(
     resources: readonly string[],
     options: Omit<LockOptions, "permits">,
-    task: (held: Guards) => T | Promise<T>,
+    task: Task<T, Guards>,
   ): Promise<T> {
     checkTask(task, "requestAll(resources, options, task)");
     const held = await this.acquireAll(resources, options);
     const losses = () => held.all.map(({ signal }) => signal.reason);
-    return await runAndRelease(held, task, () => held.release(), losses);
+    return await runAndRelease<T, Guards>(held, task, () => held.release(), losses);
   }
 
   /**
@@ -168,7 +161,7 @@ export class Client implements AsyncDisposable {
   async acquireAll(
     resources: readonly string[],
     options: Omit<LockOptions, "permits"> = {},
-  ): Promise<Guards> {
+  ): Promise<Guards & Failable> {
     const names = sortedResources(resources, options);
     return await this.#untilClosed(options.signal, (signal) =>
       acquireInOrder(this, names, { ...options, signal }),
@@ -251,9 +244,8 @@ export class Client implements AsyncDisposable {
   /**
    * Shuts the client down: acquires fail as Unavailable, every guard reports a loss, and each lock
    * is freed once its work has ended. Returns whether that was done in time. A lock whose work goes
-   * on, or whose release still fails, expires after its TTL. A lock that is being kept for
-   * `atLeastMs` is left to expire too, but does not make the result false. A second call has the
-   * result of the first.
+   * on, or whose release still fails, expires after its TTL. A second call has the result of the
+   * first.
    */
   async close(options: CloseOptions = {}): Promise<boolean> {
     const timeoutMs = closeTimeoutMs(options);
@@ -291,19 +283,19 @@ export class Client implements AsyncDisposable {
 
   /**
    * Acquires the lock and has the keeper renew it. The signal must come from `#untilClosed`, so
-   * that `close` ends the acquire. A grant that arrives after an abort is released again.
+   * that `close` ends the acquire. A grant that arrives after an abort is given back.
    */
   async #take(request: LockRequest, signal: AbortSignal): Promise<Hold> {
     this.#refuseReentry(request);
     const granting = this.#service.acquire(request, signal);
     this.#acquires.add(granting);
     try {
-      const hold = this.#keeper.keep(await granting, request.maxHoldMs);
-      if (signal.aborted) {
-        this.#keeper.release(hold, "now").catch(ignoreLoss);
-        throw signal.reason;
-      }
-      return hold;
+      const grant = await granting;
+      if (!signal.aborted) return this.#keeper.keep(grant, request.maxHoldMs);
+      // No work has begun, and a release would make the grant count as a job's run.
+      if (grant.run) grant.run.withdraw();
+      else this.#keeper.release(this.#keeper.keep(grant, Infinity)).catch(ignoreLoss);
+      throw signal.reason;
     } catch (error) {
       throw this.#withReentryHint(error, request);
     } finally {
@@ -342,14 +334,13 @@ export class Client implements AsyncDisposable {
     return new NotAcquired(`${error.message}; ${hint}`, error.problem);
   }
 
-  #run<T>(guard: Guard, task: Task<T>, atLeastMs: number): Promise<T> {
+  #run<T>(guard: Guard & Failable, task: Task<T>): Promise<T> {
     // The hold is looked up by resource and token, and may be missing, because a subclass or a mock
     // of `acquire` may have wrapped the guard or made one up.
     const hold = this.#keeper.find(guard);
-    if (hold) hold.atLeastMs = atLeastMs;
-    const release = async () =>
-      hold && atLeastMs > 0 ? this.#keeper.release(hold, "afterAtLeast") : guard.release();
-    return runAndRelease(guard, task, release, () => [hold?.loss]);
+    // The guard's own `release` would cancel a run's at-least time.
+    const release = async () => (hold?.grant.run ? this.#keeper.release(hold) : guard.release());
+    return runAndRelease<T, Guard>(guard, task, release, () => [hold?.loss]);
   }
 
   async #awaitShutdown(timeoutMs: number): Promise<boolean> {

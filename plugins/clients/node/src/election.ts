@@ -136,6 +136,7 @@ export class Candidate {
     this.#signal.addEventListener("abort", stop);
     const [outcome] = await Promise.allSettled([work()]);
     this.#signal.removeEventListener("abort", stop);
+    if (outcome.status === "rejected") guard.fail();
     const [release] = await Promise.allSettled([guard.release()]);
     // If the task has released the lock itself, the release above reports no loss, so `hold.loss`
     // is checked too.

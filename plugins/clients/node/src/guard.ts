@@ -32,6 +32,9 @@ export interface Guard extends AsyncDisposable {
   /**
    * Frees the lock, and throws a LockLost if it was lost first. A second call does nothing. If the
    * service cannot be reached, the release is repeated in the background.
+   *
+   * In a task of `runIfFree`, it ends the run and cancels `atLeastMs`. The run has then succeeded,
+   * whatever the task does afterwards, unless `fail` was called first.
    */
   release(): Promise<void>;
   [Symbol.asyncDispose](): Promise<void>;
@@ -42,14 +45,26 @@ export interface Permit extends Guard {
   readonly slot: number;
 }
 
-export type Task<T, G = Guard> = (guard: G) => T | Promise<T>;
+/**
+ * Every guard from a client has this too. It is no part of `Guard`, so that a test's own object
+ * needs no `fail` to stand in for a guard.
+ */
+export interface Failable {
+  /**
+   * Makes the release tell the service that the work has failed. Call it after `acquire`, because
+   * `await using` cannot see an exception. After the release it does nothing.
+   */
+  fail(): void;
+}
+
+export type Task<T, G = Guard> = (guard: G & Failable) => T | Promise<T>;
 
 /**
  * @internal Every getter and `check` read the clock, and do not rely on the keeper's timer. No
  * timer fires while the event loop is blocked, so the work could otherwise see an expired lock as
  * held.
  */
-export class LockGuard implements Guard {
+export class LockGuard implements Guard, Failable {
   readonly resource: string;
   readonly token: number;
   readonly slot: number | undefined;
@@ -92,8 +107,12 @@ export class LockGuard implements Guard {
     throw this.#hold.loss ?? new LockLost(`the lock ${quote(this.resource)} was released`);
   }
 
+  fail(): void {
+    this.#hold.fail();
+  }
+
   release(): Promise<void> {
-    return this.#keeper.release(this.#hold, "now");
+    return this.#keeper.release(this.#hold, { waivesAtLeast: true });
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -102,12 +121,12 @@ export class LockGuard implements Guard {
 }
 
 /**
- * @internal Runs the task and then releases its locks. If the task throws, its error wins over an
- * error of the release. But if that error is the AbortError that a lost lock has caused, this
- * throws the LockLost instead.
+ * @internal Runs the task and then releases its locks. If the task throws, the release reports a
+ * failure, and the task's error wins over an error of the release. But if that error is the
+ * AbortError that a lost lock has caused, this throws the LockLost instead.
  */
 export async function runAndRelease<T, G>(
-  held: G,
+  held: G & Failable,
   task: Task<T, G>,
   release: () => Promise<void>,
   losses: () => unknown[],
@@ -116,6 +135,8 @@ export async function runAndRelease<T, G>(
   try {
     result = await task(held);
   } catch (error) {
+    // A mock of `acquire` may have made up a guard without `fail`.
+    held.fail?.();
     await release().catch(ignoreLoss);
     throw losses().find((loss) => isAbortBy(loss, error)) ?? error;
   }

@@ -12,11 +12,12 @@ export {
   type Problem,
   Unavailable,
 } from "./errors.js";
-export type { Guard, Permit } from "./guard.js";
+export type { Failable, Guard, Permit } from "./guard.js";
 export type { Logger } from "./log.js";
 export type {
   ClientOptions,
   CloseOptions,
+  JobOptions,
   LeadOptions,
   LockOptions,
   PermitOptions,

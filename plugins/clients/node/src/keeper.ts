@@ -1,14 +1,14 @@
-// The keeper renews all locks of a client in the background. It also sends the releases that are
-// due after `atLeastMs` or `maxHoldMs`, the options for the shortest and the longest time to hold a
-// lock. It has a `Hold` for each lock, which says what that lock needs next. A lock's work is the
-// application's code under it. Its validity is how long the service has promised to keep it.
+// The keeper renews all locks of a client in the background. It also releases a lock when its work
+// has ended, or hangs after `maxHoldMs`. It has a `Hold` for each lock, which says what that lock
+// needs next. A lock's work is the application's code under it. Its validity is how long the
+// service has promised to keep it.
 //
 // Every lock is in the heap `timers`, under the next moment at which it needs attention. One alarm
-// wakes the keeper for the first of those moments. A lock whose renewal or release is due then
-// waits in the heap `due` until another request may be opened, and the lock whose validity ends
-// first goes first. A request for several locks is a batch, and takes up to `batchSize`. Its
-// outcome is applied to just those locks, which then get a new moment in `timers`. So no step has
-// to go through all locks.
+// wakes the keeper for the first of those moments. A lock whose renewal is due then waits in the
+// heap `due` until another request may be opened, and the lock whose validity ends first goes
+// first. A request for several locks is a batch, and takes up to `batchSize`. Its outcome is
+// applied to just those locks, which then get a new moment in `timers`. So no step has to go
+// through all locks.
 //
 // A lock stays in `timers` even while it is due or being renewed, so its loss is reported on time
 // whatever the network does. A request that has passed its timeout is overdue. It counts as failed,
@@ -23,7 +23,7 @@
 
 import { type Instant, JUMP_MIN_MS, since, steadyNow } from "./clock.js";
 import { withoutCaller } from "./context.js";
-import { LeaseholdError, LockLost, messageOf, type Problem } from "./errors.js";
+import { ignoreLoss, LeaseholdError, LockLost, messageOf, type Problem } from "./errors.js";
 import { Heap } from "./heap.js";
 import { Hold } from "./hold.js";
 import { type Logger, quote } from "./log.js";
@@ -36,6 +36,7 @@ import {
   type Operation,
   type Outcome,
   PAUSE_MAX_MS,
+  type Report,
   saysGrantHasEnded,
   type Service,
 } from "./service.js";
@@ -81,9 +82,8 @@ export class Keeper {
   /** The same locks, by resource and token. */
   readonly #byResource = new Map<string, Map<number, Hold>>();
   /**
-   * The locks for which the alarm keeps the process alive: those whose work is running and that can
-   * be lost by the passing of time. A lock that is only kept for `atLeastMs` does not delay an
-   * exit.
+   * The locks for which the alarm keeps the process alive: those that can be lost by the passing of
+   * time, which most of the fake's locks cannot.
    */
   readonly #keepingAlive = new Set<Hold>();
   /** The keys of both heaps are times on the steady clock, plus `#skippedMs`. */
@@ -104,7 +104,6 @@ export class Keeper {
   readonly #overdue = new Set<OverdueRequest>();
   #releasesUnderWay = 0;
   readonly #unloggedLosses: string[] = [];
-  #isClosing = false;
   /** Whether no lock was left to its TTL since the shutdown began. */
   #areAllFreed = true;
   #onIdle: (() => void) | undefined;
@@ -141,31 +140,20 @@ export class Keeper {
   }
 
   /** Ends the work, and throws a LockLost if the lock has not lasted through it. */
-  async release(hold: Hold, when: "now" | "afterAtLeast"): Promise<void> {
+  async release(hold: Hold, { waivesAtLeast = false } = {}): Promise<void> {
     const at = this.service.now();
     hold.advance(at);
     if (!hold.isWorking) return;
     hold.endWork();
-    if (when === "afterAtLeast" && hold.atLeastLeftMs(at) > 0) {
-      this.#keepingAlive.delete(hold);
-      // The keeper has dropped the lock if its validity ran out during the work. It needs the lock
-      // again, to send the release at the end of `atLeastMs`.
-      this.#add(hold, at);
-    } else if (hold.renewal.state === "ended") {
-      this.#remove(hold);
-    } else {
-      await this.#sendRelease(hold);
-    }
+    if (hold.renewal.state === "ended") this.#remove(hold);
+    else await this.#sendRelease(hold, hold.report(waivesAtLeast));
     if (hold.loss) throw hold.loss;
   }
 
   /** Tells all work to stop. Each lock is renewed until its work has ended, or until `stop`. */
   beginShutdown(): void {
-    this.#isClosing = true;
     this.#areAllFreed = true;
     for (const hold of this.#holds) hold.lose("the client is closing");
-    for (const hold of this.#holds) this.#plan(hold, this.service.now());
-    this.#setAlarm();
   }
 
   /** Waits after `beginShutdown` until no lock is left, and returns whether all were freed. */
@@ -187,13 +175,13 @@ export class Keeper {
     for (const hold of holds) this.#remove(hold);
   }
 
-  async #sendRelease(hold: Hold): Promise<void> {
+  async #sendRelease(hold: Hold, report: Report): Promise<void> {
     this.#releasesUnderWay += 1;
     this.#remove(hold);
     try {
-      await this.service.release(hold.grant);
+      await this.service.release(hold.grant, report);
     } catch (error) {
-      this.#judgeFailedRelease(hold, error);
+      this.#judgeFailedRelease(hold, report, error);
     } finally {
       this.#releasesUnderWay -= 1;
       this.#restIfIdle();
@@ -202,12 +190,18 @@ export class Keeper {
 
   /**
    * Handles the error of a release. It throws a LockLost if the service says that the grant had
-   * already ended, and the work has not been told of a loss.
+   * already ended, and the work has not been told of a loss. After any other error, the release is
+   * retried in the background if possible, and otherwise the lock is left to its TTL.
    */
-  #judgeFailedRelease(hold: Hold, error: unknown): void {
+  #judgeFailedRelease(hold: Hold, report: Report, error: unknown): void {
     const name = quote(hold.grant.resource);
     if (!(error instanceof LeaseholdError && saysGrantHasEnded(error.problem))) {
-      this.log.warn(this.#passOnRelease(hold, messageOf(error), !isDefinite(error)));
+      const isRepeated = !isDefinite(error) && this.service.repeatRelease?.(hold.grant, report);
+      if (!isRepeated) this.#areAllFreed = false;
+      const consequence = isRepeated
+        ? "and is repeated in the background"
+        : "so the lock may stay held until its TTL expires";
+      this.log.warn(`releasing the lock ${name} failed, ${consequence}: ${messageOf(error)}`);
       return;
     }
     // If the grant has expired and the validity is over too, the expiry is no loss. The work had
@@ -221,25 +215,9 @@ export class Keeper {
     throw loss;
   }
 
-  /**
-   * Drops a lock whose release has failed. The release is retried in the background if possible,
-   * and otherwise the lock is left to its TTL. Returns the warning for the log.
-   */
-  #passOnRelease(hold: Hold, why: string, mayRepeat = true): string {
-    const isRepeated = mayRepeat && this.service.repeatRelease?.(hold.grant);
-    if (isRepeated) hold.renewal.handOver();
-    else this.#areAllFreed = false;
-    this.#remove(hold);
-    const consequence = isRepeated
-      ? "and is repeated in the background"
-      : "so the lock may stay held until its TTL expires";
-    return `releasing the lock ${quote(hold.grant.resource)} failed, ${consequence}: ${why}`;
-  }
-
   /** Puts the lock into `timers` under the next moment at which it needs attention. */
   #plan(hold: Hold, at: Instant): void {
-    let inMs = Math.min(hold.changesInMs(at), hold.nextStep(at).dueInMs);
-    if (this.#isLeftForAtLeast(hold, at)) inMs = 0;
+    const inMs = Math.min(hold.changesInMs(at), hold.renewalDueInMs(at));
     this.#due.delete(hold);
     this.#timers.set(hold, this.#timeOf(at) + inMs);
   }
@@ -254,8 +232,7 @@ export class Keeper {
     if (at.steady >= this.#refusedAt + PAUSE_MAX_MS) this.#batchSize = BATCH_MAX;
     // All these locks are taken out of the heap first. A lock may be planned again for this very
     // moment, and a loop over the heap would then never end.
-    const woken = this.#timers.takeUpTo(this.#timeOf(at));
-    this.#warnOnce(woken.flatMap((hold) => this.#attend(hold, at) ?? []));
+    for (const hold of this.#timers.takeUpTo(this.#timeOf(at))) this.#attend(hold, at);
     this.#pruneOverdue();
     for (let lane = this.#freeLane(at); lane; lane = this.#freeLane(at)) {
       const holds = this.#nextRequest(lane === "usual" ? this.#batchSize : 1, at);
@@ -264,25 +241,23 @@ export class Keeper {
     this.#setAlarm();
   }
 
-  /** Deals with a lock whose moment has come. It may return a warning. */
-  #attend(hold: Hold, at: Instant): string | undefined {
+  /** Deals with a lock whose moment has come. */
+  #attend(hold: Hold, at: Instant): void {
     hold.advance(at);
     // `advance` may have run the application's abort listeners, which may have released any lock.
     if (!this.#holds.has(hold)) return;
-    const { state, failure } = hold.renewal;
-    if (state === "ended" || this.#isLeftForAtLeast(hold, at)) {
+    const { state } = hold.renewal;
+    if (state === "ended") {
       this.#remove(hold);
-    } else if (state === "expired" && hold.isInUse(at)) {
+    } else if (hold.isPastMaxHold && hold.changesInMs(at) <= 0) {
+      // The lock needs its release even if its validity is over, because a restart of the service
+      // gives every grant its whole TTL again.
+      hold.renewal.markEnded();
+      this.#sendRelease(hold, hold.report(false)).catch(ignoreLoss);
+    } else if (state === "expired" && !hold.isPastMaxHold) {
       this.#areAllFreed = false;
       this.#remove(hold);
-    } else if (state === "expired" && hold.releaseDueInMs(at) > 0) {
-      this.#timers.set(hold, this.#timeOf(at) + hold.releaseDueInMs(at));
-    } else if (state === "expired") {
-      // The lock needs its release even though its validity is over, because a restart of the
-      // service gives every grant its whole TTL again.
-      const warning = this.#passOnRelease(hold, detailOf(failure?.problem ?? {}));
-      return failure && warning;
-    } else if (hold.nextStep(at).dueInMs <= 0) {
+    } else if (hold.renewalDueInMs(at) <= 0) {
       this.#due.set(hold, this.#timeOf(at) + hold.renewal.remainingMs(at));
       this.#timers.set(hold, this.#timeOf(at) + hold.changesInMs(at));
     } else {
@@ -312,9 +287,8 @@ export class Keeper {
     while (holds.length < size) {
       const hold = (this.#due.first ?? this.#timers.first)!.item;
       if (holds.length > 0 && this.#goesAsFallback(hold, at)) break;
-      // A due lock is checked again, because its maximum hold time may have ended meanwhile. Its
-      // release must then wait until the work has had time to stop.
-      const mayJoin = mayJoinRequest(hold, at);
+      // A due lock is checked again, because its maximum hold time may have ended meanwhile.
+      const mayJoin = hold.renewalDueInMs(at) <= hold.renewal.earlyMs;
       if (mayJoin) hold.renewal.markSending();
       this.#plan(hold, at);
       if (!mayJoin) break;
@@ -327,14 +301,14 @@ export class Keeper {
   async #send(holds: Hold[], lane: Lane, at: Instant): Promise<void> {
     const operations = holds.map((hold): Operation => {
       const { resource, token } = hold.grant;
-      return { op: hold.nextStep(at).op, resource, token };
+      return { op: "renew", resource, token };
     });
     const ttlsMs = holds.map((hold) => hold.grant.ttlMs);
     const hangUp = new AbortController();
     const request = { holds, sent: at, hangUp };
     const settle = (outcomes: Outcome[]) => {
       this.#openRequests[lane] -= 1;
-      this.#settle(holds, operations, outcomes);
+      this.#settle(holds, outcomes);
     };
     this.#openRequests[lane] += 1;
     const outcomes = await this.service.attempt(operations, {
@@ -358,7 +332,7 @@ export class Keeper {
   }
 
   /** Applies the outcomes of a request, or its timeout, to its locks. */
-  #settle(holds: Hold[], operations: Operation[], outcomes: Outcome[]): void {
+  #settle(holds: Hold[], outcomes: Outcome[]): void {
     const at = this.service.now();
     // All locks get the same jitter, so that their retries are due together and share a batch
     // again.
@@ -372,16 +346,11 @@ export class Keeper {
       const hadFailed = Boolean(renewal.failure);
       renewal.apply(outcome, at, jitter);
       this.#plan(hold, at);
-      if (outcome.kind !== "failed" || renewal.isOver) continue;
-      const why = detailOf(outcome.problem);
-      if (operations[index]!.op === "release") {
-        warnings.push(this.#passOnRelease(hold, why));
-      } else if (!hadFailed) {
-        warnings.push(
-          `the lock ${quote(grant.resource)} is uncertain: a renewal failed, ` +
-            `and the lock is lost unless a retry succeeds in time: ${why}`,
-        );
-      }
+      if (outcome.kind !== "failed" || renewal.isOver || hadFailed) continue;
+      warnings.push(
+        `the lock ${quote(grant.resource)} is uncertain: a renewal failed, ` +
+          `and the lock is lost unless a retry succeeds in time: ${detailOf(outcome.problem)}`,
+      );
     }
     this.#warnOnce(warnings);
     this.#wake();
@@ -415,11 +384,6 @@ export class Keeper {
 
   #timeOf(at: Instant): number {
     return at.steady + this.#skippedMs;
-  }
-
-  /** A shutdown does not wait for `atLeastMs`, and leaves such a lock to expire. */
-  #isLeftForAtLeast(hold: Hold, at: Instant): boolean {
-    return this.#isClosing && !hold.isWorking && hold.atLeastLeftMs(at) > 0;
   }
 
   /**
@@ -479,10 +443,4 @@ export class Keeper {
     if (first === undefined) return;
     this.log.warn(others.length > 0 ? `${first} (and ${others.length} more locks)` : first);
   }
-}
-
-/** Whether the lock's next request is due, or is a renewal that may be sent a little early. */
-function mayJoinRequest(hold: Hold, at: Instant): boolean {
-  const { op, dueInMs } = hold.nextStep(at);
-  return dueInMs <= (op === "renew" ? hold.renewal.earlyMs : 0);
 }

@@ -1,7 +1,7 @@
 // The in-memory lock service behind `FakeClient`, for the tests of applications.
 //
-// It has shared and exclusive locks, semaphores, rising tokens, and queues in the order of arrival.
-// Its grants never expire, so they are never renewed.
+// It has shared and exclusive locks, semaphores, jobs, rising tokens, and queues in the order of
+// arrival. Its grants never expire, so they are never renewed.
 
 import { type Instant, now, steadyNow } from "./clock.js";
 import { NotAcquired } from "./errors.js";
@@ -10,9 +10,10 @@ import type {
   Grant,
   GrantId,
   Holder,
+  Job,
   LockRequest,
-  Operation,
   Outcome,
+  Report,
   Service,
 } from "./service.js";
 import { startTimer } from "./timers.js";
@@ -20,6 +21,15 @@ import { startTimer } from "./timers.js";
 interface Waiter {
   readonly request: LockRequest;
   admit(): void;
+}
+
+/** A run of a job. It has no report while it is live, or if it was lost. */
+interface Run {
+  readonly token: number;
+  readonly job: Job;
+  /** On the steady clock. The fake and its callers share one clock, so it is the due time too. */
+  readonly began: number;
+  report?: Report;
 }
 
 interface Lock {
@@ -33,6 +43,8 @@ interface Lock {
  * token. The real service forgets old grants too.
  */
 const RELEASES_REMEMBERED = 10_000;
+/** How many runs of a job the service remembers. */
+const RUNS_REMEMBERED = 20;
 
 /**
  * The last token that any fake has taken from the clock. Several grants can fall into one tick of
@@ -49,6 +61,8 @@ export class MemoryService implements Service {
   readonly #locks = new Map<string, Lock>();
   /** The resource of each released token, the oldest first. */
   readonly #released = new Map<number, string>();
+  /** The last runs of each job, the newest first. */
+  readonly #runs = new Map<string, Run[]>();
   /**
    * Whether tokens come from the wall clock instead of counting from 1. They then rise from one
    * fake to the next, so real storage that refuses stale tokens accepts them in test after test.
@@ -72,6 +86,7 @@ export class MemoryService implements Service {
   async acquire(request: LockRequest, signal: AbortSignal): Promise<Grant> {
     const refusal = this.refusals.get(request.resource);
     if (refusal) throw refusal === "held" ? notFree(request, "another-client") : refusal;
+    if (!this.#locks.has(request.resource)) refuseRepeat(request, this.#runsOf(request.resource));
     const lock = this.#locks.get(request.resource) ?? { holders: new Map(), queue: new Set() };
     this.#locks.set(request.resource, lock);
     if (lock.queue.size === 0 && admits(lock, request)) return this.#grant(lock, request);
@@ -80,8 +95,9 @@ export class MemoryService implements Service {
     return await this.#wait(lock, request, signal);
   }
 
-  async release(grant: Grant): Promise<void> {
-    this.#release(grant);
+  async release(grant: Grant, report: Report): Promise<void> {
+    const run = this.#runsOf(grant.resource).find(({ token }) => token === grant.token);
+    if (this.#release(grant) && run) run.report = report;
   }
 
   async releaseByToken({ resource, token }: GrantId): Promise<boolean> {
@@ -95,15 +111,9 @@ export class MemoryService implements Service {
     return [...(this.#locks.get(resource)?.holders.values() ?? [])];
   }
 
-  /** The fake keeps no history, so each grant looks like the first grant of its lock. */
-  async gapMs(): Promise<number> {
-    return Infinity;
-  }
-
-  /** All operations are releases, because an endless validity is never renewed. */
-  async attempt(operations: readonly Operation[]): Promise<Outcome[]> {
-    for (const operation of operations) this.#release(operation);
-    return operations.map(() => ({ kind: "released" }));
+  /** It is never called, because an endless validity needs no renewal. */
+  async attempt(): Promise<Outcome[]> {
+    return [];
   }
 
   /** Ends the grant, and returns whether it was held. */
@@ -125,13 +135,31 @@ export class MemoryService implements Service {
     return true;
   }
 
-  #grant(lock: Lock, { resource, mode, permits, ttlMs, metadata }: LockRequest): Grant {
+  #grant(lock: Lock, { resource, mode, permits, ttlMs, metadata, job }: LockRequest): Grant {
     this.#lastToken = this.#hasClockTokens ? nextClockToken() : this.#lastToken + 1;
     const { clientId } = this;
     const token = this.#lastToken;
     const slot = permits === undefined ? undefined : lowestFreeSlot(lock);
     lock.holders.set(token, { clientId, token, slot, mode, metadata: { ...metadata } });
-    return { resource, token, slot, mode, ttlMs, validity: { from: this.now(), ms: Infinity } };
+    const validity = { from: this.now(), ms: Infinity };
+    const run = job && this.#beginRun({ resource, token }, job);
+    return { resource, token, slot, mode, ttlMs, validity, run };
+  }
+
+  #beginRun({ resource, token }: GrantId, job: Job): Grant["run"] {
+    const earlier = this.#runsOf(resource);
+    const runs = [{ token, job, began: steadyNow() }, ...earlier];
+    this.#runs.set(resource, runs.slice(0, RUNS_REMEMBERED));
+    return {
+      withdraw: () => {
+        this.#runs.set(resource, earlier);
+        this.free({ resource, token });
+      },
+    };
+  }
+
+  #runsOf(resource: string): Run[] {
+    return this.#runs.get(resource) ?? [];
   }
 
   #wait(lock: Lock, request: LockRequest, signal: AbortSignal): Promise<Grant> {
@@ -178,6 +206,20 @@ function lowestFreeSlot(lock: Lock): number {
   let slot = 0;
   while (taken.has(slot)) slot += 1;
   return slot;
+}
+
+/**
+ * Throws if the request would repeat a run. A plain try does so during the at-least time of the
+ * newest run, and a request that may wait never does.
+ */
+function refuseRepeat({ job, waitMs }: LockRequest, runs: Run[]): void {
+  const counts = (run: Run) => !job?.until_success || run.report?.hasFailed === false;
+  const blocks = (run: Run) =>
+    (job?.period !== undefined && job.period === run.job.period) ||
+    (!run.report?.waivesAtLeast && steadyNow() - run.began < run.job.at_least_ms);
+  if (waitMs > 0 || !(job ? runs : runs.slice(0, 1)).filter(counts).some(blocks)) return;
+  const detail = "the job has already run";
+  throw new NotAcquired(detail, { code: "held", reason: "already_ran", detail });
 }
 
 function refuseWaitForOwnPermit({ resource, holding, permits = Infinity }: LockRequest): void {

@@ -5,9 +5,10 @@
 
 import type { SecureContextOptions } from "node:tls";
 import { inspect } from "node:util";
+import { now } from "./clock.js";
 import type { Guard } from "./guard.js";
 import { type Logger, quote } from "./log.js";
-import { type LockRequest, TtlRefused } from "./service.js";
+import type { Job, LockRequest } from "./service.js";
 
 /** The servers, the credential and the CA file come from the LEASEHOLD_* variables if left out. */
 export interface ClientOptions {
@@ -66,6 +67,22 @@ export interface PermitOptions extends LockOptions {
   permits: number;
 }
 
+/** `runIfFree` runs a scheduled job if it has any of the four options that this type adds. */
+export interface JobOptions extends LockOptions {
+  /** The least time from the start of this run to the start of another. 0 by default. */
+  atLeastMs?: number;
+  /** The period that the run is for, such as "2027-01-08", in 1 to 64 bytes. Each runs once. */
+  period?: string;
+  /** Lets the run repeat one that has failed or was lost. The work must be safe to repeat. */
+  untilSuccess?: boolean;
+  /** The job is overdue if no run that began within this time has succeeded. */
+  alertAfterMs?: number;
+}
+
+/** The key under which `runIfFree` hands its job to `acquire`, which has no such public option. */
+const JOB = Symbol("job");
+type OwnOptions = LockOptions & { [JOB]?: Job };
+
 export interface LeadOptions {
   /** The next instance leads this long after this process has died. 10 s by default. */
   ttlMs?: number;
@@ -105,6 +122,7 @@ const LOCK_OPTIONS: (keyof LockOptions)[] = [
   "signal",
   "holding",
 ];
+const JOB_OPTIONS: (keyof JobOptions)[] = ["atLeastMs", "period", "untilSuccess", "alertAfterMs"];
 
 const DEFAULT_TTL_MS = 10_000;
 const DEFAULT_TIMEOUT_MS = 15_000;
@@ -120,8 +138,6 @@ const HOLD_TARGET_MAX_MS = 3_600_000;
  * held, and of no use to anybody, while the call waits for the later locks.
  */
 const RESOURCES_MAX = 16;
-/** The TTL of `runIfFree` is at least `atLeastMs` times this, which leaves time for the release. */
-const AT_LEAST_MARGIN = 1.04;
 
 /** @internal */
 export function checkClientOptions(options: ClientOptions): void {
@@ -151,7 +167,7 @@ export function closeTimeoutMs(options: CloseOptions): number {
 }
 
 /** @internal */
-export function lockRequest(resource: string, options: LockOptions): LockRequest {
+export function lockRequest(resource: string, options: OwnOptions): LockRequest {
   refuseUnknown(options, LOCK_OPTIONS);
   const { ttlMs = DEFAULT_TTL_MS, waitMs = 0, maxHoldMs = Infinity, holding = [] } = options;
   checkResource(resource);
@@ -168,29 +184,36 @@ export function lockRequest(resource: string, options: LockOptions): LockRequest
     shedEarly: Boolean(options.shedEarly),
     metadata: options.metadata,
     holding: heldGuards(holding),
+    job: options[JOB],
   };
 }
 
-/**
- * @internal The options of `runIfFree`, with the TTL raised so that the lock stays held for
- * `atLeastMs` even if the process dies.
- */
-export function jobOptions(options: LockOptions & { atLeastMs: number }): typeof options {
-  const { atLeastMs: askedAtLeastMs, ...lockOptions } = options;
-  const atLeastMs = duration("atLeastMs", askedAtLeastMs);
-  const ttlMs = Math.max(options.ttlMs ?? DEFAULT_TTL_MS, atLeastMs * AT_LEAST_MARGIN);
-  return { ...lockOptions, ttlMs, atLeastMs };
-}
-
-/**
- * @internal If the service has refused a TTL that `jobOptions` has raised, this returns an error
- * that names `atLeastMs`. The original error would name a TTL that the caller never gave.
- */
-export function explainJobTtl(refusal: TtlRefused, ttlMs: unknown, atLeastMs: number): TtlRefused {
-  const neededMs = atLeastMs * AT_LEAST_MARGIN;
-  if (ttlMs !== neededMs) return refusal;
-  const given = `atLeastMs is ${atLeastMs}, which needs a TTL of ${Math.round(neededMs)} ms`;
-  return new TtlRefused(given, refusal.allowed);
+/** @internal The options with which `runIfFree` calls `acquire`. A job's run is due now. */
+export function acquireOptions(options: JobOptions): OwnOptions {
+  refuseUnknown(options, [...LOCK_OPTIONS, ...JOB_OPTIONS]);
+  const { atLeastMs = 0, period, untilSuccess, alertAfterMs, ...lock } = options;
+  if (atLeastMs === 0 && period === undefined && !untilSuccess && alertAfterMs === undefined) {
+    return lock;
+  }
+  if (lock.waitMs || lock.shared || lock.permits) {
+    throw new RangeError(
+      `${JOB_OPTIONS.join(", ")} cannot be combined with waitMs, shared or permits: ` +
+        "to keep such a lock for a minimum time, sleep inside the lock",
+    );
+  }
+  // JSON would turn a Date into a text that differs on each machine, and all of them would run.
+  if (period !== undefined && typeof period !== "string") {
+    throw new RangeError(`period is ${inspect(period)}, and must be a string`);
+  }
+  const job = {
+    due_at: new Date(now().wall).toISOString(),
+    at_least_ms: wholeMs("atLeastMs", atLeastMs),
+    period,
+    until_success: untilSuccess ? true : undefined,
+    alert_after_ms: alertAfterMs === undefined ? undefined : wholeMs("alertAfterMs", alertAfterMs),
+  };
+  // A job cannot wait, so it would miss its run if a hold target shed it.
+  return { ...lock, holdTargetMs: undefined, [JOB]: job };
 }
 
 /** @internal */
@@ -275,6 +298,11 @@ function heldGuards(holding: readonly Guard[]): Guard[] {
     throw new RangeError(`holding has ${held.length} guards, and the limit is ${HOLDING_MAX}`);
   }
   return held;
+}
+
+/** A duration for JSON, which has no Infinity, and for the service, which takes no fraction. */
+function wholeMs(name: string, value: unknown): number {
+  return Math.min(Math.ceil(duration(name, value)), Number.MAX_SAFE_INTEGER);
 }
 
 function duration(name: string, value: unknown, minMs = 0): number {

@@ -41,7 +41,7 @@ const ALONE_BELOW_SHARE = 1 / 2;
 export type RenewalState =
   /** The last answer was good, and the next renewal is scheduled. */
   | "confirmed"
-  /** A renewal or release is on its way. */
+  /** A renewal is on its way. */
   | "sending"
   /** The last attempt has failed, and the next is scheduled. */
   | "backoff"
@@ -49,7 +49,7 @@ export type RenewalState =
   | "draining"
   /** The validity is over, though the service may still have the grant. This is final. */
   | "expired"
-  /** The service no longer has the grant, or http/leftovers.ts retries its release. It is final. */
+  /** The service no longer has the grant, or the keeper has begun its release. It is final. */
   | "ended";
 
 export interface Failure {
@@ -135,14 +135,6 @@ export class Renewal {
     return validityLeftMs(this.#validity, { ...at, wall: -Infinity }) > JUMP_MIN_MS;
   }
 
-  /**
-   * The time until a release may be sent. A release need not wait until a renewal is due, but it
-   * waits for the end of a backoff or of a request in flight.
-   */
-  releaseAllowedInMs(at: Instant): number {
-    return this.#state === "confirmed" ? 0 : this.renewalDueInMs(at);
-  }
-
   advance(at: Instant): void {
     if (!this.isOver && this.remainingMs(at) === 0) this.#state = "expired";
   }
@@ -151,8 +143,8 @@ export class Renewal {
     if (!this.isOver) this.#state = "sending";
   }
 
-  /** Notes that a failed release is retried in the background, outside the keeper. */
-  handOver(): void {
+  /** Notes that the grant is being released although its work has not ended. */
+  markEnded(): void {
     this.#state = "ended";
   }
 
@@ -164,9 +156,6 @@ export class Renewal {
       case "renewed":
         this.#extend(outcome.validity, at);
         this.#confirm(at);
-        break;
-      case "released":
-        this.#state = "ended";
         break;
       case "refused":
         // A gateway has refused the batch. That is no failure of this lock, which is due again at

@@ -34,6 +34,17 @@ export interface LockRequest {
   readonly shedEarly: boolean;
   readonly metadata: Readonly<Record<string, string>> | undefined;
   readonly holding: readonly Guard[];
+  readonly job: Job | undefined;
+}
+
+/** The run of a scheduled job that an acquire is for, as the service spells it. */
+export interface Job {
+  /** By the caller's clock. Every attempt must have the same value. */
+  readonly due_at: string;
+  readonly at_least_ms: number;
+  readonly period?: string;
+  readonly until_success?: boolean;
+  readonly alert_after_ms?: number;
 }
 
 export interface GrantId {
@@ -53,6 +64,17 @@ export interface Grant extends GrantId {
   readonly ttlMs: number;
   readonly validity: Validity;
   readonly slot?: number;
+  /** Set if the grant is the run of a job. After `withdraw`, the service counts it as no run. */
+  readonly run?: { withdraw(): void };
+}
+
+/** What a release says about the work under its lock. */
+export interface Report {
+  readonly hasFailed: boolean;
+  /** Whether the grant is the run of a job. */
+  readonly isRun: boolean;
+  /** Whether the run's at-least time is cancelled. */
+  readonly waivesAtLeast: boolean;
 }
 
 /** A grant as a reader of its lock sees it. */
@@ -64,13 +86,12 @@ export interface Holder {
 }
 
 export interface Operation extends GrantId {
-  readonly op: "renew" | "release";
+  readonly op: "renew";
 }
 
 /** How one operation of the keeper has ended. */
 export type Outcome =
   | { readonly kind: "renewed"; readonly validity: Validity }
-  | { readonly kind: "released" }
   /** The operation's batch was refused as a whole, which says nothing about the grant. */
   | { readonly kind: "refused" }
   /** The problem has a code only if it is Leasehold's answer. */
@@ -97,22 +118,17 @@ export interface Service {
   /** Reads the clocks on which this service's validities are counted. */
   now(): Instant;
   acquire(request: LockRequest, signal: AbortSignal): Promise<Grant>;
-  release(grant: Grant): Promise<void>;
+  release(grant: Grant, report: Report): Promise<void>;
   /**
    * Releases a grant of any client, with retries for `timeoutMs`. Returns false if the grant was
    * released before.
    */
   releaseByToken(grant: GrantId, signal: AbortSignal): Promise<boolean>;
   holders(resource: string, signal: AbortSignal): Promise<Holder[]>;
-  /**
-   * The time between a grant and the one before it, by the service's clock. It is infinite for the
-   * first grant, and 0 if somebody else has had the lock since.
-   */
-  gapMs(grant: GrantId, signal: AbortSignal): Promise<number>;
   /** Makes one attempt for the keeper, and returns an outcome for each operation. */
   attempt(operations: readonly Operation[], limits: AttemptLimits<Outcome[]>): Promise<Outcome[]>;
   /** Retries a failed release in the background. Returns false if it cannot take one more. */
-  repeatRelease?(grant: GrantId): boolean;
+  repeatRelease?(grant: GrantId, report: Report): boolean;
   /**
    * Waits for the withdrawals of failed acquires and for all background retries, and returns
    * whether they have succeeded. Releases may add further retries until `releasing` has settled.

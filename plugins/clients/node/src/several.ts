@@ -8,7 +8,7 @@ import { inspect } from "node:util";
 import type { Client } from "./client.js";
 import { steadyNow } from "./clock.js";
 import { ignoreLoss } from "./errors.js";
-import type { Guard } from "./guard.js";
+import type { Failable, Guard } from "./guard.js";
 import type { LockOptions } from "./options.js";
 
 /** Several locks that were taken together. They count as lost as soon as one lock is lost. */
@@ -26,8 +26,8 @@ export interface Guards extends AsyncDisposable {
   [Symbol.asyncDispose](): Promise<void>;
 }
 
-class LockGuards implements Guards {
-  readonly #guards: Guard[] = [];
+class LockGuards implements Guards, Failable {
+  readonly #guards: (Guard & Partial<Failable>)[] = [];
   readonly #abort = new AbortController();
 
   get all(): Guard[] {
@@ -59,6 +59,10 @@ class LockGuards implements Guards {
     for (const guard of this.#guards) guard.check();
   }
 
+  fail(): void {
+    for (const guard of this.#guards) guard.fail?.();
+  }
+
   async release(): Promise<void> {
     const outcomes = await Promise.allSettled(this.#guards.map((guard) => guard.release()));
     const failure = outcomes.find((outcome) => outcome.status === "rejected");
@@ -78,7 +82,7 @@ export async function acquireInOrder(
   client: Pick<Client, "acquire">,
   names: readonly string[],
   options: LockOptions & { signal: AbortSignal },
-): Promise<Guards> {
+): Promise<Guards & Failable> {
   const { waitMs = 0, holding = [], signal } = options;
   const waitEnds = steadyNow() + waitMs;
   const held = new LockGuards();

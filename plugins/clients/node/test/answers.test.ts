@@ -101,7 +101,6 @@ test("a refused TTL is named by the option behind it", async (t) => {
   const client = new Client({ servers: node.url });
   const refusal = problem("invalid_request", { field: "ttl_ms", allowed: "500 to 86400000" });
   const cases = [
-    [{ atLeastMs: 518_400_000 }, "atLeastMs is 518400000, which needs a TTL of 539136000 ms"],
     [{ atLeastMs: 0, ttlMs: 100 }, "ttlMs is 100"],
     [{ atLeastMs: 1000, ttlMs: Infinity }, "ttlMs is Infinity"],
   ] as const;

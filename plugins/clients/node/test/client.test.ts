@@ -193,7 +193,7 @@ test("request and runIfFree go through acquire", async (t) => {
   await client.runIfFree("b", { atLeastMs: HOUR }, () => {});
   await client.close();
   assert.equal(acquire.mock.callCount(), 2);
-  assert.equal(node.seen("release-lock").length, 1);
+  assert.equal(node.seen("release-lock").length, 2);
 });
 
 test("a proxy's port 0 is refused, and a password with a comma is hidden", () => {

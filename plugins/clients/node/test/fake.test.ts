@@ -117,9 +117,8 @@ test("the longest hold frees the lock of work that hangs", async () => {
   assert.deepEqual(locks.held, ["r"]);
 });
 
-test("close ends waits, frees what has stopped, and leaves at-least alone", async () => {
+test("close ends waits, and frees what has stopped", async () => {
   const locks = new FakeClient();
-  await locks.runIfFree("job", { atLeastMs: 3_600_000 }, () => {});
   const work = locks.request("r", {}, (guard) => once(guard.signal, "abort"));
   const ends = [
     assert.rejects(work, LockLost),
@@ -128,7 +127,7 @@ test("close ends waits, frees what has stopped, and leaves at-least alone", asyn
   await setImmediate();
   assert.ok(await locks.close({ timeoutMs: 60_000 }));
   await Promise.all(ends);
-  assert.deepEqual(locks.held, ["job"]);
+  assert.deepEqual(locks.held, []);
   await assert.rejects(locks.acquire("late"), Unavailable);
 });
 

@@ -57,6 +57,7 @@ test("a bad header is named at the construction, without its value", () => {
     [{ "": "secret" }, /"", which is not the name/],
     [{ Key: "secret", key: "secret" }, /"key" twice/],
     [{ "content-LENGTH": "secret" }, /"content-LENGTH", which only the client/],
+    [{ "Work-Outcome": "secret" }, /"Work-Outcome", which only the client/],
     [{ Baggage: "secret".repeat(3000) }, /18007 bytes, and may have at most 16384/],
     ["Key: secret", /must be a plain object/],
     [new Headers(KEY), /must be a plain object/],

@@ -16,7 +16,7 @@ const renewed = (sentMs: number): Outcome => ({ kind: "renewed", validity: valid
 const failed = (problem: Problem): Outcome => ({ kind: "failed", problem });
 const newRenewal = () => new Renewal(TTL, validFrom(0));
 
-function newHold({ maxHoldMs = Infinity, atLeastMs = 0 }): Hold {
+function newHold({ maxHoldMs = Infinity }): Hold {
   const grant: Grant = {
     resource: "r",
     token: 1,
@@ -24,9 +24,7 @@ function newHold({ maxHoldMs = Infinity, atLeastMs = 0 }): Hold {
     ttlMs: TTL,
     validity: validFrom(0),
   };
-  const hold = new Hold(grant, maxHoldMs, at(0), () => {});
-  hold.atLeastMs = atLeastMs;
-  return hold;
+  return new Hold(grant, maxHoldMs, at(0), () => {});
 }
 
 test("a renewal is due with two thirds of the TTL left, and counts from its sending", () => {
@@ -149,31 +147,22 @@ test("a draining grant stays valid without renewals, and an ended one does not",
   assert.equal(renewal.remainingMs(at(3000)), 0);
 });
 
-test("hanging work is released a second after the longest hold, but not before at-least", () => {
+test("hanging work is released a second after the longest hold", () => {
   const hold = newHold({ maxHoldMs: 500 });
   assert.equal(hold.changesInMs(at(0)), 500);
   hold.advance(at(500));
   assert.ok(hold.signal.aborted);
-  assert.deepEqual(hold.nextStep(at(500)), { op: "release", dueInMs: 1000 });
-  const job = newHold({ maxHoldMs: 500, atLeastMs: 4000 });
-  assert.deepEqual(job.nextStep(at(500)), { op: "release", dueInMs: 3500 });
+  assert.equal(hold.changesInMs(at(500)), 1000);
+  assert.equal(hold.renewalDueInMs(at(500)), Infinity);
 });
 
 test("work that is told late of the longest hold still gets its time to stop", () => {
   const hold = newHold({ maxHoldMs: 500 });
   hold.advance(at(3000));
-  assert.equal(hold.nextStep(at(3000)).dueInMs, 1000);
+  assert.equal(hold.changesInMs(at(3000)), 1000);
   const afterStep = { ...at(3100), wall: 6000 };
   hold.advance(afterStep);
-  assert.equal(hold.nextStep(afterStep).dueInMs, 900);
-});
-
-test("a finished job is renewed only until its validity covers at-least", () => {
-  const job = newHold({ atLeastMs: 10_000 });
-  job.endWork();
-  assert.deepEqual(job.nextStep(at(0)), { op: "renew", dueInMs: 3000 });
-  job.renewal.apply(renewed(3000), at(3000), 0);
-  assert.deepEqual(job.nextStep(at(3000)), { op: "release", dueInMs: 7000 });
+  assert.equal(hold.changesInMs(afterStep), 900);
 });
 
 test("work that was told to stop is still renewed, until its longest hold", () => {
@@ -181,5 +170,5 @@ test("work that was told to stop is still renewed, until its longest hold", () =
   hold.lose("the client is closing");
   assert.equal(hold.changesInMs(at(0)), 5000);
   assert.equal(hold.remainingMs(at(0)), 0);
-  assert.deepEqual(hold.nextStep(at(0)), { op: "renew", dueInMs: 3000 });
+  assert.equal(hold.renewalDueInMs(at(0)), 3000);
 });

@@ -103,13 +103,13 @@ test("the most urgent lock goes first, and those that are soon due join it", asy
 test("a renewal, and a lock that comes and goes, touch no idle lock", async (t) => {
   const rig = new Rig(t);
   const idle = new Set<unknown>(rig.keep(100, 1));
-  const spies = (["advance", "nextStep", "changesInMs"] as const).map(
+  const spies = (["advance", "renewalDueInMs", "changesInMs"] as const).map(
     (name) => t.mock.method(Hold.prototype, name).mock,
   );
   const [hold] = rig.keep(1, 0.6);
   await rig.untilSent();
   await rig.endAll(rig.renewed);
-  await rig.keeper.release(hold!, "now");
+  await rig.keeper.release(hold!);
   const touched = new Set(spies.flatMap(({ calls }) => calls.map((call) => call.this)));
   // The first idle lock is asked whether it would join the request.
   assert.equal([...touched].filter((it) => idle.has(it)).length, 1);

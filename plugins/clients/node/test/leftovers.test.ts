@@ -5,8 +5,8 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { describe, test } from "node:test";
 import { Leftovers, LEFTOVERS_MAX } from "../src/http/leftovers.js";
-import { Client, LockLost, type Logger, Unavailable } from "../src/index.js";
-import { answer, type Call, HOUR, MockNode, problem, silence } from "./mock-node.js";
+import { Client, type Logger, Unavailable } from "../src/index.js";
+import { answer, HOUR, MockNode, problem, silence } from "./mock-node.js";
 
 const LONG_CLOSE = { timeoutMs: 60_000 };
 const NOT_FOUND = answer(404, "<h1>Not Found</h1>");
@@ -60,29 +60,9 @@ describe("the repeats", { concurrency: true, timeout: 120_000 }, () => {
     node.next("release-lock", NOT_FOUND);
     const client = new Client({ servers: node.url });
     const { token } = await client.acquire("r", { ttlMs: HOUR, maxHoldMs: 1 });
-    assert.deepEqual((await node.until("release-lock", 2)).body, { resource: "r", token });
-    assert.ok(await client.close(LONG_CLOSE));
-  });
-
-  test("release a lock whose validity has ended before its at-least", async (t) => {
-    const node = await MockNode.start(t);
-    node.next("acquire-lock", (call) => call.reply(200, { ...call.usual, valid_for_ms: 1000 }));
-    node.next("renew-lock", ...Array.from({ length: 100 }, () => NOT_FOUND));
-    const client = new Client({ servers: node.url });
-    await Promise.allSettled([client.runIfFree("r", { atLeastMs: 1500 }, () => {})]);
-    await node.until("release-lock");
-    assert.ok(await client.close(LONG_CLOSE));
-  });
-
-  test("release a lock that its job has lost, after its at-least", async (t) => {
-    const node = await MockNode.start(t);
-    const shortLived = (call: Call) => call.reply(200, { ...call.usual, valid_for_ms: 1000 });
-    node.next("acquire-lock", ...Array.from({ length: 100 }, () => shortLived));
-    node.next("renew-lock", ...Array.from({ length: 100 }, () => NOT_FOUND));
-    const client = new Client({ servers: node.url });
-    const job = client.runIfFree("r", { atLeastMs: 1500 }, ({ signal }) => once(signal, "abort"));
-    await assert.rejects(job, LockLost);
-    await node.until("release-lock");
+    const { body, request } = await node.until("release-lock", 2);
+    assert.deepEqual(body, { resource: "r", token });
+    assert.equal(request.headers["work-outcome"], "failed");
     assert.ok(await client.close(LONG_CLOSE));
   });
 

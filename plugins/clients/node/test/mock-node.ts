@@ -16,7 +16,6 @@ type Route =
   | "cancel-wait"
   | "batch"
   | "lock"
-  | "grants"
   | "livez";
 type Rule = (call: Call) => void;
 
@@ -121,11 +120,6 @@ export class MockNode {
         return { cancelled: true };
       case "lock":
         return { resource: "r", holders: [] };
-      case "grants": {
-        // On a slow machine, any job may read the history.
-        const newest = this.seen("acquire-lock").at(-1)?.usual;
-        return { items: [{ ...newest, granted_at: "2030-01-01T00:00:00.000Z" }] };
-      }
       case "livez":
         return {};
       case "batch": {

@@ -126,7 +126,7 @@ for (const [format, bundle] of Object.entries({ cjs: "bundle.cjs", esm: "bundle.
   });
 }
 
-test("a program that ends right after an abort leaves the queue, and waits for no at-least", async () => {
+test("a program that ends right after an abort leaves the queue", async () => {
   run("node", "short.mjs");
   const answer = await fetch(`${env.LEASEHOLD_SERVER}/v1/lock?resource=short`);
   const lock = await answer.json();

@@ -175,7 +175,9 @@ export class Acquisition {
     try {
       await this.#call(withdrawRequest(this.#bodyWithoutWait()), limits);
     } catch (error) {
-      if (!(error instanceof RouteRefused)) throw error;
+      // A job has no fallback. If its acquire has never arrived, the fallback's repeat would begin
+      // a run that nobody works on, and so use up the job's period.
+      if (!(error instanceof RouteRefused) || this.#request.job) throw error;
       // A gateway lacks the route for withdrawals. The fallback gets the whole time again, because
       // on a slow network the rest of the time might never suffice.
       await this.#cleanUpInSteps({ ...limits, deadline: steadyNow() + budgetMs });
@@ -307,7 +309,7 @@ export class Acquisition {
   }
 
   #bodyWithoutWait(): AcquireBody {
-    const { resource, mode, permits, ttlMs, holdTargetMs, metadata } = this.#request;
+    const { resource, mode, permits, ttlMs, holdTargetMs, metadata, job } = this.#request;
     const holding = this.#request.holding.map((it) => ({ resource: it.resource, token: it.token }));
     return {
       resource,
@@ -320,6 +322,7 @@ export class Acquisition {
       hold_target_ms: holdTargetMs,
       metadata,
       holding: holding.length > 0 ? holding : undefined,
+      job,
     };
   }
 }

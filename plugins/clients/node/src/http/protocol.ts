@@ -6,7 +6,7 @@
 // client or token that was asked for.
 //
 // A batch is one request that carries several operations. The keeper, which renews the client's
-// locks, sends renewals and releases in a plain batch. The application's concurrent acquires and
+// locks, sends renewals in a plain batch. The application's concurrent acquires and
 // releases go in an independent batch (see combiner.ts), in which each operation gets a status of
 // its own. docs/api.md describes the routes.
 
@@ -17,9 +17,11 @@ import {
   type Grant,
   type GrantId,
   type Holder,
+  type Job,
   type Mode,
   type Operation,
   type Outcome,
+  type Report,
   TtlRefused,
 } from "../service.js";
 import type { HttpResponse } from "./exchange.js";
@@ -33,13 +35,11 @@ const UNLISTED_STATUSES = [403, 404, 405];
  * and the operation must be sent again as a request of its own.
  */
 const CONTINUE_ALONE = 307;
+const UPGRADE_FIRST =
+  "the cluster cannot run jobs yet: upgrade every node, " +
+  "and wait until `leasehold cluster status` shows command version 9";
 
 type Json = Readonly<Record<string, unknown>>;
-
-/** A grant in the history. */
-interface GrantRecord extends GrantId {
-  readonly grantedAt: number;
-}
 
 export interface AcquireBody {
   readonly client_id: string;
@@ -51,6 +51,7 @@ export interface AcquireBody {
   readonly hold_target_ms?: number;
   readonly metadata?: Readonly<Record<string, string>>;
   readonly holding?: readonly GrantId[];
+  readonly job?: Job;
   readonly wait_ms?: number;
   readonly keep_place?: boolean;
   readonly shed_early?: boolean;
@@ -62,6 +63,7 @@ export interface ApiRequest<T> {
   readonly body?: object;
   /** The body, already encoded as JSON, in place of `body`. */
   readonly text?: string;
+  readonly headers?: Readonly<Record<string, string>>;
   readonly waitMs?: number;
   /** Whether an answer refuses the route itself. The call then throws a RouteRefused. */
   isRefused?(status: number, json: Json): boolean;
@@ -97,9 +99,20 @@ export function acquireRequest(body: AcquireBody): ApiRequest<Grant> {
   return { path: "/v1/acquire-lock", body, waitMs: body.wait_ms, read };
 }
 
-export function releaseRequest({ resource, token }: GrantId): ApiRequest<boolean> {
+/**
+ * The run of a job always has its outcome in the body. Any other grant reports only a failure, and
+ * in a header, because a node of release 0.8.0 would refuse the field and leave the lock held.
+ */
+export function releaseRequest({ resource, token }: GrantId, report?: Report): ApiRequest<boolean> {
+  const path = "/v1/release-lock";
   const read = (json: Json) => asBoolean(json.released);
-  return { path: "/v1/release-lock", body: { resource, token }, read };
+  if (report?.isRun) {
+    const outcome = report.hasFailed ? "failed" : "succeeded";
+    const at_least_ms = report.waivesAtLeast ? 0 : undefined;
+    return { path, body: { resource, token, outcome, at_least_ms }, read };
+  }
+  const headers = report?.hasFailed ? { "Work-Outcome": "failed" } : undefined;
+  return { path, body: { resource, token }, headers, read };
 }
 
 export function withdrawRequest({
@@ -137,34 +150,15 @@ export function holdersRequest(resource: string): ApiRequest<Holder[]> {
   };
 }
 
-/**
- * Reads the time from the lock's previous grant to this one out of the lock's history. The result
- * is infinite for the first grant, and 0 if this grant is not the newest.
- */
-export function gapRequest({ resource, token }: GrantId): ApiRequest<number> {
-  return {
-    path: `/v1/grants?resource=${encodeURIComponent(resource)}&limit=2`,
-    read({ items }) {
-      if (!Array.isArray(items)) return undefined;
-      const records = items.map(readRecord);
-      if (!records.every((record) => record !== undefined)) return undefined;
-      if (records.some((record) => record.resource !== resource)) throw misdelivered("resource");
-      const [newest, before] = records;
-      if (newest?.token !== token) return 0;
-      return before ? newest.grantedAt - before.grantedAt : Infinity;
-    },
-  };
-}
-
-/** A renewal or a release by the keeper, as a request of its own. */
-export function singleRequest({ op, resource, token }: Operation): ApiRequest<Outcome[]> {
+/** A renewal as a request of its own. */
+export function singleRequest({ resource, token }: Operation): ApiRequest<Outcome[]> {
   const read = (json: Json, sent: Instant) => {
     // A misdelivered answer to an acquire has a validity too, and must not pass for this renewal.
     if (isCount(json.token) && json.token !== token) throw misdelivered("token");
-    const outcome = readOutcome({ renewed: json, released: json }, op, sent);
+    const outcome = readOutcome({ renewed: json }, sent);
     return outcome && [outcome];
   };
-  return { path: `/v1/${op}-lock`, body: { resource, token }, read };
+  return { path: "/v1/renew-lock", body: { resource, token }, read };
 }
 
 export function batchRequest(operations: readonly Operation[]): ApiRequest<Outcome[]> {
@@ -174,7 +168,7 @@ export function batchRequest(operations: readonly Operation[]): ApiRequest<Outco
     isRefused,
     read({ results }, sent) {
       if (!Array.isArray(results) || results.length !== operations.length) return undefined;
-      const outcomes = operations.map(({ op }, index) => readOutcome(results[index], op, sent));
+      const outcomes = results.map((result) => readOutcome(result, sent));
       return outcomes.every((outcome) => outcome !== undefined) ? outcomes : undefined;
     },
     problemsIn: (outcomes) => outcomes.flatMap((it) => (it.kind === "failed" ? [it.problem] : [])),
@@ -233,6 +227,8 @@ export function readAnswer<T>(
 /** The error that the application gets for a final refusal by Leasehold. */
 export function refusalError(status: number, problem: Problem): Error {
   const detail = detailOf(problem);
+  // Either the node does not know the field, or the cluster's upgrade is not finished.
+  if (problem.field === "job") return new RangeError(UPGRADE_FIRST);
   if ([401, 403].includes(status)) return new Denied(detail, problem);
   if ([409, 410, 429].includes(status)) return new NotAcquired(detail, problem);
   if (status === 400 && problem.field === "ttl_ms" && isText(problem.allowed)) {
@@ -293,19 +289,9 @@ function readHolder(holder: unknown): Holder | undefined {
   return { clientId: client_id, token, mode, metadata: pairs as Holder["metadata"] };
 }
 
-function readRecord(item: unknown): GrantRecord | undefined {
-  const { resource, token, granted_at } = asObject(item);
-  if (!isText(resource) || !isCount(token) || !isText(granted_at)) return undefined;
-  const grantedAt = Date.parse(granted_at);
-  return isCount(grantedAt) ? { resource, token, grantedAt } : undefined;
-}
-
-function readOutcome(result: unknown, op: Operation["op"], sent: Instant): Outcome | undefined {
-  const { problem, renewed, released } = asObject(result);
+function readOutcome(result: unknown, sent: Instant): Outcome | undefined {
+  const { problem, renewed } = asObject(result);
   if (isProblem(problem)) return { kind: "failed", problem };
-  if (op === "release") {
-    return typeof asObject(released).released === "boolean" ? { kind: "released" } : undefined;
-  }
   const ms = asObject(renewed).valid_for_ms;
   return isCount(ms) ? { kind: "renewed", validity: { from: sent, ms } } : undefined;
 }

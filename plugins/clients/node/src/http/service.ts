@@ -22,6 +22,7 @@ import {
   type LockRequest,
   type Operation,
   type Outcome,
+  type Report,
   type Service,
   showsNoGrant,
 } from "../service.js";
@@ -32,7 +33,6 @@ import { type Leftover, Leftovers } from "./leftovers.js";
 import {
   type ApiRequest,
   batchRequest,
-  gapRequest,
   holdersRequest,
   releaseRequest,
   singleRequest,
@@ -77,19 +77,23 @@ export class HttpService implements Service {
   async acquire(request: LockRequest, signal: AbortSignal): Promise<Grant> {
     const acquisition = new Acquisition(this.#transport, this.#log, this.clientId, request);
     try {
-      return await acquisition.run(this.#combiner, this.timeoutMs, signal);
+      const grant = await acquisition.run(this.#combiner, this.timeoutMs, signal);
+      if (!request.job) return grant;
+      return { ...grant, run: { withdraw: () => this.#startCleanUp(acquisition, request) } };
     } catch (error) {
       if (acquisition.needsCleanUp(error, signal)) this.#startCleanUp(acquisition, request, error);
       throw error;
     }
   }
 
-  async release(grant: Grant): Promise<void> {
+  async release(grant: Grant, report: Report): Promise<void> {
     const { resource, ttlMs } = grant;
     const { deadline, attemptMaxMs } = withRoomForRetry(Math.min(ttlMs, ATTEMPT_MAX_MS));
-    const request = () => releaseRequest(grant);
+    const request = () => releaseRequest(grant, report);
+    // An operation in a batch has no headers of its own.
+    const mayBeBatched = !request().headers;
     await this.#combiner
-      .call({ op: "release", resource, mayBeBatched: true, request, deadline, attemptMaxMs })
+      .call({ op: "release", resource, mayBeBatched, request, deadline, attemptMaxMs })
       .catch(throwReleaseFailure);
   }
 
@@ -101,11 +105,7 @@ export class HttpService implements Service {
     return this.#call(holdersRequest(resource), signal);
   }
 
-  gapMs(grant: GrantId, signal: AbortSignal): Promise<number> {
-    return this.#call(gapRequest(grant), signal);
-  }
-
-  /** Sends renewals and releases once, for the background loop in keeper.ts, which retries. */
+  /** Sends renewals once, for the background loop in keeper.ts, which retries. */
   async attempt(all: readonly Operation[], limits: AttemptLimits<Outcome[]>): Promise<Outcome[]> {
     const request = all.length > 1 ? batchRequest(all) : singleRequest(all[0]!);
     const onOverdue = (cause: Error) => limits.onOverdue(this.#failAll(all, cause));
@@ -116,8 +116,8 @@ export class HttpService implements Service {
     }
   }
 
-  repeatRelease({ resource, token }: GrantId): boolean {
-    const request = () => releaseRequest({ resource, token });
+  repeatRelease({ resource, token }: GrantId, report: Report): boolean {
+    const request = () => releaseRequest({ resource, token }, report);
     const free = (limits: CallLimits) =>
       this.#transport.call({ request, ...limits }).catch(throwReleaseFailure);
     return this.#leftovers.add({ resource, free });
@@ -161,7 +161,7 @@ export class HttpService implements Service {
    * Withdraws a failed acquire in the background. The first try keeps the process alive, so that a
    * short program leaves no grant behind. Later tries do not.
    */
-  #startCleanUp(acquisition: Acquisition, { resource }: LockRequest, cause: unknown): void {
+  #startCleanUp(acquisition: Acquisition, { resource }: LockRequest, cause?: unknown): void {
     const leftover: Leftover = { resource, free: (limits) => acquisition.cleanUp(limits) };
     // If the failure points to a wrong setting, retries would be in vain, and would hold up
     // `close`.

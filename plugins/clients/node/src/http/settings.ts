@@ -30,6 +30,7 @@ const HEADER_BYTES_MAX = 16 * 1024;
 const RESERVED_HEADERS = [
   /^(accept-encoding|connection|expect|host|keep-alive|te|trailer|transfer-encoding|upgrade)$/i,
   /^(content-(encoding|length|type)|if-match|if-none-match|leasehold-.*|user-agent)$/i,
+  /^work-(exit-code|outcome)$/i,
 ];
 
 export interface HttpProxy {

@@ -79,7 +79,7 @@ export interface Call<T> extends CallLimits, Partial<Pick<HttpRequest, "onSend" 
    * limit the connections of acquires.
    */
   inTurn?(attempt: () => Promise<T>): Promise<T>;
-  /** Set by `callOnce`, for a renewal or release whose attempt stays open after its timeout. */
+  /** Set by `callOnce`, for a renewal whose attempt stays open after its timeout. */
   readonly limits?: AttemptLimits<Error>;
   /**
    * Set for a batch of the combiner. If its pooled connection was already closed, it is not sent
@@ -278,6 +278,7 @@ function toHttp<T>(
   const timeoutMs = Math.min(attemptMs, leftAfterWaitMs, attemptMaxMs);
   const usefulMs = Math.min(call.limits?.usefulMs ?? timeoutMs, ANNOUNCED_MAX_MS);
   const headers: HttpRequest["headers"] = {
+    ...request.headers,
     "Content-Type": "application/json",
     "User-Agent": "leasehold-node",
     "Leasehold-Correlation-Id": correlationId,

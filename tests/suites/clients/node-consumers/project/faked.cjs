@@ -52,7 +52,7 @@ async function main() {
   fake.restore();
   await burst(locks);
   await timeOut();
-  // Neither this lock's timer nor a stopped one may keep the process alive.
+  // No stopped timer may keep the process alive.
   await locks.runIfFree(`faked/${process.pid}`, { atLeastMs: 600_000 }, () => {});
   console.log("done");
 }

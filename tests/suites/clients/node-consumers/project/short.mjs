@@ -9,7 +9,12 @@ async function queueLength() {
 }
 
 const locks = new Client();
-await locks.runIfFree("short", { atLeastMs: 600_000 }, () => {});
+// A guard would keep the process alive, so the holder is a plain request.
+await fetch(`${process.env.LEASEHOLD_SERVER}/v1/acquire-lock`, {
+  method: "POST",
+  headers: { "Content-Type": "application/json" },
+  body: JSON.stringify({ resource: "short", client_id: "holder", ttl_ms: 600_000 }),
+});
 const cancel = new AbortController();
 const waiting = locks.acquire("short", { waitMs: 60_000, signal: cancel.signal });
 while ((await queueLength()) === 0);

@@ -1,7 +1,7 @@
 // The same code takes the client or the fake, and a guard or a stand-in.
 
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
-import { Client, type Guard, NotAcquired } from "leasehold-client";
+import { Client, type Guard, type JobOptions, NotAcquired } from "leasehold-client";
 import { FakeClient } from "leasehold-client/testing";
 
 const standIn: Guard = {
@@ -41,12 +41,22 @@ async function render(locks: Client): Promise<number[]> {
   return slots;
 }
 
+async function reconcile(locks: Client): Promise<boolean[]> {
+  const job: JobOptions = { period: `${process.pid}`, untilSuccess: true, alertAfterMs: 3_600_000 };
+  return [
+    await locks.runIfFree("typed/job", job, (guard) => guard.fail()),
+    await locks.runIfFree("typed/job", job, write),
+    await locks.runIfFree("typed/job", job, write),
+  ];
+}
+
 async function main(): Promise<void> {
   await using client = new Client({ logger: console });
   for (const locks of [client, new FakeClient()]) {
     const first = await update(locks);
     ok((await update(locks)) > first);
     deepEqual(await render(locks), [0, 1, 1]);
+    deepEqual(await reconcile(locks), [true, true, false]);
     await using held = await locks.acquireAll(["typed/b", "typed/a"]);
     equal((await locks.leader("typed/a"))?.token, write(held.get("typed/a")));
   }
