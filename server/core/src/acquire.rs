@@ -30,7 +30,7 @@ impl Step<'_> {
     /// first attempt got. A new request is then checked in this order, and the first failed check
     /// is its refusal: the grant pause (a period without grants after a restore or a possible loss
     /// of log entries), the lease, the capacity of the service, the holders and earlier waiters,
-    /// the approval of the policies, the limits on queues, and deadlock.
+    /// the runs of the lock's job, the approval of the policies, the limits on queues, and deadlock.
     pub(crate) fn acquire(&mut self, request: &Acquire) -> Outcome {
         // This hash of the request tells a true repeat from another request that reuses the id.
         let fingerprint = fingerprint(request);
@@ -50,6 +50,9 @@ impl Step<'_> {
         }
         let lock = self.state.locks.get(&request.resource);
         if lock.is_none_or(|lock| self.state.is_free_for(lock, request)) {
+            if let Some(refusal) = self.state.already_ran(request, || self.date_ms) {
+                return Outcome::Refused(refusal);
+            }
             if !self.state.outdating.allows_grant(request.approval, &request.resource, request.mode)
             {
                 return self.call_at_once(request, owner, fingerprint);
@@ -247,6 +250,9 @@ impl Step<'_> {
             self.overtake(&request.resource, request.priority, TicketId(u64::MAX));
         }
         self.place_grant(grant.clone(), ttl_ms);
+        if let Some(asked) = &request.job {
+            self.begin_run(&grant, asked);
+        }
         self.note_newest_grant(&request.resource, request.approval);
         if has_queue {
             // This grant has passed the queue, which may now have a waiter to serve: being

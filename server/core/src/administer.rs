@@ -20,6 +20,7 @@ impl Step<'_> {
                 self.force_release(resource, *token, *when)
             }
             Action::RevokeLease { lease } => self.revoke_lease(*lease),
+            Action::ForgetJob { resource } => self.forget_job(resource),
             Action::SetDomain { domain, limits, expected } => {
                 match self.set_domain(domain, *limits, *expected) {
                     Ok(version) => Outcome::DomainSet { version },
@@ -126,6 +127,7 @@ impl AuditResult {
             Outcome::Refused(Refusal::LeaseEnded { .. } | Refusal::LeaseUnknown) => Self::NoLease,
             Outcome::Refused(Refusal::VersionDiffers { .. }) => Self::VersionDiffers,
             Outcome::Refused(Refusal::Full { .. }) => Self::Full,
+            Outcome::Refused(Refusal::NoJob | Refusal::Held(_)) => Self::Refused,
             Outcome::Refused(_) => Self::NotLive,
             _ => Self::Done,
         }

@@ -11,6 +11,7 @@ use crate::approval::{Covers, Outdating};
 use crate::command::{EndedHow, Metadata, Mode, PolicyVerdict};
 use crate::fnv::Digest;
 use crate::ids::{ClusterId, LeaseId};
+use crate::job::{Job, Run};
 use crate::limits::Limits;
 use crate::name::Owner;
 use crate::outcome::Grant;
@@ -96,6 +97,7 @@ impl Digest {
             Row::Live(request) => self.live(request),
             Row::Ended(ended) => self.ended(ended),
             Row::Outdating(outdating) => self.outdating(outdating),
+            Row::Job(job) => self.job(job),
             Row::Catalog { version } => {
                 self.word(10).word(*version);
             }
@@ -231,6 +233,24 @@ impl Digest {
         for (token, lock) in grants {
             self.word(token.0).word(*lock);
         }
+    }
+
+    fn job(&mut self, job: &Job) {
+        self.word(21).text(job.resource.as_str()).text(job.principal.as_str());
+        self.maybe(job.last_success_at_ms).maybe(job.last_failure_at_ms);
+        self.maybe(job.alert.map(|it| it.after_ms)).maybe(job.alert.map(|it| it.overdue_at_ms));
+        self.word(job.quiet_from_ms).word(job.is_quiet.into()).word(job.runs.len() as u64);
+        job.runs.iter().for_each(|run| self.run(run));
+    }
+
+    fn run(&mut self, run: &Run) {
+        self.word(run.token.0).text(run.client.as_str()).maybe(run.due_at_ms);
+        self.text(run.period.as_ref().map_or("", |period| period.as_str())).word(run.at_least_ms);
+        self.maybe(run.alert_after_ms).word(run.ttl_max_ms).word(run.granted_at_ms);
+        self.maybe(run.end.map(|end| end.at_ms)).maybe(run.end.map(|end| how_number(end.how)));
+        let outcome = run.end.and_then(|end| end.outcome);
+        self.maybe(outcome.map(|it| it.has_succeeded.into()));
+        self.maybe(outcome.and_then(|it| it.exit_code).map(u64::from));
     }
 
     fn live(&mut self, request: &LiveRequest) {

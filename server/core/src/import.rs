@@ -47,6 +47,8 @@ pub enum ImportError {
     BeyondCounter,
     /// The catalog has entries but no version, or exceeds a bound.
     Catalog,
+    /// A job has too many runs, or a live run that is not its newest or has no grant.
+    Job(ResourceName),
 }
 
 impl fmt::Display for ImportError {
@@ -84,6 +86,9 @@ impl fmt::Display for ImportError {
                 "a token or id is higher than the counter that issues it, or a counter exceeds \
                  its limit"
             ),
+            Self::Job(resource) => {
+                write!(f, "the runs of the job {resource:?} contradict each other or the grants")
+            }
             Self::Catalog => write!(
                 f,
                 "the catalog (the cluster's stored configuration) has entries but no version, or \
@@ -151,6 +156,7 @@ enum Key {
     Catalog,
     CatalogEntry(Arc<str>),
     Outdating,
+    Job(ResourceName),
 }
 
 /// The placeholder in a single lease whose grant or ticket has not been added yet. It cannot be
@@ -177,6 +183,8 @@ impl Import {
             Row::Catalog { version } => self.state.catalog.version = version,
             Row::CatalogEntry { key, value } => self.state.catalog.set(&key, Some(&value)),
             Row::Outdating(outdating) => self.state.outdating = outdating,
+            Row::Job(job) if self.state.fits(&job) => self.state.put_job(Arc::unwrap_or_clone(job)),
+            Row::Job(job) => return Err(ImportError::Job(job.resource.clone())),
         }
         Ok(())
     }
@@ -383,5 +391,6 @@ fn key_of(row: &Row) -> Result<Key, ImportError> {
         Row::Catalog { .. } => Key::Catalog,
         Row::CatalogEntry { key, .. } => Key::CatalogEntry(key.clone()),
         Row::Outdating(_) => Key::Outdating,
+        Row::Job(job) => Key::Job(job.resource.clone()),
     })
 }

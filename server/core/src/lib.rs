@@ -11,6 +11,7 @@
 //! | `queue`, `deadlock`, `requests` | queue order, deadlock detection, idempotency |
 //! | [`approval`], `turn` | when a policy verdict holds, and when a waiter needs a new one |
 //! | `semaphore` | permits and slots |
+//! | [`job`] | the runs of scheduled jobs |
 //! | [`row`], `snapshot`, `digest`, `import` | the state as canonical rows |
 //! | [`stored`] | the rules of the stored format |
 //! | [`restore`] | how a restored state starts anew |
@@ -44,6 +45,7 @@ mod force;
 pub mod ids;
 mod import;
 mod index;
+pub mod job;
 mod lease;
 pub mod limits;
 pub mod list;
@@ -81,7 +83,7 @@ pub use import::ImportError;
 pub use index::Piece;
 pub use limits::Limits;
 pub use machine::LockTable;
-pub use name::{ClientId, Owner, Principal, RequestId, ResourceName};
+pub use name::{ClientId, Owner, Period, Principal, RequestId, ResourceName};
 pub use outcome::{Applied, Event, EventKind, Outcome, Refusal};
 pub use principals::Used;
 pub use restore::Restore;

@@ -133,6 +133,7 @@ mod tests {
             permits: None,
             policies: None,
             approval: Default::default(),
+            job: None,
         }))
     }
 

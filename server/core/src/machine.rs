@@ -4,7 +4,7 @@
 //! Every node applies the same entries, and must reach the same state. So the rules use no clock,
 //! randomness or I/O, and take the time from the entry's header.
 
-use crate::command::{Command, Header};
+use crate::command::{Command, Header, Report};
 use crate::ids::{LeaseId, Revision, TicketId};
 use crate::limits::Limits;
 use crate::outcome::{Applied, Event, EventKind, Outcome, Refusal};
@@ -33,7 +33,7 @@ impl LockTable {
     pub fn apply(&mut self, header: Header, commands: &[Command]) -> Applied {
         self.state.head.advance(header.at_ms);
         let mut events = Vec::with_capacity(commands.len() * 2);
-        let mut step = Step::new(&mut self.state, header.term, &mut events);
+        let mut step = Step::new(&mut self.state, header, &mut events);
         let outcomes = commands.iter().map(|command| step.run(command)).collect();
         let called = step.called;
         Applied { outcomes, events, called }
@@ -44,6 +44,8 @@ impl LockTable {
 pub(crate) struct Step<'a> {
     pub(crate) state: &'a mut State,
     term: u64,
+    /// The proposer's wall clock. Unlike the state's stamp, it can go back.
+    pub(crate) date_ms: u64,
     events: &'a mut Vec<Event>,
     /// When each lease was last renewed, as this entry's [`Command::NoteRenewals`] has told. The
     /// times go into the history records of the grants that end in this entry.
@@ -54,8 +56,9 @@ pub(crate) struct Step<'a> {
 }
 
 impl<'a> Step<'a> {
-    pub(crate) fn new(state: &'a mut State, term: u64, events: &'a mut Vec<Event>) -> Self {
-        Self { state, term, events, renewals: BTreeMap::new(), called: Vec::new() }
+    pub(crate) fn new(state: &'a mut State, header: Header, events: &'a mut Vec<Event>) -> Self {
+        let Header { term, at_ms: date_ms } = header;
+        Self { state, term, date_ms, events, renewals: BTreeMap::new(), called: Vec::new() }
     }
 
     fn run(&mut self, command: &Command) -> Outcome {
@@ -64,7 +67,9 @@ impl<'a> Step<'a> {
         }
         match command {
             Command::Acquire(acquire) => self.acquire(acquire),
-            Command::Release(grant) => self.release(grant),
+            Command::Release(grant) => self.release(grant, Report::default()),
+            Command::Finish(grant, report) => self.release(grant, *report),
+            Command::SweepJobs { quiet_max } => self.sweep_jobs(*quiet_max),
             Command::OpenLease(open) => self.open_lease(open),
             Command::Renew { grant, ttl_ms, approved_in } => {
                 self.renew(grant, *ttl_ms, *approved_in)

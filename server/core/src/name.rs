@@ -127,6 +127,10 @@ name! {
     /// The idempotency key of a request.
     RequestId, 128
 }
+name! {
+    /// What a run of a job is for, such as the day `2027-01-08`. Compared byte by byte.
+    Period, 64
+}
 
 /// Lets a map of resource names be searched with any `&str`, so that a range can start at a text
 /// that is no valid name.

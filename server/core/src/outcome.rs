@@ -7,8 +7,11 @@
 //! Where a type derives `Serialize`, the order of fields and variants is the stored format: see
 //! [`crate::stored`].
 
-use crate::command::{Acquire, Administer, EndedHow, LeftHow, Metadata, Mode, PolicyVerdict};
+use crate::command::{
+    Acquire, Administer, EndedHow, LeftHow, Metadata, Mode, PolicyVerdict, WorkOutcome,
+};
 use crate::ids::{LeaseId, Revision, TicketId, Token};
+use crate::job::Run;
 use crate::name::{Owner, RequestId, ResourceName};
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
@@ -93,6 +96,8 @@ pub struct GrantRecord {
     pub renewed_at_ms: Option<u64>,
     /// The metadata of the grant's lease, unless that lease was opened for this grant alone.
     pub lease_metadata: Option<Metadata>,
+    /// How the work has ended, if the release has said so.
+    pub outcome: Option<WorkOutcome>,
 }
 
 /// An operator's action and its result.
@@ -119,7 +124,7 @@ pub enum AuditResult {
     Full,
     /// A cluster change is about to start.
     Begun,
-    /// A change of the cluster or of the catalog was refused.
+    /// A change of the cluster or of the catalog was refused, or a job could not be forgotten.
     Refused,
 }
 
@@ -182,6 +187,15 @@ pub enum Bound {
 pub enum Refusal {
     /// The lock has an incompatible holder or an earlier waiter.
     Held(Blockers),
+    /// The lock is free, but the request would repeat a run of its job.
+    AlreadyRan {
+        /// The job's lock.
+        resource: ResourceName,
+        /// The run that the request would repeat.
+        run: Box<Run>,
+    },
+    /// No job has this name.
+    NoJob,
     /// The command would exceed a limit.
     Full {
         /// Which limit is reached.

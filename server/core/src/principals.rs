@@ -14,7 +14,8 @@ use std::ops::{AddAssign, SubAssign};
 /// leases and metadata.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Used {
-    /// The number of grants plus the number of tickets, since each ticket may become a grant.
+    /// The number of grants plus the number of tickets, since each ticket may become a grant. A
+    /// [job](crate::job) in its at-least time counts too, unless it is pinned.
     pub grants: u64,
     /// The number of tickets.
     pub tickets: u64,
@@ -22,6 +23,8 @@ pub struct Used {
     pub leases: u64,
     /// Bytes of metadata.
     pub metadata_bytes: u64,
+    /// The number of pinned jobs.
+    pub jobs: u64,
 }
 
 impl Used {
@@ -54,6 +57,7 @@ impl AddAssign for Used {
         self.tickets += other.tickets;
         self.leases += other.leases;
         self.metadata_bytes += other.metadata_bytes;
+        self.jobs += other.jobs;
     }
 }
 
@@ -63,6 +67,7 @@ impl SubAssign for Used {
         self.tickets -= other.tickets;
         self.leases -= other.leases;
         self.metadata_bytes -= other.metadata_bytes;
+        self.jobs -= other.jobs;
     }
 }
 
@@ -77,18 +82,26 @@ impl Principals {
     }
 
     pub(crate) fn count(&mut self, owner: &Owner, more: Used) {
-        if let Some(used) = self.0.get_mut(&owner.principal) {
+        self.count_of(&owner.principal, more);
+    }
+
+    pub(crate) fn count_of(&mut self, principal: &Principal, more: Used) {
+        if let Some(used) = self.0.get_mut(principal) {
             *used += more;
-        } else if !owner.principal.is_anonymous() {
-            self.0.insert(owner.principal.clone(), more);
+        } else if !principal.is_anonymous() && !more.is_nothing() {
+            self.0.insert(principal.clone(), more);
         }
     }
 
     pub(crate) fn uncount(&mut self, owner: &Owner, less: Used) {
-        let Some(used) = self.0.get_mut(&owner.principal) else { return };
+        self.uncount_of(&owner.principal, less);
+    }
+
+    pub(crate) fn uncount_of(&mut self, principal: &Principal, less: Used) {
+        let Some(used) = self.0.get_mut(principal) else { return };
         *used -= less;
         if used.is_nothing() {
-            self.0.remove(&owner.principal);
+            self.0.remove(principal);
         }
     }
 }

@@ -4,7 +4,7 @@
 //! The grant is removed from its lock and its lease, its request id is remembered as ended, and its
 //! record is emitted for the history.
 
-use crate::command::{Command, EndedHow, GrantRef};
+use crate::command::{Command, EndedHow, GrantRef, Report};
 use crate::ids::Token;
 use crate::machine::Step;
 use crate::name::ResourceName;
@@ -17,10 +17,10 @@ use std::sync::Arc;
 impl Step<'_> {
     /// Ends a grant at its holder's request, and passes the lock to the next waiters in the same
     /// log entry.
-    pub(crate) fn release(&mut self, request: &GrantRef) -> Outcome {
+    pub(crate) fn release(&mut self, request: &GrantRef, report: Report) -> Outcome {
         match self.live_grant(request) {
             Ok(grant) => {
-                self.end_grant(&grant, EndedHow::Released);
+                self.end_reported(&grant, EndedHow::Released, report);
                 self.grant_waiters(&grant.resource);
                 Outcome::Released
             }
@@ -61,7 +61,12 @@ impl Step<'_> {
     /// Ends a grant for any reason, and emits its record for the history. The caller must then call
     /// `grant_waiters`, so that the next waiter gets the lock.
     pub(crate) fn end_grant(&mut self, grant: &Arc<Grant>, how: EndedHow) {
+        self.end_reported(grant, how, Report::default());
+    }
+
+    fn end_reported(&mut self, grant: &Arc<Grant>, how: EndedHow, report: Report) {
         self.state.grants.remove(&grant.token);
+        self.end_run(grant, how, report);
         self.state.index.take_grant(grant);
         self.state.name_bytes -= grant.name_bytes();
         self.state.metadata.remove(grant.metadata.as_ref());
@@ -84,6 +89,7 @@ impl Step<'_> {
             ended_at_ms: self.now_ms(),
             renewed_at_ms: self.renewals.get(&grant.lease).copied(),
             lease_metadata: lease.and_then(Lease::metadata),
+            outcome: report.outcome,
         };
         self.emit(EventKind::Ended(Arc::new(record)));
     }

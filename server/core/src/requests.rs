@@ -17,7 +17,7 @@ use crate::fnv::Fnv;
 use crate::ids::Token;
 use crate::limits::Limits;
 use crate::machine::Step;
-use crate::name::{Owner, RequestId};
+use crate::name::{Owner, Period, RequestId};
 use crate::outcome::{Outcome, Refusal};
 use crate::row::{EndedRow, EndedWhat, Got};
 use crate::state::{Request, RequestKey};
@@ -253,10 +253,15 @@ pub(crate) fn fingerprint(request: &Acquire) -> u64 {
         hash.text(key);
         hash.text(value);
     }
-    // Hash `permits` only if it is set. A request that was stored by a release without semaphores
+    // Hash `permits` and `job` only if they are set. A request that was stored by an earlier release
     // must keep its fingerprint, or its repeat would be refused after an upgrade.
     if let Some(permits) = request.permits {
         hash.number(permits.into());
+    }
+    if let Some(job) = &request.job {
+        hash.text(job.period.as_ref().map_or("", Period::as_str));
+        hash.number(job.due_at_ms.unwrap_or(0)).number(job.at_least_ms);
+        hash.number(job.until_success.into()).number(job.alert_after_ms.unwrap_or(0));
     }
     hash.0
 }

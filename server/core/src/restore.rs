@@ -17,7 +17,7 @@
 //! precautions in a running cluster. It keeps the cluster's id, and the grants that have a lease of
 //! their own.
 
-use crate::command::{EndedHow, LeftHow};
+use crate::command::{EndedHow, Header, LeftHow};
 use crate::ids::{ClusterId, LeaseId, Token};
 use crate::machine::{LockTable, Step};
 use crate::outcome::{Event, Outcome, Refusal};
@@ -263,7 +263,8 @@ impl Iterator for Restoring<'_> {
 
     fn next(&mut self) -> Option<Vec<Event>> {
         let mut events = Vec::new();
-        Step::new(&mut self.table.state, 0, &mut events).end_some();
+        let header = Header { term: 0, at_ms: self.table.state.head.date_ms() };
+        Step::new(&mut self.table.state, header, &mut events).end_some();
         (!events.is_empty() || self.table.state.leases.len() > 0).then_some(events)
     }
 }

@@ -5,7 +5,7 @@
 //! policies, credentials, and the *bindings* that apply policies to locks.
 //!
 //! The order is canonical: [`Row::Head`], limits, domains, leases, grants, tickets, live requests,
-//! ended ones and the catalog, each by key, and then [`Row::Outdating`]. Equal states give equal
+//! ended ones and the catalog, each by key, then [`Row::Outdating`], and the jobs by name. Equal states give equal
 //! streams, whatever their history.
 //!
 //! The order of fields and variants is the stored format: see [`crate::stored`].
@@ -14,6 +14,7 @@ use crate::approval::{Approval, Outdating};
 use crate::calendar::Calendar;
 use crate::command::{Command, EndedHow, Metadata, Mode, PolicyVerdict};
 use crate::ids::{ClusterId, LeaseId, TicketId, Token};
+use crate::job::Job;
 use crate::limits::{DomainSettings, Limits};
 use crate::name::{Owner, RequestId, ResourceName};
 use crate::outcome::Grant;
@@ -62,6 +63,8 @@ pub enum Row {
     /// The recent changes of bindings and the recent grants that can make a verdict of the policies
     /// outdated before its request gets the lock. The row is left out if there are none.
     Outdating(Arc<Outdating>),
+    /// A job with its runs.
+    Job(Arc<Job>),
 }
 
 impl Row {

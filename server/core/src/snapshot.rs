@@ -58,6 +58,7 @@ impl Frozen {
             .chain(ended)
             .chain(state.catalog.rows())
             .chain(outdating)
+            .chain(state.jobs.iter().cloned().map(Row::Job))
     }
 
     /// A 128-bit digest of the rows, by which nodes compare their states. It detects faults, but is

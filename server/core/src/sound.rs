@@ -61,6 +61,10 @@ pub enum Breach {
     Index(&'static str),
     /// The stored total of metadata bytes differs from the sum over all grants, tickets and leases.
     Metadata,
+    /// A job's runs are out of order or too many, or its live run has no grant.
+    WrongJob(ResourceName),
+    /// The run with this token has begun although an earlier run of its period had succeeded.
+    RanAgain(Token),
 }
 
 impl fmt::Display for Breach {
@@ -82,7 +86,26 @@ impl LockTable {
         self.check_clients(&mut found);
         self.check_bounds(&mut found);
         self.check_index(&mut found);
+        self.check_jobs(&mut found);
         found
+    }
+
+    fn check_jobs(&self, found: &mut Vec<Breach>) {
+        for job in self.state.jobs.iter() {
+            if !self.state.fits(job) {
+                found.push(Breach::WrongJob(job.resource.clone()));
+            }
+            let mut succeeded = BTreeSet::new();
+            for run in job.runs.iter().filter(|run| run.period.is_some()) {
+                if succeeded.contains(&run.period) {
+                    found.push(Breach::RanAgain(run.token));
+                }
+                succeeded.extend(run.is_good().then_some(&run.period));
+            }
+        }
+        if !self.state.jobs.is_sound() {
+            found.push(Breach::Index("jobs"));
+        }
     }
 
     fn check_locks(&self, found: &mut Vec<Breach>) {
@@ -335,6 +358,9 @@ impl LockTable {
         }
         for (_, lease) in self.state.leases.iter() {
             counted.count(&lease.owner, Used::lease(lease.metadata().as_ref()));
+        }
+        for job in self.state.jobs.iter() {
+            counted.count_of(&job.principal, job.used());
         }
         counted
     }

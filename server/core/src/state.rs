@@ -13,6 +13,7 @@ use crate::command::{EndedHow, Mode};
 use crate::cow_map::CowMap;
 use crate::ids::{LeaseId, TicketId, Token};
 use crate::index::Index;
+use crate::job::Jobs;
 use crate::limits::{DomainSettings, Limits};
 use crate::name::{Owner, RequestId, ResourceName};
 use crate::outcome::{Blockers, Grant};
@@ -63,6 +64,7 @@ pub(crate) struct State {
     pub(crate) catalog: Catalog,
     /// The recent changes that can make a verdict of the policies outdated.
     pub(crate) outdating: Arc<Outdating>,
+    pub(crate) jobs: Jobs,
 }
 
 /// The holders and waiters of a resource.
@@ -250,9 +252,9 @@ impl State {
     }
 
     /// How much of the limit `grants_max` is used. Tickets count too, since each may become a
-    /// grant.
+    /// grant, and so do the jobs that block their lock like a holder.
     pub(crate) fn grants_used(&self) -> u64 {
-        (self.grants.len() + self.tickets.len()) as u64
+        (self.grants.len() + self.tickets.len()) as u64 + self.jobs.totals.used.grants
     }
 }
 

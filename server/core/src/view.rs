@@ -95,6 +95,14 @@ pub struct Counts {
     pub metadata_entries: u64,
     /// Bytes of the resource names and request ids of the grants.
     pub name_bytes: u64,
+    /// Jobs.
+    pub jobs: usize,
+    /// The jobs that count as held locks, because their at-least time is not over.
+    pub blocking_jobs: usize,
+    /// The runs of all jobs.
+    pub runs: usize,
+    /// Bytes of the names, client ids and periods in the jobs.
+    pub job_text_bytes: usize,
 }
 
 impl LockTable {
@@ -166,6 +174,10 @@ impl LockTable {
             metadata_bytes: state.metadata.bytes,
             metadata_entries: state.metadata.entries,
             name_bytes: state.name_bytes,
+            jobs: state.jobs.len(),
+            blocking_jobs: state.jobs.totals.used.grants as usize,
+            runs: state.jobs.totals.runs,
+            job_text_bytes: state.jobs.totals.text_bytes,
         }
     }
 
@@ -193,6 +205,7 @@ impl LockTable {
             tickets: self.state.tickets.len() as u64,
             leases: self.state.leases.len() as u64,
             metadata_bytes: self.state.metadata.bytes,
+            jobs: self.state.jobs.totals.used.jobs,
         }
     }
 
@@ -293,7 +306,7 @@ impl LockTable {
             (used as u64 >= max).then_some(Refusal::Full { bound, max, queue_length })
         };
         if let Some(refusal) =
-            full(BoundOf::Grants, state.grants.len() + state.tickets.len(), limits.grants_max)
+            full(BoundOf::Grants, state.grants_used() as usize, limits.grants_max)
         {
             return Some(refusal);
         }

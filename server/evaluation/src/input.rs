@@ -25,8 +25,14 @@ use std::time::Instant;
 
 impl Evaluator {
     /// The TTL that an acquire asks for; `None` if its lease is not live.
+    ///
+    /// The run of a job refuses other tries for its at-least time, as a lock with that TTL would. So
+    /// the policies judge the longer of the two, and their cap limits both.
     pub(crate) fn ttl_ms(&self, acquire: &Acquire) -> Option<u64> {
         match acquire.basis {
+            Basis::Single { ttl_ms, .. } if let Some(job) = &acquire.job => {
+                Some(ttl_ms.max(job.at_least_ms.min(self.node.limits().ttl_max_ms)))
+            }
             Basis::Single { ttl_ms, .. } => Some(ttl_ms),
             Basis::Explicit { lease } => self.node.live_lease(lease).map(|(_, ttl_ms)| ttl_ms),
         }

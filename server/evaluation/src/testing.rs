@@ -65,7 +65,7 @@ impl Alone {
     pub(crate) async fn release(&self, Granted { grant, .. }: &Granted) {
         let caller = Caller { principal: Principal::anonymous(), client: None };
         let grant = GrantRef { resource: grant.resource.clone(), token: grant.token, caller };
-        self.node.release(Call::now(), grant).await.expect("it is held");
+        self.node.release(Call::now(), grant, Default::default()).await.expect("it is held");
     }
 }
 

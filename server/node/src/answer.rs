@@ -85,6 +85,18 @@ pub struct OverQuota {
     pub reserve: u64,
 }
 
+/// The bound that a new [job](leasehold_core::job) would exceed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum JobsFull {
+    /// That on the jobs with a period or an alert.
+    Pinned {
+        /// The bound.
+        max: u64,
+    },
+    /// That on the other jobs whose at-least time is not over.
+    Blocking,
+}
+
 /// How an acquire waits for its lock, and how long it expects to hold it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Wait {
@@ -364,6 +376,13 @@ pub enum Failure {
     },
     /// The caller's team has used its quota of a bound.
     TeamFull(Box<OverQuota>),
+    /// The service has no room for another job.
+    JobsFull(JobsFull),
+    /// The cluster's command version has no jobs.
+    JobsUnsupported {
+        /// The version that is in force.
+        command_version: u16,
+    },
     /// [`CATALOG_WAITERS_MAX`] changes of the catalog are waiting already.
     CatalogBusy,
     /// The catalog has changed since the change was decided.

@@ -8,7 +8,7 @@
 //! the core is then free to reorder its own.
 
 use leasehold_core::command::{
-    Action, ClusterChange, EndedHow, ForceWhen, LeftHow, Mode, PolicyVerdict,
+    Action, ClusterChange, EndedHow, ForceWhen, LeftHow, Mode, PolicyVerdict, WorkOutcome,
 };
 use leasehold_core::outcome::{AuditRecord, AuditResult, Event, EventKind};
 use leasehold_core::{ClientId, Principal, ResourceName, Token};
@@ -93,6 +93,9 @@ pub enum ChangeKind {
         granted_at_ms: u64,
         /// How it ended.
         how: EndedHow,
+        /// How the work has ended. It is stored like the verdicts of `Granted`.
+        #[serde(skip)]
+        outcome: Option<WorkOutcome>,
     },
     /// An operator began to drain a grant, which can no longer be renewed and ends at its deadline.
     Draining {
@@ -239,6 +242,7 @@ fn kind_of(kind: &EventKind) -> ChangeKind {
             grant: Named::of(&record.grant),
             granted_at_ms: record.grant.granted_at_ms,
             how: record.how,
+            outcome: record.outcome,
         },
         EventKind::Draining { grant } => ChangeKind::Draining { grant: Named::of(grant) },
         EventKind::Audited(record) => audited(record),
@@ -266,6 +270,7 @@ fn audited(record: &AuditRecord) -> ChangeKind {
         | Action::RefuseCatalog { .. }
         | Action::PauseGrants { .. }
         | Action::ResumeGrants => (None, None, None),
+        Action::ForgetJob { resource } => (Some(resource.clone()), None, None),
         Action::SetDomain { domain, .. } => (None, Some(domain.clone()), None),
     };
     ChangeKind::Audited {
@@ -286,6 +291,7 @@ pub fn action_name(action: &Action) -> &str {
         Action::ForceRelease { when: ForceWhen::Drain, .. } => "force_release_drain",
         Action::ForceRelease { when: ForceWhen::Now, .. } => "force_release_now",
         Action::RevokeLease { .. } => "revoke_lease",
+        Action::ForgetJob { .. } => "forget_job",
         Action::SetDomain { limits: Some(_), .. } => "set_domain",
         Action::SetDomain { limits: None, .. } => "unset_domain",
         Action::ChangeCatalog { action, .. } | Action::RefuseCatalog { action, .. } => action,

@@ -89,6 +89,9 @@ pub struct NodeConfig {
     /// same number limits its leases. `None` is half of what the service may have, and at least
     /// 100.
     pub client_grants_max: Option<u64>,
+    /// The most jobs with a period or an alert while this node leads. As many others are kept after
+    /// their at-least time. `None` is 10,000, or fewer if the node has little memory.
+    pub jobs_max: Option<u64>,
 }
 
 /// The peer settings.
@@ -255,6 +258,7 @@ impl NodeConfig {
             floor_unknown: None,
             token_jump: TokenJump::On,
             client_grants_max: None,
+            jobs_max: None,
         }
     }
 

@@ -36,6 +36,9 @@ const ROW_BYTES: u64 = 512;
 /// The memory of an entry of metadata, without its text. Its key and its value are an allocation
 /// each.
 const ENTRY_BYTES: u64 = 96;
+/// The memory of a job with its entries in the indexes, and of one of its runs, without their text.
+const JOB_BYTES: u64 = 512;
+const RUN_BYTES: u64 = 160;
 /// The memory of a connection with TLS, including its socket.
 const CONNECTION_BYTES: u64 = 32 << 10;
 /// The memory of an open request that waits for a lock.
@@ -109,13 +112,27 @@ impl Load {
         let rows = (leases + clients + ended) as u64;
         let long_names = self.counts.name_bytes.saturating_sub(grants * NAME_BYTES);
         let metadata = self.counts.metadata_entries * ENTRY_BYTES + 2 * metadata_bytes;
-        grants * GRANT_BYTES + rows * ROW_BYTES + long_names + metadata
+        grants * GRANT_BYTES + rows * ROW_BYTES + long_names + metadata + job_bytes(&self.counts)
     }
 
     fn bytes(&self) -> u64 {
         let waits = self.counts.tickets as u64 * WAIT_BYTES;
         self.table_bytes() + waits + self.connections * CONNECTION_BYTES
     }
+}
+
+/// The memory of all jobs.
+pub(crate) fn job_bytes(counts: &Counts) -> u64 {
+    counts.jobs as u64 * JOB_BYTES + counts.runs as u64 * RUN_BYTES + counts.job_text_bytes as u64
+}
+
+/// The part of the memory `limit` that clients can fill before anything is refused.
+pub(crate) fn room_for_locks(limit: u64, cache_bytes: usize) -> u64 {
+    limit.saturating_sub(margin(limit) + BASE_BYTES).saturating_sub(2 * cache_bytes as u64)
+}
+
+fn margin(limit: u64) -> u64 {
+    limit / MARGIN_PARTS + CODE_BYTES
 }
 
 /// Whether memory is short, and the figures behind that decision.
@@ -131,7 +148,7 @@ pub(crate) struct Verdict {
 impl Verdict {
     /// Also updates `explained`, the part of the use that this estimate or an earlier one explains.
     fn of(limit: u64, used: u64, cache_bytes: u64, load: &Load, explained: &mut u64) -> Self {
-        let margin = limit / MARGIN_PARTS + CODE_BYTES;
+        let margin = margin(limit);
         let max = limit.saturating_sub(margin).max(1);
         // Queued commands will soon become grants, so both figures count them already.
         let promised = load.queued * GRANT_BYTES;

@@ -297,6 +297,8 @@ pub(super) const GROUPS: &[Group] = &[
     Group { heading: "Admission control", keys: &[
         text("client_grants_max", "N", "",
             "Per-client limit on held plus queued locks, and also on leases; must be the same on every node [default: half of --grants-max and of --leases-max, at least 100]"),
+        text("jobs_max", "N", "",
+            "Limit on jobs with a period or an alert; as many other jobs are kept after their at-least time; must be the same on every node [default: 10000, or fewer with less than about 550 MiB of memory]"),
         text("memory_max_bytes", "BYTES", "",
             "Memory limit of this process, near which new acquires and leases are refused; at least 67108864, or 0 to never refuse [default: the cgroup's limit, for all its processes, or the machine's memory]"),
         tuning("team_reserve_percent", "N", 0, |it| &mut it.http.team_reserve_percent,

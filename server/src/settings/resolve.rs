@@ -142,6 +142,9 @@ impl Reader<'_> {
         if self.optional("client_grants_max").is_some() {
             self.number("client_grants_max", 1, node.client_grants_max.insert(0));
         }
+        if self.optional("jobs_max").is_some() {
+            self.number("jobs_max", 1, node.jobs_max.insert(0));
+        }
         if self.optional("history_max_bytes").is_some() {
             // A smaller number was probably meant in another unit, and would wipe the history.
             self.number("history_max_bytes", 1 << 20, node.history_max_bytes.insert(0));

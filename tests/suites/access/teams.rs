@@ -58,6 +58,38 @@ fn a_team_with_many_names_leaves_the_others_their_reserves() {
 }
 
 #[test]
+fn a_team_sees_and_forgets_only_its_own_jobs_and_leaves_the_others_their_reserves() {
+    let files = Files::new();
+    let server = files.node().flag("--jobs-max", 12).start();
+    let [mut pay, mut reports, mut on_call] = company(&server).map(|it| it.at(&server));
+    let fill = |client: &mut Client, prefix: &str| {
+        passed(client, "/v1/acquire-lock", |n| {
+            with(ask(&format!("{prefix}{n}"), "c", HOUR_MS), json!({"job": {"period": "p"}}))
+        })
+    };
+    assert_eq!(fill(&mut reports, "reports/"), 6);
+    assert_eq!(fill(&mut pay, "pay/"), 2);
+    assert_eq!(
+        [&mut pay, &mut reports, &mut on_call].map(|it| it.list("jobs", 1, "").len()),
+        [2, 6, 8]
+    );
+    for query in ["resource=reports/0", "prefix=reports/"] {
+        pay.get(&format!("/v1/jobs?{query}")).problem(403, "forbidden");
+    }
+
+    let token = reports.holders("reports/0")[0];
+    reports.let_go("reports/0", token);
+    let forget =
+        |client: &mut Client| client.call("DELETE", "/v1/jobs?resource=reports/0", &[], b"");
+    forget(&mut pay).problem(403, "forbidden");
+    forget(&mut Credential::of(&server, "client", "job", "reports/").at(&server))
+        .problem(403, "forbidden");
+    forget(&mut on_call).ok();
+    assert_eq!(audited(&mut reports), [json!(["forget_job", "done"])]);
+    assert!(audited(&mut pay).is_empty());
+}
+
+#[test]
 fn a_stated_hold_target_limits_no_other_team_in_the_default_domain() {
     let files = Files::new();
     let server = files.node().start();

@@ -5,7 +5,9 @@
 //! which becomes a 400 that names the field and says which values are allowed. Each value is
 //! validated here once, so the code behind this module can rely on it.
 
-use leasehold_core::command::{self, Basis, ForceWhen, GrantRef, Holding};
+mod job;
+
+use leasehold_core::command::{self, Basis, ForceWhen, GrantRef, Holding, Report};
 use leasehold_core::limits::{DomainLimits, Share};
 use leasehold_core::name::NameError;
 use leasehold_core::{ClientId, LeaseId, Limits, Owner, Principal, RequestId, ResourceName, Token};
@@ -69,6 +71,7 @@ pub fn acquire(
     key: Option<&str>,
     rules: &Rules<'_>,
 ) -> Result<(command::Acquire, Wait), Invalid> {
+    let job = job::run_request(&shape)?;
     let permits = shape.permits.map(|number| permits(number, shape.mode)).transpose()?;
     let resource = resource(&shape.resource)?;
     let owner = rules.sender.owner(client_id(&shape.client_id)?);
@@ -95,6 +98,7 @@ pub fn acquire(
         permits,
         policies: None,
         approval: leasehold_core::Approval::default(),
+        job,
     };
     let hold_target_ms = shape.hold_target_ms.map(hold_target_ms).transpose()?;
     Ok((command, Wait { hold_target_ms, ..Wait::of(wait_ms) }))
@@ -115,9 +119,13 @@ pub fn renew(
     Ok((grant, ttl_ms))
 }
 
-/// The grant to release.
-pub fn release(shape: &api::Release<'_>, sender: Sender<'_>) -> Result<GrantRef, Invalid> {
-    grant_ref(&shape.resource, shape.token, shape.client_id.as_deref(), sender)
+/// The grant to release, and what its holder says about the work.
+pub fn release(
+    shape: &api::Release<'_>,
+    sender: Sender<'_>,
+) -> Result<(GrantRef, Report), Invalid> {
+    let grant = grant_ref(&shape.resource, shape.token, shape.client_id.as_deref(), sender)?;
+    Ok((grant, job::report(shape)?))
 }
 
 /// Validates a request to cancel a wait. Returns the waiter, and the id of its acquire request.
@@ -188,7 +196,9 @@ fn operation(shape: api::Operation<'_>, rules: &Rules<'_>) -> Result<Operation, 
         }
         api::Operation::Renew(shape) => renew(&shape, rules)
             .map(|(grant, ttl_ms)| Operation::Renew(grant, ttl_ms.map(Into::into))),
-        api::Operation::Release(shape) => release(&shape, rules.sender).map(Operation::Release),
+        api::Operation::Release(shape) => {
+            release(&shape, rules.sender).map(|(grant, report)| Operation::Release(grant, report))
+        }
         _ => Err(Invalid::field("op", "is not known", "acquire, renew or release")),
     }
 }

@@ -125,7 +125,7 @@ fn what_is_held_already_is_checked_one_by_one() {
 fn a_token_is_below_two_to_the_fifty_third() {
     let read = |token: u64| {
         let shape = api::Release::new("r", token);
-        release(&shape, Sender::new(&Principal::anonymous(), None)).map(|grant| grant.token)
+        release(&shape, Sender::new(&Principal::anonymous(), None)).map(|grant| grant.0.token)
     };
     assert_eq!(read(1).expect("the first"), Token(1));
     assert_eq!(read((1 << 53) - 1).expect("the last"), Token((1 << 53) - 1));

@@ -5,6 +5,7 @@
 //! values, to which [`spread`] adds jitter before the problem is sent.
 
 pub mod cluster;
+mod job;
 mod overload;
 
 pub use overload::{busy, out_of_time};
@@ -90,6 +91,8 @@ Failure::NotEvaluated => soon(Code::PolicyUnavailable, "the policies gave no ver
         Failure::NotHolding { named, grant } => not_holding(&named, grant.as_deref()),
         Failure::ClientFull { max } => client_full(max),
         Failure::TeamFull(over) => team_full(&over),
+        Failure::JobsFull(full) => job::full(full),
+        Failure::JobsUnsupported { command_version } => job::not_yet_supported(command_version),
         Failure::MemoryShort { max } => memory_short(max),
         // The catalog is the replicated store of policies and credentials.
         Failure::CatalogBusy => busy("policies", "changes of policies", CATALOG_WAITERS_MAX),
@@ -140,6 +143,10 @@ Failure::NotEvaluated => soon(Code::PolicyUnavailable, "the policies gave no ver
 fn refused(refusal: Refusal) -> Problem<'static> {
     match refusal {
         Refusal::Held(blockers) => blocked(&blockers),
+        Refusal::AlreadyRan { resource, run } => job::already_ran(&resource, &run),
+        Refusal::NoJob => {
+            Problem::new(404, Code::NotFound, "no job has this name").with_field("resource")
+        }
         Refusal::Full { bound, max, queue_length } => full(bound, max, queue_length),
         Refusal::WouldDeadlock { cycle } => deadlock(&cycle),
         Refusal::TtlOutOfRange { min_ms, max_ms } => ttl_out_of_range(min_ms, max_ms),

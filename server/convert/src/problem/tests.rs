@@ -157,6 +157,7 @@ fn a_bound_that_is_reached() {
 fn a_grant_or_lease_that_is_gone() {
     let ended = "ended_at:1970-01-01T00:00:00.009Z,how:expired";
     let record = GrantRecord {
+        outcome: None,
         lease_metadata: None,
         renewed_at_ms: None,
         grant: grant(),

@@ -4,8 +4,7 @@
 //! waits for it to run out, and it is *passed on* if its client did not take it up in time or
 //! withdrew its request.
 
-use super::date;
-use super::{ended_how, left_how, mode, owned};
+use super::{date, ended_how, job, left_how, mode, owned};
 use leasehold_core::command::{self, Action, ClusterChange};
 use leasehold_core::outcome::AuditResult;
 use leasehold_node::{AuditEntry, Change, ChangeKind, GrantSeen, Named, action_name};
@@ -53,11 +52,17 @@ pub fn event(change: &Change) -> api::Event<'_> {
             ttl_ms: Some(*ttl_ms),
             ..of_grant(grant, blank)
         },
-        ChangeKind::Ended { grant, granted_at_ms, how } => api::Event {
-            event: ended(*how),
-            granted_at: Some(date(*granted_at_ms)),
-            ..of_grant(grant, blank)
-        },
+        ChangeKind::Ended { grant, granted_at_ms, how, outcome } => {
+            let (outcome, exit_code) = job::outcome(*outcome);
+            let granted_at = Some(date(*granted_at_ms));
+            api::Event {
+                event: ended(*how),
+                granted_at,
+                outcome,
+                exit_code,
+                ..of_grant(grant, blank)
+            }
+        }
         ChangeKind::Draining { grant } => {
             api::Event { event: EventKind::Draining, ..of_grant(grant, blank) }
         }
@@ -132,6 +137,7 @@ pub fn grant_record(seen: &GrantSeen, at_ms: Option<u64>) -> api::GrantRecord<'_
     shape.asked_at = date(grant.asked_at_ms);
     shape.ended_at = ended_at_ms.map(date);
     shape.how = how.map(ended_word);
+    (shape.outcome, shape.exit_code) = job::outcome(seen.outcome);
     shape.expires_in_ms = seen.expires_in_ms;
     shape.draining = grant.draining && how.is_none();
     shape.valid = at_ms.map(|at_ms| seen.was_valid_at(at_ms));
@@ -180,6 +186,7 @@ pub fn audit_record(entry: &AuditEntry) -> api::AuditRecord<'_> {
         // Only the start of the id is shown. The lease may still be live, and its whole id would
         // let a reader act as its owner.
         Action::RevokeLease { lease } => (format!("{:08x}..", lease.0 >> 96).into(), None),
+        Action::ForgetJob { resource } => (owned(resource.as_str()), None),
         Action::SetDomain { domain, .. } => (owned(domain), None),
         Action::ChangeCatalog { target, .. } => (owned(split_rule(target).0), None),
         Action::RefuseCatalog { target, .. } => (owned(target), None),

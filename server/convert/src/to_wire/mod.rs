@@ -6,6 +6,7 @@
 pub mod cluster;
 pub mod history;
 pub mod holders;
+pub mod job;
 pub mod network;
 
 use leasehold_core::command::{EndedHow, LeftHow, Metadata, Mode, PolicyVerdict};

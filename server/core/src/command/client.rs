@@ -4,6 +4,7 @@
 //! operator's rules, which the leader evaluates before it proposes an acquire. The *command
 //! version* is the format of the log, which rises only once all members support a newer one.
 
+use super::job::RunRequest;
 use super::verdict::PolicyVerdict;
 use crate::approval::Approval;
 use crate::ids::{LeaseId, Token};
@@ -100,6 +101,9 @@ pub struct Acquire {
     /// approval of a repeat is ignored.
     #[serde(skip)]
     pub approval: Approval,
+    /// Makes the grant a run of a job.
+    #[serde(skip)]
+    pub job: Option<Box<RunRequest>>,
 }
 
 impl Acquire {

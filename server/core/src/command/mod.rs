@@ -15,12 +15,14 @@
 
 mod client;
 mod ending;
+mod job;
 mod operator;
 mod verdict;
 mod version;
 
 pub use client::{Acquire, Basis, Caller, GrantRef, Holding, Metadata, Mode, OpenLease, Withdraw};
 pub use ending::{EndedHow, LeftHow};
+pub use job::{Report, RunRequest, WorkOutcome};
 pub use operator::{
     Action, Administer, CatalogAudit, ClusterChange, Expected, ForceWhen, Stage, WriteCatalog,
 };
@@ -36,8 +38,8 @@ use serde::{Deserialize, Serialize};
 pub struct Header {
     /// The Raft term in which the entry was proposed.
     pub term: u64,
-    /// The proposer's wall clock, in milliseconds. It dates records for display and for retention
-    /// by age. No lock rule depends on it.
+    /// The proposer's wall clock, in milliseconds. It dates records, and can refuse a try for the
+    /// lock of a [job](crate::job). It never grants or ends a lock.
     pub at_ms: u64,
 }
 
@@ -204,4 +206,14 @@ pub enum Command {
     /// that arrive later are refused.
     #[serde(skip)]
     Withdraw(Box<Withdraw>),
+    /// Releases a grant, and records what its holder says about the work.
+    #[serde(skip)]
+    Finish(GrantRef, Report),
+    /// Notes which [jobs](crate::job) are past their at-least time, and forgets those of them that
+    /// are not to be kept.
+    #[serde(skip)]
+    SweepJobs {
+        /// How many such jobs are kept. It depends on the leader's memory.
+        quiet_max: u64,
+    },
 }

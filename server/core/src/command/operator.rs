@@ -95,6 +95,11 @@ pub enum Action {
         /// What the write would have changed, and why it was refused.
         target: Arc<str>,
     },
+    /// Forgets a [job](crate::job) with its runs and its alert.
+    ForgetJob {
+        /// The job's lock.
+        resource: ResourceName,
+    },
 }
 
 /// Changes the [catalog](crate::catalog).

@@ -43,11 +43,13 @@ impl Command {
     /// the cluster's newest ones from that limit, so that a busy client's request ids are not
     /// forgotten within milliseconds.
     pub const EIGHTH: u16 = 8;
+    /// Version 9 adds [jobs](crate::job), and the outcomes of releases.
+    pub const NINTH: u16 = 9;
     /// The lowest version at which a leader serves requests. A new leader first raises an older
     /// cluster to this version, so the rules of lower versions are needed only to replay old logs.
     pub const OLDEST_SERVED: u16 = Self::EIGHTH;
     /// The highest version that this build applies.
-    pub const NEWEST: u16 = Self::EIGHTH;
+    pub const NEWEST: u16 = Self::NINTH;
 
     /// The lowest version that a node must support to apply this command.
     ///
@@ -58,6 +60,8 @@ impl Command {
     pub fn version(&self) -> u16 {
         match self {
             Self::RaiseCommandVersion { to } => *to,
+            Self::Finish(..) | Self::SweepJobs { .. } => Self::NINTH,
+            Self::Acquire(request) if request.job.is_some() => Self::NINTH,
             Self::Withdraw(_) => Self::SEVENTH,
             Self::Approve(_) | Self::Renew { approved_in: Some(_), .. } => Self::SEVENTH,
             Self::Acquire(request) if !request.approval.is_default() => Self::SEVENTH,
@@ -65,6 +69,7 @@ impl Command {
             Self::WriteCatalog(_) => Self::THIRD,
             Self::Leave { how: LeftHow::Denied, .. } => Self::FOURTH,
             Self::Administer(order) => match order.action {
+                Action::ForgetJob { .. } => Self::NINTH,
                 Action::PauseGrants { .. }
                 | Action::ResumeGrants
                 | Action::RefuseCatalog { .. } => Self::FOURTH,

@@ -83,7 +83,9 @@ pub(super) async fn shown(
         let order = &entry.record.order;
         let is_own = has_own_name && order.by == caller.principal;
         let is_shown = match &order.action {
-            Action::ForceRelease { resource, .. } => scope.covers(resource.as_str()),
+            Action::ForceRelease { resource, .. } | Action::ForgetJob { resource } => {
+                scope.covers(resource.as_str())
+            }
             Action::SetDomain { domain, .. } => scope.covers_domain(domain),
             Action::RevokeLease { lease } => {
                 is_own || app.node.has_revoked_grant(*lease, entry.at_ms, scope).await?

@@ -68,7 +68,7 @@ fn subject(operation: &Operation) -> Subject {
                 .doing(JournalOperation::Acquire)
         }
         Operation::Renew(grant, _) => of_grant(grant).doing(JournalOperation::Renew),
-        Operation::Release(grant) => of_grant(grant).doing(JournalOperation::Release),
+        Operation::Release(grant, _) => of_grant(grant).doing(JournalOperation::Release),
     }
 }
 

@@ -25,7 +25,7 @@ use crate::trace_context::TraceId;
 use futures_util::stream::FuturesOrdered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use leasehold_convert::{ApiError, from_wire, to_wire};
-use leasehold_core::command::GrantRef;
+use leasehold_core::command::{GrantRef, Report};
 use leasehold_node::{Call, Failure, Operated};
 use leasehold_wire::api::batch::{RawOperation, Verb};
 use leasehold_wire::api::parse::without_bom;
@@ -156,7 +156,7 @@ struct Done {
 /// An operation after the checks that need no waiting.
 enum Checked<'a> {
     Acquire(acquire::Validated),
-    Release(GrantRef),
+    Release(GrantRef, Report),
     /// A renewal is validated, and its scope is checked, only when it runs.
     Renew(api::Renew<'a>),
 }
@@ -215,7 +215,9 @@ fn check<'a>(
         Operation::Acquire(shape) => {
             acquire::check(app, request, shape, Ok(None)).map(Checked::Acquire)
         }
-        Operation::Release(shape) => release::check(request, &shape).map(Checked::Release),
+        Operation::Release(shape) => {
+            release::check(request, &shape).map(|(grant, report)| Checked::Release(grant, report))
+        }
         Operation::Renew(shape) => Ok(Checked::Renew(shape)),
         _ => Err(Invalid::field("op", "is not known", "acquire, renew or release").into()),
     }
@@ -228,8 +230,8 @@ async fn run(app: &App, request: &Request<'_>, checked: Checked<'_>) -> Result<D
             let (granted, warnings) = acquire::run(app, request, validated).await?;
             Ok(Done { warnings, ..done(granted.revision, Operated::Granted(granted)) })
         }
-        Checked::Release(grant) => {
-            let released = release::run(app, request, grant).await?;
+        Checked::Release(grant, report) => {
+            let released = release::run(app, request, grant, report).await?;
             Ok(done(released.revision, Operated::Released(released.value)))
         }
         Checked::Renew(shape) => {

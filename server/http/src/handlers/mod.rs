@@ -22,6 +22,7 @@ pub(crate) mod fence;
 pub(crate) mod force_release;
 pub(crate) mod grants;
 mod independent;
+pub(crate) mod jobs;
 pub(crate) mod journal;
 pub(crate) mod leases;
 pub(crate) mod lift_hold;

@@ -11,9 +11,10 @@ use crate::request::Request;
 use leasehold_convert::{from_wire, to_wire};
 use leasehold_core::client_position::{ClientPosition, Subject, Usage};
 use leasehold_core::command::Mode;
+use leasehold_core::job::Run;
 use leasehold_core::outcome::{Bound, Grant, Refusal};
 use leasehold_node::WhyStatus;
-use leasehold_wire::api::{self, Code, Invalid, WhyState};
+use leasehold_wire::api::{self, Code, Invalid, Time, WhyState};
 
 pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
     let query = request.query()?;
@@ -60,7 +61,7 @@ fn shape(status: &WhyStatus) -> api::Why<'_> {
     let mut shape = api::Why::new(status.resource.as_str(), state(status), explanation(status));
     shape.client_id = client(status).map(Into::into);
     shape.request_id = request_id.map(|id| id.as_str().into());
-    shape.code = code(client_position.refusal.as_ref(), state(status));
+    shape.code = code(status);
     shape.token = grant.map(|grant| grant.token.0);
     shape.waiter = status.waiter.as_ref().map(to_wire::waiter);
     shape.ahead = status.ahead.iter().map(to_wire::waiter).collect();
@@ -73,6 +74,7 @@ fn shape(status: &WhyStatus) -> api::Why<'_> {
     shape.predicted_wait_ms = status.prediction.map(|it| it.wait.as_millis() as u64);
     shape.semaphore =
         to_wire::semaphore(client_position.permits, &status.holders, client_position.holders_total);
+    shape.run = refusing_run(status).map(to_wire::job::run);
     shape
 }
 
@@ -102,14 +104,32 @@ fn state(status: &WhyStatus) -> WhyState {
 }
 
 /// The error code that a new exclusive acquire without a wait would get, if any.
-fn code(refusal: Option<&Refusal>, state: WhyState) -> Option<Code> {
-    if state == WhyState::WouldBeRefused {
+fn code(status: &WhyStatus) -> Option<Code> {
+    if state(status) == WhyState::WouldBeRefused {
         return Some(Code::Shed);
     }
-    match refusal? {
-        Refusal::Full { .. } => Some(Code::Shed),
+    match &status.client_position.refusal {
+        Some(Refusal::Full { .. }) => Some(Code::Shed),
+        None if !job_refuses_tries(status) => None,
         _ => Some(Code::Held),
     }
+}
+
+/// Whether the lock's job refuses even an acquire that is no run, unless that acquire waits.
+fn job_refuses_tries(status: &WhyStatus) -> bool {
+    status.job.as_ref().is_some_and(|job| job.repeated_by(None, status.date_ms).is_some())
+}
+
+/// The newest run of a free lock's job, if its period or its at-least time refuses other runs.
+fn refusing_run(status: &WhyStatus) -> Option<&Run> {
+    let run = status.job.as_ref()?.runs.last().filter(|_| state(status) == WhyState::Free)?;
+    (run.period.is_some() || at_least_until(run, status).is_some()).then_some(run)
+}
+
+/// The end of a run's at-least time, unless that time is over.
+fn at_least_until(run: &Run, status: &WhyStatus) -> Option<Time> {
+    let lasts = run.granted_at_ms.abs_diff(status.date_ms) < run.at_least_ms;
+    lasts.then(|| Time(run.granted_at_ms.saturating_add(run.at_least_ms)))
 }
 
 fn usage(usage: &Usage) -> api::Usage<'static> {
@@ -165,6 +185,9 @@ fn explanation(status: &WhyStatus) -> String {
             format!("{}; {}", describe_absence(status), describe_bound(status))
         }
     };
+    if let Some(run) = refusing_run(status) {
+        text.push_str(&describe_run(run, status));
+    }
     if let Some(prediction) = status.prediction {
         let (hold, wait) = (prediction.hold.as_secs_f64(), prediction.wait.as_secs_f64());
         let what = if client_position.ticket.is_some() {
@@ -243,6 +266,25 @@ fn describe_holders(status: &WhyStatus) -> String {
         }
         (Some(_), total) => format!("{total} grants hold the lock"),
     }
+}
+
+/// Continues the sentence "the lock is free" with the requests that `run` refuses all the same.
+fn describe_run(run: &Run, status: &WhyStatus) -> String {
+    let period = run.period.as_ref().map(|period| format!("for the period `{period}`"));
+    let until = at_least_until(run, status).map(|time| format!("before {time}"));
+    let mut text = format!(
+        ", but its job has already run: client {} began it at {}. Another run is refused {}",
+        run.client,
+        Time(run.granted_at_ms),
+        Vec::from_iter(period.into_iter().chain(until)).join(", and "),
+    );
+    if !run.is_good() {
+        text.push_str(", unless it has `until_success`");
+    }
+    if job_refuses_tries(status) {
+        text.push_str(". For now, a request that is no run gets the lock only if it may wait");
+    }
+    text
 }
 
 fn describe_absence(status: &WhyStatus) -> String {

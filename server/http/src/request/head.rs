@@ -1,18 +1,21 @@
 //! Reads individual headers from the *head* of a request (its request line and headers), and builds
 //! a head for a request that did not arrive on an HTTP connection.
 
+use super::query::{digits, wrong_value};
 use crate::trace_context::TraceContext;
 use actix_http::RequestHead;
 use actix_web::http::Version;
 use actix_web::http::header::{HeaderName, HeaderValue};
 use leasehold_convert::ApiError;
-use leasehold_wire::api::Invalid;
+use leasehold_wire::api::{Invalid, Release};
 use std::borrow::Cow;
 
 pub(crate) const CORRELATION_ID: HeaderName = HeaderName::from_static("leasehold-correlation-id");
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 pub(crate) const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 pub(crate) const TIMEOUT_MS: HeaderName = HeaderName::from_static("leasehold-timeout-ms");
+const WORK_OUTCOME: HeaderName = HeaderName::from_static("work-outcome");
+const WORK_EXIT_CODE: HeaderName = HeaderName::from_static("work-exit-code");
 pub(crate) const TRACE_PARENT: HeaderName = HeaderName::from_static("traceparent");
 pub(crate) const TRACE_STATE: HeaderName = HeaderName::from_static("tracestate");
 
@@ -96,6 +99,23 @@ pub(crate) fn idempotency_key<'h>(
     let text = text.map_err(|_| Invalid::field(NAME, "is not UTF-8", "UTF-8"))?;
     let unquoted = unquote(text).filter(|_| in_body != Some(text));
     Ok(Some(unquoted.map_or(Cow::Borrowed(text), Cow::Owned)))
+}
+
+/// Fills in the outcome and the exit code of a release from their headers, unless the body has them.
+pub(crate) fn add_outcome(head: &RequestHead, release: &mut Release<'_>) -> Result<(), Invalid> {
+    let text = |name| head.headers.get(name).map(|it| String::from_utf8_lossy(it.as_bytes()));
+    let wrong = |name, text: &str, allowed: &'static str| {
+        wrong_value(name, text, allowed, allowed.to_owned())
+    };
+    if let Some(text) = text(WORK_OUTCOME) {
+        let invalid = |_| wrong(Release::OUTCOME_HEADER, &text, "succeeded or failed");
+        release.outcome.get_or_insert(text.parse().map_err(invalid)?);
+    }
+    if let Some(text) = text(WORK_EXIT_CODE) {
+        let invalid = || wrong(Release::EXIT_CODE_HEADER, &text, "a number from 0 to 255");
+        release.exit_code.get_or_insert(digits(&text).ok_or_else(invalid)?);
+    }
+    Ok(())
 }
 
 /// The content of a quoted string. `\"` and `\\` are the only escapes.

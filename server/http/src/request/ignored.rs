@@ -96,6 +96,7 @@ fn in_header(route: &Route, header: &HeaderName, headers: &HeaderMap) -> Option<
             "only requests that change a domain or a binding use this header"
         }
         "if-unmodified-since" => "date preconditions are not supported",
+        "work-outcome" | "work-exit-code" => "only a single release uses this header",
         "last-event-id" => "only /v1/watch uses this header",
         "range" => "range requests are not supported",
         "fencing-token" | "fencing-resource" => {

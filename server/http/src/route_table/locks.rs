@@ -7,7 +7,7 @@
 
 use super::parameters::{
     client_filter, client_id, consistency, cursor, domain, idempotency_key, limit, name_part,
-    prefix, query, resource, words,
+    outcome_headers, prefix, query, resource, words,
 };
 use crate::app::Row;
 use crate::handlers::{acquire, batch, cancel_wait, fence, locks, release, renew, why, withdraw};
@@ -31,7 +31,9 @@ pub(super) fn rows() -> Vec<Row> {
                  cut a silent request, often after 50 or 60 seconds. Wait in parts: send a \
                  `wait_ms` of at most 25000 with a `request_id` and `keep_place`, and repeat the \
                  request at once after each `wait_timeout`. It keeps its position in the queue. A \
-                 request that visibly came through a proxy waits for at most 58 seconds.\n\nUnder \
+                 request that visibly came through a proxy waits for at most 58 seconds.\n\nWith \
+                 `job`, the grant is a run of a scheduled job. A request that does not wait gets \
+                 `held` with the reason `already_ran` if it would repeat a run.\n\nUnder \
                  overload it is refused at once, with `overloaded` or `shed` and a `Retry-After`; \
                  nothing was done then.",
             )
@@ -77,6 +79,7 @@ pub(super) fn rows() -> Vec<Row> {
                 "Releases a grant, so that the next waiter can get the lock. A retry is safe, and \
                  reports the earlier release.",
             )
+            .with(outcome_headers())
             .takes::<api::Release<'_>>()
             .gives::<api::Released>()
             .fails([(409, Code::NotHolder), (410, Code::GrantEnded)])

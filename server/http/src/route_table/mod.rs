@@ -10,6 +10,7 @@
 mod access;
 mod cluster;
 mod history;
+mod jobs;
 mod leases;
 mod locks;
 mod operators;
@@ -30,9 +31,10 @@ use std::sync::LazyLock;
 /// its routes.
 type Section = (Tag, fn() -> Vec<Row>);
 
-const SECTIONS: [Section; 10] = [
+const SECTIONS: [Section; 11] = [
     (("Locks", "Acquire, renew, release and inspect locks."), locks::rows),
     (("Leases", "Renew many locks with one request."), leases::rows),
+    (("Jobs", "Scheduled jobs and their last runs."), jobs::rows),
     (("History", "Past grants and live events."), history::rows),
     (("Periods", "Events, latency and refusals of the last week."), periods::rows),
     (("Operators", "Administer the service."), operators::rows),

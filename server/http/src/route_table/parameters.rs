@@ -4,6 +4,7 @@
 use crate::request::query::{LIMIT, LIMIT_DEFAULT};
 use crate::router::{Parameter, Where};
 use leasehold_wire::api::schema::{self, CLIENT_ID_MAX, REQUEST_ID_MAX, RESOURCE_MAX, Schemas};
+use leasehold_wire::api::{Release, WorkOutcome};
 use serde_json::{Value, json};
 
 pub(super) fn query(name: &'static str, description: &'static str, schema: Value) -> Parameter {
@@ -104,6 +105,18 @@ pub(super) fn idempotency_key() -> Parameter {
 }
 
 /// The schema of a body that is a file.
+pub(super) fn outcome_headers() -> [Parameter; 2] {
+    let outcome = "The `outcome`, unless the body has one. Unlike that field, it cannot make a \
+                   release fail at a node of release 0.8.0.";
+    let words = json!({ "type": "string", "enum": WorkOutcome::WORDS });
+    let exit_code = "The `exit_code`, unless the body has one.";
+    let byte = json!({ "type": "integer", "minimum": 0, "maximum": 255 });
+    [
+        Parameter::new(Where::Header, Release::OUTCOME_HEADER, outcome, words),
+        Parameter::new(Where::Header, Release::EXIT_CODE_HEADER, exit_code, byte),
+    ]
+}
+
 pub(super) fn binary(_: &mut Schemas) -> Value {
     json!({ "type": "string", "format": "binary" })
 }

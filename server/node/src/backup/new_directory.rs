@@ -39,6 +39,9 @@ const NO_NOTE: &str = "a restore from a pipe neither reads nor writes the file t
 /// memory limit of the smallest node.
 const CACHE_BYTES: usize = 8 << 20;
 
+/// The most jobs that a restore names, so that its other output stays on the screen.
+const JOBS_LISTED_MAX: usize = 20;
+
 /// How a restore chooses the token floor. New tokens are above the floor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FloorChoice {
@@ -79,6 +82,11 @@ pub struct Restored {
     pub leases_ended: usize,
     /// Waiters that were removed from their queues.
     pub waiters_dropped: usize,
+    /// The first few jobs that have a period, each with its newest period on record. Any later run
+    /// is forgotten, so its period can run again.
+    pub job_periods: BTreeMap<String, String>,
+    /// The number of all jobs that have a period.
+    pub job_periods_total: usize,
     /// Where a recovery moved the old files.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub files_before: Option<PathBuf>,
@@ -326,6 +334,11 @@ impl NewDirectory<'_> {
         self.history.close()?;
         let last = LogId::new(CommittedLeader::new(self.term + 1), index);
         self.make_state(&table, last)?;
+        let mut periods = table.all_jobs().filter_map(|job| {
+            let period = job.runs.iter().rev().find_map(|run| run.period.as_ref())?;
+            Some((job.resource.to_string(), period.to_string()))
+        });
+        let job_periods = BTreeMap::from_iter(periods.by_ref().take(JOBS_LISTED_MAX));
         Ok(Restored {
             cluster_id: restore.cluster.to_string(),
             node: self.node,
@@ -338,6 +351,8 @@ impl NewDirectory<'_> {
             grants_ended: counts.grants,
             leases_ended: counts.leases,
             waiters_dropped: counts.tickets,
+            job_periods_total: job_periods.len() + periods.count(),
+            job_periods,
             files_before: None,
             warnings: Vec::new(),
         })

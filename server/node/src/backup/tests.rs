@@ -61,7 +61,7 @@ async fn give_back(node: &Node, resource: &str, token: u64) {
     let request = acquire(node, resource);
     let caller = Caller { principal: request.owner.principal, client: Some(request.owner.client) };
     let grant = GrantRef { resource: request.resource, token: Token(token), caller };
-    node.release(Call::now(), grant).await.expect("it is ours");
+    node.release(Call::now(), grant, Default::default()).await.expect("it is ours");
 }
 
 /// Acquires locks and releases every third. Returns the last token.

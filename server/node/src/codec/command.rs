@@ -10,7 +10,7 @@
 //! The tags that end in `_FROM` add the address from which the client's request came. `_PERMIT`
 //! adds a semaphore's limit on holders, and `_APPROVED` adds which bindings of policies allowed the
 //! request. `_REBINDING` adds the prefixes of the locks whose bindings change. `_SHARE` and
-//! `_HOLD_TARGET` add a domain's settings for admission control.
+//! `_HOLD_TARGET` add a domain's settings for admission control. `_RUN` adds the run of a job.
 
 use super::{DecodeError, Reader};
 use leasehold_core::Command;
@@ -31,6 +31,9 @@ const RENEW_APPROVED: u32 = 28;
 const WRITE_CATALOG_REBINDING: u32 = 29;
 const WITHDRAW: u32 = 30;
 const SET_DOMAIN_HOLD_TARGET: u32 = 31;
+const ACQUIRE_RUN: u32 = 32;
+const FINISH: u32 = 33;
+const SWEEP_JOBS: u32 = 34;
 
 pub(super) fn write_command(command: &Command, out: &mut Vec<u8>) {
     encode(command, out);
@@ -45,6 +48,12 @@ fn encode<F: Flavor>(command: &Command, out: F) -> F::Output {
     // Where a command has several tags, the newest comes first, because it also carries the fields
     // of the older ones.
     let written = match command {
+        Command::Acquire(acquire) if let Some(job) = &acquire.job => {
+            let Acquire { address, permits, approval, .. } = **acquire;
+            write(&(ACQUIRE_RUN, acquire, address, permits, approval, job), out)
+        }
+        Command::Finish(grant, report) => write(&(FINISH, grant, report), out),
+        Command::SweepJobs { quiet_max } => write(&(SWEEP_JOBS, quiet_max), out),
         Command::Acquire(acquire) if !acquire.approval.is_default() => write(
             &(ACQUIRE_APPROVED, acquire, acquire.address, acquire.permits, acquire.approval),
             out,
@@ -121,6 +130,13 @@ pub(super) fn read_command(reader: &mut Reader<'_>) -> Result<Command, DecodeErr
             let (acquire, address, permits, approval) = reader.read()?;
             Command::Acquire(Box::new(Acquire { address, permits, approval, ..acquire }))
         }
+        ACQUIRE_RUN => {
+            let (acquire, address, permits, approval, job) = reader.read()?;
+            let job = Some(job);
+            Command::Acquire(Box::new(Acquire { address, permits, approval, job, ..acquire }))
+        }
+        FINISH => Command::Finish(reader.read()?, reader.read()?),
+        SWEEP_JOBS => Command::SweepJobs { quiet_max: reader.read()? },
         WITHDRAW => Command::Withdraw(reader.read()?),
         APPROVE => Command::Approve(reader.read()?),
         RENEW_APPROVED => {

@@ -84,6 +84,7 @@ impl LeaseTimer {
             if now >= stamp_at {
                 stamp_at = now + CHORES;
                 self.trimmer.stamp_if_needed();
+                self.trimmer.sweep_if_needed();
             }
             if now >= trim_at {
                 trim_at = now + self.trimmer.trim(term).await;

@@ -179,13 +179,13 @@ impl<'a> Demand<'a> {
 }
 
 impl Quota {
-    pub(crate) fn new(max: Option<u64>, groups: Arc<Groups>) -> Self {
+    pub(crate) fn new(max: Option<u64>, jobs_max: u64, groups: Arc<Groups>) -> Self {
         Self {
             max,
             hasher: RandomState::new(),
             in_flight: Arc::default(),
             groups,
-            teams: Teams::default(),
+            teams: Teams::new(jobs_max),
         }
     }
 
@@ -313,6 +313,7 @@ impl Quota {
             Demand::Grant(request) => Used {
                 tickets: queues().into(),
                 leases: matches!(request.basis, Basis::Single { .. }).into(),
+                jobs: table.adds_pinned_job(request).into(),
                 ..Used::grant(request.metadata.as_ref())
             },
         };

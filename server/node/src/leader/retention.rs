@@ -1,5 +1,5 @@
 //! Proposes the `Trim` commands that make all members forget old ended requests and history
-//! records.
+//! records, and the sweeps that do so for jobs.
 //!
 //! The lock table remembers an *ended request* for `remember_ms`, to recognise a retry of it. The
 //! history keeps the record of an ended grant for `history_ms`. A *stamp* is the time that a log
@@ -26,6 +26,8 @@ pub(crate) struct Trimmer {
     pub(crate) batcher: Arc<Batcher>,
     pub(crate) replica: Arc<Replica>,
     pub(crate) history: History,
+    /// How many jobs are kept after their at-least time.
+    pub(crate) quiet_jobs_max: u64,
 }
 
 impl Trimmer {
@@ -65,6 +67,15 @@ impl Trimmer {
         }
     }
 
+    /// Sweeps the jobs, if the at-least time of one is over or there are too many.
+    pub(super) fn sweep_if_needed(&self) {
+        let (quiet_max, now_ms) = (self.quiet_jobs_max, stamp_of(runtime::wall_clock_ms()));
+        if self.replica.shared.table.read().needs_sweep(now_ms, quiet_max) {
+            let sweep = Command::SweepJobs { quiet_max };
+            runtime::spawn(commit_until_done(self.batcher.clone(), sweep.clone(), sweep));
+        }
+    }
+
     async fn has_records_before(&self, ended_before_ms: u64) -> bool {
         let history = self.history.clone();
         let found = runtime::blocking(move || history.has_records_before(ended_before_ms)).await;
@@ -77,14 +88,19 @@ impl Trimmer {
 /// One `Trim` command forgets only a few thousand requests, so it is repeated until none is left or
 /// a commit fails.
 pub(crate) async fn trim_all(batcher: Arc<Batcher>, ended_before_ms: u64, history_before_ms: u64) {
-    let mut trim = Command::Trim { ended_before_ms, history_before_ms };
-    while let Some(resolution) = batcher.propose(Class::Background, trim) {
+    let trim = |history_before_ms| Command::Trim { ended_before_ms, history_before_ms };
+    // The first command trims the history, so the others need not.
+    commit_until_done(batcher, trim(history_before_ms), trim(0)).await;
+}
+
+/// Commits `first`, and then `next` for as long as work is left and no commit fails.
+async fn commit_until_done(batcher: Arc<Batcher>, first: Command, next: Command) {
+    for command in std::iter::once(first).chain(std::iter::repeat(next)) {
+        let Some(resolution) = batcher.propose(Class::Background, command) else { return };
         let outcome = await_commit(resolution, None).await.map(|entry| entry.outcome);
         if !matches!(outcome, Ok(Outcome::Done { more: true })) {
             return;
         }
-        // The first command has trimmed the history, so the others need not.
-        trim = Command::Trim { ended_before_ms, history_before_ms: 0 };
     }
 }
 

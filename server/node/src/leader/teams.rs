@@ -1,4 +1,4 @@
-//! The quotas of teams on grants, waiters, leases and metadata.
+//! The quotas of teams on grants, waiters, leases, metadata and jobs.
 //!
 //! The lock table counts usage by principal. This module adds each principal's team, and the
 //! requests that are not applied yet. Each of the service's bounds, such as `grants_max`, is
@@ -18,7 +18,7 @@ use std::sync::Arc;
 /// Picks from a usage the figure that one bound limits, such as the number of grants.
 type Amount = fn(Used) -> u64;
 
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone)]
 pub(crate) struct Teams(Arc<Mutex<Roster>>);
 
 #[derive(Debug, Default)]
@@ -27,6 +27,7 @@ struct Roster {
     /// How many members were left after `drop_idle` last removed the idle ones.
     kept: usize,
     unapplied: Used,
+    jobs_max: u64,
 }
 
 #[derive(Debug, Default)]
@@ -59,6 +60,10 @@ impl Drop for Booking {
 }
 
 impl Teams {
+    pub(crate) fn new(jobs_max: u64) -> Self {
+        Self(Arc::new(Mutex::new(Roster { jobs_max, ..Roster::default() })))
+    }
+
     /// Sets the teams of the principals that credentials name.
     ///
     /// A principal that is no longer in `named` keeps counting for its team until its last lease
@@ -122,11 +127,12 @@ impl Roster {
     /// `None` if they fit. The caller has already added them to the unapplied usage.
     fn exceeded(&self, table: &LockTable, team: Team, asked: Used) -> Option<(&'static str, u64)> {
         let limits = table.limits();
-        let bounds: [(&'static str, u64, Amount); 4] = [
+        let bounds: [(&'static str, u64, Amount); 5] = [
             ("grants_max", limits.grants_max, |used| used.grants),
             ("waiters_max", limits.tickets_max, |used| used.tickets),
             ("leases_max", limits.leases_max, |used| used.leases),
             ("metadata_max_bytes", limits.metadata_bytes_max, |used| used.metadata_bytes),
+            ("jobs_max", self.jobs_max, |used| used.jobs),
         ];
         let mut all = table.used_in_all();
         all += self.unapplied;

@@ -175,7 +175,7 @@ const ROLES: [(RaftState, &str); 5] = [
 ];
 
 /// The values of the `bound` label.
-pub(crate) const BOUNDS: [&str; 17] = [
+pub(crate) const BOUNDS: [&str; 18] = [
     "queue",
     "client_waiters",
     "client_grants",
@@ -187,6 +187,7 @@ pub(crate) const BOUNDS: [&str; 17] = [
     "lease_grants",
     "metadata",
     "memory",
+    "jobs",
     "tokens",
     "domains",
     "catalog",

@@ -45,6 +45,7 @@ use crate::storage::open::Opened;
 use crate::storage::reserve::Reserve;
 use crate::storage::state::Shared;
 use crate::token_floor::FloorWatch;
+use crate::verbs::jobs::JobBounds;
 use futures_util::future::BoxFuture;
 use leasehold_core::{ClusterId, LeaseId, Limits, LockTable, Scope, Token};
 use parking_lot::RwLockReadGuard;
@@ -91,6 +92,7 @@ pub(crate) struct LeaderParts {
     /// Has a quorum confirm that this node still leads.
     pub(crate) confirmer: Confirmer,
     pub(crate) quota: Quota,
+    pub(crate) job_bounds: JobBounds,
     /// The last refusal at a team's quota.
     pub(crate) over_quota: parking_lot::Mutex<Option<(OverQuota, Instant)>>,
     pub(crate) audit_max: u64,

@@ -57,6 +57,7 @@ use crate::storage::watermark::Watermark;
 use crate::token_floor::FloorWatch;
 use crate::token_jump::TokenJump;
 use crate::types::CommittedLeader;
+use crate::verbs::jobs::JobBounds;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use leasehold_core::Limits;
@@ -396,6 +397,7 @@ impl Node {
             batcher: leader.batcher.clone(),
             replica: replica.clone(),
             history: history.clone(),
+            quiet_jobs_max: leader.job_bounds.count_max,
         };
         LeaseTimer {
             replica: replica.clone(),
@@ -508,9 +510,15 @@ impl LeaderParts {
         reserve: Reserve,
         metrics: &Metrics,
     ) -> Self {
+        let job_bounds = JobBounds::of(config);
         Self {
             batcher: Batcher::new(config.queue, hub.clone(), replica, metrics.clone()),
-            quota: Quota::new(config.client_grants_max, Arc::clone(&hub.groups)),
+            quota: Quota::new(
+                config.client_grants_max,
+                job_bounds.count_max,
+                Arc::clone(&hub.groups),
+            ),
+            job_bounds,
             over_quota: Default::default(),
             audit_max: config.audit_max,
             refusals: Refusals::new(config.audit_max, runtime::now()).into(),

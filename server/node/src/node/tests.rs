@@ -39,6 +39,7 @@ pub(crate) fn acquire(node: &Node, resource: &str) -> command::Acquire {
         permits: None,
         policies: None,
         approval: Default::default(),
+        job: None,
     }
 }
 

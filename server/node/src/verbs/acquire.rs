@@ -169,7 +169,9 @@ impl Node {
             Err(failure) => Err(failure),
         };
         granted.map_err(|failure| match failure {
-            Failure::Held { .. } if wait.ms > 0 && !may_queue => {
+            Failure::Held { .. } | Failure::Refused(Refusal::AlreadyRan { .. })
+                if wait.ms > 0 && !may_queue =>
+            {
                 Failure::ContinueAlone { is_held: true }
             }
             failure => failure.of_request(request_id.as_ref()),

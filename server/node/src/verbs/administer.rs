@@ -14,6 +14,7 @@ use crate::leader::propose::Class;
 use crate::node::Node;
 use crate::runtime;
 use crate::storage::history::Audited;
+use crate::verbs::jobs::check_jobs_supported;
 use leasehold_core::command::{
     Action, Administer, Caller, ClusterChange, Expected, ForceWhen, GrantRef, Stage,
 };
@@ -137,6 +138,24 @@ impl Node {
         let entry = self
             .administer_rationed(call, operator, Action::RevokeLease { lease }, foresee)
             .await?;
+        match entry.value {
+            Outcome::Done { .. } => Ok(AtRevision { value: (), revision: entry.revision }),
+            outcome => Err(self.explain_outcome("an operator's command", outcome)),
+        }
+    }
+
+    /// Forgets a job with its runs and its alert. Fails while the job runs.
+    pub async fn forget_job(
+        &self,
+        call: Call,
+        operator: Operator,
+        resource: ResourceName,
+    ) -> Result<AtRevision<()>, Failure> {
+        self.inner.replica.check_leading()?;
+        check_jobs_supported(&self.table())?;
+        let action = Action::ForgetJob { resource: resource.clone() };
+        let foresee = |table: &LockTable| table.why_not_forget(&resource);
+        let entry = self.administer_rationed(call, operator, action, foresee).await?;
         match entry.value {
             Outcome::Done { .. } => Ok(AtRevision { value: (), revision: entry.revision }),
             outcome => Err(self.explain_outcome("an operator's command", outcome)),

@@ -16,6 +16,7 @@ use crate::leader::hub::cell::{Acquirer, Cell, ReplyTo};
 use crate::leader::propose::Proposal;
 use crate::leader::quota::{Demand, QuotaCheck};
 use crate::node::Node;
+use crate::runtime;
 use crate::verbs::pending::{PendingAcquire, Unanswered};
 use leasehold_core::command::Acquire;
 use leasehold_core::{Command, LockTable};
@@ -140,9 +141,15 @@ impl Node {
         // may free the lock. And a repeat may own the lock already, or must learn that its grant
         // has ended.
         let may_refuse_from_memory = !sent.is_in_batch() && !is_known;
-        if may_refuse_from_memory && let Some(refusal) = table.sure_refusal(request) {
+        let already_ran = || table.already_ran(request, runtime::wall_clock_ms);
+        if may_refuse_from_memory
+            && let Some(refusal) = table.sure_refusal(request).or_else(already_ran)
+        {
             drop(table);
             return Err(self.explain(refusal));
+        }
+        if let Some(asked) = request.job.as_ref().filter(|_| !is_known) {
+            self.check_job(&table, call, request, asked)?;
         }
 
         let contender = may_refuse_from_memory.then_some(request);

@@ -23,21 +23,24 @@ use crate::verbs::admit::{Sent, gate_request};
 use crate::verbs::pending::PendingAcquire;
 use crate::verbs::renew::NewTtl;
 use futures_util::future::join_all;
-use leasehold_core::Command;
-use leasehold_core::command::{Acquire, GrantRef};
+use leasehold_core::command::{Acquire, GrantRef, Report};
 use leasehold_gate::Request;
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::sync::oneshot;
 
 /// One operation of a batch.
 #[derive(Debug, Clone)]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "many operations are acquires, so a box would not pay"
+)]
 pub enum Operation {
     /// Acquire without waiting. The `Wait` only has the hold target.
     Acquire(Acquire, Wait),
     /// Renew, or also change the TTL.
     Renew(GrantRef, Option<NewTtl>),
     /// Release.
-    Release(GrantRef),
+    Release(GrantRef, Report),
 }
 
 /// The result of one operation.
@@ -124,7 +127,7 @@ impl Node {
                     Demand::Grant(request),
                     call.team,
                 ),
-                Operation::Release(_) => false,
+                Operation::Release(..) => false,
             };
             if settle_first {
                 self.settle_all(call, &mut pending, &mut results, &mut undelivered).await;
@@ -133,17 +136,17 @@ impl Node {
             let begun = match operation {
                 // This release must not overtake the queued acquires, so it joins their queue. If
                 // admission control refuses it there, settle them and send it the usual way.
-                Operation::Release(grant) if follows => {
-                    match self.begin_release(call, &grant, Some(&domain)) {
+                Operation::Release(grant, report) if follows => {
+                    match self.begin_release(call, &grant, report, Some(&domain)) {
                         Err(Failure::Gate(_)) => {
                             self.settle_all(call, &mut pending, &mut results, &mut undelivered)
                                 .await;
-                            self.begin_release(call, &grant, None)
+                            self.begin_release(call, &grant, report, None)
                         }
                         begun => begun,
                     }
                 }
-                Operation::Release(grant) => self.begin_release(call, &grant, None),
+                Operation::Release(grant, report) => self.begin_release(call, &grant, report, None),
                 Operation::Acquire(request, wait) => {
                     self.begin_acquire(call, request, wait, &domain).await
                 }
@@ -206,7 +209,7 @@ impl Node {
                     acquired.insert(&request.resource);
                     continue;
                 }
-                Operation::Release(grant) => {
+                Operation::Release(grant, _) => {
                     released.insert(grant.token);
                     continue;
                 }
@@ -257,10 +260,12 @@ impl Node {
         &self,
         call: Call,
         grant: &GrantRef,
+        report: Report,
         behind: Option<&str>,
     ) -> Result<Pending<'_>, Failure> {
         let (reply, answer) = oneshot::channel();
-        let proposal = Proposal::new(Command::Release(grant.clone()), ReplyTo::Once(reply));
+        let proposal =
+            Proposal::new(self.release_command(grant.clone(), report), ReplyTo::Once(reply));
         match behind {
             Some(domain) => {
                 let asked = gate_request(&self.table(), domain, call);

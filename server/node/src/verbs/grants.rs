@@ -12,7 +12,7 @@ use crate::answer::{AtRevision, Failure, Holder, Page};
 use crate::node::Node;
 use crate::runtime;
 use crate::storage::history::{Cursor, Filter, History, Narrow};
-use leasehold_core::command::{Action, Administer, EndedHow, Metadata};
+use leasehold_core::command::{Action, Administer, EndedHow, Metadata, WorkOutcome};
 use leasehold_core::list::LockFilter;
 use leasehold_core::outcome::{AuditResult, Grant, GrantRecord};
 use leasehold_core::{Census, ClientId, LeaseId, LockTable, Piece, ResourceName, Scope, Token};
@@ -91,6 +91,8 @@ pub struct GrantSeen {
     pub grant: Arc<Grant>,
     /// How and when it ended.
     pub ended: Option<(EndedHow, u64)>,
+    /// How the work has ended, if the release has said so.
+    pub outcome: Option<WorkOutcome>,
     /// Milliseconds until its lease may end, if it is live.
     pub expires_in_ms: Option<u64>,
     /// The last renewal that the leader received, by its wall clock.
@@ -134,6 +136,7 @@ impl From<Arc<GrantRecord>> for GrantSeen {
         Self {
             grant: Arc::clone(&record.grant),
             ended,
+            outcome: record.outcome,
             expires_in_ms: None,
             renewed_at_ms: record.renewed_at_ms,
             lease_metadata: record.lease_metadata.clone(),
@@ -363,6 +366,7 @@ impl Node {
         GrantSeen {
             grant,
             ended: None,
+            outcome: None,
             expires_in_ms,
             renewed_at_ms,
             lease_metadata,

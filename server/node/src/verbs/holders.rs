@@ -3,7 +3,8 @@
 //!
 //! The limit applies only to a new acquire that would be granted at once. A waiter adds no load to
 //! the database, a retry may have its grant already, and the winner of a leader election does no
-//! work under its lock. No request waits for the limit, so the limit cannot cause a deadlock.
+//! work under its lock. The run of a scheduled job cannot wait, so a refusal would lose it.
+//! No request waits for the limit, so the limit cannot cause a deadlock.
 
 use crate::answer::{Call, Failure, HoldersSlow, Wait};
 use crate::leader::hub::Memory;
@@ -96,6 +97,7 @@ impl Node {
             || table.hold_target_ms(request.resource.domain()).is_some();
         table.is_free_for(request)
             && !request.is_candidacy()
+            && request.job.is_none()
             && !table.remembers(request)
             && !(may_be_limited && self.inner.leader.quota.follows_another(request))
     }

@@ -15,6 +15,7 @@ pub(crate) mod cluster;
 pub(crate) mod grants;
 mod holders;
 mod holding;
+pub(crate) mod jobs;
 pub(crate) mod lease;
 pub(crate) mod lists;
 pub(crate) mod load;

@@ -10,7 +10,7 @@ use crate::leader::hub::cell::Committed;
 use crate::leader::propose::Class;
 use crate::node::Node;
 use crate::stale::StaleUse;
-use leasehold_core::command::{EndedHow, GrantRef, Withdraw};
+use leasehold_core::command::{EndedHow, GrantRef, Report, Withdraw};
 use leasehold_core::outcome::{Outcome, Refusal, RequestState};
 use leasehold_core::{Command, Owner, RequestId};
 
@@ -21,15 +21,22 @@ impl Node {
         &self,
         call: Call,
         request: GrantRef,
+        report: Report,
     ) -> Result<AtRevision<Released>, Failure> {
         self.inner.replica.check_leading()?;
-        let entry = self
-            .batcher()
-            .commit(Class::Release, Command::Release(request.clone()), call.deadline)
-            .await?;
+        let command = self.release_command(request.clone(), report);
+        let entry = self.batcher().commit(Class::Release, command, call.deadline).await?;
         let revision = entry.revision;
         let value = self.finish_release(&request, entry).await?;
         Ok(AtRevision { value, revision })
+    }
+
+    /// Drops the report if the cluster cannot store it yet, because no release may fail for that.
+    pub(crate) fn release_command(&self, grant: GrantRef, report: Report) -> Command {
+        if report == Report::default() || self.table().command_version() < Command::NINTH {
+            return Command::Release(grant);
+        }
+        Command::Finish(grant, report)
     }
 
     /// Interprets the outcome of a release. If the grant was not live, the history tells whether

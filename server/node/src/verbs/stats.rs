@@ -123,9 +123,11 @@ impl Node {
         let (counts, limits) = (table.counts(), table.limits().clone());
         let (revision, last_token) = (table.revision(), table.last_token());
         let (clients, pause_ms) = (table.clients_total(), table.pause_ms());
-        let clock = ClockSigns::of(&table);
+        let (clock, pinned_jobs) = (ClockSigns::of(&table), table.used_in_all().jobs);
         drop(table);
         let mut usage = usage(&counts, &limits, last_token);
+        let jobs_max = self.inner.leader.job_bounds.count_max;
+        usage.push(Usage { name: "jobs_max", used: pinned_jobs, max: jobs_max });
         usage.push(Usage { name: "history_max", used: records, max: limits.history_max });
         let (queued, queue_max) = (self.batcher().queued() as u64, self.batcher().queue_max as u64);
         usage.push(Usage { name: "propose_queue_max", used: queued, max: queue_max });
@@ -156,9 +158,10 @@ impl Node {
 
 fn usage(counts: &Counts, limits: &Limits, last_token: Token) -> Vec<Usage> {
     let one = |name, used, max| Usage { name, used, max };
+    // Each waiter will need a grant, and a job blocks its lock like a holder in its at-least time.
+    let grants = counts.grants + counts.tickets + counts.blocking_jobs;
     vec![
-        // Each waiter will need a grant, so both count.
-        one("grants_max", (counts.grants + counts.tickets) as u64, limits.grants_max),
+        one("grants_max", grants as u64, limits.grants_max),
         one("waiters_max", counts.tickets as u64, limits.tickets_max),
         one("leases_max", counts.leases as u64, limits.leases_max),
         one("metadata_max_bytes", counts.metadata_bytes, limits.metadata_bytes_max),

@@ -10,7 +10,9 @@ use crate::verbs::read::waiter;
 use leasehold_core::ahead::Place;
 use leasehold_core::client_position::{ClientPosition, Subject};
 use leasehold_core::command::Mode;
+use leasehold_core::job::Job;
 use leasehold_core::{ResourceName, Scope};
+use std::sync::Arc;
 
 /// A client's position on a resource, with the leader's deadlines.
 #[derive(Debug, Clone)]
@@ -32,6 +34,10 @@ pub struct WhyStatus {
     pub prediction: Option<leasehold_gate::Prediction>,
     /// The limited kinds of the resource's domain. Empty if the caller may not see the whole domain.
     pub limited: Vec<leasehold_gate::SlowHolders>,
+    /// The resource's job, if it is the lock of one.
+    pub job: Option<Arc<Job>>,
+    /// The date with which the job's runs are to be compared.
+    pub date_ms: u64,
 }
 
 impl Node {
@@ -52,6 +58,7 @@ impl Node {
         };
         let prediction = self.predict(&table, &resource, place);
         let prediction = prediction.filter(|_| client_position.grants.is_empty());
+        let job = table.job(&resource).cloned();
         drop(table);
         let now_ms = self.wall_clock_ms();
         let place = client_position.ahead_total + 1;
@@ -65,6 +72,8 @@ impl Node {
             ahead: ahead.map(|(at, ticket)| waiter(at + 1, ticket, now_ms)).collect(),
             holders: client_position.holders.iter().map(|grant| self.holder(grant)).collect(),
             limited,
+            job,
+            date_ms: now_ms,
             resource,
             subject,
             prediction,

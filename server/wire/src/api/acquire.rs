@@ -10,9 +10,10 @@
 //! a request is to refuse it because of load, so that the client can retry later.
 
 use crate::api::id::HexId;
+use crate::api::job::RunRequest;
 use crate::api::metadata::Metadata;
 use crate::api::mode::Mode;
-use crate::api::parse::{Field, Kind, Shape, given, text};
+use crate::api::parse::{Field, Kind, Shape, given, object, text};
 use crate::api::schema;
 use crate::api::time::Time;
 use schemars::JsonSchema;
@@ -84,6 +85,11 @@ pub struct Acquire<'a> {
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     #[schemars(with = "u64", range(min = 50, max = 3_600_000))]
     pub hold_target_ms: Option<u64>,
+    /// The run of a scheduled job that the lock is for. It cannot be combined with a wait, a shared
+    /// lock, `lease_id` or `claim_ms`, and no hold target applies to it.
+    #[serde(borrow, default, deserialize_with = "object", skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "RunRequest<'_>")]
+    pub job: Option<Box<RunRequest<'a>>>,
 }
 
 impl<'a> Acquire<'a> {
@@ -115,6 +121,7 @@ impl<'a> Shape<'a> for Acquire<'a> {
         Field::optional("shed_early", Kind::Flag),
         Field::optional("permits", Kind::Count),
         Field::optional("hold_target_ms", Kind::Count),
+        Field::optional("job", Kind::Object(RunRequest::FIELDS)),
     ];
 }
 

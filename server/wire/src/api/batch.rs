@@ -10,11 +10,12 @@
 //! is then converted to an [`Operation`], which refuses the fields that its verb does not take.
 
 use crate::api::acquire::{Acquire, Grant, HOLDING_FIELDS, Holding};
+use crate::api::job::RunRequest;
 use crate::api::metadata::Metadata;
 use crate::api::mode::Mode;
-use crate::api::parse::{Field, Invalid, Kind, Shape, given, text};
+use crate::api::parse::{Field, Invalid, Kind, Shape, given, object, text};
 use crate::api::problem::Problem;
-use crate::api::release::{Release, Released};
+use crate::api::release::{Release, Released, WorkOutcome};
 use crate::api::renew::{Renew, Renewed};
 use crate::api::schema;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
@@ -102,6 +103,18 @@ pub struct RawOperation<'a> {
     /// The [`Acquire::hold_target_ms`] of an acquire.
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub hold_target_ms: Option<u64>,
+    /// The [`Acquire::job`] of an acquire.
+    #[serde(borrow, default, deserialize_with = "object", skip_serializing_if = "Option::is_none")]
+    pub job: Option<Box<RunRequest<'a>>>,
+    /// The [`Release::outcome`] of a release.
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    pub outcome: Option<WorkOutcome>,
+    /// The [`Release::exit_code`] of a release.
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    pub exit_code: Option<u64>,
+    /// The [`Release::at_least_ms`] of a release.
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    pub at_least_ms: Option<u64>,
     /// The [`Acquire::wait_ms`] of an acquire in an independent batch.
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub wait_ms: Option<u64>,
@@ -144,6 +157,10 @@ impl<'a> Shape<'a> for RawOperation<'a> {
         Field::optional("metadata", Kind::TextMap),
         Field::optional("permits", Kind::Count),
         Field::optional("hold_target_ms", Kind::Count),
+        Field::optional("job", Kind::Object(RunRequest::FIELDS)),
+        Field::optional("outcome", Kind::Choice(WorkOutcome::WORDS)),
+        Field::optional("exit_code", Kind::Count),
+        Field::optional("at_least_ms", Kind::Count),
         Field::optional("wait_ms", Kind::Count),
         Field::optional("keep_place", Kind::Flag),
         Field::optional("shed_early", Kind::Flag),
@@ -174,10 +191,22 @@ impl RawOperation<'_> {
             ("metadata", self.metadata.is_some()),
             ("permits", self.permits.is_some()),
             ("hold_target_ms", self.hold_target_ms.is_some()),
+            ("job", self.job.is_some()),
         ]
         .into_iter()
         .find_map(|(name, there)| there.then_some(name))
         .or(self.of_wait())
+    }
+
+    /// The first field that is set and that only a release takes.
+    fn only_of_release(&self) -> Option<&'static str> {
+        [
+            ("outcome", self.outcome.is_some()),
+            ("exit_code", self.exit_code.is_some()),
+            ("at_least_ms", self.at_least_ms.is_some()),
+        ]
+        .into_iter()
+        .find_map(|(name, there)| there.then_some(name))
     }
 }
 
@@ -214,8 +243,8 @@ impl<'a> RawOperation<'a> {
     }
 
     fn into_acquire(self) -> Result<Acquire<'a>, Invalid> {
-        if self.token.is_some() {
-            return Err(not_taken("token", "acquire"));
+        if let Some(name) = self.token.map(|_| "token").or(self.only_of_release()) {
+            return Err(not_taken(name, "acquire"));
         }
         Ok(Acquire {
             resource: self.resource,
@@ -232,11 +261,12 @@ impl<'a> RawOperation<'a> {
             shed_early: self.shed_early.unwrap_or(false),
             permits: self.permits,
             hold_target_ms: self.hold_target_ms,
+            job: self.job,
         })
     }
 
     fn into_renew(self) -> Result<Renew<'a>, Invalid> {
-        if let Some(name) = self.only_of_acquire() {
+        if let Some(name) = self.only_of_acquire().or(self.only_of_release()) {
             return Err(not_taken(name, "renew"));
         }
         let token = self.token.ok_or_else(|| missing("token", Kind::Count))?;
@@ -249,7 +279,8 @@ impl<'a> RawOperation<'a> {
             return Err(not_taken(name, "release"));
         }
         let token = self.token.ok_or_else(|| missing("token", Kind::Count))?;
-        Ok(Release { resource: self.resource, token, client_id: self.client_id })
+        let Self { resource, client_id, outcome, exit_code, at_least_ms, .. } = self;
+        Ok(Release { resource, token, client_id, outcome, exit_code, at_least_ms })
     }
 }
 
@@ -271,6 +302,10 @@ impl<'a> From<Operation<'a>> for RawOperation<'a> {
             metadata: None,
             permits: None,
             hold_target_ms: None,
+            job: None,
+            outcome: None,
+            exit_code: None,
+            at_least_ms: None,
             wait_ms: None,
             keep_place: None,
             shed_early: None,
@@ -288,6 +323,7 @@ impl<'a> From<Operation<'a>> for RawOperation<'a> {
                 metadata: request.metadata,
                 permits: request.permits,
                 hold_target_ms: request.hold_target_ms,
+                job: request.job,
                 ..bare(Verb::Acquire, request.resource)
             },
             Operation::Renew(request) => Self {
@@ -299,6 +335,9 @@ impl<'a> From<Operation<'a>> for RawOperation<'a> {
             Operation::Release(request) => Self {
                 client_id: request.client_id,
                 token: Some(request.token),
+                outcome: request.outcome,
+                exit_code: request.exit_code,
+                at_least_ms: request.at_least_ms,
                 ..bare(Verb::Release, request.resource)
             },
         }

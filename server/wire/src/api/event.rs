@@ -10,6 +10,7 @@
 
 use crate::api::acquire::PolicyVerdict;
 use crate::api::mode::Mode;
+use crate::api::release::WorkOutcome;
 use crate::api::schema;
 use crate::api::time::Time;
 use schemars::JsonSchema;
@@ -55,6 +56,12 @@ pub struct Event<'a> {
     /// `lease_ended`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub how: Option<Cow<'a, str>>,
+    /// The outcome of the work. Absent unless the release gave one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub outcome: Option<WorkOutcome>,
+    /// The exit code of the work. Absent unless the release gave one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub exit_code: Option<u8>,
     /// The operator's principal. Present only in `audited`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<Cow<'a, str>>,

@@ -4,6 +4,7 @@
 use crate::api::acquire::PolicyVerdict;
 use crate::api::metadata::Metadata;
 use crate::api::mode::Mode;
+use crate::api::release::WorkOutcome;
 use crate::api::schema;
 use crate::api::time::Time;
 use schemars::JsonSchema;
@@ -37,6 +38,12 @@ pub struct GrantRecord<'a> {
     /// The reason why the grant ended. Absent while it is live.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub how: Option<EndedHow>,
+    /// The outcome of the work. Absent unless the release gave one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub outcome: Option<WorkOutcome>,
+    /// The exit code of the work. Absent unless the release gave one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub exit_code: Option<u8>,
     /// The time until the grant's lease may expire, in milliseconds. Absent once the grant has
     /// ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]

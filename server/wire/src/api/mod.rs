@@ -47,6 +47,7 @@ pub mod health;
 pub mod health_report;
 pub mod history;
 pub mod id;
+pub mod job;
 pub mod journal;
 pub mod lease;
 pub mod lock;
@@ -106,6 +107,7 @@ pub use health::Health;
 pub use health_report::{DeniedClient, HealthReport, LongHolder, RefusedLock, ShedDomain};
 pub use history::{EndedBy, EndedHow, GrantMatches, GrantRecord, GrantState};
 pub use id::HexId;
+pub use job::{Job, JobForgotten, JobState, Run, RunRequest};
 pub use journal::{Journal, JournalCount, JournalEntry, JournalGap, JournalKind};
 pub use lease::{
     KeepAlive, KeepAliveMany, KeptAlive, KeptAliveMany, Lease, LeaseEnded, LeaseGrant, LeaseOpened,
@@ -133,7 +135,7 @@ pub use rehearsal::{
     Affected, Backtest, BacktestChange, Backtested, Coverage, CoverageGap, PolicyTested, Present,
     RefusedRequest, TestPolicy, VerdictCounts,
 };
-pub use release::{NotReleased, Release, Released};
+pub use release::{NotReleased, Release, Released, WorkOutcome};
 pub use renew::{DrainingGrant, EndedGrant, Renew, Renewed};
 pub use retention::{Retention, SetRetention};
 pub use semaphore::{PERMITS_MAX, Semaphore, Slot};

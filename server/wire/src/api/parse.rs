@@ -7,9 +7,12 @@
 //! `1e4` for a whole number. Otherwise it names the field that is wrong.
 
 use crate::api::loose;
+use serde::de::value::MapAccessDeserializer;
+use serde::de::{MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use std::borrow::Cow;
 use std::fmt;
+use std::marker::PhantomData;
 
 /// A request body that knows its own fields.
 pub trait Shape<'a>: Deserialize<'a> {
@@ -20,7 +23,7 @@ pub trait Shape<'a>: Deserialize<'a> {
     const FIELDS: &'static [Field];
     /// Whether the body has a field of [`Kind::Object`] or [`Kind::Settings`]. The typed parse
     /// wrongly accepts a list in the place of an object, and a repeated key in settings. So such a
-    /// body is always checked by the second reading too.
+    /// body is always checked by the second reading too, unless it reads the field with `object`.
     const NESTED: bool = false;
     /// The optional fields that restrict a credential. `null` is refused for them rather than taken
     /// as omitted. It often comes from an unset variable in a script, which would silently give the
@@ -183,6 +186,28 @@ where
     D: Deserializer<'de>,
 {
     T::deserialize(source).map(Some)
+}
+
+/// Like [`given`], for an object. Unlike serde's default it refuses a list, so a frequent request
+/// needs no [`Shape::NESTED`].
+pub(crate) fn object<'de, T, D>(source: D) -> Result<Option<T>, D::Error>
+where
+    T: Deserialize<'de>,
+    D: Deserializer<'de>,
+{
+    struct Object<T>(PhantomData<T>);
+    impl<'de, T: Deserialize<'de>> Visitor<'de> for Object<T> {
+        type Value = T;
+
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str("an object")
+        }
+
+        fn visit_map<A: MapAccess<'de>>(self, fields: A) -> Result<T, A::Error> {
+            T::deserialize(MapAccessDeserializer::new(fields))
+        }
+    }
+    source.deserialize_map(Object(PhantomData)).map(Some)
 }
 
 /// Like [`given`], for strings that borrow from the body.

@@ -5,6 +5,7 @@
 //! *binding* applies a policy to a set of resources.
 
 use crate::api::code::Code;
+use crate::api::job::Run;
 use crate::api::lock::Holder;
 use crate::api::schema;
 use crate::api::time::Time;
@@ -104,9 +105,14 @@ pub struct Problem<'a> {
     /// The binding through which `policy` refused the request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub binding: Option<Cow<'a, str>>,
+    /// The run that the acquire would repeat. Present only with the reason `already_ran`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub run: Option<Box<Run<'a>>>,
 }
 
 impl<'a> Problem<'a> {
+    /// The `reason` of a `held` for a free lock whose job has already run.
+    pub const ALREADY_RAN: &'static str = "already_ran";
     /// The `reason` of a 429 for a request that a policy allows only later.
     pub const NOT_YET: &'static str = "not_yet";
     /// The `reason` of a 429 for a request that is shed because holders are slow.
@@ -174,6 +180,7 @@ impl<'a> Problem<'a> {
             request_id: None,
             retry_after_ms: None,
             binding: None,
+            run: None,
         }
     }
 

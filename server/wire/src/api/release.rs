@@ -1,7 +1,8 @@
 //! `POST /v1/release-lock`: ends a grant, so that the next waiter can have the lock. The request is
 //! safe to retry: a second release succeeds too, and says that it has released nothing.
 
-use crate::api::parse::{Field, Kind, Shape, text};
+use crate::api::job::RunRequest;
+use crate::api::parse::{Field, Kind, Shape, given, text};
 use crate::api::schema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -23,13 +24,43 @@ pub struct Release<'a> {
     #[serde(borrow, default, deserialize_with = "text", skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::client_id")]
     pub client_id: Option<Cow<'a, str>>,
+    /// The outcome of the work under the lock. Only the first release of a grant records one.
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "WorkOutcome")]
+    pub outcome: Option<WorkOutcome>,
+    /// The exit code of the process that did the work. It needs `outcome`.
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "u64", range(max = 255))]
+    pub exit_code: Option<u64>,
+    /// The value that replaces the acquire's `job.at_least_ms`, counted from the grant. It has no
+    /// effect unless the grant is a run of a job.
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "u64", range(max = RunRequest::DURATION_MS_MAX))]
+    pub at_least_ms: Option<u64>,
+}
+
+words! {
+    /// The outcome of the work under a lock, according to its holder.
+    WorkOutcome {
+        /// The work is done.
+        Succeeded = "succeeded",
+        /// The work has failed, or was not finished.
+        Failed = "failed",
+    }
 }
 
 impl<'a> Release<'a> {
+    /// The header that stands for `outcome`. A node of release 0.8.0 refuses that field, but ignores
+    /// the header.
+    pub const OUTCOME_HEADER: &'static str = "Work-Outcome";
+    /// The header that stands for `exit_code`.
+    pub const EXIT_CODE_HEADER: &'static str = "Work-Exit-Code";
+
     /// A request that names no client.
     #[must_use]
     pub fn new(resource: impl Into<Cow<'a, str>>, token: u64) -> Self {
-        Self { resource: resource.into(), token, client_id: None }
+        let resource = resource.into();
+        Self { resource, token, client_id: None, outcome: None, exit_code: None, at_least_ms: None }
     }
 }
 
@@ -38,6 +69,9 @@ impl<'a> Shape<'a> for Release<'a> {
         Field::required("resource", Kind::Text),
         Field::required("token", Kind::Count),
         Field::optional("client_id", Kind::Text),
+        Field::optional("outcome", Kind::Choice(WorkOutcome::WORDS)),
+        Field::optional("exit_code", Kind::Count),
+        Field::optional("at_least_ms", Kind::Count),
     ];
 }
 

@@ -222,6 +222,11 @@ pub fn request_id(_: &mut SchemaGenerator) -> Schema {
     name(REQUEST_ID_MAX)
 }
 
+/// The schema of the period of a job's run.
+pub fn period(_: &mut SchemaGenerator) -> Schema {
+    name(64)
+}
+
 /// The schema of the reason that an operator gives for the audit log.
 pub fn reason(_: &mut SchemaGenerator) -> Schema {
     name(REASON_MAX)

@@ -6,6 +6,7 @@
 
 use crate::api::acquire::PolicyVerdict;
 use crate::api::code::Code;
+use crate::api::job::Run;
 use crate::api::lock::{Holder, Waiter};
 use crate::api::problem::CycleStep;
 use crate::api::schema;
@@ -63,6 +64,10 @@ pub struct Why<'a> {
     /// The semaphore's permits and slots. Absent unless a holder has a permit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub semaphore: Option<Semaphore>,
+    /// The newest run of the lock's job. Absent unless the lock is free, and that run's period or
+    /// at-least time makes it refuse some acquires.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub run: Option<Run<'a>>,
 }
 
 impl<'a> Why<'a> {

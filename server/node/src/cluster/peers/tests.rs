@@ -210,7 +210,7 @@ pub(crate) async fn give_back(node: &Node, resource: &str, token: u64) {
     let principal = Principal::parse("anonymous").expect("a name");
     let caller = command::Caller { principal, client: None };
     let grant = command::GrantRef { resource, token: Token(token), caller };
-    node.release(Call::now(), grant).await.expect("it is held");
+    node.release(Call::now(), grant, Default::default()).await.expect("it is held");
 }
 
 fn operator() -> Operator {

@@ -280,6 +280,63 @@ fn what_the_seventh_version_adds_keeps_its_bytes() {
 }
 
 #[test]
+fn what_the_ninth_version_adds_keeps_its_bytes() {
+    use crate::change::Change;
+    use leasehold_core::command::{
+        Acquire, Action, GrantRef, Mode, Report, RunRequest, WorkOutcome,
+    };
+    use leasehold_core::row::Row;
+    use leasehold_core::{EventKind, Header, LockTable, Period, Token};
+
+    let job = Some(Box::new(RunRequest {
+        due_at_ms: Some(1_900_000_000_012),
+        at_least_ms: 60_000,
+        period: Period::parse("2030-03-17").ok(),
+        until_success: true,
+        alert_after_ms: Some(93_600_000),
+    }));
+    let acquire = samples::acquire("payments/invoice/42");
+    let acquire = Acquire { job, mode: Mode::Exclusive, wait: false, claim_ms: None, ..acquire };
+    let outcome = Some(WorkOutcome { has_succeeded: false, exit_code: Some(3) });
+    let grant = GrantRef { token: Token(1), ..samples::grant_ref() };
+    let commands = vec![
+        Command::RaiseCommandVersion { to: Command::NINTH },
+        Command::Acquire(acquire.into()),
+        Command::Finish(grant, Report { outcome, at_least_ms: Some(90_000) }),
+        Command::SweepJobs { quiet_max: 10_000 },
+        Command::Administer(
+            samples::administer(Action::ForgetJob { resource: samples::resource("b") }).into(),
+        ),
+    ];
+    assert!(commands.iter().all(|command| command.version() == Command::NINTH));
+    let mut table = LockTable::default();
+    let events = table.apply(Header { term: 9, at_ms: 1_900_000_000_100 }, &commands).events;
+
+    let payload = crate::types::Payload::Normal(samples::batch(commands));
+    let entry = crate::types::Entry { log_id: samples::log_id(9, 301), payload };
+    let of_entry = encode_with(|out| encode_entry(&entry, out));
+    assert_eq!(decode_entry(&of_entry).expect("it was just written"), entry);
+
+    let row = table.freeze().rows().find(|row| matches!(row, Row::Job(_))).expect("it has run");
+    let of_row = encode_with(|out| encode_row(&row, out));
+    assert_eq!(decode_row(&of_row).expect("it was just written"), row);
+
+    let EventKind::Ended(record) = &events[1].kind else { panic!("{events:?}") };
+    assert_eq!(record.outcome, outcome);
+    let of_record = encode_with(|out| encode_record(record, out));
+    assert_eq!(decode_record(&of_record).expect("it was just written"), **record);
+
+    let changes = Vec::from_iter(events.iter().map(Change::of));
+    let of_changes = encode_with(|out| encode_changes(&changes, out));
+    assert_eq!(decode_changes(1, &of_changes).expect("it was just written"), changes);
+
+    let digest = table.freeze().digest().to_be_bytes().to_vec();
+    let names = ["Entry", "Job", "Record", "Changes", "Digest"].map(str::to_owned);
+    let all = names.into_iter().zip([of_entry, of_row, of_record, of_changes, digest]);
+    check("ninth.hex", &Vec::from_iter(all));
+}
+
+#[test]
 fn a_status_report_keeps_its_bytes() {
     let bytes = encode_reply(&Reply::Status(Box::new(samples::report())));
     assert!(matches!(decode_reply(&bytes), Ok(Reply::Status(back)) if *back == samples::report()));

@@ -74,6 +74,7 @@ pub(crate) fn vote() -> Vote {
 pub(crate) fn acquire(name: &str) -> Acquire {
     Acquire {
         approval: Default::default(),
+        job: None,
         resource: resource(name),
         owner: owner("worker-1"),
         basis: Basis::Single { lease: LEASE, ttl_ms: 30_000 },
@@ -216,6 +217,7 @@ pub(crate) fn record(token: u64, name: &str, client: &str, ended_at_ms: u64) -> 
     let grant = Arc::new(grant(token, name, client));
     GrantRecord {
         lease_metadata: None,
+        outcome: None,
         renewed_at_ms: None,
         grant,
         how: EndedHow::PassedOn,
@@ -374,7 +376,12 @@ pub(crate) fn changes() -> Vec<Change> {
         },
         ChangeKind::Left { resource: resource("b"), client: client(), how: LeftHow::TimedOut },
         ChangeKind::Granted { grant: named(), ttl_ms: 30_000, policies: None },
-        ChangeKind::Ended { grant: named(), granted_at_ms: AT_MS, how: EndedHow::PassedOn },
+        ChangeKind::Ended {
+            grant: named(),
+            granted_at_ms: AT_MS,
+            how: EndedHow::PassedOn,
+            outcome: None,
+        },
         ChangeKind::Draining { grant: named() },
         ChangeKind::Audited {
             by: principal(),

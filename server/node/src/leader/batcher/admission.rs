@@ -136,7 +136,9 @@ impl Batcher {
     ) -> Result<Committed, Failure> {
         let (reply, resolution) = oneshot::channel();
         let is_handover = match &command {
-            Command::Release(grant) => self.shared.table.read().has_waiters(&grant.resource),
+            Command::Release(grant) | Command::Finish(grant, _) => {
+                self.shared.table.read().has_waiters(&grant.resource)
+            }
             _ => false,
         };
         self.push(class, Proposal::new(command, ReplyTo::Once(reply)))?;
@@ -214,6 +216,7 @@ fn affected_lease(command: &Command, shared: &Shared) -> Option<LeaseId> {
     match command {
         Command::EndLease { lease, .. } | Command::Continue { lease } => Some(*lease),
         Command::Release(GrantRef { token, .. })
+        | Command::Finish(GrantRef { token, .. }, _)
         | Command::EndDrained { token, .. }
         | Command::PassOn { token, .. } => of_grant(*token),
         Command::Administer(order) => match &order.action {

@@ -165,7 +165,7 @@ mod tests {
 
         let caller = Caller { principal: held.owner.principal.clone(), client: None };
         let grant = GrantRef { resource: held.resource.clone(), token: held.token, caller };
-        let mut release = Box::pin(node.release(Call::now(), grant));
+        let mut release = Box::pin(node.release(Call::now(), grant, Default::default()));
         let _ = (&mut release).now_or_never();
         assert!(node.batcher().gathering.lock().is_empty());
         waiter.await.expect("it is granted");
