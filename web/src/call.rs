@@ -3,7 +3,7 @@
 //! Each page has one `Client`, and builds a `Call` for each request. Every request has a timeout,
 //! so that the dashboard stays usable while the cluster has no leader, which is when operators need
 //! it most. Once the leader is known to be missing, the page's further reads get a much shorter
-//! timeout. A read of locks, leases or clients that fails with 503 is repeated with
+//! timeout. A read of locks, jobs, leases or clients that fails with 503 is repeated with
 //! `consistency=stale`, which this node answers from its own copy of the state. The page then says
 //! that it may be out of date.
 //!
@@ -35,7 +35,8 @@ const LEADERLESS_READ_MS: u64 = 4_000;
 /// to compile, and a new voter must catch up with the log.
 const ACTION_MS: u64 = 60_000;
 /// The routes that accept `consistency=stale`, and then answer from this node's copy of the state.
-const STALE_READ_ROUTES: [&str; 4] = ["/v1/lock", "/v1/locks", "/v1/leases", "/v1/clients"];
+const STALE_READ_ROUTES: [&str; 5] =
+    ["/v1/lock", "/v1/locks", "/v1/jobs", "/v1/leases", "/v1/clients"];
 /// The routes that need no leader.
 const LEADERLESS_ROUTES: [&str; 8] = [
     "/v1/access",

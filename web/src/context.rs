@@ -42,6 +42,7 @@ pub(crate) struct Context<'a> {
     /// The ids and dashboard URLs of the other members. The page offers them as links once this
     /// node stops responding.
     pub(crate) other_nodes: Vec<(u64, String)>,
+    pub(crate) serves_tls: bool,
     pub(crate) now: Time,
     pub(crate) zone: Zone,
     pub(crate) stats: Block<Stats<'static>>,
@@ -133,6 +134,21 @@ impl Context<'_> {
 
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
         find(&self.request.headers, name)
+    }
+
+    /// The base URL that the browser used, for example commands. It comes from request headers, and
+    /// readers paste it into a shell. So a header is ignored if it has any character that an
+    /// address does not need.
+    pub(crate) fn origin(&self) -> String {
+        let plain =
+            |text: &&str| text.chars().all(|c| c.is_ascii_alphanumeric() || ".-_:[]/".contains(c));
+        let header = |name| self.header(name).filter(plain);
+        format!(
+            "{}://{}{}",
+            header("x-forwarded-proto").unwrap_or(if self.serves_tls { "https" } else { "http" }),
+            header("x-forwarded-host").or(header("host")).unwrap_or("127.0.0.1:7070"),
+            header("x-forwarded-prefix").unwrap_or_default().trim_end_matches('/'),
+        )
     }
 
     /// Whether the visitor's role and scope allow this page. Templates hide the links to other

@@ -19,6 +19,10 @@ pub trait Api {
     fn other_nodes(&self) -> Vec<(u64, String)>;
     /// The wall clock.
     fn now(&self) -> Time;
+    /// Whether the node serves HTTPS, which the addresses in example commands must then say.
+    fn serves_tls(&self) -> bool {
+        false
+    }
     /// The sign-in through the node's OIDC provider, or `None` if the node has no provider.
     fn single_sign_on(&self) -> Option<&dyn SingleSignOn> {
         None

@@ -36,6 +36,23 @@ pub(crate) fn code(text: &str) -> String {
     text.split('\n').map(reveal_words).collect::<Vec<_>>().join("\n")
 }
 
+/// Quotes a text as one word for a shell. An invisible character is written as its bytes, so that
+/// the page shows exactly what the reader copies.
+pub(crate) fn shell_word(text: &str) -> String {
+    if text.chars().all(|c| c.is_ascii_alphanumeric() || "-_./:".contains(c)) {
+        return text.to_owned();
+    }
+    let quote = |c: char| match c {
+        '\'' => r"'\''".to_owned(),
+        _ if c != ' ' && is_invisible(c) => {
+            let bytes = c.to_string().into_bytes().into_iter().map(|it| format!(r"\x{it:02x}"));
+            format!("'$'{}''", String::from_iter(bytes))
+        }
+        _ => c.to_string(),
+    };
+    format!("'{}'", String::from_iter(text.chars().map(quote)))
+}
+
 /// Applies `reveal` to each word, so that the spaces between words are never marked.
 fn reveal_words(text: &str) -> String {
     text.split([' ', '\n']).map(|word| reveal(word, true)).collect::<Vec<_>>().join(" ")

@@ -31,9 +31,12 @@ for (const name of ODD_NAMES)
 
 const pages = await scenePages(node);
 const long = ODD_NAMES.reduce((a, b) => (a.length > b.length ? a : b));
+const longJob = long.replace("odd", "job");
+await node.run(longJob, long.slice(0, 256), { period: long.slice(0, 64) }, { outcome: "failed" });
 const lists = [
   "",
   "locks",
+  "jobs",
   "clients",
   "leases",
   "history",
@@ -46,6 +49,7 @@ const lists = [
 const states = {
   "long name": node.ui("lock", { resource: long }),
   "long client": node.ui("client", { client_id: long.slice(0, 256) }),
+  "long job": node.ui("jobs", { resource: longJob }),
   "free lock": node.ui("lock", { resource: "never/used" }),
   "error of a page": node.ui("nowhere"),
   "error of a block": node.ui("locks", { state: long }),
@@ -135,8 +139,9 @@ async function assertKeyboard(page) {
   const missed = await page.evaluateHandle(() => {
     const controls =
       "a[href], button, input:not([type=radio]:not(:checked)), select, textarea, summary";
-    // A mark of the strip is for pointers. Its incident has a link that zooms in too.
-    const all = [...document.querySelectorAll(`:is(${controls}):not(:disabled, .strip a)`)];
+    // A mark of the strip is for pointers. Its incident has a link that zooms in too. So is the
+    // bar of a run, which has a row in its job's table.
+    const all = [...document.querySelectorAll(`:is(${controls}):not(:disabled, .strip a, .runs a)`)];
     const left = new Set(
       all.filter((control) => control.checkVisibility({ visibilityProperty: true })),
     );

@@ -66,20 +66,20 @@ pub(super) struct Attempts {
 }
 
 #[derive(Template)]
-#[template(path = "locks/job.html")]
-struct Job<'a> {
+#[template(path = "locks/attempts.html")]
+struct Page<'a> {
     cx: &'a Context<'a>,
     name: &'a str,
     period: Period,
     attempts: Attempts,
 }
 
-/// The page `job`, which shows the runs of a scheduled job as its attempts to get its lock. The
-/// query names the job by its client id, or by its lock if each run has a new client id.
+/// The page `job`, which lists the attempts of the client or at the lock that the query names.
+/// Unlike the page `jobs`, it has the refused attempts too.
 pub(super) async fn page(cx: &Context<'_>) -> Reply {
     let name = cx.required("client_id").or_else(|_| cx.required("resource"))?;
     let period = Period::read(cx, Journal::KEPT_MS)?;
-    cx.page(Job { cx, name, period, attempts: read(cx, period, ROWS).await })
+    cx.page(Page { cx, name, period, attempts: read(cx, period, ROWS).await })
 }
 
 /// Reads the newest attempts that match the `resource` and the `client_id` of the page's query.
@@ -169,6 +169,8 @@ impl Attempt {
 
     fn of_grant(cx: &Context<'_>, grant: &GrantRecord<'_>, entries: &[JournalEntry]) -> Self {
         let (outcome, tone) = grant.outcome();
+        let reason = grant.ended_by.as_ref().map(|it| it.reason.to_string());
+        let exit_code = grant.exit_code.map(|code| format!("Exit code {code}"));
         Self {
             key: grant.token.to_string(),
             asked_at: grant.asked_at,
@@ -180,7 +182,7 @@ impl Attempt {
             grant: Some((grant.token, grant.held_ms(&cx.now))),
             outcome,
             tone,
-            words: grant.ended_by.as_ref().map(|it| it.reason.to_string()).unwrap_or_default(),
+            words: reason.or(exit_code).unwrap_or_default(),
             binding: None,
             count: 1,
         }

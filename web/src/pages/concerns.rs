@@ -51,6 +51,7 @@ impl Concern {
         let named = |noun, page, key, name: &Option<String>| {
             name.as_ref().map(|name| (noun, link(page).with(key, name)))
         };
+        let is_of_job = concern.code.starts_with("job_");
         let page = |label, to| Some((label, to));
         let by_code = match &*concern.code {
             "expiries" | "grants_lost" => {
@@ -76,6 +77,7 @@ impl Concern {
             | "certificate_names_lost"
             | "issuer_unreachable"
             | "certificate_expires" => page("Access", link("access")),
+            _ if is_of_job => page("All jobs", link("jobs")),
             code if code.starts_with("policy_") => page("Policies", link("policies")),
             code if code.contains("_max") || code == "tokens" => page("Limits", link("cluster")),
             _ => None,
@@ -89,7 +91,10 @@ impl Concern {
         let links = [
             named("Domain", "domain", "domain", domain),
             named("Binding", "binding", "name", binding),
-            named("Lock", "lock", "resource", resource),
+            match is_of_job {
+                true => named("Job", "jobs", "resource", resource),
+                false => named("Lock", "lock", "resource", resource),
+            },
             named("Client", "client", "client_id", client_id),
             of_node.then(|| ("Cluster", link("cluster"))),
             by_code,

@@ -144,6 +144,7 @@ fn is_routine(entry: &JournalEntry) -> bool {
     match entry.kind {
         JournalKind::Start | JournalKind::Stop | JournalKind::Leader => true,
         JournalKind::Action => !HARSH_ACTIONS.iter().any(|start| reason.starts_with(start)),
+        _ if reason == Problem::ALREADY_RAN => true,
         _ => is_pause(entry) || has_code(entry, Code::Held) || has_code(entry, Code::GrantEnded),
     }
 }
@@ -334,7 +335,12 @@ impl EntryText for JournalEntry {
     fn details_link(&self, cx: &Context<'_>) -> Option<(&'static str, Link)> {
         let began = Time(self.at.0.saturating_sub(self.waited_ms.unwrap_or_default()));
         let then = |page| around(cx, page, began, self.until);
+        let reason = self.reason.as_deref().unwrap_or_default();
         match (self.kind, self.token, &self.resource) {
+            (_, _, resource) if reason.starts_with("job_") || reason == Problem::ALREADY_RAN => {
+                let name = resource.as_deref().filter(|name| !self.is_pattern(name));
+                Some(("Job", link("jobs").with("resource", name.unwrap_or_default())))
+            }
             (_, Some(token), _) if self.count == 1 || self.late_ms.is_some() => {
                 Some(("Token", link("history").with("token", token)))
             }

@@ -7,7 +7,7 @@
 
 use super::period::Period;
 use super::prelude::*;
-use api::{EndedHow, GrantRecord, JournalEntry, Page, Time};
+use api::{EndedHow, GrantRecord, JournalEntry, Page, Time, WorkOutcome};
 
 /// How many grants are read if even the end of the period is older than the history. The search
 /// then names no time, and the period may lie far down its list. This is the largest page that the
@@ -32,7 +32,7 @@ pub(super) trait Grant {
 
 impl Grant for GrantRecord<'_> {
     fn outcome(&self) -> (&'static str, &'static str) {
-        outcome_of(self.how)
+        outcome_of(self.how, self.outcome)
     }
 
     fn held_ms(&self, now: &Time) -> u64 {
@@ -108,11 +108,18 @@ pub(super) fn behind(grant: &GrantRecord<'_>, entries: &[JournalEntry]) -> Optio
 }
 
 /// The label for the way in which a grant ended, and the tone of that label. `None` is a live
-/// grant.
-pub(super) fn outcome_of(how: Option<EndedHow>) -> (&'static str, &'static str) {
+/// grant. A release is labelled with the outcome of the work, if it gave one.
+pub(super) fn outcome_of(
+    how: Option<EndedHow>,
+    work: Option<WorkOutcome>,
+) -> (&'static str, &'static str) {
     match how {
         None => ("Held", "ok"),
-        Some(EndedHow::Released) => ("Released", "info"),
+        Some(EndedHow::Released) => match work {
+            None => ("Released", "info"),
+            Some(WorkOutcome::Succeeded) => ("Succeeded", "ok"),
+            Some(WorkOutcome::Failed) => ("Failed", "bad"),
+        },
         Some(EndedHow::Cancelled) => ("Cancelled", "info"),
         Some(EndedHow::PassedOn) => ("Never claimed", "info"),
         Some(EndedHow::Expired) => ("Expired", "warn"),

@@ -252,6 +252,8 @@ pub(super) async fn export(cx: &Context<'_>) -> Reply {
             cell(grant.slot),
             cell(grant.asked_at),
             cell(waited_ms),
+            cell(grant.outcome),
+            cell(grant.exit_code),
         ]
     });
     cx.csv(
@@ -269,6 +271,8 @@ pub(super) async fn export(cx: &Context<'_>) -> Reply {
             "slot",
             "asked_at",
             "waited_ms",
+            "outcome",
+            "exit_code",
         ],
         rows,
     )

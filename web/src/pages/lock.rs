@@ -6,6 +6,7 @@
 
 use super::entries::{EntryText, REFUSALS};
 use super::grants::{Grant, Grants};
+use super::jobs::{self, RunText};
 use super::period::Period;
 use super::policies;
 use super::prelude::*;
@@ -27,6 +28,8 @@ struct Lock<'a> {
     cx: &'a Context<'a>,
     resource: &'a str,
     lock: Block<api::Lock<'a>>,
+    /// The scheduled job that uses this lock, if there is one and it could be read.
+    job: Option<api::Job<'a>>,
     /// The explanation of why a client waits. It is about the `client_id` of the query, or else
     /// about the first client in the queue.
     why: Option<Block<api::Why<'a>>>,
@@ -73,6 +76,11 @@ impl Lock<'_> {
         history.with("at", self.cx.zone.pinned(from)).with("until", self.cx.zone.pinned(to))
     }
 
+    /// The end of the at-least time of the job's last run, if that time is running now.
+    fn refuses_until(&self) -> Option<api::Time> {
+        self.job.as_ref()?.runs.first()?.refuses_until(&self.cx.now)
+    }
+
     /// Whether an application chooses its own leader with this lock.
     fn is_election(&self) -> bool {
         self.lock.as_ref().is_ok_and(|lock| lock.election)
@@ -92,8 +100,9 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
     let rows = if chosen.is_some() { PERIOD_ROWS } else { TIMELINE_ROWS };
     let journal = period.get(cx, "/v1/journal").copy_fields(&["resource", "client_id"]);
     let journal = journal.query("kind", format!("stale_holder,{REFUSALS}"));
-    let (lock, timeline, journal, bindings) = join!(
+    let (lock, job, timeline, journal, bindings) = join!(
         get("/v1/lock").send::<api::Lock<'_>>(),
+        jobs::read(cx, resource),
         Grants::read(cx, &["resource"], period, rows),
         journal.query("limit", TIMELINE_ROWS).send(),
         policies::covering(cx, resource),
@@ -115,6 +124,7 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
         cx,
         resource,
         lock,
+        job: job.unwrap_or_default(),
         why,
         timeline,
         journal: journal.map(api::Journal::merged),

@@ -23,6 +23,7 @@ mod holders;
 mod holds;
 mod incidents;
 mod instant;
+mod jobs;
 mod journal;
 mod leases;
 mod lock;
@@ -133,6 +134,7 @@ pub(crate) static ROUTES: &[Route] = routes! {
     "locks.csv"         Export Viewer   locks       locks::export;
     "lock"              View   Viewer   locks       lock::page;
     "force-release"     Form   Operator locks       lock::force_release;
+    "jobs"              View   Viewer   jobs        jobs::page;
     "stale-holders"     Fixed  Viewer   journal     journal::stale_holders;
     "clients"           View   Operator clients     clients::list;
     "client"            View   Viewer   clients     clients::page;
@@ -215,6 +217,7 @@ fn context<'a>(
         section: route.map_or("", |route| route.section),
         cluster_name,
         other_nodes: Vec::new(),
+        serves_tls: false,
         now,
         zone: Zone::of(request),
         stats,
@@ -255,6 +258,7 @@ pub(crate) async fn serve(request: &Request, api: &dyn Api) -> Response {
     let about = (client.stats().await, client.read("/v1/whoami").await);
     let mut cx = context(request, client, about, api.cluster_name(), api.now());
     cx.sso = api.single_sign_on();
+    cx.serves_tls = api.serves_tls();
     if cx.is_signed_out() && !cx.name.starts_with("sign-in") {
         cx.live = false;
         return access::ask_to_sign_in(&cx).unwrap_or_else(|failure| error_page(&cx, failure));

@@ -25,6 +25,7 @@ pub(super) fn explain(reason: &str) -> (&str, &'static str) {
         "queue_full" => ("Queue full", "Too many waiters for one lock"),
         "client" => ("Client limit", "Too many waiters from one client"),
         "capacity" => ("At capacity", "Too many grants, leases or waiters, or too little memory"),
+        "jobs" => ("Too many jobs", "The service had no room for another job"),
         "connections" => ("Connection limit", "Too many connections to a node"),
         "overloaded" => ("Overloaded", "The Raft log or a node was overloaded"),
         "domain" => ("Domain's share", "The domain exceeded its share of the Raft log"),
@@ -43,6 +44,7 @@ pub(super) fn explain(reason: &str) -> (&str, &'static str) {
         "shutting_down" => ("Shutting down", "The node was being stopped"),
         "grant_ended" => ("No live grant", "The token's grant had ended, or was never issued"),
         "held" => ("Lock held", "The client chose not to wait"),
+        Problem::ALREADY_RAN => ("Already ran", "The request would have repeated a run of the job"),
         "wait_timeout" => ("Wait timed out", "The lock stayed held"),
         _ => {
             let code = Code::ALL.iter().find(|code| code.as_str() == reason);

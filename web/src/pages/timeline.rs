@@ -93,12 +93,13 @@ impl Bar {
 
     fn grant(grant: &GrantRecord<'_>, now: Time) -> Self {
         let (outcome, tone) = grant.outcome();
+        let code = grant.exit_code.map(|code| format!(" with exit code {code}"));
         let held = format::duration(grant.held_ms(&now));
         Self {
             from: grant.granted_at,
             to: grant.ended_at.unwrap_or(now),
             class: tone.to_owned(),
-            title: format!("Token {}: {outcome}, {held}", grant.token),
+            title: format!("Token {}: {outcome}{}, {held}", grant.token, code.unwrap_or_default()),
             label: grant.token.to_string(),
             is_cut_short: matches!(tone, "warn" | "bad"),
         }

@@ -18,7 +18,7 @@ pub(super) const ODD_NAMES: [&str; 6] = [
     "=SUM(1,2)",
     " padded ",
 ];
-const NOW: Time = Time(1_777_863_600_000);
+pub(super) const NOW: Time = Time(1_777_863_600_000);
 
 /// The schema of each read by its path, and the schemas that those refer to by name.
 static SCHEMAS: LazyLock<Map<String, Value>> = LazyLock::new(|| {
@@ -38,6 +38,7 @@ static SCHEMAS: LazyLock<Map<String, Value>> = LazyLock::new(|| {
         ("grants", of.answer::<Page<'_, api::GrantRecord<'_>>>()),
         ("grants/*", of.answer::<api::GrantMatches<'_>>()),
         ("health", of.answer::<api::HealthReport>()),
+        ("jobs", of.answer::<Page<'_, api::Job<'_>>>()),
         ("journal", of.answer::<api::Journal>()),
         ("leases", of.answer::<Page<'_, api::Lease<'_>>>()),
         ("leases/*", of.answer::<api::Lease<'_>>()),

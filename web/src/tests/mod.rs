@@ -4,6 +4,7 @@ mod coverage;
 mod editor;
 mod events;
 mod fake;
+mod jobs;
 mod policy_forms;
 mod routes;
 mod trouble;

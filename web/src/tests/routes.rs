@@ -76,6 +76,9 @@ fn every_page_shows_any_answer_as_text_and_changes_nothing() {
         if seed % 2 == 1 && route.kind == Kind::View {
             address = address.with("token", "");
         }
+        if seed % 2 == 1 && route.name == "jobs" {
+            address = address.with("resource", "");
+        }
         let page = visit(get(address), |call| reorder(sample(call, MARKUP, seed)));
         assert_sound(route.name, &page);
         assert!(page.writes().is_empty(), "{}", route.name);
@@ -260,7 +263,7 @@ fn without_a_leader_a_list_shows_the_copy_and_says_so() {
         true => sample(call, "ledger", 0),
         false => problem(503, Code::NoLeader),
     };
-    for name in ["locks", "lock?resource=a", "leases", "clients"] {
+    for name in ["locks", "lock?resource=a", "jobs", "leases", "clients"] {
         let page = visit(get(name), follower);
         assert!(page.body.contains("ledger") && page.body.contains("out of date"), "{name}");
         assert!(!visit(get(name), healthy).body.contains("out of date"), "{name}");

@@ -108,6 +108,17 @@ export class Node {
   }
 
   /**
+   * Makes one run of a job, and returns its grant.
+   * @param {string} resource @param {string} client_id
+   * @param {object} job The acquire's field. @param {object} end The release's fields.
+   */
+  async run(resource, client_id, job = {}, end = { outcome: "succeeded" }) {
+    const grant = await this.acquire(resource, client_id, { job });
+    await this.post("/v1/release-lock", { resource, token: grant.token, ...end });
+    return grant;
+  }
+
+  /**
    * Queues a waiter, which stays until it gets the lock or the node ends.
    * @param {string} resource @param {string} client_id
    */

@@ -1,6 +1,6 @@
 // Every page of the dashboard, as the scene fills it.
 
-import { BUSY } from "./scene.js";
+import { BUSY, FAILING } from "./scene.js";
 
 /**
  * Returns URLs by name.
@@ -19,6 +19,7 @@ export async function scenePages(node) {
     locks: {},
     lock: { resource: BUSY },
     "force-release": { resource: BUSY, token },
+    jobs: {},
     "stale-holders": {},
     clients: {},
     client: { client_id },
@@ -65,6 +66,7 @@ export async function scenePages(node) {
       Object.entries(queries).map(([page, query]) => [page, node.ui(page, query)]),
     ),
     "lock-why": node.ui("lock", { resource: BUSY, client_id: "billing-3" }),
+    "jobs-one": node.ui("jobs", { resource: FAILING }),
     "history-at": node.ui("history", { resource: BUSY, at: new Date().toISOString() }),
   };
 }

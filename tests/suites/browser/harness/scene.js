@@ -8,6 +8,9 @@ import { guest } from "./cluster.js";
 /** The lock with a queue and a history. */
 export const BUSY = "payments/ledger/eu";
 
+/** The scheduled job whose last run has failed. */
+export const FAILING = "cron/reconcile";
+
 /** Names that break careless pages, links and exports. */
 export const ODD_NAMES = [
   "odd/a//b/../c?d=1&e#f%2F+g",
@@ -52,6 +55,14 @@ async function writeHistory(node, ms) {
   await sleep(0.3 * ms);
   const reason = "Host is down, INC-2291";
   await node.post("/v1/lock/force-release", { resource: BUSY, token, reason, when: "now" });
+}
+
+/** One job is healthy, and one has failed. @param {Node} node */
+async function runJobs(node) {
+  await node.run("cron/cleanup", "app-1", { at_least_ms: 600_000 });
+  const daily = (/** @type {string} */ period) => ({ period, alert_after_ms: 93_600_000 });
+  await node.run(FAILING, "app-1", daily("2027-01-07"));
+  await node.run(FAILING, "app-2", daily("2027-01-08"), { outcome: "failed", exit_code: 3 });
 }
 
 /** Returns the ids of the holders' leases. @param {Node} node */
@@ -117,6 +128,7 @@ export async function playScene(node, { pauseMs, historyMs = 1000 } = {}) {
       await sendTraffic(node, round).catch(ignore);
     }
   })();
+  await runJobs(node);
   await writeHistory(node, historyMs);
   const leases = await holdLocks(node);
   await sendTraffic(node, 0);

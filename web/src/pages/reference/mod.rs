@@ -54,7 +54,7 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
                 groups: groups.collect(),
                 types: entries(document.schemas()).map(|(name, _)| name).collect(),
                 example: find("acquireLock")
-                    .map(|it| document.command(&it, &origin(cx), cx.is_signed_in())),
+                    .map(|it| document.command(&it, &cx.origin(), cx.is_signed_in())),
             })
         }
         ("", title) => {
@@ -106,7 +106,7 @@ fn describe<'a>(
     ];
     tables.retain(|(_, media, fields)| !media.is_empty() || !fields.is_empty());
     let errors = entries(&spec["responses"]).filter(|(status, _)| *status != "200");
-    let example = document.command(&operation, &origin(cx), cx.is_signed_in());
+    let example = document.command(&operation, &cx.origin(), cx.is_signed_in());
     let answers = entries(&spec["responses"]).filter_map(|(status, response)| {
         Some((status, serde_json::to_string_pretty(&example_of(response)?).ok()?))
     });
@@ -119,19 +119,4 @@ fn describe<'a>(
         tables,
         errors: errors.map(|(status, error)| (status, text(&error["description"]))).collect(),
     }
-}
-
-/// The base URL that the browser used, for the example commands. It comes from request headers, and
-/// readers paste it into a shell. So a header is ignored if it has any character that an address
-/// does not need.
-fn origin(cx: &Context<'_>) -> String {
-    let plain =
-        |text: &&str| text.chars().all(|c| c.is_ascii_alphanumeric() || ".-_:[]/".contains(c));
-    let header = |name| cx.header(name).filter(plain);
-    format!(
-        "{}://{}{}",
-        header("x-forwarded-proto").unwrap_or("http"),
-        header("x-forwarded-host").or(header("host")).unwrap_or("127.0.0.1:7070"),
-        header("x-forwarded-prefix").unwrap_or_default().trim_end_matches('/'),
-    )
 }

@@ -1,0 +1,125 @@
+//! What the pages say about a job, for each way in which its runs can go wrong.
+
+use super::fake::{NOW, answer, get, sample, unescape, url, visit};
+use crate::text::shell_word;
+use crate::{Request, Response};
+use leasehold_wire::api::Time;
+use serde_json::{Value, json};
+
+fn ago(minutes: u64) -> Time {
+    Time(NOW.0 - minutes * 60_000)
+}
+
+/// A run that began so many minutes ago, and took `took` minutes. `end` is an outcome, the way in
+/// which the grant ended, or `live`.
+fn run(began: u64, took: u64, end: &str) -> Value {
+    let mut run = json!({"token": began, "client_id": "app", "at_least_ms": 0});
+    run["granted_at"] = json!(ago(began));
+    if end != "live" {
+        let has_outcome = matches!(end, "succeeded" | "failed");
+        run["ended_at"] = json!(ago(began - took));
+        run["how"] = json!(if has_outcome { "released" } else { end });
+        run["outcome"] = json!(has_outcome.then_some(end));
+        run["exit_code"] = json!((end == "failed").then_some(3));
+    }
+    run
+}
+
+/// The API of a free lock whose job has an alert after an hour.
+fn with_job(state: &str, runs: &[Value]) -> impl Fn(&Request) -> Response {
+    let success = runs.iter().find(|run| run["outcome"] == "succeeded").map(|it| &it["ended_at"]);
+    let job = json!({
+        "resource": "a", "state": state, "alert_after_ms": 3_600_000, "overdue_at": NOW,
+        "last_success_at": success, "runs": runs,
+    });
+    move |call| match &*call.path {
+        "/v1/jobs" => answer(&json!({"items": [job]})),
+        "/v1/lock" => {
+            let mut lock: Value = serde_json::from_slice(&sample(call, "a", 0).body).expect("JSON");
+            lock["holders"] = json!([]);
+            answer(&lock)
+        }
+        _ => sample(call, "a", 0),
+    }
+}
+
+fn refusing(mut run: Value, minutes: u64) -> Value {
+    run["at_least_ms"] = json!(minutes * 60_000);
+    run
+}
+
+#[test]
+fn each_trouble_has_its_own_words_and_costs_one_call() {
+    let good = || run(90, 2, "succeeded");
+    let (failed, lost) = (|began| run(began, 1, "failed"), |began| run(began, 1, "expired"));
+    for (state, runs, words) in [
+        ("overdue", vec![], "It has never run"),
+        ("overdue", vec![run(30, 0, "live"), good()], "seems to hang"),
+        ("overdue", vec![run(30, 0, "live"), run(80, 40, "forced"), good()], "seems to hang"),
+        ("overdue", vec![run(61, 0, "live")], "seems to hang"),
+        ("overdue", vec![run(1, 0, "live"), good()], "started late"),
+        ("overdue", vec![good()], "No machine has started it since"),
+        ("overdue", vec![failed(70), good()], "No machine has started it since"),
+        ("overdue", vec![refusing(good(), 600)], "at-least time refuses"),
+        ("overdue", vec![run(90, 80, "succeeded")], "too slow"),
+        ("overdue", vec![failed(5), failed(70)], "It always fails"),
+        ("overdue", vec![run(1, 0, "live"), failed(5), failed(70)], "It always fails"),
+        ("overdue", vec![failed(5), lost(40), good(), failed(99)], "last 2 runs did not succeed"),
+        ("overdue", vec![run(80, 79, "forced"), good()], "was taken from it"),
+        ("overdue", vec![run(5, 1, "released"), good()], "reports no outcome"),
+        ("failed", vec![failed(5), good()], "failed with exit code 3 after 1 min"),
+        ("failed", vec![lost(5), good()], "stopped renewing"),
+        ("running", vec![run(1, 0, "live"), failed(5)], "Its last run failed"),
+    ] {
+        for page in ["jobs", "jobs?resource=a"] {
+            let seen = visit(get(page), with_job(state, &runs));
+            assert!(seen.body.contains(words), "no `{words}` in {}", seen.body);
+            let paths = Vec::from_iter(seen.calls.iter().map(|call| &call.path));
+            assert_eq!(paths, ["/v1/stats", "/v1/whoami", "/v1/jobs"]);
+        }
+    }
+    let healthy = visit(get("jobs"), with_job("ok", &[run(5, 1, "succeeded"), failed(9)]));
+    assert!(!healthy.body.contains("id=\"trouble"));
+}
+
+#[test]
+fn a_bar_shows_the_length_and_the_outcome_of_its_run() {
+    let runs = [run(10, 2, "failed"), run(20, 4, "succeeded")];
+    let html = visit(get("jobs"), with_job("failed", &runs)).body;
+    for (token, height, sign) in [(10, 32, '×'), (20, 64, '+')] {
+        let (_, bar) = html.split_once(&format!("history?token={token}")).expect("its link");
+        let (bar, _) = bar.split_once("</text>").expect("its sign");
+        assert!(bar.contains(&format!("height=\"{height}%\"")) && bar.ends_with(sign), "{bar}");
+    }
+}
+
+#[test]
+fn a_lock_is_not_called_free_during_the_at_least_time_of_its_job() {
+    for (minutes, is_free) in [(4, true), (6, false)] {
+        let runs = [refusing(run(5, 1, "succeeded"), minutes)];
+        let page = visit(get("lock?resource=a"), with_job("ok", &runs));
+        assert_eq!(page.body.contains("<strong>Free</strong>"), is_free);
+        assert_eq!(page.link("jobs?"), "jobs?resource=a");
+    }
+}
+
+#[test]
+fn the_command_that_forgets_fits_the_name_and_the_visitor() {
+    assert_eq!(shell_word("it's $a\u{202e}"), r"'it'\''s $a'$'\xe2\x80\xae'''");
+    for (role, scope, may) in
+        [("operator", "-a/", true), ("operator", "-a", false), ("client", "-a/", false)]
+    {
+        let who = json!({
+            "principal": "p", "role": role, "scopes": [scope], "read_scopes": ["-a/"],
+            "credential": "c", "auth": "required", "open": false,
+        });
+        let mut request = get(url("jobs", &[("resource", "-a/b c")]));
+        request.headers.push(("host".into(), "locks:80".into()));
+        let api = with_job("ok", &[]);
+        let page =
+            visit(request, |it| if it.path == "/v1/whoami" { answer(&who) } else { api(it) });
+        let html = unescape(&page.body);
+        assert!(html.contains("jobs forget --server http://locks:80 -- '-a/b c'<"), "{html}");
+        assert_eq!(html.contains("LEASEHOLD_CREDENTIAL"), may, "{role} {scope}");
+    }
+}
