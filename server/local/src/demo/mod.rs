@@ -11,6 +11,7 @@
 //! | `story`, `encore` | play the scenes in order, and repeat some after the story |
 //! | `pause`, `policies`, `brownout`, `failover` | the scenes |
 //! | `jobs` | the company's other locks, its semaphore and its election |
+//! | `schedule` | its scheduled jobs, and the scenes in which one fails and recovers |
 //! | `workers`, `ledger` | the payments, and the storage behind the fence |
 //! | `narrator` | prints events and links |
 //! | `cluster`, `port` | the nodes and their addresses |
@@ -28,6 +29,7 @@ mod narrator;
 mod pause;
 mod policies;
 mod port;
+mod schedule;
 mod stop;
 mod story;
 mod workers;
@@ -44,9 +46,9 @@ pub const NAME: &str = "demo";
 
 const AFTER_HELP: &str = "\
 Starts three nodes in a temporary directory, with the jobs, policies and fenced ledger of a small
-company. A worker pauses and its late write is refused, a policy denies a request, a slow ledger is protected,
-and the leader is killed. The jobs then go on until you press Ctrl-C, which removes everything.
-LEASEHOLD_ variables are ignored.
+company. A worker pauses and its late write is refused, a policy denies a request, a slow ledger is
+protected, the leader is killed, and a scheduled job fails and recovers. The jobs then go on until
+you press Ctrl-C, which removes everything. LEASEHOLD_ variables are ignored.
 
 Example:
   leasehold demo --listen 127.0.0.1:8080

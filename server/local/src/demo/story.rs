@@ -7,6 +7,7 @@ use super::cluster::{Cluster, DASHBOARD_NODE};
 use super::encore::Encore;
 use super::ledger::Ledger;
 use super::narrator::Narrator;
+use super::schedule::{self, Reconciliation};
 use super::workers::Worker;
 use super::{Failure, POLL_EVERY, brownout, failover, jobs, pause, policies};
 use leasehold_process::log::STDOUT;
@@ -35,22 +36,27 @@ pub(super) async fn play(cluster: &mut Cluster) -> Result<(), Failure> {
     let client = cluster.client_of(DASHBOARD_NODE)?;
     // Bind the policies early, so that every node has compiled them before it becomes the leader.
     policies::bind(&client, &narrator).await?;
-    pause::play(&client, &ledger, &narrator).await?;
-
     let all_nodes = cluster.client()?;
+    let mut traffic = JoinSet::new();
+    schedule::start(&all_nodes, &mut traffic);
+    let daily = Reconciliation::new(&all_nodes);
+    tokio::try_join!(pause::play(&client, &ledger, &narrator), daily.catch_up())?;
+
     let worker = |name: &str, work: Duration| Worker {
         client: all_nodes.with_client_id(name),
         ledger: Arc::clone(&ledger),
         work,
     };
-    let mut traffic = JoinSet::new();
     jobs::start(&all_nodes, &narrator, &mut traffic);
     for name in ["checkout-1", "checkout-2", "checkout-3"] {
         traffic.spawn(worker(name, QUICK_WORK).keep_paying(narrator.clone()));
     }
     policies::play_denial(&client, &narrator).await?;
+    // The job stays failed through two scenes, so that the user has time to look at it.
+    daily.play_failure(&narrator).await?;
     brownout::play(&client, &ledger, &narrator).await?;
     failover::play(cluster, &worker("checkout-4", Duration::ZERO), &narrator).await?;
+    daily.play_recovery(&narrator).await?;
 
     traffic.spawn(Encore::new(cluster, ledger).await?.play(narrator.clone()));
     invite(cluster, &narrator);

@@ -17,6 +17,7 @@ fn every_event_of_the_story_has_happened() {
     check_brownout(&demo);
     check_failover(&demo);
     check_elections(&demo);
+    check_scheduled_jobs(&demo);
     check_ledger(&demo);
     check_links(&demo);
     check_company(&demo);
@@ -123,6 +124,20 @@ fn check_elections(demo: &Demo) {
     assert!(demo.lines.iter().any(|line| line.contains("/ui/journal")));
 }
 
+/// Today has failed once and then succeeded, and the refused try in between was no run.
+fn check_scheduled_jobs(demo: &Demo) {
+    let mut api = demo.api();
+    eventually("four jobs have a past, and none is troubled", || {
+        let jobs = api.list("jobs", 100, "");
+        jobs.len() == 4 && jobs.iter().all(|it| it["state"] == "ok" && items(&it["runs"]).len() > 9)
+    });
+    let page = api.get("/v1/jobs?resource=billing/reconcile").ok();
+    let runs = items(&page["items"][0]["runs"]);
+    let today = runs.iter().filter(|run| run["period"] == runs[0]["period"]);
+    let told = Vec::from_iter(today.map(|run| (text(&run["client_id"]), text(&run["outcome"]))));
+    assert_eq!(told, [("app-3", "succeeded"), ("app-1", "failed")]);
+}
+
 /// Every payment was made under its worker's grant, and none has erased another.
 fn check_ledger(demo: &Demo) {
     let mut balances = BTreeMap::<String, u64>::new();
@@ -138,7 +153,7 @@ fn check_ledger(demo: &Demo) {
 
 fn check_links(demo: &Demo) {
     let links: Vec<_> = demo.lines.iter().filter_map(|it| it.split_once(demo.address())).collect();
-    assert_eq!(links.len(), 10, "{:#?}", demo.lines);
+    assert_eq!(links.len(), 12, "{:#?}", demo.lines);
     for (_, link) in links {
         let path = link.split_once('#').map_or(link, |(path, _)| path);
         assert_eq!(demo.api().get(path).status, 200, "{path}");
@@ -162,7 +177,8 @@ fn check_company(demo: &Demo) {
     // A busy machine may raise concerns of its own.
     let attention = api.get("/v1/attention").ok();
     let is_of_story = |it: &&Value| {
-        ["shedding", "always_shed", "policy_denies", "grants_lost"].contains(&text(&it["code"]))
+        ["shedding", "always_shed", "policy_denies", "grants_lost", "job_failed", "job_overdue"]
+            .contains(&text(&it["code"]))
     };
     assert_eq!(items(&attention["items"]).iter().find(is_of_story), None);
 }
