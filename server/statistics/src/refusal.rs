@@ -73,6 +73,8 @@ pub(crate) enum Shed {
     /// Holders keep their locks for longer than their hold target, so their
     /// number is limited. The database behind the locks is then slow, and not this service.
     Holders,
+    /// The service has no room for another scheduled job.
+    Jobs,
     /// Any other 429.
     Unspecified,
     /// Any other 503.
@@ -82,7 +84,7 @@ pub(crate) enum Shed {
 impl Shed {
     /// Each reason with its name in error responses, metrics and the journal. It is indexed by the
     /// variant, so keep the two in the same order.
-    pub(crate) const ALL: [(Self, &str); 11] = [
+    pub(crate) const ALL: [(Self, &str); 12] = [
         (Self::QueueFull, "queue_full"),
         (Self::Client, "client"),
         (Self::Capacity, "capacity"),
@@ -92,6 +94,7 @@ impl Shed {
         (Self::Timeout, "timeout"),
         (Self::Wait, "wait"),
         (Self::Holders, Problem::HOLDERS),
+        (Self::Jobs, "jobs"),
         (Self::Unspecified, "shed"),
         (Self::Overloaded, "overloaded"),
     ];
@@ -148,10 +151,19 @@ impl<'a> Cause<'a> {
         self.problem.code == Code::Shed && self.shed == Some(Shed::QueueFull)
     }
 
+    /// Whether the lock was free, but the acquire would have repeated a run of its job.
+    pub(crate) fn has_already_run(&self) -> bool {
+        self.problem.code == Code::Held
+            && self.problem.reason.as_deref() == Some(Problem::ALREADY_RAN)
+    }
+
     /// The reason under which the refusal is counted.
     pub(crate) fn reason(&self) -> &'static str {
         if self.problem.is_not_yet() {
             return Problem::NOT_YET;
+        }
+        if self.has_already_run() {
+            return Problem::ALREADY_RAN;
         }
         self.shed.map_or(self.problem.code.as_str(), |shed| Shed::ALL[shed as usize].1)
     }

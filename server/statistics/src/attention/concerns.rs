@@ -59,6 +59,8 @@ const OF_TRAFFIC: &[&str] = &[
     "grants_lost",
     "holder_stuck",
     "holders_slow",
+    "job_failed",
+    "job_overdue",
     "old_waiter",
     "policy_denies",
     "policy_failing",

@@ -1,9 +1,12 @@
-//! Exports the concerns of `/v1/attention` (the problems that need an operator) and the usage of
-//! the *bounds* in `/v1/stats` (limits such as the number of grants) as Prometheus gauges.
+//! Exports the concerns of `/v1/attention` (the problems that need an operator), the usage of the
+//! *bounds* in `/v1/stats` (limits such as the number of grants), and the states of scheduled jobs
+//! as Prometheus gauges.
 //!
 //! Every concern has a series from the start, which is 0 until the concern is raised. So the lists
 //! below must have the code of every concern, and a debug assertion checks that.
 
+use leasehold_convert::to_wire;
+use leasehold_core::job::{JobState, JobView};
 use leasehold_node::Usage;
 use leasehold_util::metrics::Maker;
 use leasehold_wire::api::{Concern, Severity};
@@ -20,6 +23,7 @@ const CRITICAL: &[&str] = &[
     "other_cluster",
     "storage_full",
     "policy_unreadable",
+    "job_overdue",
 ];
 /// The codes of the concerns that are always warnings.
 const WARNING: &[&str] = &[
@@ -50,6 +54,7 @@ const WARNING: &[&str] = &[
     "always_shed",
     "holder_stuck",
     "holders_slow",
+    "job_failed",
     "policy_denies",
     "policy_failing",
     "node_open",
@@ -67,6 +72,7 @@ const EITHER: &[&str] = &[
     "grants_max",
     "waiters_max",
     "leases_max",
+    "jobs_max",
     "metadata_max_bytes",
     "tokens",
 ];
@@ -90,6 +96,8 @@ pub(crate) struct AttentionGauges {
     max: IntGaugeVec,
     slow_domains: Passing,
     limited_kinds: Passing,
+    jobs: Passing,
+    troubled_jobs: Passing,
 }
 
 /// A gauge whose series exist only while their cause lasts.
@@ -150,6 +158,17 @@ impl AttentionGauges {
                  while that kind is limited.",
                 &["domain", "hold_target_ms", "wait"],
             )?),
+            jobs: Passing::new(make.gauges(
+                "leasehold_jobs",
+                "Scheduled jobs in each state; leader only.",
+                &["state"],
+            )?),
+            troubled_jobs: Passing::new(make.gauges(
+                "leasehold_job_trouble",
+                "1 for each job that is overdue, or whose last run has failed or was lost within a \
+                 day. At most 100 jobs, overdue ones first; leader only.",
+                &["resource", "state"],
+            )?),
         };
         gauges.set_concerns(&[]);
         Ok(gauges)
@@ -184,6 +203,20 @@ impl AttentionGauges {
         }
         self.slow_domains.set(domains);
         self.limited_kinds.set(kinds);
+    }
+
+    /// Exports the number of jobs in each state, and the names of the troubled ones. A follower has
+    /// neither.
+    pub(crate) fn set_jobs(
+        &self,
+        counts: Option<[usize; JobState::ALL.len()]>,
+        troubled: &[JobView],
+    ) {
+        let word = |state| to_wire::job::state(state).to_string();
+        let counts = JobState::ALL.into_iter().zip(counts.into_iter().flatten());
+        self.jobs.set(counts.map(|(state, count)| (vec![word(state)], count as u64)).collect());
+        let series = |it: &JobView| (vec![it.job.resource.to_string(), word(it.state)], 1);
+        self.troubled_jobs.set(troubled.iter().map(series).collect());
     }
 
     /// Exports the usage and the limit of each bound. Only the leader exports the bounds on the

@@ -11,6 +11,7 @@
 mod clock;
 mod concerns;
 mod gauges;
+mod jobs;
 
 pub(crate) use gauges::AttentionGauges;
 
@@ -19,6 +20,7 @@ use crate::journal::filter::{CONCERN_ALL, CONCERN_OWNER};
 use crate::{Statistics, health};
 use concerns::Seen;
 use leasehold_convert::to_wire;
+use leasehold_core::job::JobView;
 use leasehold_core::{ClientId, ResourceName, Scope};
 use leasehold_node::{Stats, Topic, Usage};
 use leasehold_wire::api;
@@ -87,13 +89,15 @@ impl Statistics {
         serde_json::to_vec(&api::Attention { items }).ok()
     }
 
-    /// Copies the concerns and bounds into their gauges, so that a Prometheus scrape takes no lock
-    /// of the node. Also notes the concerns in the journal. Call it once a second.
+    /// Copies the concerns, bounds and jobs into their gauges, so that a Prometheus scrape takes no
+    /// lock of the node. Also notes the concerns in the journal. Call it once a second.
     pub fn export_attention(&self, server: ServerFacts) {
         let stats = self.node.stats_in_memory();
         self.gauges.set_bounds(&[&stats.usage[..], &server.usage].concat(), stats.leading);
         let concerns = self.own_concerns(&stats, &Scope::default(), server);
         self.gauges.set_concerns(&concerns);
+        let job_counts = self.node.is_leading().then(|| self.node.job_counts());
+        self.gauges.set_jobs(job_counts, &self.troubled_jobs(&Scope::default()));
         // A node whose cluster is not bootstrapped yet has no leader, but that is no outage to
         // record.
         if self.node.cluster().is_some() {
@@ -118,10 +122,19 @@ impl Statistics {
         }
     }
 
+    /// The first troubled jobs in `scope`. Only the leader reports them, because a follower may not
+    /// know of a job's latest success.
+    fn troubled_jobs(&self, scope: &Scope) -> Vec<JobView> {
+        if !self.node.is_leading() {
+            return Vec::new();
+        }
+        self.node.troubled_jobs(scope, jobs::TROUBLED_MAX)
+    }
+
     /// The concerns of this node.
     ///
-    /// `scope` filters only the concerns about failing workloads and slow holders. Only a few of
-    /// those are listed, so without the filter other teams' concerns could push out the caller's.
+    /// `scope` filters only the concerns about failing workloads, slow holders and jobs. Only a few
+    /// of those are listed, so without the filter other teams' concerns could push out the caller's.
     fn own_concerns(
         &self,
         stats: &Stats,
@@ -159,6 +172,7 @@ impl Statistics {
         others.extend(self.journal.concern());
         others.extend(recorder.health.concerns(node, scope));
         others.extend(self.holder_concerns(scope));
+        others.extend(jobs::concerns(&self.troubled_jobs(scope), node.wall_clock_ms()));
         let mut items = concerns::concerns(&seen, others);
         items.iter_mut().for_each(|concern| concern.about.node = Some(node.id()));
         debug_assert!(items.iter().all(AttentionGauges::has_series), "{items:?}");

@@ -91,7 +91,7 @@ fn longest_first(trouble: Trouble, mut streaks: Vec<Streak>) -> Vec<Streak> {
 }
 
 /// Keeps the first [`LISTED_MAX`] concerns, and says in the last one if there were more.
-fn shorten(mut concerns: Vec<Concern<'static>>) -> Vec<Concern<'static>> {
+pub(crate) fn shorten(mut concerns: Vec<Concern<'static>>) -> Vec<Concern<'static>> {
     let total = concerns.len();
     concerns.truncate(LISTED_MAX);
     if let Some(last) = concerns.last_mut().filter(|_| total > LISTED_MAX) {

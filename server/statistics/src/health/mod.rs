@@ -15,7 +15,7 @@ mod lists;
 mod streaks;
 mod table;
 
-pub(crate) use concerns::shedding;
+pub(crate) use concerns::{shedding, shorten};
 pub(crate) use lists::{WINDOW_MS, report};
 
 use crate::journal::entry::Entry;
@@ -136,7 +136,10 @@ impl Health {
         } else {
             event.binding = cause.problem.binding.as_deref();
         }
-        self.streaks.count(trouble, &event, self.now_ms());
+        // Nobody holds the lock of a job that has already run, so nobody is stuck.
+        if !cause.has_already_run() {
+            self.streaks.count(trouble, &event, self.now_ms());
+        }
     }
 
     /// Drops the streaks that are outdated or too many. Call it once a second.
@@ -177,7 +180,10 @@ impl Health {
         if !node.is_leading() {
             return Vec::new();
         }
-        concerns::of_streaks(&self.streaks, scope, |it| node.oldest_grant(it), self.now_ms())
+        // A job with a period is polled throughout each run, however long that takes. And one with
+        // an alert has said how long is too long. So neither counts as a stuck holder.
+        let holder = |lock: &_| node.oldest_grant(lock).filter(|_| !node.is_in_pinned_run(lock));
+        concerns::of_streaks(&self.streaks, scope, holder, self.now_ms())
     }
 
     /// Asks the members for their reports, and returns that of the leader.

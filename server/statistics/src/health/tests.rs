@@ -131,6 +131,17 @@ fn refusals_are_a_concern_until_a_request_passes() {
 }
 
 #[test]
+fn a_job_that_has_already_run_ends_a_streak_and_begins_none() {
+    let health = Health::new();
+    suffer(&health, Trouble::Shed, "pay/daily", "poller", START_MS);
+    let problem = Problem::new(409, Code::Held, "").with_reason(Problem::ALREADY_RAN);
+    health.refused(&lock("pay/daily"), &client("poller"), &Cause::of(&problem));
+    for trouble in Trouble::ALL {
+        assert!(health.streaks.select(trouble, |_| true).is_empty(), "{trouble:?}");
+    }
+}
+
+#[test]
 fn polling_rivals_are_a_concern_only_behind_a_stuck_holder() {
     let stuck = |minutes: u64, is_released: bool, is_long_by_design: bool| {
         let health = Health::new();

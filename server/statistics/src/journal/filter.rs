@@ -21,8 +21,16 @@ use std::sync::Arc;
 pub(crate) const CONCERN_ALL: [&str; 4] =
     ["no_leader", "storage_full", "on_hold", "members_unreachable"];
 /// The concerns that a team sees if they name one of its locks.
-pub(crate) const CONCERN_OWNER: [&str; 6] =
-    ["old_waiter", "grants_lost", "policy_denies", "always_shed", "holder_stuck", "holders_slow"];
+pub(crate) const CONCERN_OWNER: [&str; 8] = [
+    "old_waiter",
+    "grants_lost",
+    "policy_denies",
+    "always_shed",
+    "holder_stuck",
+    "holders_slow",
+    "job_overdue",
+    "job_failed",
+];
 
 /// Selects events of the journal.
 #[derive(Debug, Clone)]

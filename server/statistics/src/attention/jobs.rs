@@ -1,0 +1,64 @@
+//! The concerns about scheduled jobs. A job is *troubled* if it is overdue, or if its last run has
+//! failed or was lost within a day.
+//!
+//! Each concern names only one job, because the journal shows its text to that job's team.
+
+use super::concerns::roughly;
+use crate::health::shorten;
+use leasehold_core::job::{Job, JobState, JobView, Run};
+use leasehold_wire::api::{About, Concern, Severity};
+
+/// The most troubled jobs that are looked at. Each becomes a series in Prometheus, and an alert.
+pub(super) const TROUBLED_MAX: usize = 100;
+
+/// The concerns about the first few overdue jobs, and the first few failed ones.
+pub(super) fn concerns(troubled: &[JobView], now_ms: u64) -> Vec<Concern<'static>> {
+    let concern = |JobView { job, state }: &JobView| {
+        let concern = match state {
+            JobState::Overdue => overdue(job, now_ms)?,
+            _ => failed(job, now_ms)?,
+        };
+        let about = About { resource: Some(job.resource.to_string()), ..About::default() };
+        // The command leaves out the job's name, which may not be safe to paste into a shell.
+        Some(concern.about(about).see("leasehold jobs"))
+    };
+    let by_state = troubled.chunk_by(|one, next| one.state == next.state);
+    by_state.flat_map(|jobs| shorten(jobs.iter().filter_map(concern).collect())).collect()
+}
+
+/// The newest run tells a job that has stopped from one that hangs or keeps failing.
+fn overdue(job: &Job, now_ms: u64) -> Option<Concern<'static>> {
+    let alert = job.alert?;
+    let late_ms = now_ms.saturating_sub(alert.overdue_at_ms);
+    let last = job.runs.last().map_or_else(|| "It has no run".to_owned(), |it| story(it, now_ms));
+    let message = format!(
+        "The job `{}` has been overdue for {}. {last}. If the job was removed on purpose, run \
+         `leasehold jobs forget NAME`.",
+        job.resource,
+        roughly(late_ms)
+    );
+    let waited_ms = alert.after_ms.saturating_add(late_ms);
+    Some(Concern::new(Severity::Critical, "job_overdue", message, waited_ms, alert.after_ms))
+}
+
+fn failed(job: &Job, now_ms: u64) -> Option<Concern<'static>> {
+    let last = story(job.last_ended_run()?, now_ms);
+    let message = format!("The job `{}` has failed. {last}.", job.resource);
+    Some(Concern::new(Severity::Warning, "job_failed", message, 1, 0))
+}
+
+/// A sentence that says who began a run, when, and how it has ended.
+fn story(run: &Run, now_ms: u64) -> String {
+    let end = match run.end.map(|end| end.outcome) {
+        None => "still holds the lock".to_owned(),
+        Some(None) if run.is_bad() => "lost the lock without releasing it".to_owned(),
+        Some(None) => "released the lock without an outcome".to_owned(),
+        Some(Some(_)) if run.is_good() => "succeeded".to_owned(),
+        Some(Some(outcome)) => match outcome.exit_code {
+            Some(code) => format!("failed with exit code {code}"),
+            None => "failed".to_owned(),
+        },
+    };
+    let ago = roughly(now_ms.saturating_sub(run.granted_at_ms));
+    format!("The client `{}` began the last run {ago} ago, and {end}", run.client)
+}
