@@ -596,6 +596,55 @@ tests:
               description: *slow
               runbook_url: docs/runbooks.md#leaseholdholdersslow
 
+  - name: one job is overdue under two leaders, a second until it is forgotten, and a third briefly
+    interval: 1m
+    input_series:
+      - *up
+      - { series: 'leasehold_job_trouble{job="leasehold", instance="a", resource="removed", state="overdue"}', values: 1x6 stale }
+      - { series: 'leasehold_job_trouble{job="leasehold", instance="b", resource="removed", state="overdue"}', values: _x8 1x3 stale }
+      - { series: 'leasehold_job_trouble{job="leasehold", instance="a", resource="retired", state="overdue"}', values: 1x2 stale }
+      - { series: 'leasehold_job_trouble{job="leasehold", instance="a", resource="late", state="overdue"}', values: 1x1 stale }
+      - { series: 'leasehold_attention{job="leasehold", instance="a", code="job_overdue", severity="critical"}', values: 1x6 0x9 }
+    promql_expr_test:
+      - { eval_time: 1m, expr: *firing }
+      - eval_time: 2m
+        expr: *firing
+        exp_samples:
+          - { labels: '{alertname="LeaseholdJobOverdue", job="leasehold", resource="removed"}', value: 1 }
+          - { labels: '{alertname="LeaseholdJobOverdue", job="leasehold", resource="retired"}', value: 1 }
+      - eval_time: 7m
+        expr: *firing
+        exp_samples:
+          - { labels: '{alertname="LeaseholdJobOverdue", job="leasehold", resource="removed"}', value: 1 }
+      - eval_time: 8m
+        expr: *firing
+        exp_samples:
+          - { labels: '{alertname="LeaseholdJobOverdue", job="leasehold", resource="removed"}', value: 1 }
+      - { eval_time: 14m, expr: *firing }
+
+  - name: one job has failed under two leaders, and a second succeeds at its next try
+    interval: 1m
+    input_series:
+      - *up
+      - { series: 'leasehold_job_trouble{job="leasehold", instance="a", resource="broken", state="failed"}', values: 1x15 stale }
+      - { series: 'leasehold_job_trouble{job="leasehold", instance="b", resource="broken", state="failed"}', values: _x17 1x2 stale }
+      - { series: 'leasehold_job_trouble{job="leasehold", instance="a", resource="flaky", state="failed"}', values: 1x9 stale }
+    promql_expr_test:
+      - { eval_time: 14m, expr: *firing }
+      - eval_time: 15m
+        expr: *firing
+        exp_samples:
+          - { labels: '{alertname="LeaseholdJobFailed", job="leasehold", resource="broken"}', value: 1 }
+      - eval_time: 16m
+        expr: *firing
+        exp_samples:
+          - { labels: '{alertname="LeaseholdJobFailed", job="leasehold", resource="broken"}', value: 1 }
+      - eval_time: 19m
+        expr: *firing
+        exp_samples:
+          - { labels: '{alertname="LeaseholdJobFailed", job="leasehold", resource="broken"}', value: 1 }
+      - { eval_time: 22m, expr: *firing }
+
   - name: an enforced policy fails on few of its requests, and one in shadow mode
     interval: 1m
     input_series:

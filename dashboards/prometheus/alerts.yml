@@ -198,7 +198,7 @@ groups:
       - alert: LeaseholdNeedsAttentionNow
         expr: |
           max by (job, namespace, code) (
-            leasehold_attention{severity="critical", code!~"no_leader|duplicate_node|storage_full|policy_quarantined|.+_max|.+_max_bytes|tokens"}
+            leasehold_attention{severity="critical", code!~"no_leader|duplicate_node|storage_full|policy_quarantined|job_overdue|.+_max|.+_max_bytes|tokens"}
             unless on (job, namespace, code) (
               leasehold_attention{code=~"policy_not_compiled|policy_unreadable", severity="critical"} == 1
               and on (job, namespace, instance, pod) leasehold_leading == 1
@@ -343,6 +343,29 @@ groups:
           summary: A workload of {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} cannot get or keep its locks ({{ $labels.code }}).
           description: Overview and `leasehold attention` name the lock, client, domain or binding.
           runbook_url: docs/runbooks.md#leaseholdworkloadfailing
+
+      # Only the leader exports the gauge, so `keep_firing_for` bridges a change of leader.
+      - alert: LeaseholdJobOverdue
+        expr: max by (job, namespace, resource) (leasehold_job_trouble{state="overdue"})
+        for: 2m
+        keep_firing_for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: The job {{ $labels.resource }} of {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} is overdue.
+          description: >-
+            It has not succeeded in time. `leasehold jobs NAME` shows its last runs.
+            If it was removed on purpose, run `leasehold jobs forget NAME`.
+          runbook_url: docs/runbooks.md#leaseholdjoboverdue
+
+      - alert: LeaseholdJobFailed
+        expr: max by (job, namespace, resource) (leasehold_job_trouble{state="failed"})
+        for: 15m
+        keep_firing_for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: The job {{ $labels.resource }} of {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} has failed.
+          description: Its last run failed or lost its lock. `leasehold jobs NAME` shows where and how.
+          runbook_url: docs/runbooks.md#leaseholdjobfailed
 
       # Any share counts, since it may be all requests of one client.
       - alert: LeaseholdPolicyFailing

@@ -6,7 +6,7 @@
 // limits the queries to the chosen cluster.
 
 import { dashboard } from "../dashboard.mjs";
-import { bars, graph, stat } from "../panels.mjs";
+import { bars, graph, stat, table } from "../panels.mjs";
 import { HOLDERS, ofLeader, percentiles, quantile, rate } from "../queries.mjs";
 
 /**
@@ -122,6 +122,18 @@ export default dashboard({
           "expired leases": rate("leasehold_leases_expired_total"),
         },
         unit: "ops",
+      }),
+    ],
+    "Do the scheduled jobs succeed?",
+    [
+      graph("Jobs", {
+        help: "Scheduled jobs by state. Only a job that has asked for an alert can be overdue.",
+        show: { "{{state}}": "max by (state) (leasehold_jobs)" },
+      }),
+      table("Troubled jobs", {
+        help: "Up to 100 jobs that are overdue, or whose last run has failed within a day. The page Jobs in /ui/ shows their runs.",
+        show: { "": "max by (resource, state) (leasehold_job_trouble)" },
+        empty: "None reported",
       }),
     ],
     "Which resources?",

@@ -9,6 +9,7 @@ export const EMPTY_WHEN_HEALTHY = [
   "annotation: Restart",
   "locks: Holders and their limit",
   "locks: Slow holders",
+  "locks: Troubled jobs",
   "overview: Firing alerts",
   "overview: Holders and their limit",
   "policies: Failures by kind",
@@ -19,6 +20,7 @@ export const EMPTY_WHEN_HEALTHY = [
 export const ABSENT_WHEN_HEALTHY = [
   "leasehold_domain_holders_limit",
   "leasehold_domain_holders_slowdown",
+  "leasehold_job_trouble",
   "leasehold_kind_holders_limit",
 ];
 

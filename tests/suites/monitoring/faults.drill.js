@@ -12,7 +12,7 @@ import { Node } from "../browser/harness/cluster.js";
 import { freePort, temporaryDirectory, until } from "../browser/harness/process.js";
 import { NOT_PROVOKED } from "./exceptions.js";
 import { DISK_BYTES } from "./harness/disk.js";
-import { bindPolicy, repeat } from "./harness/load.js";
+import { bindPolicy, repeat, runJob } from "./harness/load.js";
 import { queries, rules } from "./harness/shipped.js";
 import { instance, startStage } from "./harness/stage.js";
 
@@ -77,6 +77,19 @@ drill("holders stop renewing", async (t) => {
   t.after(repeat(() => first.acquire(`jobs/${job++}`, "crashing", { ttl_ms: 2000 }), 50));
   await fires("ExpiriesHigh");
   await fires("WorkloadFailing", { code: "grants_lost" });
+});
+
+// These jobs stay troubled, so that a later drill can move the leader under their alerts.
+drill("a job is removed, one hangs, one never succeeds, and one fails", async () => {
+  const job = { alert_after_ms: 1000 };
+  await runJob(first, "nightly/removed", job, "succeeded");
+  await first.acquire("nightly/hung", "cron", { job });
+  await runJob(first, "nightly/hopeless", job, "failed");
+  await runJob(first, "nightly/broken", {}, "failed");
+  for (const name of ["removed", "hung", "hopeless"]) {
+    await fires("JobOverdue", { resource: `nightly/${name}` });
+  }
+  await fires("JobFailed", { resource: "nightly/broken" });
 });
 
 drill("a binding denies one client every time", async (t) => {
@@ -201,12 +214,16 @@ drill("a client leaks connections", async (t) => {
 });
 
 drill("the leader keeps moving", async () => {
+  const since = Date.now();
   for (let nth = 0; nth < 7; nth++) {
     const [next] = await cluster.followers();
     await next.command("cluster", "transfer", String(next.id));
     await next.ready();
   }
   await fires("LeaderFlapping");
+  const overdue = 'count(ALERTS{alertname="LeaseholdJobOverdue", alertstate="firing"}) or vector(0)';
+  const [{ values }] = await prometheus.query(overdue, since);
+  assert.deepEqual(new Set(values), new Set([3]));
 });
 
 drill("a member starts as a cluster of its own", async (t) => {

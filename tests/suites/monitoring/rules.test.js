@@ -152,9 +152,9 @@ test("rules and runbooks name only metrics and label values that exist", () => {
 
 test("every warning of attention leads to an alert", () => {
   // Alerts derive these from the metrics behind them, so that an operator can move the threshold,
-  // or so that the alert can name the domain.
+  // or so that the alert can name the domain or the job.
   const derived =
-    "fsync_slow|shedding|old_waiter|holders_slow|expiries|policy_failing|members_unreachable|.+_max.*|tokens";
+    "fsync_slow|shedding|old_waiter|holders_slow|job_failed|expiries|policy_failing|members_unreachable|.+_max.*|tokens";
   const covered = new RegExp(`^(${[derived, ...findAll(queries, /code=~?"(.*?)"/g)].join("|")})$`);
   const cells = findAll(page("metrics.md"), /^\|([^|]+)\| (?:critical[^|]*)?warning/gm);
   const codes = findAll(cells.join(), /`(\w+)`/g);
@@ -178,6 +178,7 @@ test("every critical concern pages, and only once", () => {
     [`leasehold_storage_full{${node}}`]: code === "storage_full" ? "1x9" : "0x9",
     [`leasehold_bound_used{${node}}`]: /_max|^tokens$/.test(code) ? "1x9" : "0x9",
     [`leasehold_bound_max{${node}}`]: "1x9",
+    ...(code === "job_overdue" && { [`leasehold_job_trouble{${node}, state="overdue"}`]: "1x9" }),
     [evaluations]: code === "policy_quarantined" ? "0+1x9" : "0x9",
   });
   const each = codes.map((code) => ({

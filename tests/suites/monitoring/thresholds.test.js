@@ -8,11 +8,12 @@ import { test } from "node:test";
 import { ROOT } from "../browser/harness/process.js";
 import { read, readYaml } from "./harness/shipped.js";
 
-/** @typedef {{alert: string, record: string, expr: string, for?: string, labels: {severity: string}}} Rule */
+/** @typedef {{alert: string, record: string, expr: string, for?: string, keep_firing_for?: string, labels: {severity: string}}} Rule */
 
 /**
  * @typedef {object} Figures
  * @property {string} time How long the condition must last.
+ * @property {string} kept How long the alert outlasts its condition.
  * @property {string} range The period of the first range selector.
  * @property {string} bucket The bound of the first histogram bucket.
  * @property {number[]} limits What the expression compares with, in order.
@@ -99,6 +100,12 @@ const CONDITIONS = {
   WorkloadFailing: ({ time }) =>
     `For ${time}, one lock, client, job or domain has had ` +
     "[failures without any success in between](monitoring.md#health-of-single-workloads).",
+  JobOverdue: ({ time, kept }) =>
+    `For ${time}, a [scheduled job](scheduled-jobs.md#alerts) has been without a success for longer than it allows. ` +
+    `The alert clears ${kept} after a run has succeeded in time.`,
+  JobFailed: ({ time, kept }) =>
+    `The last run of a [scheduled job](scheduled-jobs.md#outcomes) has failed or lost its lock, and the job has not recovered for ${time}. ` +
+    `The alert clears ${kept} after a run has succeeded.`,
   PolicyFailing: ({ time, range }) =>
     `For ${time}, an enforced policy has kept failing to give a verdict, on at least one request in every ${range}.`,
   PolicyDown: ({ time }) =>
@@ -145,6 +152,7 @@ function figuresOf(rule) {
   const bucketSeconds = Number(expanded.match(/\ble="(.*?)"/)?.[1]);
   return {
     time: inWords(rule.for),
+    kept: inWords(rule.keep_firing_for),
     range: inWords(expanded.match(/\[(\w+)\]/)?.[1]),
     bucket: `${number(bucketSeconds * 1000)} ms`,
     limits: [...comparisons].map(([, product]) => evaluate(product)),

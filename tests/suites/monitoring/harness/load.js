@@ -12,6 +12,12 @@ export async function bindPolicy(node, policy, domain, ...flags) {
   await node.command("policy", "bind", domain, ...binding, ...flags);
 }
 
+/** @param {Node} node @param {string} resource @param {object} job @param {"succeeded" | "failed"} outcome */
+export async function runJob(node, resource, job, outcome) {
+  const { token } = await node.acquire(resource, "cron", { job });
+  await node.post("/v1/release-lock", { resource, token, outcome });
+}
+
 /** Repeats `step`, refused or not. Returns the function that ends it. @param {() => Promise<unknown>} step */
 export function repeat(step, pauseMs = 100) {
   let running = true;
@@ -32,6 +38,8 @@ export async function startLoad(nodes) {
   const { lease_id } = await first.post("/v1/leases", { client_id: "cron", ttl_ms: 600_000 });
   await first.acquire("cron/leader", "cron", { lease_id });
   await first.enqueue("cron/leader", "standby");
+  const job = { period: "today", alert_after_ms: 3_600_000 };
+  await runJob(first, "cron/daily", job, "succeeded");
 
   /** @param {Node} node @param {string} resource @param {number} holdMs */
   async function work(node, resource, holdMs) {
@@ -47,6 +55,7 @@ export async function startLoad(nodes) {
     repeat(() => work(node, `orders/${order++}`, 0)),
     repeat(() => work(node, "payments/ledger", 100)),
     repeat(() => node.acquire("cron/leader", "latecomer"), 1000),
+    repeat(() => node.acquire("cron/daily", "poller", { job }), 1000),
     repeat(() => node.post("/v1/leases/keep-alive", { lease_ids: [lease_id] }), 1000),
   ]);
   return () => Promise.all(stops.map((stop) => stop()));
