@@ -11,7 +11,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Use locks", &["exec", "acquire", "renew", "release", "leases"]),
     ("Inspect locks", &["lock", "locks", "why", "grants", "journal", "clients", "watch"]),
     ("Protect storage from stale writes", &["fence", "fence-proxy"]),
-    ("Monitor", &["health", "stats", "attention", "config"]),
+    ("Monitor", &["health", "stats", "attention", "jobs", "config"]),
     ("Administer", &["cluster", "domains", "policy", "retention", "force-release"]),
     ("Control access", &["credential", "whoami", "access", "audit"]),
     ("Back up and restore", &["backup", "restore", "recover"]),

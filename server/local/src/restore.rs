@@ -15,6 +15,7 @@
 
 use clap::{ArgMatches, Args, Command, CommandFactory as _, Parser, value_parser};
 use leasehold_cli::args::parsed;
+use leasehold_cli::escape::escape;
 use leasehold_cli::{Failure, block_on, complain, highest_token, output};
 use leasehold_node::backup::{
     self, FloorChoice, PlannedRestore, RecoverSettings, RestoreFailed, RestoreSettings, Restored,
@@ -335,10 +336,28 @@ fn render(report: &Restored, owner: Option<u32>) -> String {
          Start each other node on an empty data directory, and make it a voter:\n  \
          leasehold serve --data-dir EMPTY_DIR --node-id ID --peer-listen ITS_HOST:7171 --join THIS_HOST:7171 --secrets-dir DIR\n  \
          leasehold cluster promote ID --wait 5m\n\
-         Without secrets, give --insecure instead, and --join http://THIS_HOST:7070.",
+         Without secrets, give --insecure instead, and --join http://THIS_HOST:7070.{}",
         old_files.unwrap_or_default(),
-        user.unwrap_or_default()
+        user.unwrap_or_default(),
+        repeatable_jobs(report).unwrap_or_default()
     )
+}
+
+/// A paragraph that lists the jobs whose periods can run a second time, if there are any.
+fn repeatable_jobs(report: &Restored) -> Option<String> {
+    let each = report.job_periods.iter();
+    let lines = each.map(|(job, period)| format!("\n  {}: {}", escape(job), escape(period)));
+    let more = match report.job_periods_total - report.job_periods.len() {
+        0 => String::new(),
+        more => format!("\n  and {more} more: see `leasehold jobs` once the node has started"),
+    };
+    (report.job_periods_total > 0).then(|| {
+        format!(
+            "\n\nRuns after this data was saved are forgotten, so these jobs can repeat any period \
+             after the one shown. Check them before their schedulers can reach the node:{}{more}",
+            String::from_iter(lines)
+        )
+    })
 }
 
 fn counted(count: usize, one: &str, many: &str) -> String {

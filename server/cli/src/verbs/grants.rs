@@ -101,10 +101,9 @@ fn state(grant: &GrantRecord<'_>) -> String {
     }
     let how = grant.how.map_or_else(|| "ended".to_owned(), how);
     let after = grant.ended_at.map(|ended| ended.0.saturating_sub(grant.granted_at.0));
-    match after {
-        Some(after) => format!("{how} after {}", human(after)),
-        None => how,
-    }
+    let after = after.map(|after| format!(" after {}", human(after)));
+    let outcome = super::jobs::outcome(grant.outcome, grant.exit_code).map(|it| format!(", {it}"));
+    how + &after.unwrap_or_default() + &outcome.unwrap_or_default()
 }
 
 fn how(how: EndedHow) -> String {

@@ -18,6 +18,7 @@ mod force_release;
 mod grants;
 mod health;
 mod instant;
+mod jobs;
 mod journal;
 mod leases;
 mod lock;
@@ -46,6 +47,7 @@ pub(crate) enum Verb {
     Locks(locks::Args),
     Why(why::Args),
     Grants(grants::Args),
+    Jobs(jobs::Args),
     Journal(journal::Args),
     Watch(watch::Args),
     #[command(subcommand)]
@@ -79,6 +81,7 @@ impl Verb {
             Self::Locks(given) => locks::run(given, service).await,
             Self::Why(given) => why::run(given, service).await,
             Self::Grants(given) => grants::run(given, service).await,
+            Self::Jobs(given) => jobs::run(given, service).await,
             Self::Journal(given) => journal::run(given, service).await,
             Self::Watch(given) => watch::run(given, service).await,
             Self::Leases(given) => leases::run(given, service).await,
@@ -137,6 +140,7 @@ impl Verb {
                 | Self::Locks(_)
                 | Self::Why(_)
                 | Self::Grants(_)
+                | Self::Jobs(jobs::Args { action: None, .. })
                 | Self::Journal(_)
                 | Self::Clients(_)
                 | Self::Audit(_)
