@@ -3,9 +3,10 @@
 //! They are outside the module `exec`, because that is compiled only on Linux, while the command
 //! must parse on every system.
 
-use crate::duration::{Share, duration, share};
+use crate::duration::{Share, duration, human, share};
 use crate::{args, output, service};
 use clap::{Args as _, Command};
+use leasehold_wire::api::RunRequest;
 use std::ffi::OsString;
 use std::time::Duration;
 
@@ -24,6 +25,7 @@ CMD gets these environment variables:
   FENCING_MODE      exclusive or shared
   FENCING_HELD      tells a nested exec or acquire which locks are held
   LEASEHOLD_SLOT    with --permits N: this holder's unique number, 0 to N-1
+  LEASEHOLD_PERIOD  with --once-per: the name of the period, such as 2027-01-08
 
 With several --resource flags, CMD runs only while all locks are held. FENCING_RESOURCE_1,
 FENCING_TOKEN_1 and so on follow the order of the flags. The variables without a number describe
@@ -64,6 +66,12 @@ looks like a daemon if timeout or Ctrl-C has ended su; runuser -u avoids that.
   - If another user's process is left one second after SIGKILL, exec names it and exits. The lock
     is not released, and expires after its TTL.
 
+Each of --once-per, --hold-at-least, --until-success and --alert-after makes the lock a scheduled
+job, whose last runs the service remembers: see `leasehold jobs`. exec then tries once, for an
+exclusive lock. With several locks, the first in sorted order is the scheduled job.
+
+The lock's history shows the exit code of exec. Only 0 counts as a success.
+
 CMD can use the terminal, even in a pipeline. Ctrl-C, Ctrl-Z, fg and bg act on the whole pipeline.
 If you suspend exec while it waits for the lock, and its turn comes, it loses that turn.
 
@@ -74,14 +82,14 @@ Exit codes are those of CMD (128 + N if signal N killed it), or:
   64   invalid arguments
   70   CMD could not be started
   74   CMD exited with 0, but exec had to stop a process that it left running
-  75   the lock was not acquired, or the wait was interrupted
+  75   the lock was not acquired, the job has already run, or the wait was interrupted
   76   the lock was lost and the job was stopped
   126  CMD is not executable
   127  CMD was not found
--E replaces 75 only if another client holds the lock, not if the service is down.
+-E replaces 75 only if the lock is held or the job has already run, not if the service is down.
 
 Example for the crontab of several machines, of which only one should run the job:
-  0 3 * * * leasehold exec -r job -E 0 --hold-at-least 1m -- timeout -v -k 1m 1h ./job.sh";
+  0 3 * * * leasehold exec -r job -E 0 --once-per day -- timeout -v -k 1m 1h ./job.sh";
 
 /// `exec`, and the hidden subcommands of its two helper processes.
 pub(crate) fn commands() -> [Command; 3] {
@@ -111,6 +119,41 @@ pub(crate) enum ForwardTo {
     First,
 }
 
+/// The calendar unit of `--once-per`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum OncePer {
+    Hour,
+    Day,
+    Week,
+    Month,
+}
+
+/// The flags that make the lock a scheduled job.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Scheduling {
+    /// Run CMD at most once in each period of this machine's calendar; hours are in UTC
+    #[arg(long, value_name = "PERIOD", value_enum)]
+    pub(crate) once_per: Option<OncePer>,
+    /// Let no other run start within this time of this run's start, even if CMD fails, so that a
+    /// machine with a slow clock does not run it again. The lock is released when CMD ends
+    #[arg(long, value_name = "TIME", value_parser = |text: &str| job_time(text, 0))]
+    pub(crate) hold_at_least: Option<Duration>,
+    /// Count only the runs that have succeeded, so that a failed or lost run is repeated
+    #[arg(long)]
+    pub(crate) until_success: bool,
+    /// Report the job as overdue if no run that began within this time has succeeded
+    #[arg(long, value_name = "TIME", value_parser = |text: &str| job_time(text, 1))]
+    pub(crate) alert_after: Option<Duration>,
+}
+
+fn job_time(text: &str, min_ms: u64) -> Result<Duration, String> {
+    let (time, max_ms) = (duration(text)?, RunRequest::DURATION_MS_MAX);
+    if !(min_ms..=max_ms).contains(&args::ms(time)) {
+        return Err(format!("the time must be from {min_ms}ms to {}", human(max_ms)));
+    }
+    Ok(time)
+}
+
 /// Run a command while holding a lock
 #[derive(Debug, clap::Args)]
 #[command(after_help = AFTER)]
@@ -123,16 +166,15 @@ pub(crate) struct Exec {
     #[arg(long, value_name = "TIME", value_parser = duration, default_value = "10s")]
     pub(crate) ttl: Duration,
     /// The maximum time to wait for the lock; 0s tries once. Unreachable servers are retried for
-    /// another 15s. With --hold-at-least, the default is 0s
+    /// another 15s. A scheduled job does not wait
     #[arg(long, value_name = "TIME", value_parser = duration, default_value = "60s")]
     pub(crate) wait: Duration,
-    /// Wait silently, and exit with this code (0 to 255) if another client still holds the lock
+    /// Wait silently, and exit with this code (0 to 255) if another client still holds the lock,
+    /// or the job has already run
     #[arg(long, value_name = "CODE", short = 'E')]
     pub(crate) conflict_exit_code: Option<u8>,
-    /// Keep the lock for at least this long after CMD starts, even if CMD fails, so that a
-    /// machine with a slow clock does not run it again. Raises the TTL to match
-    #[arg(long, value_name = "TIME", value_parser = duration)]
-    pub(crate) hold_at_least: Option<Duration>,
+    #[command(flatten)]
+    pub(crate) scheduling: Scheduling,
     /// The longest hold that is still of use (50ms to 1h). While most such holders take longer,
     /// fewer are admitted. It never ends a hold [default: the domain's]
     #[arg(long, value_name = "TIME", value_parser = args::hold_target)]

@@ -7,9 +7,9 @@
 
 use crate::duration::human;
 use crate::escape::escape;
-use crate::{exit, holder};
+use crate::{exit, holder, when};
 use leasehold_client::Error;
-use leasehold_wire::api::{Code, Problem};
+use leasehold_wire::api::{Code, Problem, Run};
 use serde_json::json;
 use std::io;
 
@@ -152,6 +152,7 @@ fn with_fields(mut sentence: String, problem: &Problem<'_>) -> String {
         Some(position) if position <= all => format!("position {position} of {all} in the queue"),
         _ => format!("{all} in the queue"),
     }));
+    more.extend(problem.run.as_deref().and_then(end_of_run));
     for step in problem.cycle.iter().flatten() {
         more.push(holder::step(step));
     }
@@ -170,6 +171,16 @@ fn with_fields(mut sentence: String, problem: &Problem<'_>) -> String {
     let trace = problem.trace_id.as_deref().filter(|_| matches!(problem.status, 401 | 500));
     more.extend(trace.map(|id| format!("trace id {}", escape(id))));
     more.iter().fold(sentence, |all, one| format!("{all}; {one}"))
+}
+
+/// How the earlier run of a job has ended: `that run failed with exit code 3, 2h ago`.
+fn end_of_run(run: &Run<'_>) -> Option<String> {
+    let how = match (run.outcome, run.exit_code) {
+        (Some(outcome), Some(code @ 1..)) => format!("{outcome} with exit code {code}"),
+        (Some(outcome), _) => outcome.to_string(),
+        (None, _) => format!("ended without an outcome ({})", run.how?),
+    };
+    Some(format!("that run {how}, {}", when::ago(run.ended_at?)))
 }
 
 impl From<Error> for Failure {

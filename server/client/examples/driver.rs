@@ -129,6 +129,12 @@ fn permits(order: &Value) -> u16 {
     serde_json::from_value(order["permits"].clone()).unwrap_or(0)
 }
 
+fn fail_if_told(order: &Value, guard: &Guard) {
+    if order["fails"] == true {
+        guard.fail();
+    }
+}
+
 async fn lead(client: Client, order: Value) -> Result<Value, Error> {
     let resource = order["resource"].as_str().unwrap_or_default();
     let mut candidate = client.lead(resource).ttl(time(&order, "ttl_ms"));
@@ -210,6 +216,9 @@ impl Driver {
         let fields = order.as_object().into_iter().flatten();
         Ok(fields.fold(request, |request, (name, _)| match name.as_str() {
             "permits" => request.permits(permits(order)),
+            "period" => request.period(order[name].as_str().unwrap_or_default()),
+            "until_success" if order[name] == true => request.until_success(),
+            "alert_after_ms" => request.alert_after(time(order, name)),
             "wait_ms" => request.wait(time(order, name)),
             "max_hold_ms" => request.max_hold(time(order, name)),
             "hold_target_ms" => request.hold_target(time(order, name)),
@@ -258,10 +267,12 @@ impl Driver {
             ("release", _) => {
                 let guard = self.guards.lock().get_mut(&id).and_then(|it| it.1.take());
                 if let Some(guard) = guard {
+                    fail_if_told(order, &guard);
                     guard.release().await?;
                 }
                 let several = self.several.lock().remove(&id);
                 if let Some(guards) = several {
+                    guards.iter().for_each(|guard| fail_if_told(order, guard));
                     guards.release().await?;
                 }
                 json!({"event": "released"})
@@ -277,10 +288,11 @@ impl Driver {
                 json!({"event": "state", "state": state, "remaining_ms": belief.remaining().as_millis()})
             }
             ("once", _) => {
-                let ran = self
-                    .request(order)
-                    .await?
-                    .run_if_free(time(order, "at_least_ms"), async |_| ());
+                let request = self.request(order).await?;
+                let ran = request.run_if_free(time(order, "at_least_ms"), async |guard| {
+                    tokio::time::sleep(time(order, "work_ms")).await;
+                    fail_if_told(order, guard);
+                });
                 json!({"event": "ran", "ran": ran.await?.is_some()})
             }
             ("close", _) => {

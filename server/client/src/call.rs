@@ -46,8 +46,8 @@ pub(crate) struct Call {
     target: String,
     pub(crate) body: Bytes,
     media_type: Option<&'static str>,
-    /// The `If-Match` or `If-None-Match` header of a conditional request.
-    condition: Option<(&'static str, HeaderValue)>,
+    /// The headers that only this call has, such as `If-Match`.
+    pub(crate) headers: Vec<(&'static str, HeaderValue)>,
     pub(crate) repeat: Repeat,
     /// For an acquire that waits for its lock, when that wait ends.
     pub(crate) wait_ends: Option<Instant>,
@@ -111,7 +111,7 @@ impl Call {
             target,
             body: Bytes::new(),
             media_type: None,
-            condition: None,
+            headers: Vec::new(),
             repeat,
             wait_ends: None,
             request_id: None,
@@ -174,7 +174,7 @@ impl Call {
                 format!("the version contains characters that the `{name}` header cannot carry"),
             )
         })?;
-        self.condition = Some((name, value));
+        self.headers.push((name, value));
         Ok(self)
     }
 
@@ -224,7 +224,7 @@ impl Call {
         *request.method_mut() = self.method.clone();
         let headers = request.headers_mut();
         headers.extend(self.media_type.map(|it| (CONTENT_TYPE, HeaderValue::from_static(it))));
-        if let Some((name, value)) = &self.condition {
+        for (name, value) in &self.headers {
             headers.insert(*name, value.clone());
         }
         headers.insert("leasehold-timeout-ms", HeaderValue::from(timeout_ms(announced)));

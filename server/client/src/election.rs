@@ -90,13 +90,14 @@ impl Lead {
     pub async fn run<T>(self, mut task: impl AsyncFnMut(&Guard) -> T) -> Result<Option<T>, Error> {
         let mut start_ends = Instant::now() + self.client.budget;
         loop {
-            let guard = tokio::select! {
+            let mut guard = tokio::select! {
                 biased;
                 _ = self.client.inner.shutdown.begun() => return Ok(None),
                 guard = self.elected(start_ends) => guard?,
             };
             // This instance has been elected once, so from now on every denial is retried.
             start_ends = Instant::now();
+            guard.fails_on_drop = true;
             let value = tokio::select! {
                 // After a pause of the process both branches can be ready. The loss must win, or
                 // the task would take another step without the lock.

@@ -1,9 +1,10 @@
-//! Encodes values for requests: percent-encoding for queries and headers, and durations as
-//! milliseconds.
+//! Encodes values for requests: percent-encoding for queries and headers, and durations and
+//! dates as milliseconds.
 
+use leasehold_wire::api::Time;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use std::fmt::Write as _;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 /// All but the unreserved characters of RFC 3986.
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
@@ -33,6 +34,11 @@ pub(crate) fn with_query<'a>(
 /// Whole milliseconds, rounded up so that a very short duration does not become zero.
 pub(crate) fn ms(span: Duration) -> u64 {
     u64::try_from(span.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
+}
+
+/// The time by this machine's wall clock.
+pub(crate) fn now() -> Time {
+    Time(ms(UNIX_EPOCH.elapsed().unwrap_or_default()))
 }
 
 #[cfg(test)]

@@ -15,12 +15,14 @@ use crate::encode::fencing_resource;
 use crate::error::Error;
 use crate::keeper::{Keeper, KeeperHandle};
 use crate::lease;
-use crate::renewal::{Linger, Renewer};
+use crate::renewal::Renewer;
 use crate::semaphore::Granted;
 use crate::shutdown::Pending;
 use crate::validity::{Lost, State, Validity};
+use crate::verbs::Report;
 use crate::wire::{Grant, Mode, Released};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::runtime::Handle;
 
@@ -30,7 +32,10 @@ use tokio::runtime::Handle;
 /// write.
 ///
 /// Dropping the guard marks the lock as lost and releases it in the background. If the runtime
-/// stops first, the lock lasts until its TTL ends. [`Guard::release`] returns the outcome.
+/// stops first, the lock lasts until its TTL ends. [`Guard::release`] returns the result.
+///
+/// The release reports the work as failed after [`Guard::fail`], a panic or the loss of the lock.
+/// So does the drop of a scheduled job's guard: only [`Guard::release`] makes its run a success.
 ///
 /// ```
 /// # use leasehold_client::{Client, Lost, State};
@@ -72,8 +77,11 @@ pub struct Guard {
     /// Whether the lock was released, or the application has taken over its renewal and release, so
     /// that `drop` has nothing to do.
     settled: bool,
-    /// Set by `Acquire::run_if_free`. If the guard is dropped sooner, the lock is kept until then.
-    kept_until: Option<BootInstant>,
+    /// Whether the grant is the run of a job.
+    is_job: bool,
+    has_failed: AtomicBool,
+    /// Whether a drop without a release means that the work was cut short.
+    pub(crate) fails_on_drop: bool,
 }
 
 impl Guard {
@@ -85,7 +93,7 @@ impl Guard {
         lease: Option<Arc<lease::Shared>>,
         claimed: bool,
         max_hold: Option<Duration>,
-        at_least: Option<Duration>,
+        is_job: bool,
     ) -> Result<Self, Error> {
         let mut renewer = Renewer::for_grant(client, &granted)?;
         let valid_for = Duration::from_millis(granted.valid_for_ms);
@@ -113,7 +121,6 @@ impl Guard {
             }
             Some(renewer)
         };
-        let kept_until = at_least.map(|time| BootInstant::now().saturating_add(time));
         let keeper = Keeper {
             client: client.clone(),
             resource: grant.resource.to_string(),
@@ -121,7 +128,7 @@ impl Guard {
             belief: belief.clone(),
             renewer,
             has_max_hold: max_hold.is_some(),
-            kept_until,
+            is_job,
         };
         Ok(Self {
             grant,
@@ -132,7 +139,9 @@ impl Guard {
             lease,
             runtime,
             settled: false,
-            kept_until,
+            is_job,
+            has_failed: AtomicBool::new(false),
+            fails_on_drop: is_job,
         })
     }
 
@@ -224,18 +233,25 @@ impl Guard {
         self.belief.clone()
     }
 
+    /// Marks the work as failed, which the release then tells the service. The lock stays held.
+    pub fn fail(&self) {
+        self.has_failed.store(true, Ordering::Relaxed);
+    }
+
     /// Releases the lock. The state becomes lost before the request is sent.
     ///
     /// # Errors
     /// [`Error::Ended`] if it had already ended. If the service has not answered, the release is
     /// repeated in the background until it does, or until the client has closed.
     pub async fn release(mut self) -> Result<Released, Error> {
+        self.fails_on_drop = false;
+        let report = self.report(self.belief.lost_now());
         self.detach();
         // Set `settled` afterwards, so that `drop` finishes a cancelled release.
-        let outcome = self.client.release(&self.grant.resource, self.grant.token).await;
+        let outcome = self.client.release_with(self.resource(), self.token(), report).await;
         self.settled = true;
         if let Err(error) = &outcome {
-            self.client.release_later(self.resource(), self.token(), error);
+            self.client.release_later(self.resource(), self.token(), report, error);
         }
         outcome.map(|answer| answer.value)
     }
@@ -247,6 +263,15 @@ impl Guard {
         self.detach();
         self.settled = true;
         self.grant.clone()
+    }
+
+    /// What the release says about the work, if the lock is `lost` for this reason.
+    fn report(&self, lost: Option<Lost>) -> Report {
+        let has_failed = self.has_failed.load(Ordering::Relaxed)
+            || self.fails_on_drop
+            || std::thread::panicking()
+            || lost.is_some_and(|why| why != Lost::Released);
+        Report { is_job: self.is_job, has_failed }
     }
 
     /// Marks the lock as lost, and stops its renewals.
@@ -264,44 +289,17 @@ impl Drop for Guard {
         if self.settled {
             return;
         }
-        let (until, lost) = (self.valid_until(), self.belief.lost_now());
+        let lost = self.belief.lost_now();
         self.detach();
         // A grant that the service ended needs no release.
         if matches!(lost, Some(Lost::Ended { .. })) {
             return;
         }
-        if let Some(end) = self.kept_until.filter(|end| !end.has_passed()) {
-            let rest = Linger {
-                client: self.client.clone(),
-                resource: self.grant.resource.to_string(),
-                token: self.grant.token,
-                until,
-                end,
-            };
-            drop(self.runtime.spawn(release_at_end(rest, lost.is_some())));
-        } else {
-            let (client, grant) = (self.client.clone(), self.grant.clone());
-            let pending = self.pending.clone();
-            drop(self.runtime.spawn(async move {
-                client.release_or_retry(&grant.resource, grant.token).await;
-                drop(pending);
-            }));
-        }
-    }
-}
-
-/// Keeps a lock until its `at_least` time is over, and then releases it. A lock that is already
-/// lost is not renewed meanwhile. It still needs the release, because a lease that goes on being
-/// renewed would keep it for ever.
-async fn release_at_end(rest: Linger, is_lost: bool) {
-    let Linger { client, resource, token, end, .. } = &rest;
-    if is_lost {
-        end.reached().await;
-        return client.release_or_retry(resource, *token).await;
-    }
-    let client = client.clone();
-    tokio::select! {
-        () = rest.release() => {}
-        () = client.inner.shutdown.over() => {}
+        let (client, grant, report) = (self.client.clone(), self.grant.clone(), self.report(lost));
+        let pending = self.pending.clone();
+        drop(self.runtime.spawn(async move {
+            client.release_or_retry(&grant.resource, grant.token, report).await;
+            drop(pending);
+        }));
     }
 }

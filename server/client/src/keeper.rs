@@ -14,6 +14,7 @@ use crate::client::Client;
 use crate::clock::BootInstant;
 use crate::renewal::Renewer;
 use crate::validity::Lost;
+use crate::verbs::Report;
 use parking_lot::Mutex;
 use std::fmt;
 use std::sync::{Arc, Weak};
@@ -38,8 +39,8 @@ pub(crate) struct Keeper {
     /// `None` for a lock on a `Lease`, which renews all its locks itself.
     pub(crate) renewer: Option<Renewer>,
     pub(crate) has_max_hold: bool,
-    /// Set by `Acquire::run_if_free`: the keeper does not release the lock before this instant.
-    pub(crate) kept_until: Option<BootInstant>,
+    /// Whether the grant is the run of a job.
+    pub(crate) is_job: bool,
 }
 
 /// A guard's handle on its keeper.
@@ -167,10 +168,8 @@ impl Keeper {
 
     async fn release_after_grace(self) {
         tokio::time::sleep(GRACE).await;
-        if let Some(end) = self.kept_until {
-            end.reached().await;
-        }
-        self.client.release_or_retry(&self.resource, self.token).await;
+        let report = Report { is_job: self.is_job, has_failed: true };
+        self.client.release_or_retry(&self.resource, self.token, report).await;
     }
 }
 
@@ -193,7 +192,7 @@ mod tests {
             belief: Belief::new(Validity::new(BootInstant::now(), Duration::from_secs(600))),
             renewer: None,
             has_max_hold: false,
-            kept_until: None,
+            is_job: false,
         };
         keeper.start_soon(client, runtime)
     }

@@ -48,7 +48,7 @@
 //! | [`testing`] | a fake service for the tests of applications |
 //! | [`api`] | the types of the requests and answers |
 //! | [`AcquireAll`] (`several`), [`Lead`] (`election`) | several locks in one call; leader election |
-//! | [`Acquire`], `semaphore`, `nesting`, `late_try`, [`Guard`], `keeper`, [`Lease`], `renewal` | a lock request, a held lock, a lease with many locks; the renewal rule |
+//! | [`Acquire`], `semaphore`, `nesting`, [`Guard`], `keeper`, [`Lease`], `renewal` | a lock request, a held lock, a lease with many locks; the renewal rule |
 //! | `operator`, `policies`, `readers`, `verbs`, `filters`, [`Watch`], `sse`, [`Pages`], [`Backup`] | the calls; events, lists, backups |
 //! | `call`, `attempts`, `sent`, `combiner`, `turns`, `retry`, `leader`, `liveness`, `backoff`, `leftovers` | sending a call, alone or in a batch; retries, also of failed releases; leader discovery, probes |
 //! | [`Builder`], [`Client`], `shutdown`, `transport`, `credential`, `headers`, `proxy`, `memory`, `failure`, `servers` | the handle, its connections, failover |
@@ -71,7 +71,7 @@
 //! - An abandoned acquire leaves neither a grant nor a place in the lock's queue, once the service
 //!   is reachable.
 //!
-//! The client needs a service of release 0.8.0 or later.
+//! The client needs a service of release 0.8.0 or later. Scheduled jobs need command version 9.
 //!
 //! It is made for Linux, and for development on macOS, where a waiting task notices a suspend up to
 //! 50 ms after the machine wakes up. The code for macOS is tested only on Linux.
@@ -99,8 +99,8 @@ pub mod fence;
 mod filters;
 mod guard;
 mod headers;
+mod jobs;
 mod keeper;
-mod late_try;
 mod leader;
 mod lease;
 mod leftovers;

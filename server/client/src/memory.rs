@@ -1,13 +1,16 @@
 //! The in-memory lock table behind [`crate::testing::Fake`].
 //!
 //! The transport hands each request to [`Memory::answer`] instead of sending it, so an
-//! application's tests run the real client code. The table has no clock and no queue: locks never
+//! application's tests run the real client code. The table has no timer and no queue: locks never
 //! expire, and all waiters try again whenever a lock is freed.
 
 use crate::belief::Belief;
+use crate::encode::now;
 use crate::validity::Lost;
 use hyper::Uri;
-use leasehold_wire::api::{self, Acquire, Code, HexId, Mode, OpenLease, Problem, Renew, Time};
+use leasehold_wire::api::{
+    self, Acquire, Code, HexId, Mode, OpenLease, Problem, Renew, Time, WorkOutcome,
+};
 use parking_lot::Mutex;
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
@@ -18,6 +21,8 @@ use tokio::time::{Instant, timeout_at};
 
 /// The validity of every grant and lease: a day, so that a test that pauses loses no lock.
 const VALID_FOR_MS: u64 = 86_400_000;
+/// How many runs of a job can refuse a request, as in the service.
+const RUNS_MAX: usize = 20;
 
 type Answered = Result<Value, Box<Problem<'static>>>;
 
@@ -34,6 +39,8 @@ struct Table {
     grants: BTreeMap<u64, Held>,
     /// The tokens of the grants that `Fake::lose` has ended. Releasing such a grant fails.
     forced: BTreeSet<u64>,
+    /// The runs of all jobs, by token.
+    runs: BTreeMap<u64, Run>,
     /// The error that a test has set for every acquire of a resource.
     refusals: BTreeMap<String, Problem<'static>>,
     last_token: u64,
@@ -52,6 +59,17 @@ struct Held {
     lease_id: String,
     /// The guard's view of the lock, through which `force` marks the guard as lost.
     belief: Option<Belief>,
+}
+
+/// A grant whose acquire had the field `job`.
+#[derive(Debug)]
+struct Run {
+    resource: String,
+    period: Option<String>,
+    due_at: Option<Time>,
+    granted_at: Time,
+    at_least_ms: u64,
+    has_succeeded: bool,
 }
 
 impl Memory {
@@ -137,6 +155,9 @@ impl Memory {
             return Err(ended(asked.token));
         }
         let released = table.grants.remove(&asked.token).is_some();
+        if released && let Some(run) = table.runs.get_mut(&asked.token) {
+            run.has_succeeded = asked.outcome == Some(WorkOutcome::Succeeded);
+        }
         self.freed.notify_waiters();
         Ok(json!({ "released": released }))
     }
@@ -188,6 +209,11 @@ impl Table {
             return Some(Err(Box::new(refusal.clone())));
         }
         if !is_blocked(asked, self.grants.values()) {
+            if self.has_run(asked) {
+                let detail = format!("the job {} has already run", asked.resource);
+                let refusal = Problem::new(409, Code::Held, detail);
+                return Some(Err(Box::new(refusal.with_reason(Problem::ALREADY_RAN))));
+            }
             return Some(Ok(self.grant(asked)));
         }
         let tokens: BTreeSet<u64> = asked.holding.iter().map(|it| it.token).collect();
@@ -198,6 +224,21 @@ impl Table {
             (_, false) => return None,
         };
         Some(Err(problem(409, code, format!("{} is held", asked.resource))))
+    }
+
+    /// Whether the request would repeat a run. A request that waits never does.
+    fn has_run(&self, asked: &Acquire<'_>) -> bool {
+        let job = asked.job.as_deref().cloned().unwrap_or_default();
+        let due_at = job.due_at.as_deref().and_then(Time::read);
+        let runs = self.runs.values().rev().filter(|run| run.resource == asked.resource);
+        let counted = runs.take(RUNS_MAX).filter(|run| run.has_succeeded || !job.until_success);
+        let is_repeated = |(age, run): (usize, &Run)| {
+            let is_near = |(one, other): (Time, Time)| one.0.abs_diff(other.0) < run.at_least_ms;
+            (job.period.is_some() && job.period.as_deref() == run.period.as_deref())
+                || due_at.zip(run.due_at).is_some_and(is_near)
+                || (age == 0 && is_near((now(), run.granted_at)))
+        };
+        asked.wait_ms == 0 && counted.enumerate().any(is_repeated)
     }
 
     fn grant(&mut self, asked: &Acquire<'_>) -> Value {
@@ -235,6 +276,17 @@ impl Table {
             belief: None,
         };
         self.grants.insert(self.last_token, held);
+        if let Some(job) = &asked.job {
+            let run = Run {
+                resource: asked.resource.to_string(),
+                period: job.period.as_deref().map(str::to_owned),
+                due_at: job.due_at.as_deref().and_then(Time::read),
+                granted_at: now(),
+                at_least_ms: job.at_least_ms.unwrap_or(0),
+                has_succeeded: false,
+            };
+            self.runs.insert(self.last_token, run);
+        }
         valid(grant)
     }
 }

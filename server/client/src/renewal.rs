@@ -14,8 +14,6 @@
 //! behind with thousands of locks, and the hedges would add to its load until the locks are lost.
 //! If a grant's renewal *goes alone*, as a request of its own, it needs a permit from the module
 //! `turns`, which bounds the number of connections.
-//!
-//! [`Linger`] keeps a lock for a minimum time after its work is done.
 
 use crate::answer::Answer;
 use crate::belief::Belief;
@@ -370,67 +368,6 @@ async fn first_success(requests: &mut JoinSet<Outcome>) -> Option<Answer<Extensi
         if let Ok(Ok(answer)) = requests.join_next().await? {
             return Some(answer);
         }
-    }
-}
-
-/// The shortest pause between the renewals of a [`Linger`], so that a renewal that is refused at
-/// once causes no busy loop.
-const LINGER_PAUSE_MIN: Duration = Duration::from_millis(200);
-
-/// A grant whose work is done, but which is kept until `end`. That keeps another machine, whose
-/// schedule starts the same job a little later, from running the job again.
-#[derive(Debug)]
-pub struct Linger {
-    /// The client that holds the grant.
-    pub client: Client,
-    /// The name of the lock.
-    pub resource: String,
-    /// The token of the grant.
-    pub token: u64,
-    /// When the grant's validity ends, unless it is renewed.
-    pub until: BootInstant,
-    /// When to release the grant.
-    pub end: BootInstant,
-}
-
-impl Linger {
-    /// The TTL to request, so that the grant lasts for `at_least` even if its process dies.
-    #[must_use]
-    pub fn ttl(wanted: Duration, at_least: Duration) -> Duration {
-        // The extra 4 % leaves time for the release. With much more, an `at_least` of 23 hours
-        // would exceed a TTL limit of one day.
-        wanted.max(at_least.saturating_add(at_least / 25))
-    }
-
-    /// Renews the grant until `end`. Returns false if the service has ended the grant before that.
-    ///
-    /// It goes on even after the validity has run out, because the service keeps a grant through an
-    /// outage.
-    pub async fn keep(&mut self) -> bool {
-        while !self.end.has_passed() {
-            if self.until < self.end {
-                let client = self.client.with_budget(self.end.remaining());
-                match client.renew(&self.resource, self.token, None).await {
-                    Ok(renewed) => self.until = self.until.max(renewed.valid_until()),
-                    Err(crate::Error::Ended(_)) => return false,
-                    Err(_) => {}
-                }
-            }
-            let pause = (self.until.remaining() / 3).max(LINGER_PAUSE_MIN);
-            self.end.min(BootInstant::now().saturating_add(pause)).reached().await;
-        }
-        true
-    }
-
-    /// Keeps the grant until `end`, and then releases it.
-    pub async fn release(mut self) {
-        if !self.keep().await {
-            tracing::warn!(
-                resource = self.resource,
-                "a lock was lost before its `at_least` was over"
-            );
-        }
-        self.client.release_or_retry(&self.resource, self.token).await;
     }
 }
 

@@ -10,6 +10,7 @@ use std::sync::Arc;
 /// Tokens rise, and holders exclude each other. But locks never expire, and there are no policies
 /// and no watches. The only supported read is that of one lock's holders, as by [`Client::leader`].
 /// The only deadlock that it detects is a wait for a lock that the caller itself is known to hold.
+/// It refuses a second run of a job as the service does, by the wall clock and not by Tokio's.
 ///
 /// ```
 /// # use leasehold_client::{Error, State, testing::Fake};

@@ -11,10 +11,10 @@
 //! back, and is sent again as a waiter. The client also remembers for a moment which locks were
 //! *found held*, so that other acquires of those locks become waiters at once.
 //!
-//! No other call takes a turn, so a renewal, a release or a withdrawal never queues behind
-//! acquires. `docs/client-design.md` has the rules, which all clients share.
+//! No other call takes one of these turns, so a renewal, a release or a withdrawal never queues
+//! behind acquires. `docs/client-design.md` has the rules, which all clients share.
 
-use crate::call::{Call, Reader};
+use crate::call::{Call, LockCall, Reader};
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::servers::Choice;
@@ -31,7 +31,7 @@ const TURNS_MAX: usize = 64;
 /// An acquire with a turn is sent with its wait only while at most this many turns are taken. So
 /// acquires that turn out to wait leave the other turns free.
 const WAITING_TURNS_MAX: usize = 32;
-/// The number of permits in each of the two semaphores for renewals that go alone.
+/// The number of permits in each semaphore for renewals or releases that go alone.
 const CONNECTIONS_MAX: usize = 64;
 /// How long the client remembers that a lock was found held.
 const HELD_FOR: Duration = Duration::from_secs(1);
@@ -49,6 +49,9 @@ pub(crate) struct Turns {
     /// Permits for the first attempts of renewals that go alone, for example because a gateway or a
     /// policy keeps them out of batches. Such a renewal waits for its permit.
     pub(crate) first_renewals: Semaphore,
+    /// Permits for releases with an outcome, which always go alone. A shutdown or a pause can make
+    /// the work under thousands of locks fail at once.
+    outcomes: Semaphore,
     /// When each lock was found held, by the hash of its name.
     held: Mutex<HashMap<u64, Instant>>,
 }
@@ -59,6 +62,7 @@ impl Default for Turns {
             free: Semaphore::new(TURNS_MAX),
             repeated_renewals: Semaphore::new(CONNECTIONS_MAX),
             first_renewals: Semaphore::new(CONNECTIONS_MAX),
+            outcomes: Semaphore::new(CONNECTIONS_MAX),
             held: Mutex::default(),
         }
     }
@@ -90,7 +94,14 @@ impl Turns {
     /// Waits for a turn. Returns `None` if the call needs no turn, or if its deadline has passed.
     /// Dropping the turn gives it back.
     async fn take(&self, call: &Call, deadline: Instant) -> Option<SemaphorePermit<'_>> {
-        let lock = call.lock_call.filter(|it| it.verb == Verb::Acquire)?.lock;
+        let LockCall { verb, lock, may_share } = call.lock_call?;
+        match verb {
+            Verb::Acquire => {}
+            Verb::Release if !may_share => {
+                return timeout_at(deadline, self.outcomes.acquire()).await.ok()?.ok();
+            }
+            _ => return None,
+        }
         let is_waiter = || {
             call.has_wait()
                 && (call.sent.is_waiter.load(Ordering::Relaxed) || self.was_found_held(lock))

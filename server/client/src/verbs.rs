@@ -6,18 +6,27 @@
 use crate::answer::Answer;
 use crate::call::{Call, Done, LockCall, Repeat};
 use crate::client::Client;
-use crate::encode::{ms, with_query};
+use crate::encode::{ms, now, with_query};
 use crate::error::Error;
 use crate::wire::{
     Batch, BatchResults, CancelWait, Code, HexId, KeepAlive, KeptAlive, LeaseEnded, LeaseOpened,
-    OpenLease, Operation, Release, Released, Renew, Renewed, WaitCancelled,
+    OpenLease, Operation, Release, Released, Renew, Renewed, WaitCancelled, WorkOutcome,
 };
 use hyper::Method;
+use hyper::header::HeaderValue;
 use leasehold_wire::api::batch::Verb;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 use tokio::time::Instant;
+
+/// What a release says about the work under the lock.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Report {
+    /// Whether the grant is the run of a job. Any other grant reports only a failure.
+    pub(crate) is_job: bool,
+    pub(crate) has_failed: bool,
+}
 
 impl Client {
     /// Opens a lease that the caller renews with [`Client::keep_alive`]. Fails like
@@ -83,29 +92,49 @@ impl Client {
     /// # Errors
     /// [`Error::Ended`] if it had ended otherwise before, or is somebody else's.
     pub async fn release(&self, resource: &str, token: u64) -> Result<Answer<Released>, Error> {
+        self.release_with(resource, token, Report::default()).await
+    }
+
+    pub(crate) async fn release_with(
+        &self,
+        resource: &str,
+        token: u64,
+        report: Report,
+    ) -> Result<Answer<Released>, Error> {
         let mut body = Release::new(resource, token);
         body.client_id = Some(self.client_id().into());
-        let mut call = Call::post("/v1/release-lock", &body)?;
-        call.lock_call = Some(LockCall::new(Verb::Release, resource, true));
-        self.run(call).await
+        let success = report.is_job.then_some(WorkOutcome::Succeeded);
+        body.outcome = if report.has_failed { Some(WorkOutcome::Failed) } else { success };
+        self.run(release_call(body, report.is_job)?).await
+    }
+
+    /// Sends any release. `is_job` says that the grant is the run of a job. It is public for the
+    /// command line, which also sends exit codes.
+    #[doc(hidden)]
+    pub async fn send_release(
+        &self,
+        body: Release<'_>,
+        is_job: bool,
+    ) -> Result<Answer<Released>, Error> {
+        self.run(release_call(body, is_job)?).await
     }
 
     /// Releases a grant when no caller is there to receive an error. A failed release is retried in
     /// the background.
-    pub(crate) async fn release_or_retry(&self, resource: &str, token: u64) {
+    pub(crate) async fn release_or_retry(&self, resource: &str, token: u64, report: Report) {
         let _pending = self.inner.shutdown.pending();
-        if let Err(error) = self.release(resource, token).await {
-            self.release_later(resource, token, &error);
+        if let Err(error) = self.release_with(resource, token, report).await {
+            self.release_later(resource, token, report, &error);
         }
     }
 
     /// Retries in the background a release that has failed with `error`, unless that error is
     /// final.
-    pub(crate) fn release_later(&self, resource: &str, token: u64, error: &Error) {
+    pub(crate) fn release_later(&self, resource: &str, token: u64, report: Report, error: &Error) {
         let name = resource.to_owned();
         self.free_later(resource, error, move |client| {
             let name = name.clone();
-            async move { client.release(&name, token).await.map(drop) }
+            async move { client.release_with(&name, token, report).await.map(drop) }
         });
     }
 
@@ -169,6 +198,22 @@ impl Client {
     }
 }
 
+/// A job's outcome stays in the body, because a gateway may strip headers. Any other goes in
+/// headers, because a node of release 0.8.0 ignores those, but would refuse the release for the
+/// fields. A batch cannot carry the headers, so a release with an outcome goes alone.
+fn release_call(mut body: Release<'_>, is_job: bool) -> Result<Call, Error> {
+    let lock_call = LockCall::new(Verb::Release, &body.resource, body.outcome.is_none());
+    let mut headers = Vec::new();
+    if !is_job && let Some(outcome) = body.outcome.take() {
+        headers.push((Release::OUTCOME_HEADER, HeaderValue::from_static(outcome.as_str())));
+        headers.extend(body.exit_code.take().map(|code| (Release::EXIT_CODE_HEADER, code.into())));
+    }
+    let mut call = Call::post("/v1/release-lock", &body)?;
+    call.headers = headers;
+    call.lock_call = Some(lock_call);
+    Ok(call)
+}
+
 /// A unique id of 23 letters and digits, for [`crate::Acquire::request_id`]. Fails with
 /// [`Error::Transport`] if the system has no randomness.
 pub fn new_request_id() -> Result<String, Error> {
@@ -184,7 +229,7 @@ pub fn new_request_id() -> Result<String, Error> {
     // The id has 4 digits of the time and 19 random digits. A node stores an id of that length
     // without an allocation, in a sorted map. Because of the time, consecutive ids land close
     // together, in a part of that map that is still in the processor's cache.
-    let time = last_digits(ms(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default()), 4);
+    let time = last_digits(now().0, 4);
     let unique = last_digits(random as u64, 10).chain(last_digits((random >> 64) as u64, 9));
     Ok(time.chain(unique).map(char::from).collect())
 }

@@ -10,7 +10,7 @@ use crate::exec::{exec, job, run, start_job};
 use crate::server;
 
 /// Runs a script in which `$L` is the binary.
-fn run_script(server: &Server, flags: &str, script: &str) -> Output {
+pub(crate) fn run_script(server: &Server, flags: &str, script: &str) -> Output {
     let flags: Vec<&str> = flags.split_whitespace().collect();
     let mut command = exec(server, &flags, script);
     command.env("L", leasehold_bin());

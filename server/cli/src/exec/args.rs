@@ -9,7 +9,7 @@ use crate::failure::Failure;
 use crate::service::Connection;
 use clap::ArgMatches;
 use clap::parser::ValueSource;
-use leasehold_wire::api::Mode;
+use leasehold_wire::api::{Mode, RunRequest};
 use std::ffi::OsString;
 use std::time::Duration;
 
@@ -25,8 +25,6 @@ pub(crate) struct ExecOptions {
     pub(crate) resources: Vec<String>,
     pub(crate) mode: Mode,
     pub(crate) permits: Option<u16>,
-    /// The value of `--ttl`, raised if necessary so that the lock lasts for `--hold-at-least` even
-    /// if `exec` is killed.
     pub(crate) ttl: Duration,
     /// The longest time to wait for all locks together.
     pub(crate) wait: Duration,
@@ -35,7 +33,8 @@ pub(crate) struct ExecOptions {
     margin: Share,
     pub(crate) forward_to: ForwardTo,
     pub(crate) stop_leftovers: bool,
-    pub(crate) hold_at_least: Duration,
+    /// The run to ask for, if the first of `resources` is a scheduled job.
+    pub(crate) run: Option<RunRequest<'static>>,
     pub(crate) hold_target: Option<Duration>,
     pub(crate) client_id: Option<String>,
     pub(crate) conflict_exit_code: Option<u8>,
@@ -63,26 +62,27 @@ impl ExecOptions {
             }
         };
         let connection: Connection = args::parsed(given)?;
-        let hold_at_least = flags.hold_at_least.unwrap_or_default();
-        // `--hold-at-least` lets only one of several machines run a scheduled job. A machine that
-        // waited would get the lock after that time and run the job again, so by default `exec`
-        // then tries only once.
+        let mode = flags.sharing.mode()?;
         let has_default_wait = given.value_source("wait") == Some(ValueSource::DefaultValue);
-        let tries_once = has_default_wait && !hold_at_least.is_zero();
+        let run = flags.scheduling.run(&[
+            ("--wait", !has_default_wait && !flags.wait.is_zero()),
+            ("--permits", permits.is_some()),
+            ("--mode shared", mode == Mode::Shared),
+        ])?;
         Ok(Self {
             has_own_credential: connection.credential_file.is_some()
                 || connection.credential_command.is_some(),
             margin: flags.lease_margin,
             forward_to: flags.forward_to,
             stop_leftovers: flags.stop_leftovers,
-            hold_at_least,
             hold_target: flags.hold_target,
             named,
             resources,
-            mode: flags.sharing.mode()?,
+            mode,
             permits,
-            ttl: leasehold_client::renewal::Linger::ttl(ttl, hold_at_least),
-            wait: if tries_once { Duration::ZERO } else { flags.wait },
+            ttl,
+            wait: if run.is_some() { Duration::ZERO } else { flags.wait },
+            run,
             metadata: flags.metadata.pairs,
             client_id: flags.client_id.filter(|it| !it.trim().is_empty()),
             conflict_exit_code: flags.conflict_exit_code,
@@ -125,10 +125,13 @@ mod tests {
     }
 
     #[test]
-    fn a_scheduled_job_tries_once_unless_it_is_told_to_wait() {
+    fn a_scheduled_job_tries_once() {
         assert_eq!(wait_with(""), Duration::from_secs(60));
         assert_eq!(wait_with("--hold-at-least 0s"), Duration::from_secs(60));
-        assert_eq!(wait_with("--hold-at-least 1m"), Duration::ZERO);
-        assert_eq!(wait_with("--hold-at-least 1m --wait 60s"), Duration::from_secs(60));
+        for flags in ["--hold-at-least 1m", "--once-per day", "--until-success", "--alert-after 1h"]
+        {
+            assert_eq!(wait_with(flags), Duration::ZERO);
+            assert_eq!(wait_with(&format!("{flags} --wait 0s")), Duration::ZERO);
+        }
     }
 }

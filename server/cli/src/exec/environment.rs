@@ -1,16 +1,19 @@
 //! Sets the environment variables from which the job, the command that `exec` runs, learns the
-//! names and fencing tokens of its locks.
+//! names and fencing tokens of its locks, and its period.
 
+use super::args::ExecOptions;
 use super::locks::Lock;
 use crate::{holder, nesting};
 use std::io;
 use std::process::Command;
 
-/// Describes the locks `held` in the environment of `job`. `named` lists their resources in the
-/// order of the command line, and the variables without a number describe the first of them.
-pub(crate) fn set(job: &mut Command, named: &[String], held: &[Lock]) -> io::Result<()> {
+const PERIOD: &str = "LEASEHOLD_PERIOD";
+
+/// Describes the locks `held` in the environment of `job`. The variables without a number describe
+/// the first lock on the command line.
+pub(crate) fn set(job: &mut Command, options: &ExecOptions, held: &[Lock]) -> io::Result<()> {
     let find = |name: &String| held.iter().find(|lock| lock.grant.resource == name.as_str());
-    let named: Vec<&Lock> = named.iter().filter_map(find).collect();
+    let named: Vec<&Lock> = options.named.iter().filter_map(find).collect();
     let first = named[0];
     job.env("FENCING_RESOURCE", &*first.grant.resource);
     job.env("FENCING_TOKEN", first.grant.token.to_string());
@@ -20,6 +23,11 @@ pub(crate) fn set(job: &mut Command, named: &[String], held: &[Lock]) -> io::Res
     // time.
     if let Some(slot) = first.grant.slot {
         job.env("LEASEHOLD_SLOT", slot.to_string());
+    }
+    // A scheduled job must not take the period of an enclosing `exec` for its own. Under a plain
+    // lock, the command is still a step of the enclosing run, and keeps that run's period.
+    if let Some(run) = &options.run {
+        job.env_remove(PERIOD).envs(run.period.as_deref().map(|period| (PERIOD, period)));
     }
     // With a single lock the numbered variables are left alone, because a script may use those
     // names for its own purposes.

@@ -6,9 +6,9 @@
 
 use super::renewal::{self, News};
 use crate::notice;
-use leasehold_client::renewal::{Linger, Renewal, Renewer};
-use leasehold_client::{Answer, BootInstant, Client, Error};
-use leasehold_wire::api::{Code, Grant, Problem};
+use leasehold_client::renewal::{Renewal, Renewer};
+use leasehold_client::{Acquire, Answer, BootInstant, Client, Error};
+use leasehold_wire::api::{Code, Grant, Problem, Release, WorkOutcome};
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -26,10 +26,21 @@ pub(crate) struct Lock {
     pub(crate) grant: Grant<'static>,
     /// The end of the lock's validity.
     pub(crate) until: BootInstant,
+    /// `None` unless the lock is a scheduled job.
+    run: Option<Run>,
+}
+
+/// The acquire of a scheduled job's lock. A release would count as a run, so `exec` withdraws this
+/// request instead if the command has not started.
+pub(crate) struct Run {
+    pub(crate) request: Acquire,
+    pub(crate) request_id: String,
 }
 
 pub(crate) struct Locks {
     pub(crate) held: Vec<Lock>,
+    /// Set if the job's first process has ended without executing the command.
+    pub(crate) is_unused: bool,
     /// The result of each attempt to renew a lock.
     pub(crate) news: mpsc::Receiver<News>,
     /// While this is true, no lock is renewed.
@@ -43,7 +54,14 @@ impl Locks {
     pub(crate) fn new() -> Self {
         let (reporter, news) = mpsc::channel(1);
         let paused = watch::Sender::new(false);
-        Self { held: Vec::new(), news, paused, reporter, renewals: JoinSet::new() }
+        Self {
+            held: Vec::new(),
+            is_unused: false,
+            news,
+            paused,
+            reporter,
+            renewals: JoinSet::new(),
+        }
     }
 
     /// Adds a lock that has just been granted, and starts to renew it.
@@ -51,6 +69,7 @@ impl Locks {
         &mut self,
         client: &Client,
         granted: Answer<Grant<'static>>,
+        run: Option<Run>,
     ) -> Result<(), Error> {
         let mut renewer = Renewer::for_grant(client, &granted)?;
         // Use the granted TTL, because a policy may have shortened the one that we asked for.
@@ -62,7 +81,7 @@ impl Locks {
             self.paused.subscribe(),
             self.reporter.clone(),
         ));
-        self.held.push(Lock { until: granted.valid_until(), grant: granted.value });
+        self.held.push(Lock { until: granted.valid_until(), grant: granted.value, run });
         Ok(())
     }
 
@@ -124,34 +143,40 @@ impl Locks {
         Problem::new(410, Code::GrantEnded, detail).into()
     }
 
-    /// Keeps the locks until `end`, the end of `--hold-at-least`, and then releases them. Prints a
-    /// message for each lock that was lost before `end` or could not be released.
-    pub(crate) async fn release_at(self, client: &Client, end: BootInstant) {
-        self.end_each(client, |client, Lock { grant, until }| async move {
+    /// Releases the locks, and tells the service the exit code. Prints a message for each lock that
+    /// could not be released.
+    pub(crate) async fn release(self, client: &Client, code: u8) {
+        let is_unused = self.is_unused;
+        self.end_each(client, |client, Lock { grant, run, .. }| async move {
+            let is_job = run.is_some();
+            if let Some(run) = run.filter(|_| is_unused) {
+                return run.withdraw(&grant.resource).await;
+            }
+            let mut body = Release::new(&*grant.resource, grant.token);
+            body.client_id = Some(client.client_id().into());
+            body.outcome =
+                Some(if code == 0 { WorkOutcome::Succeeded } else { WorkOutcome::Failed });
+            body.exit_code = Some(code.into());
             // If the service is down, retry for a time that grows with the TTL. After a restart the
             // service gives the lock its whole TTL again, and other clients would have to wait for
             // that long.
             let timeout = Duration::from_millis(grant.ttl_ms / 2).clamp(GRACE, RELEASE_MAX);
-            let releaser = client.with_budget(timeout);
-            let resource = grant.resource.into_owned();
-            let mut rest = Linger { client, resource, token: grant.token, until, end };
-            let was_kept = rest.keep().await;
-            let resource = &rest.resource;
-            if !was_kept {
-                let detail =
-                    format!("the lock {resource} was lost before --hold-at-least was over");
-                notice::coded("warning", &detail);
-            } else if let Err(error) = releaser.release(resource, grant.token).await {
-                report_not_released(resource, &error.to_string());
+            if let Err(error) = client.with_budget(timeout).send_release(body, is_job).await {
+                report_not_released(&grant.resource, &error.to_string());
             }
         })
         .await;
     }
 
-    /// Releases all locks of a job that did not start, and reports no errors.
+    /// Gives up all locks of a job that did not start. If that fails, a lock expires after its TTL.
     pub(crate) async fn abandon(self, client: &Client) {
-        self.end_each(client, |client, lock| async move { release(&client, &lock.grant).await })
-            .await;
+        self.end_each(client, |client, Lock { grant, run, .. }| async move {
+            match run {
+                Some(run) => run.withdraw(&grant.resource).await,
+                None => drop(client.with_budget(GRACE).release(&grant.resource, grant.token).await),
+            }
+        })
+        .await;
     }
 
     /// Asks the service to check each fencing token. For a grant that has ended, the service then
@@ -178,9 +203,13 @@ impl Locks {
     }
 }
 
-/// Tries to release a lock. If that fails, the lock expires after its TTL.
-async fn release(client: &Client, grant: &Grant<'static>) {
-    let _ = client.with_budget(GRACE).release(&grant.resource, grant.token).await;
+impl Run {
+    async fn withdraw(self, resource: &str) {
+        if let Err(error) = self.request.withdraw(self.request_id).await {
+            let why = format!("{error}; the job was not started, but may count as a lost run");
+            report_not_released(resource, &why);
+        }
+    }
 }
 
 pub(crate) fn report_not_released(resource: &str, why: &str) {

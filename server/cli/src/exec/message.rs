@@ -61,6 +61,16 @@ pub(crate) enum Order {
     },
 }
 
+/// From the starter to the watchdog. The command may have run only if the last of these is
+/// `Executing`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Progress {
+    /// The starter is about to execute the command.
+    Executing,
+    /// The kernel has refused to execute it.
+    Refused,
+}
+
 /// From the watchdog to `exec`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Report {
@@ -86,6 +96,9 @@ pub(crate) enum Report {
         at: BootInstant,
         /// Whether SIGINT killed the process.
         interrupted: bool,
+        /// Whether the process may have executed the command. The exit code cannot tell, because a
+        /// command can exit with 127 too.
+        has_started: bool,
     },
 }
 

@@ -12,7 +12,7 @@
 //!
 //! | file | does |
 //! | --- | --- |
-//! | `args` | validates the command line |
+//! | `args`, `scheduling` | validate the command line, and name the run of a scheduled job |
 //! | `request`, `locks`, `renewal` | acquire, renew and release the locks |
 //! | `environment` | sets the job's environment variables |
 //! | `expiry` | checks that the credential has not expired |
@@ -30,6 +30,7 @@
 //! - The job starts only after its watchdog, and only if validity is left.
 //! - Once the job has started, the lock is released only if the job ended without losing the lock,
 //!   and none of its processes is left, apart from those that only serve a daemon.
+//! - The grant of a scheduled job is withdrawn only if the command certainly has not started.
 //! - No signal goes to a group id that may have been reused.
 //!
 //! Linux's parent-death signal could not replace the watchdog: it is tied to one thread of the
@@ -47,6 +48,7 @@ mod message;
 mod process;
 mod renewal;
 mod request;
+mod scheduling;
 mod serving;
 mod signals;
 mod starter;
@@ -60,8 +62,7 @@ use crate::service::{Credential, Service, own_label};
 use crate::{exit, nesting, notice, waiting};
 use args::ExecOptions;
 use clap::ArgMatches;
-use leasehold_client::renewal::Linger;
-use leasehold_client::{BootInstant, Client, Error};
+use leasehold_client::{Client, Error};
 use locks::Locks;
 use request::WaitOutcome;
 use rustix::process::{Signal, getpid, set_child_subreaper};
@@ -177,7 +178,6 @@ async fn lock_and_run(options: &ExecOptions, given: &ArgMatches) -> Result<ExitC
         }
         Err(error) => {
             locks.abandon(&client).await;
-            explain_raised_ttl(options, &error);
             let code = options.conflict_exit_code.filter(|_| is_conflict(&error));
             return code.map(ExitCode::from).ok_or_else(|| error.into());
         }
@@ -193,12 +193,11 @@ async fn lock_and_run(options: &ExecOptions, given: &ArgMatches) -> Result<ExitC
         // through a queue from here on.
         crate::log::STDERR.start();
     }
-    let end = BootInstant::now().saturating_add(options.hold_at_least);
     let verdict = match Supervisor::start(options, &mut locks, &mut signals) {
         Ok(supervisor) => supervisor.run().await,
         Err(error) => Verdict::NotStarted(error.to_string()),
     };
-    Ok(conclude(options, &client, locks, end, &mut signals, verdict).await)
+    Ok(conclude(options, &client, locks, &mut signals, verdict).await)
 }
 
 /// Decides whether SIGHUP ends the wait for the lock. It does not for a standby in a leader
@@ -235,18 +234,7 @@ fn expired(resource: &str) -> ExitCode {
     ExitCode::from(exit::NOT_GOT)
 }
 
-/// If the service has refused a TTL that `--hold-at-least` has raised, says so. The error would
-/// otherwise name a TTL that the user has never typed.
-fn explain_raised_ttl(options: &ExecOptions, error: &Error) {
-    let is_raised = options.ttl == Linger::ttl(Duration::ZERO, options.hold_at_least);
-    let names_ttl = error.to_string().to_lowercase().contains("ttl");
-    if is_raised && names_ttl && !notice::is_json() {
-        let ttl_ms = options.ttl.as_millis();
-        notice::plain("ttl", &format!("--hold-at-least has raised the TTL to {ttl_ms} ms"));
-    }
-}
-
-/// Whether the only obstacle is another holder or a full queue.
+/// Whether the only obstacle is another holder, an earlier run or a full queue.
 fn is_conflict(error: &Error) -> bool {
     match error {
         Error::Held(_) | Error::WaitTimeout(_) => true,
@@ -255,40 +243,27 @@ fn is_conflict(error: &Error) -> bool {
     }
 }
 
-/// Releases the locks if that is safe, reports the outcome, and returns the exit code. `end` is the
-/// end of `--hold-at-least`, before which a job that has run keeps its locks.
+/// Releases the locks if that is safe, reports the outcome, and returns the exit code.
 async fn conclude(
     options: &ExecOptions,
     client: &Client,
     locks: Locks,
-    end: BootInstant,
     signals: &mut Signals,
     verdict: Verdict,
 ) -> ExitCode {
     let resource = options.names();
     match verdict {
         Verdict::Ended { code, interrupt } => {
-            let is_holding_on = !end.has_passed();
-            let releasing = waiting::report_outages(client, true, locks.release_at(client, end));
-            if is_holding_on {
-                // A signal or Ctrl-C ends this wait without a release. The lock then stays held
-                // until it expires, and its TTL is long enough for `--hold-at-least`.
-                tokio::select! {
-                    () = releasing => {}
-                    () = signals.end() => {}
-                    () = std::future::ready(()), if interrupt.is_some() => {}
-                }
-            } else {
-                // A signal ends the retries of the release, but only after `GRACE`. Otherwise the
-                // signal that has ended the job would also prevent the release.
-                let interrupted = async {
-                    tokio::time::sleep(locks::GRACE).await;
-                    signals.end().await;
-                };
-                tokio::select! {
-                    () = releasing => {}
-                    () = interrupted => locks::report_not_released(&resource, "interrupted"),
-                }
+            let releasing = waiting::report_outages(client, true, locks.release(client, code));
+            // A signal ends the retries of the release, but only after `GRACE`. Otherwise the
+            // signal that has ended the job would also prevent the release.
+            let interrupted = async {
+                tokio::time::sleep(locks::GRACE).await;
+                signals.end().await;
+            };
+            tokio::select! {
+                () = releasing => {}
+                () = interrupted => locks::report_not_released(&resource, "interrupted"),
             }
             if let Some(target) = interrupt {
                 // Die of SIGINT as the job did, so that the calling shell ends its script or loop.
@@ -310,7 +285,11 @@ async fn conclude(
             ExitCode::from(exit::FAILED)
         }
         Verdict::Lost(why) => {
-            locks.report_loss(client).await;
+            if locks.is_unused {
+                locks.abandon(client).await;
+            } else {
+                locks.report_loss(client).await;
+            }
             notice::coded("lost", &format!("{resource}: {why}"));
             ExitCode::from(exit::LOST)
         }

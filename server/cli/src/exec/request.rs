@@ -5,14 +5,13 @@
 //! grant whose response never arrived, would block other clients until it expired.
 
 use super::args::ExecOptions;
-use super::locks::{GRACE, Locks};
+use super::locks::{GRACE, Locks, Run};
 use super::signals::Signals;
 use super::terminal;
-use crate::duration::human;
 use crate::service::FAIL_FAST;
-use crate::{args, waiting};
+use crate::waiting;
 use leasehold_client::{Acquire, Client, Error, new_request_id};
-use leasehold_wire::api::{Code, Grant, Mode, Problem};
+use leasehold_wire::api::RunRequest;
 use rustix::process::{Signal, WaitOptions, wait};
 use std::time::{Duration, Instant};
 
@@ -57,36 +56,7 @@ pub(crate) async fn get_all(
         }
         left = options.wait.saturating_sub(began.elapsed());
     }
-    if options.wait.is_zero() && options.mode == Mode::Exclusive {
-        tokio::select! {
-            biased;
-            checked = refuse_if_run_meanwhile(options, client, locks, began.elapsed()) => checked?,
-            () = signals.end() => return Ok(WaitOutcome::Interrupted),
-        }
-    }
     Ok(WaitOutcome::Granted)
-}
-
-/// Fails with `held` if another machine has run the job while this acquire was delayed.
-///
-/// With `--hold-at-least`, several machines each try once, and only one should run the job. If an
-/// outage delays a machine's request by `delay`, it can arrive after the winner has released the
-/// lock, and would run the job a second time. The lock's history shows that.
-async fn refuse_if_run_meanwhile(
-    options: &ExecOptions,
-    client: &Client,
-    locks: &Locks,
-    delay: Duration,
-) -> Result<(), Error> {
-    let Grant { resource, token, .. } = &locks.held[0].grant;
-    if !client.has_run_meanwhile(resource, *token, options.hold_at_least, delay).await? {
-        return Ok(());
-    }
-    let detail = format!(
-        "{resource} was held by another run while this request was delayed by {}",
-        human(args::ms(delay))
-    );
-    Err(Problem::new(409, Code::Held, detail).into())
 }
 
 impl LockRequest<'_> {
@@ -113,7 +83,11 @@ impl LockRequest<'_> {
                         // The service may have made a grant that we have not heard of.
                         self.withdraw(client).await;
                     }
-                    locks.add(client, outcome?)?;
+                    let run = self.run().map(|_| Run {
+                        request: self.request(&client.with_budget(GRACE)),
+                        request_id: self.request_id.clone(),
+                    });
+                    locks.add(client, outcome?, run)?;
                     return Ok(WaitOutcome::Granted);
                 }
             };
@@ -143,6 +117,11 @@ impl LockRequest<'_> {
         }
     }
 
+    /// The run to ask for, if this lock is the scheduled job.
+    fn run(&self) -> Option<&RunRequest<'static>> {
+        self.options.run.as_ref().filter(|_| self.resource == self.options.resources[0])
+    }
+
     /// Builds the request identically each time, so that the service recognises a repeat.
     fn request(&self, client: &Client) -> Acquire {
         let mut asked = client.acquire(self.resource).ttl(self.options.ttl).mode(self.options.mode);
@@ -151,6 +130,9 @@ impl LockRequest<'_> {
         }
         if let Some(hold_target) = self.options.hold_target {
             asked = asked.hold_target(hold_target);
+        }
+        if let Some(run) = self.run() {
+            asked = asked.job(run.clone());
         }
         for (name, value) in &self.options.metadata {
             asked = asked.metadata(name, value);

@@ -6,7 +6,7 @@
 //! the job never runs without a watchdog that can stop it.
 
 use super::link::Link;
-use super::message::Order;
+use super::message::{Order, Progress};
 use super::terminal;
 use crate::{exit, notice};
 use nix::sys::signal::SigSet;
@@ -23,10 +23,12 @@ use std::process::{Command, ExitCode};
 pub(crate) fn main(command: &[OsString]) -> ExitCode {
     let [program, arguments @ ..] = command else { return ExitCode::from(exit::USAGE) };
     match protect_and_ask() {
-        Ok(Some([input, output, error])) => {
+        Ok(Some((link, [input, output, error]))) => {
             let mut command = Command::new(program);
             command.args(arguments).stdin(input).stdout(output).stderr(error);
             let error = command.exec();
+            // If this message is lost, the attempt counts as a failed run.
+            let _ = link.send(&Progress::Refused, &[]);
             let why = match error.kind() {
                 io::ErrorKind::NotFound => why_not_found(Path::new(program)),
                 _ => None,
@@ -77,11 +79,15 @@ fn open_program(program: &Path) -> Option<File> {
     std::env::split_paths(&path).find_map(|directory| File::open(directory.join(program)).ok())
 }
 
-/// Ties this process's life to the watchdog's, and then waits for [`permission`].
-fn protect_and_ask() -> io::Result<Option<[OwnedFd; 3]>> {
+/// Ties this process's life to the watchdog's, waits for [`permission`], and tells the watchdog
+/// that the command is about to run.
+fn protect_and_ask() -> io::Result<Option<(Link, [OwnedFd; 3])>> {
     // If both `exec` and the watchdog are killed, the kernel kills at least this process.
     set_parent_process_death_signal(Some(Signal::KILL))?;
-    permission(&Link::inherited()?)
+    let link = Link::inherited()?;
+    let Some(descriptors) = permission(&link)? else { return Ok(None) };
+    link.send(&Progress::Executing, &[])?;
+    Ok(Some((link, descriptors)))
 }
 
 /// Waits for the order to start, and prepares the terminal and the signal mask for the job. Returns

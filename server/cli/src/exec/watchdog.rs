@@ -21,7 +21,7 @@
 use super::group::Group;
 use super::job::Job;
 use super::link::Link;
-use super::message::{Order, Report, Schedule};
+use super::message::{Order, Progress, Report, Schedule};
 use super::process::{self, Process};
 use super::{STARTER, WATCHDOG, myself};
 use crate::notice;
@@ -74,6 +74,7 @@ fn guard(command: &[OsString]) -> io::Result<()> {
     let (group, starter) = prepare(command)?;
     let mut watchdog = Watchdog {
         link,
+        starter,
         children,
         alarm,
         job: Job::new(group, Process::read(getpid().as_raw_pid())),
@@ -86,8 +87,8 @@ fn guard(command: &[OsString]) -> io::Result<()> {
     };
     // `exec` has to know the group before the job can run.
     watchdog.report();
-    begin(&starter, order, &descriptors)?;
-    drop((starter, descriptors));
+    begin(&watchdog.starter, order, &descriptors)?;
+    drop(descriptors);
     let outcome = watchdog.run();
     // Kill on every other exit path, so that nothing runs unguarded.
     if !watchdog.serves_daemons {
@@ -112,6 +113,8 @@ fn begin(starter: &Link, order: Order, descriptors: &[OwnedFd]) -> io::Result<()
 
 struct Watchdog {
     link: Link,
+    /// The link to the starter.
+    starter: Link,
     /// Becomes readable at SIGCHLD.
     children: SignalFd,
     /// Becomes readable at the next time of the schedule.
@@ -231,6 +234,7 @@ impl Watchdog {
                 code: code(status),
                 at: BootInstant::now(),
                 interrupted: status.terminating_signal() == Some(Signal::INT.as_raw()),
+                has_started: self.has_started(),
             });
             return;
         }
@@ -241,6 +245,18 @@ impl Watchdog {
             self.reports.retain(|one| !matches!(one, Report::Stopped(_) | Report::Continued));
             self.reports
                 .push_back(status.stopping_signal().map_or(Report::Continued, Report::Stopped));
+        }
+    }
+
+    /// Whether the job's first process, which has ended, may have executed the command.
+    fn has_started(&self) -> bool {
+        let mut has_started = false;
+        loop {
+            match self.starter.try_receive::<Progress>() {
+                Ok(Some((progress, _))) => has_started = progress == Progress::Executing,
+                Ok(None) => return has_started,
+                Err(_) => return true,
+            }
         }
     }
 

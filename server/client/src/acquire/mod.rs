@@ -11,6 +11,7 @@
 //! lock, and nobody would use or release it. So the module `withdrawal` then tells the service to
 //! end the ticket or the grant.
 
+mod job;
 mod withdrawal;
 
 use crate::answer::Answer;
@@ -24,13 +25,14 @@ use crate::failure::Failure;
 use crate::guard::Guard;
 use crate::lease::{self, Lease};
 use crate::nesting;
-use crate::renewal::{Linger, is_short_after_wait};
+use crate::renewal::is_short_after_wait;
 use crate::semaphore::{self, Granted};
 use crate::sent::Sent;
-use crate::validity::Lost;
 use crate::verbs::new_request_id;
 use leasehold_wire::api::batch::Verb;
-use leasehold_wire::api::{self, Code, Grant, Holding, Metadata, Mode, Problem, SetDomain};
+use leasehold_wire::api::{
+    self, Code, Grant, Holding, Metadata, Mode, Problem, RunRequest, SetDomain,
+};
 use std::future::IntoFuture;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -76,8 +78,8 @@ pub struct Acquire {
     claim: Option<Duration>,
     max_hold: Option<Duration>,
     hold_target: Option<Duration>,
-    /// Set by `run_if_free`: how long the lock stays taken even if the guard is dropped sooner.
-    at_least: Option<Duration>,
+    /// `None` unless the lock is a scheduled job.
+    job: Option<Box<RunRequest<'static>>>,
     request_id: Option<String>,
     keep_place: bool,
     shed_early: bool,
@@ -112,7 +114,7 @@ impl Client {
             claim: None,
             max_hold: None,
             hold_target: None,
-            at_least: None,
+            job: None,
             request_id: None,
             keep_place: false,
             shed_early: false,
@@ -215,6 +217,8 @@ impl Acquire {
     /// With an explicit id, [`Error::OutcomeUnknown`] leaves the ticket in the queue for such a
     /// repeat. The client also never ends the request's grant after a failure or a drop, because a
     /// repeat may have received that grant. To give the request up, call [`Acquire::withdraw`].
+    ///
+    /// A job's request cannot be repeated in this way, because each call has its own due time.
     pub fn request_id(mut self, request_id: impl Into<String>) -> Self {
         self.request_id = Some(request_id.into());
         self
@@ -265,59 +269,12 @@ impl Acquire {
         // Without this, `Client::close` could return between the end of the request and the
         // creation of the guard, although the lock is still held.
         let _pending = client.inner.shutdown.pending();
-        let claimed = self.claim.is_some();
-        let Self { max_hold, at_least, .. } = self;
         let lease = match &self.basis {
             Basis::Ttl(_) | Basis::LeaseId(_) => None,
             Basis::Lease(lease) => Some(Arc::clone(lease)),
         };
         let granted = self.ask_unless_closed().await?;
-        Guard::new(&client, granted, lease, claimed, max_hold, at_least)
-    }
-
-    /// Runs the task under the lock, unless the lock is held. This is meant for a scheduled job
-    /// that several machines start at about the same time.
-    ///
-    /// The lock stays taken until `at_least` after the task's start, so that a machine that starts
-    /// late does not run the job again. The TTL is raised to cover `at_least`, so this holds even
-    /// if the task panics or this process ends.
-    ///
-    /// Returns the task's value, together with the reason if the lock was lost before the task
-    /// ended. Returns `None` if the lock is held, or if an outage delayed the request and another
-    /// holder's `at_least` was still running when the request began.
-    ///
-    /// # Errors
-    /// Like [`Acquire::guard`], except that a held lock is no error.
-    pub async fn run_if_free<T>(
-        mut self,
-        at_least: Duration,
-        task: impl AsyncFnOnce(&Guard) -> T,
-    ) -> Result<Option<(T, Option<Lost>)>, Error> {
-        if let Basis::Ttl(ttl) = &mut self.basis {
-            *ttl = Linger::ttl(*ttl, at_least);
-        }
-        self.at_least = Some(at_least);
-        let client = self.client.clone();
-        let is_exclusive_try = self.wait.is_zero() && self.wanted_mode() == Mode::Exclusive;
-        let asked = Instant::now();
-        let guard = match self.guard().await {
-            Err(Error::Held(_) | Error::WaitTimeout(_) | Error::WouldDeadlock(_)) => {
-                return Ok(None);
-            }
-            guard => guard?,
-        };
-        if is_exclusive_try {
-            let has_run = client
-                .has_run_meanwhile(guard.resource(), guard.token(), at_least, asked.elapsed())
-                .await;
-            if !matches!(has_run, Ok(false)) {
-                // A failed release is logged and repeated.
-                let _ = guard.release().await;
-                return has_run.map(|_| None);
-            }
-        }
-        let value = nesting::inside(client, &guard, task(&guard)).await;
-        Ok(Some((value, guard.belief().lost_now())))
+        Guard::new(&client, granted, lease, self.claim.is_some(), self.max_hold, self.job.is_some())
     }
 
     /// Acquires the lock without a guard. The caller must renew it with [`Client::renew`] and
@@ -333,6 +290,7 @@ impl Acquire {
         if let Some(hold_target) = self.hold_target {
             check_hold_target(hold_target)?;
         }
+        self.prepare_job()?;
         self.holding.extend(nesting::held_by(&self.client));
         // Pinned in place, or `select!` would copy the large future.
         let mut outcome = {
@@ -347,8 +305,11 @@ impl Acquire {
             }
         };
         let own = self.holding.iter().find(|(resource, _)| *resource == self.resource);
-        if let (Err(error), Some((_, token))) = (&mut outcome, own) {
-            nesting::explain(error, *token);
+        if let Err(error) = &mut outcome {
+            job::explain(error);
+            if let Some((_, token)) = own {
+                nesting::explain(error, *token);
+            }
         }
         outcome
     }
@@ -458,12 +419,13 @@ impl Acquire {
 
     /// Whether the first attempt may go in a batch with other calls. A batch would probably send an
     /// acquire with any of these options back. An explicit request id may belong to a repeat, which
-    /// must find its ticket or grant again.
+    /// must find its ticket or grant again. A node that knows no jobs would refuse the whole batch.
     fn is_plain(&self) -> bool {
         self.request_id.is_none()
             && self.permits.is_none()
             && self.claim.is_none()
             && self.holding.is_empty()
+            && self.job.is_none()
     }
 
     /// Sends one request with the next part of the wait.
@@ -518,6 +480,7 @@ impl Acquire {
         body.metadata =
             (!self.metadata.is_empty()).then(|| Metadata(self.metadata.iter().map(pair).collect()));
         body.permits = self.permits.map(u64::from);
+        body.job = self.job.clone();
         let wait_ends = (!wait.is_zero()).then(|| Instant::now() + wait);
         Ok(Call::post("/v1/acquire-lock", &body)?.waiting(wait_ends, request_id))
     }

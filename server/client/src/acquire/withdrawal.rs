@@ -82,8 +82,8 @@ impl Acquire {
     /// Gives up a request that was sent with [`Acquire::request_id`]. The service ends its ticket
     /// or its grant, and refuses later requests with that id.
     ///
-    /// Never call this after an attempt has returned the grant: the lock would pass to the next
-    /// waiter while the application still uses it.
+    /// Never call this once work has begun under the grant: the lock would pass to the next waiter
+    /// while the application still uses it, and a job would run again.
     ///
     /// # Errors
     /// After any error, the ticket or the grant may still exist.
@@ -109,10 +109,11 @@ impl Acquire {
     /// Withdraws the request without `/v1/withdraw`, for a gateway that blocks that route.
     ///
     /// If there is no ticket to cancel, it repeats the acquire to learn the token, and releases the
-    /// grant. That repeat can itself create a grant, which is then released too.
+    /// grant. That repeat can itself create a grant, which is then released too. A job's
+    /// grant is left to expire instead, because the repeat could use up the run.
     async fn cancel_or_release(&self, request_id: &str) -> Result<(), Error> {
         let client = &self.client;
-        if client.cancel_wait(request_id).await? {
+        if self.job.is_some() || client.cancel_wait(request_id).await? {
             return Ok(());
         }
         // The service recognises the request id, and returns the first attempt's grant if there is

@@ -76,13 +76,3 @@ async fn closing_frees_a_lock_only_when_its_work_has_ended() {
     assert!(client.close(LONG).await);
     assert!(fake.held().is_empty());
 }
-
-#[tokio::test]
-async fn a_lease_does_not_keep_the_lock_of_a_job_that_passed_its_longest_hold() {
-    let fake = Fake::new();
-    let lease = fake.client().open_lease(LONG).await.expect("a lease");
-    let job = lease.acquire("r").max_hold(Duration::ZERO);
-    let ran = job.run_if_free(Duration::from_millis(200), async |_| ()).await;
-    assert_eq!(ran, Ok(Some(((), Some(Lost::MaxHold)))));
-    drop(fake.client().acquire("r").wait(LONG).await.expect("it is released"));
-}

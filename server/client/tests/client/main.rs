@@ -4,6 +4,7 @@ mod calls;
 mod combining;
 mod fence;
 mod holding;
+mod jobs;
 mod library;
 mod nodes;
 mod recipes;

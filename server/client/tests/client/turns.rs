@@ -1,4 +1,4 @@
-//! The bound on the connections of acquires that go alone.
+//! The bound on the connections of acquires and releases that go alone.
 
 use crate::{acquires, count};
 use leasehold_client::Client;
@@ -51,6 +51,23 @@ async fn acquires_take_turns_and_a_release_passes_them() {
     opener.send_replace(true);
     assert!(calls.join_all().await.iter().all(Result::is_ok));
     assert_eq!(acquires(&fake).len(), CALLS, "a free lock takes one request");
+}
+
+#[tokio::test]
+async fn releases_with_an_outcome_take_turns_of_their_own() {
+    const RELEASE: &str = "/v1/release-lock";
+    let fake = Fake::start(|received| match received.path() {
+        ACQUIRE => Reply::grant(received, 1, 3_600_000),
+        _ => Reply::Silence,
+    });
+    let fake = fake.await.expect("a port");
+    let client = client_of(&fake);
+    for number in 0..CALLS {
+        client.acquire(format!("a/{number}")).await.expect("a grant").fail();
+    }
+    fake.until(|received| count(received, RELEASE) >= TURNS_MAX).await;
+    client.acquire("other").grant().await.expect("a grant");
+    assert_eq!(count(&fake.received(), RELEASE), TURNS_MAX);
 }
 
 #[tokio::test]

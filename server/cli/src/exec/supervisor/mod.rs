@@ -148,6 +148,8 @@ impl<'a> Supervisor<'a> {
         let margin = options.margin(locks.shortest_ttl());
         let terminal = Terminal::open();
         let (link, theirs) = Link::pair()?;
+        // Nothing may fail after the order to start: an error must mean that the job has not run.
+        let link = register(link)?;
         let mut watchdog = myself(WATCHDOG);
         if options.has_own_credential {
             watchdog.env_remove(service::CREDENTIAL_FILE);
@@ -159,7 +161,7 @@ impl<'a> Supervisor<'a> {
         if options.has_own_credential || std::env::var_os(service::CREDENTIAL).is_some() {
             watchdog.env_remove(service::SECRETS_DIR);
         }
-        environment::set(&mut watchdog, &options.named, &locks.held)?;
+        environment::set(&mut watchdog, options, &locks.held)?;
         let watchdog = watchdog
             .arg("--")
             .args(&options.command)
@@ -174,14 +176,14 @@ impl<'a> Supervisor<'a> {
             watchdog: watchdog.as_raw_pid(),
         };
         let (input, output, error) = (io::stdin(), io::stdout(), io::stderr());
-        link.send(&order, &[input.as_fd(), output.as_fd(), error.as_fd()])?;
+        link.get_ref().send(&order, &[input.as_fd(), output.as_fd(), error.as_fd()])?;
 
         Ok(Self {
             statuses: vec![Status::default(); locks.held.len()],
             locks,
             ended: None,
             margin,
-            link: register(link)?,
+            link,
             watchdog,
             watchdog_process: Process::read(watchdog.as_raw_pid()),
             watchdog_lives: true,
@@ -310,7 +312,8 @@ impl<'a> Supervisor<'a> {
                 self.note_watchdogs_signal();
                 self.mark_lost();
             }
-            Some(Report::Ended { code, at, interrupted }) => {
+            Some(Report::Ended { code, at, interrupted, has_started }) => {
+                self.locks.is_unused = !has_started;
                 let verdict = self.judge(code, at, interrupted);
                 if matches!(verdict, Verdict::Ended { interrupt: Some(Target::Pipeline), .. }) {
                     self.note_ctrl_c();
