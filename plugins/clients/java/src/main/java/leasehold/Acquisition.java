@@ -5,6 +5,7 @@ import java.time.Duration;
 import java.util.Base64;
 import java.util.List;
 import java.util.Optional;
+import java.util.OptionalLong;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executor;
@@ -153,7 +154,10 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
 
   @Override
   public synchronized boolean mayBeBatched() {
-    return sends == 0 && options.terms().permits().isEmpty() && options.holding().isEmpty();
+    return sends == 0
+        && !isRun()
+        && options.terms().permits().isEmpty()
+        && options.holding().isEmpty();
   }
 
   @Override
@@ -177,6 +181,10 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
     RANDOM.nextBytes(bytes);
     id.append(Base64.getEncoder().encodeToString(bytes).replace("+", "").replace("/", ""));
     return id.length() < REQUEST_ID_LENGTH ? newRequestId() : id.substring(0, REQUEST_ID_LENGTH);
+  }
+
+  private boolean isRun() {
+    return options.terms().job().isPresent();
   }
 
   private Stream<Grant> stillHeld() {
@@ -221,7 +229,7 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
       askAgain(0, "the wait has used up too much of the grant's validity");
       return;
     }
-    Optional<Hold> hold = session.keeper.keep(granted, options.maxHoldMs());
+    Optional<Hold> hold = session.keeper.keep(granted, options.maxHoldMs(), isRun());
     if (hold.isPresent()) {
       outcome.complete(new Guard(session, hold.get()));
     } else {
@@ -295,10 +303,21 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
 
   @Override
   void discard(Guard guard) {
-    guard.closeAsync(options.caller());
+    if (isRun()) {
+      withdrawGrant(guard);
+    } else {
+      guard.closeAsync(options.caller());
+    }
     // The keeper completes `freed` under its monitor, and finishing a call takes the session's
     // monitor. A shutdown takes the two in the opposite order, so finishing inline could deadlock.
     guard.hold.freed.thenAcceptAsync(finished::complete, session.loop);
+  }
+
+  /** Closes this call's guard by a withdrawal, because a release would count as a run. */
+  void withdrawGrant(Guard guard) {
+    if (guard.markClosed()) {
+      session.keeper.withdraw(guard.hold, this::cleanUp);
+    }
   }
 
   @Override
@@ -360,13 +379,18 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
                     : findAndRelease(caller, untilMs));
   }
 
-  /** Repeats the acquire, which returns its grant or makes a new one, and releases that grant. */
+  /**
+   * Repeats the acquire, which returns its grant or makes a new one, and releases that grant. For a
+   * job this leaves a run behind, so the run is reported as failed, and keeps no at-least time.
+   */
   private CompletableFuture<Boolean> findAndRelease(Caller caller, long untilMs) {
+    Report unused =
+        isRun() ? new Report(true, Report.Outcome.FAILED, OptionalLong.of(0)) : Report.NONE;
     var repeat =
         new Request.Acquire(
             options.resource(), options.terms(), requestId, Request.Wait.NONE, List.of());
     return call(repeat, caller, untilMs)
-        .thenCompose(grant -> call(new Request.Release(grant), caller, untilMs));
+        .thenCompose(grant -> call(new Request.Release(grant, unused), caller, untilMs));
   }
 
   private <T> CompletableFuture<T> call(Request<T> request, Caller caller, long untilMs) {

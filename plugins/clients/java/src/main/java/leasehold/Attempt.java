@@ -149,7 +149,7 @@ final class Attempt<T> {
   }
 
   private Map<String, String> headers() {
-    Map<String, String> headers = new HashMap<>();
+    Map<String, String> headers = new HashMap<>(request.headers());
     headers.put("Leasehold-Timeout-Ms", Long.toString(serviceTimeoutMs(request, limitMs)));
     headers.put("Leasehold-Correlation-Id", correlationId);
     if (!bearer.isEmpty()) {

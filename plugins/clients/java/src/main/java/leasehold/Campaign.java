@@ -118,9 +118,13 @@ final class Campaign<T, E extends Exception> {
       try {
         Futures.await(outcome, Millis.FOR_EVER);
       } catch (InterruptedException cancellation) {
+        guard.fail();
         worker.interrupt();
         Futures.awaitUninterruptibly(outcome, Millis.FOR_EVER);
         throw cancellation;
+      }
+      if (outcome.isCompletedExceptionally()) {
+        guard.fail();
       }
     } catch (LockLostException loss) {
       return false;

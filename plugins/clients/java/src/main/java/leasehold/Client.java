@@ -81,18 +81,6 @@ public final class Client implements AutoCloseable {
   }
 
   /**
-   * Reads up to {@link RecentGrant#COUNT_MAX} grants of the lock: first the live grants, and then
-   * the newest that have ended. The Spring starter uses them to find a job's last run.
-   *
-   * @throws DeniedException if the credential may not read the lock
-   * @throws UnavailableException if no server could serve the call, or the client is closed
-   */
-  public List<RecentGrant> recentGrants(String resource) throws InterruptedException {
-    var request = new Request.ReadRecent(Names.checked(resource));
-    return Query.callBlocking(session, request, session.caller());
-  }
-
-  /**
    * Releases a lock by its name and token, even if another process acquired it. With
    * authentication, that process must have had the same principal (the identity that a credential
    * proves). The grant's guard is then lost: at once if it belongs to this client, and otherwise at
@@ -110,7 +98,7 @@ public final class Client implements AutoCloseable {
     if (token < 1) {
       throw new IllegalArgumentException("token: " + token + " is below the minimum of 1");
     }
-    var request = new Request.Release(Names.checked(resource), token);
+    var request = new Request.Release(Names.checked(resource), token, Report.NONE);
     session.keeper.beforeReleaseByToken(request);
     var released =
         session.submit(new Query<>(session, request, session.releasingCaller(), Runnable::run));
@@ -149,8 +137,7 @@ public final class Client implements AutoCloseable {
    * being retried. A lock that is not released by then expires after its TTL. An interrupt does not
    * shorten the wait, and the thread's interrupt flag stays set.
    *
-   * @return whether all locks were released, apart from those that {@code runIfFree} keeps for
-   *     {@code atLeast}
+   * @return whether all locks were released
    */
   public boolean close(Duration limit) {
     return session.close(Millis.of("limit", limit, 0));

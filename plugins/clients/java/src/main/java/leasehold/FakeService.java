@@ -15,8 +15,8 @@ import java.util.function.LongSupplier;
 /**
  * A lock service in memory, for the tests of an application. Its clients are real {@link Client}s
  * that use no sockets: they exclude each other, wait in queues and get rising tokens. No lock
- * expires, whatever the wall clock says. The fake has no policies, and does not detect a deadlock
- * between two callers.
+ * expires, whatever the wall clock says. The fake remembers the runs of jobs, and refuses a repeat.
+ * It has no policies, and does not detect a deadlock between two callers.
  */
 public final class FakeService {
   /**
@@ -105,12 +105,12 @@ public final class FakeService {
     if (grants.isEmpty()) {
       throw new IllegalStateException("nobody holds the lock " + Json.write(resource));
     }
-    grants.forEach(service::end);
+    grants.forEach(grant -> service.end(grant, Report.NONE));
   }
 
   /** Makes the grant's guard lost. Only the keeper of the client that holds it finds the grant. */
   private void tellHolder(Grant grant) {
-    var ended = new Request.Release(grant);
+    var ended = new Request.Release(grant, Report.NONE);
     keepers.forEach(keeper -> keeper.onEnded(ended, "the test has ended the grant"));
   }
 }

@@ -4,6 +4,7 @@ import java.time.Duration;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
+import java.util.OptionalLong;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executor;
 import java.util.function.Consumer;
@@ -125,29 +126,38 @@ public final class Guard implements AutoCloseable {
   }
 
   /**
+   * Makes the release say that the work has failed. Call it where the client cannot see a failure:
+   * in a try-with-resources block, or in a task that catches its own exception. It has no effect
+   * once the guard is closed.
+   */
+  public void fail() {
+    hold.hasFailed = true;
+  }
+
+  /**
    * Releases the lock, and throws {@link LockLostException} if it was lost first. A second call
    * does nothing. An interrupt does not stop the release, and the thread's interrupt flag stays
    * set. If the service cannot be reached, the client repeats the release in the background.
+   *
+   * <p>A job's task that closes its own guard gives up the at-least time. Its run has then
+   * succeeded, unless it has called {@link #fail} first.
    */
   @Override
   public void close() {
+    endRunEarly();
     close(session.releasingCaller());
   }
 
   /** Like {@link #close}, without blocking. Cancelling the future does not stop the release. */
   public CompletableFuture<Void> closeAsync() {
+    endRunEarly();
     return closeAsync(session.releasingCaller());
   }
 
   void close(Caller caller) {
-    beginClose(caller).ifPresent(this::awaitRelease);
-  }
-
-  void closeUnused(Caller caller) {
-    try {
-      close(caller);
-    } catch (LockLostException _) {
-      // No work has run under the lock.
+    if (markClosed()) {
+      Futures.awaitUninterruptibly(keeper.endWork(hold, caller), CLOSE_MAX_MS);
+      throwIfLost();
     }
   }
 
@@ -155,50 +165,14 @@ public final class Guard implements AutoCloseable {
     if (!markClosed()) {
       return CompletableFuture.completedFuture(null);
     }
-    CompletableFuture<Void> released = releaseNow(caller);
-    return released
+    return keeper
+        .endWork(hold, caller)
         .exceptionally(error -> null)
-        .thenRunAsync(() -> finishClose(released), session.workers.completions());
+        .thenRunAsync(this::throwIfLost, session.workers.completions());
   }
 
-  /**
-   * Begins the release, whose future must then be passed to {@link #finishClose}. Returns empty if
-   * the guard is already closed.
-   */
-  Optional<CompletableFuture<Void>> beginClose(Caller caller) {
-    return markClosed() ? Optional.of(releaseNow(caller)) : Optional.empty();
-  }
-
-  /**
-   * Makes {@link #endTask} keep the lock until this long after the grant, for {@code runIfFree}.
-   */
-  void keepAtLeast(long atLeastMs) {
-    keeper.keepAtLeast(hold, atLeastMs);
-  }
-
-  /**
-   * Like {@link #close}, but a lock with a {@link #keepAtLeast} time is released only after that.
-   */
-  void endTask() {
-    if (markClosed()) {
-      awaitRelease(keeper.endWork(hold, session.releasingCaller()));
-    }
-  }
-
-  /**
-   * Releases at once. So a task that closes its own guard gives up its {@link #keepAtLeast} time.
-   */
-  private CompletableFuture<Void> releaseNow(Caller caller) {
-    keepAtLeast(0);
-    return keeper.endWork(hold, caller);
-  }
-
-  private void awaitRelease(CompletableFuture<Void> released) {
-    Futures.awaitUninterruptibly(released, CLOSE_MAX_MS);
-    finishClose(released);
-  }
-
-  private boolean markClosed() {
+  /** Returns whether the guard was open. The caller must then have the keeper free the grant. */
+  boolean markClosed() {
     synchronized (closeLock) {
       boolean wasOpen = !isClosed;
       isClosed = true;
@@ -206,27 +180,17 @@ public final class Guard implements AutoCloseable {
     }
   }
 
-  /** Logs a release that fails, and throws if the lock was lost. */
-  void finishClose(CompletableFuture<Void> released) {
-    released.whenComplete(
-        (done, error) -> {
-          if (error != null) {
-            String message =
-                Leftovers.needsRepeat(error)
-                    ? "releasing the lock %s failed, and is repeated in the background: %s"
-                    : "releasing the lock %s failed, so it may still be held: %s";
-            String warning = message.formatted(Json.write(resource()), error.getMessage());
-            session.loop.log().warn(warning);
-          }
-        });
-    throwIfLost();
-  }
-
-  private void throwIfLost() {
+  void throwIfLost() {
     Optional<Renewal.Loss> loss = keeper.loss(hold);
     if (loss.isPresent()) {
       throw toException(loss.get());
     }
+  }
+
+  /** The release of a grant that is no run leaves both of these out. */
+  private void endRunEarly() {
+    hold.hasSucceeded = true;
+    hold.atLeastMs = OptionalLong.of(0);
   }
 
   /**

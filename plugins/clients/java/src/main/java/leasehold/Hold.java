@@ -1,5 +1,6 @@
 package leasehold;
 
+import java.util.OptionalLong;
 import java.util.concurrent.CompletableFuture;
 
 /**
@@ -10,6 +11,14 @@ import java.util.concurrent.CompletableFuture;
 final class Hold {
   final Grant grant;
   final Renewal renewal;
+
+  /** Whether the grant is the run of a job. */
+  final boolean isRun;
+
+  // What the application has said about its work, for the release.
+  volatile boolean hasFailed;
+  volatile boolean hasSucceeded;
+  volatile OptionalLong atLeastMs = OptionalLong.empty();
 
   /** Completes if the lock is lost while the work runs, which triggers the guard's callbacks. */
   final CompletableFuture<Renewal.Loss> lost = new CompletableFuture<>();
@@ -25,8 +34,18 @@ final class Hold {
   /** The lock's entry in the keeper's schedule, or null if nothing is scheduled for the lock. */
   Keeper.Plan plan;
 
-  Hold(Grant grant, Renewal renewal) {
+  Hold(Grant grant, Renewal renewal, boolean isRun) {
     this.grant = grant;
     this.renewal = renewal;
+    this.isRun = isRun;
+  }
+
+  /** The release as of now. Work that has lost its lock has failed, whatever it says itself. */
+  Request.Release release() {
+    Report.Outcome outcome = hasSucceeded ? Report.Outcome.SUCCEEDED : Report.Outcome.UNKNOWN;
+    if (hasFailed || renewal.loss().isPresent()) {
+      outcome = Report.Outcome.FAILED;
+    }
+    return new Request.Release(grant, new Report(isRun, outcome, atLeastMs));
   }
 }

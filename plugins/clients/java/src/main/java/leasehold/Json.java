@@ -1,7 +1,5 @@
 package leasehold;
 
-import java.time.Instant;
-import java.time.format.DateTimeParseException;
 import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.HexFormat;
@@ -14,10 +12,10 @@ import java.util.stream.Collectors;
  * A parsed JSON value, with a small parser and a writer. The JDK has no JSON library, and the
  * client has no dependencies.
  *
- * <p>There are two kinds of accessor for the fields of an object. {@link #required}, {@link #count}
- * and {@link #epochMs} throw {@link Malformed} if the field is absent or has another type, which is
- * how the client recognises a response that is not Leasehold's. The others are for optional fields,
- * and return "", 0, false or an empty value in that case.
+ * <p>There are two kinds of accessor for the fields of an object. {@link #required} and
+ * {@link #count} throw {@link Malformed} if the field is absent or has another type, which is how
+ * the client recognises a response that is not Leasehold's. The others are for optional fields, and
+ * return "", 0, false or an empty value in that case.
  *
  * @param value a Map, List, String, Long, Double or Boolean, or null for JSON's null and for an
  *     absent value
@@ -67,15 +65,6 @@ record Json(Object value) {
     long count = required(name, Long.class);
     require(count >= 0 && count <= COUNT_MAX);
     return count;
-  }
-
-  /** Reads a required field that is an RFC 3339 time, as milliseconds since 1970. */
-  long epochMs(String name) {
-    try {
-      return Instant.parse(required(name, String.class)).toEpochMilli();
-    } catch (DateTimeParseException | ArithmeticException malformed) {
-      throw new Malformed();
-    }
   }
 
   boolean isObject() {

@@ -16,6 +16,7 @@ import java.util.TreeSet;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.function.Consumer;
+import java.util.function.Supplier;
 import java.util.function.ToLongFunction;
 import java.util.stream.Stream;
 
@@ -29,7 +30,7 @@ import java.util.stream.Stream;
  * and sends those that are {@code due}. {@link #settle} applies an answer, and touches only the
  * locks of that request. So the work for one lock hardly depends on how many others there are.
  *
- * <p>Locks that are due together share one request, a batch. A single lock "goes alone", in a
+ * <p>Renewals that are due together share one request, a batch. A single lock "goes alone", in a
  * request to the route for one lock. Some gateways pass only that route, or only small bodies, and
  * the locks must survive behind them. So each refused batch makes the next batch smaller, down to
  * one lock. A lock whose batches get no answer from Leasehold goes alone too, once half of its TTL
@@ -80,7 +81,7 @@ final class Keeper {
    */
   record Plan(Hold hold, long number, long wakeAtMs, long joinAtMs, long validUntilMs) {}
 
-  /** A request that has been sent, with one renewal or release for each of {@code holds}. */
+  /** A request that has been sent, with one renewal for each of {@code holds}. */
   private record Sent(
       List<Hold> holds,
       Request.Upkeep request,
@@ -132,7 +133,7 @@ final class Keeper {
    * Begins to renew a grant. Returns empty if the grant's validity ended before its answer arrived.
    * Only the event loop may call this method.
    */
-  synchronized Optional<Hold> keep(Service.Answer<Grant> granted, long maxHoldMs) {
+  synchronized Optional<Hold> keep(Service.Answer<Grant> granted, long maxHoldMs, boolean isRun) {
     if (isClosing) {
       throw UnavailableException.closed();
     }
@@ -141,7 +142,7 @@ final class Keeper {
     if (renewal.remainingMs(now) == 0) {
       return Optional.empty();
     }
-    Hold hold = new Hold(granted.value(), renewal);
+    Hold hold = new Hold(granted.value(), renewal, isRun);
     remember(hold);
     plan(hold, now);
     long sleepMs = Math.min(renewal.untilChangeMs(now), renewal.untilOperationMs(now));
@@ -173,17 +174,28 @@ final class Keeper {
     return hold.renewal.loss();
   }
 
-  /** Sets the at-least time: the lock is not released until this long after its grant. */
-  synchronized void keepAtLeast(Hold hold, long atLeastMs) {
-    hold.renewal.keepAtLeast(atLeastMs);
+  /**
+   * Notes that the work under the lock has ended, and releases the grant. The future completes when
+   * the release has succeeded, or its first call has failed.
+   */
+  synchronized CompletableFuture<Void> endWork(Hold hold, Caller caller) {
+    return stopRenewing(hold)
+        ? beginRelease(hold, caller)
+        : CompletableFuture.completedFuture(null);
   }
 
   /**
-   * Notes that the work under the lock has ended, and releases the grant. The future fails if that
-   * release fails. If the lock's at-least time is not over, the keeper releases the grant later,
-   * and the future completes at once.
+   * Like {@link #endWork}, but frees the grant by a withdrawal, whose future says whether it has
+   * succeeded or is being repeated. The withdrawal is started on the event loop.
    */
-  synchronized CompletableFuture<Void> endWork(Hold hold, Caller caller) {
+  synchronized void withdraw(Hold hold, Supplier<CompletableFuture<Boolean>> withdrawal) {
+    if (stopRenewing(hold)) {
+      loop.execute(() -> withdrawal.get().thenAccept(isFreed -> onWithdrawn(hold, isFreed)));
+    }
+  }
+
+  /** Returns whether the service may still have the grant, which the caller must then free. */
+  private boolean stopRenewing(Hold hold) {
     hold.renewal.endWork(service.now());
     if (remember(hold)) {
       hold.freed = new CompletableFuture<>();
@@ -191,11 +203,9 @@ final class Keeper {
     publish(List.of(hold));
     if (hold.renewal.phase() != Renewal.Phase.RELEASING) {
       loop.execute(this::wake);
-      return CompletableFuture.completedFuture(null);
+      return false;
     }
-    CompletableFuture<Void> released = new CompletableFuture<>();
-    Futures.within(released, () -> loop.execute(() -> release(hold, caller, released)));
-    return released;
+    return true;
   }
 
   /**
@@ -333,7 +343,8 @@ final class Keeper {
     long timeoutMs = Service.ATTEMPT_MAX_MS;
     long limitMs = 0;
     for (Hold hold : holds) {
-      operations.add(new Operation(hold.renewal.beginOperation(now), hold.grant));
+      hold.renewal.beginOperation(now);
+      operations.add(new Operation(hold.grant));
       timeoutMs = Math.min(timeoutMs, Math.round(hold.grant.ttlMs() * TIMEOUT_SHARE));
       // An overdue request is given up after a TTL, when the validity that it could bring is over.
       limitMs = Math.max(limitMs, hold.grant.ttlMs());
@@ -391,12 +402,8 @@ final class Keeper {
     List<String> warnings = new ArrayList<>();
     for (int index = 0; index < outcomes.size(); index++) {
       Hold hold = sent.holds.get(index);
-      Operation.Outcome outcome = outcomes.get(index);
-      Optional<String> warning =
-          sent.request.operations().get(index).kind() == Operation.Kind.RELEASE
-              ? onReleaseOutcome(hold, outcome)
-              : onRenewalOutcome(hold, outcome, asked, now, jitter);
-      warning.ifPresent(what -> warnings.add(Json.write(hold.grant.resource()) + what));
+      onRenewalOutcome(hold, outcomes.get(index), asked, now, jitter)
+          .ifPresent(what -> warnings.add(Json.write(hold.grant.resource()) + what));
     }
     warnOnce(warnings);
     publish(sent.holds);
@@ -424,48 +431,32 @@ final class Keeper {
     return Optional.of(what + ": " + failed.message());
   }
 
-  /** Applies a release's outcome. After a failure, it returns the text of a warning. */
-  private Optional<String> onReleaseOutcome(Hold hold, Operation.Outcome outcome) {
-    if (hold.renewal.phase() == Renewal.Phase.DROPPED) {
-      // The keeper has already let go of the grant. Either this request became overdue and was
-      // settled then, or the work has ended meanwhile and has made its own release.
-      return Optional.empty();
-    }
-    if (outcome instanceof Operation.Refused) {
-      hold.renewal.onReleaseRefused();
-      return Optional.empty();
-    }
-    hold.renewal.onReleased();
-    if (outcome instanceof Operation.Failed failed && !failed.problem().endsGrant()) {
-      forget(hold, repeatRelease(hold.grant));
-      return Optional.of(" is not released yet: " + failed.message());
-    }
-    return Optional.empty();
+  /** Starts the release. All its attempts and repeats report the work as it stands now. */
+  private CompletableFuture<Void> beginRelease(Hold hold, Caller caller) {
+    Request.Release release = hold.release();
+    CompletableFuture<Void> ended = new CompletableFuture<>();
+    Futures.within(ended, () -> loop.execute(() -> release(hold, release, caller, ended)));
+    return ended;
   }
 
-  /**
-   * Queues the release for retries in the background. Returns false if the queue has refused it.
-   */
-  private boolean repeatRelease(Grant grant) {
-    var release = new Request.Release(grant);
-    return leftovers.add(
-        grant.resource(),
-        () -> service.attempt(release, Leftovers.TIMEOUT_MS, Leftovers.TIMEOUT_MS, silence -> {}));
-  }
-
-  /** Sends the release for a guard that is being closed, as a call with retries. */
-  private void release(Hold hold, Caller caller, CompletableFuture<Void> released) {
+  /** Sends the release as a call with retries, and logs a failure. */
+  private void release(
+      Hold hold, Request.Release release, Caller caller, CompletableFuture<Void> ended) {
     long limitMs = Math.min(hold.grant.ttlMs(), Service.ATTEMPT_MAX_MS);
-    var release = new Service.Fixed<>(new Request.Release(hold.grant), caller, true);
+    // An operation in a batch has no headers of its own.
+    var source = new Service.Fixed<>(release, caller, release.headers().isEmpty());
     // An attempt gets half of the time, so that a dead pooled connection leaves time for a second.
-    var call = service.call(release, Moment.steadyMs() + limitMs, limitMs / 2);
+    var call = service.call(source, Moment.steadyMs() + limitMs, limitMs / 2);
     call.whenComplete(
         (answer, error) -> {
-          if (onReleaseEnded(hold, error)) {
-            released.complete(null);
-          } else {
-            released.completeExceptionally(error);
+          if (!onReleaseEnded(hold, release, error)) {
+            String message =
+                Leftovers.needsRepeat(error)
+                    ? "releasing the lock %s failed, and is repeated in the background: %s"
+                    : "releasing the lock %s failed, so it may still be held: %s";
+            loop.log().warn(message.formatted(Json.write(release.resource()), error.getMessage()));
           }
+          ended.complete(null);
         });
   }
 
@@ -473,14 +464,14 @@ final class Keeper {
    * Applies the outcome of {@link #release}, and returns whether the service no longer has the
    * grant.
    */
-  private synchronized boolean onReleaseEnded(Hold hold, Throwable error) {
+  private synchronized boolean onReleaseEnded(Hold hold, Request.Release release, Throwable error) {
     if (error == null) {
       hold.renewal.onReleased();
     } else {
       hold.renewal.onReleaseFailed(Problem.in(error), service.now());
     }
     boolean isGone = hold.renewal.state() == Renewal.State.ENDED;
-    forget(hold, isGone || (Leftovers.needsRepeat(error) && repeatRelease(hold.grant)));
+    forget(hold, isGone || (Leftovers.needsRepeat(error) && repeatRelease(release)));
     if (holdsByLock.isEmpty()) {
       pruneRequests();
       timer.clear();
@@ -488,12 +479,27 @@ final class Keeper {
     return isGone;
   }
 
+  /**
+   * Queues the release for retries in the background. Returns false if the queue has refused it.
+   */
+  private boolean repeatRelease(Request.Release release) {
+    return leftovers.add(
+        release.resource(),
+        () -> service.attempt(release, Leftovers.TIMEOUT_MS, Leftovers.TIMEOUT_MS, silence -> {}));
+  }
+
+  private synchronized void onWithdrawn(Hold hold, boolean isFreed) {
+    hold.renewal.onReleased();
+    forget(hold, isFreed);
+    loop.execute(this::wake);
+  }
+
   private void change(List<Hold> holds, Consumer<Renewal> change) {
     holds.forEach(hold -> change.accept(hold.renewal));
     publish(holds);
   }
 
-  /** Acts on the new states: reports losses, and plans or forgets each grant. */
+  /** Acts on the new states: reports losses, and plans, releases or forgets each grant. */
   private void publish(List<Hold> changed) {
     List<String> warnings = new ArrayList<>();
     for (Hold hold : changed) {
@@ -501,11 +507,12 @@ final class Keeper {
       if (loss.isPresent() && !hold.freed.isDone() && hold.lost.complete(loss.get())) {
         warnings.add(Json.write(hold.grant.resource()) + " is lost: " + loss.get().reason());
       }
+      if (hold.renewal.beginForcedRelease(service.now())) {
+        beginRelease(hold, Caller.NOBODY);
+      }
       Renewal.Phase phase = hold.renewal.phase();
       if (phase == Renewal.Phase.DROPPED) {
         forget(hold, hold.renewal.state() == Renewal.State.ENDED);
-      } else if (isClosing && hold.renewal.isKeptForAtLeast(service.now())) {
-        forget(hold, true);
       } else if (phase == Renewal.Phase.RELEASING) {
         unplan(hold);
       } else {

@@ -32,13 +32,6 @@ public final class LockRequest {
   private static final long HOLD_TARGET_MIN_MS = 50;
   private static final long HOLD_TARGET_MAX_MS = 3_600_000;
 
-  /**
-   * If the acquire of {@link #runIfFree} took this long, it may have met an outage, during which
-   * another machine ran the job. The client then reads the lock's history to find out. After a
-   * faster acquire it does not.
-   */
-  private static final long LATE_AFTER_MS = 1_000;
-
   private final Session session;
   private final String resource;
   private Mode mode = Mode.EXCLUSIVE;
@@ -50,6 +43,9 @@ public final class LockRequest {
   private boolean shedsEarly;
   private Map<String, String> metadata = Map.of();
   private List<Guard> holding = List.of();
+  private Optional<String> period = Optional.empty();
+  private boolean untilSuccess;
+  private OptionalLong alertAfterMs = OptionalLong.empty();
 
   LockRequest(Session session, String resource) {
     this.session = session;
@@ -105,7 +101,7 @@ public final class LockRequest {
   /**
    * Sets the longest hold that is still of use, from 50 ms to 1 h. Take half of your shortest time
    * limit. While most holders with this target take longer, the service sheds the surplus requests.
-   * It never ends a hold. By default, the domain's target applies.
+   * It never ends a hold. By default, the domain's target applies. No target applies to a job.
    */
   public LockRequest holdTarget(Duration holdTarget) {
     long ms = Millis.of("holdTarget", holdTarget, HOLD_TARGET_MIN_MS);
@@ -149,6 +145,33 @@ public final class LockRequest {
   }
 
   /**
+   * Names the period that {@link #runIfFree} runs for, such as {@code "2027-01-08"}, in 1 to 64
+   * bytes. Each period runs only once.
+   */
+  public LockRequest period(String period) {
+    this.period = Optional.of(Objects.requireNonNull(period, "period"));
+    return this;
+  }
+
+  /**
+   * Lets {@link #runIfFree} repeat a run that has failed or lost its lock. Use it only for a task
+   * that is safe to repeat.
+   */
+  public LockRequest untilSuccess() {
+    untilSuccess = true;
+    return this;
+  }
+
+  /**
+   * Makes the service report the job of {@link #runIfFree} as overdue if no run that began within
+   * this time has succeeded.
+   */
+  public LockRequest alertAfter(Duration alertAfter) {
+    alertAfterMs = OptionalLong.of(Millis.of("alertAfter", alertAfter, 1));
+    return this;
+  }
+
+  /**
    * Takes the lock, and returns its guard for use in try-with-resources. If the thread is
    * interrupted during the wait, the request leaves the queue and keeps no lock.
    *
@@ -157,7 +180,7 @@ public final class LockRequest {
    * @throws UnavailableException if no server could serve the call, or the client is closed
    */
   public Guard acquire() throws InterruptedException {
-    return acquire(blockingOptions());
+    return acquire(new Acquisition(session, blockingOptions(), Runnable::run));
   }
 
   /**
@@ -176,94 +199,91 @@ public final class LockRequest {
    * refusal is thrown.
    */
   public Optional<Guard> tryAcquire() throws InterruptedException {
-    return tryAcquire(blockingOptions());
+    return tryAcquire(new Acquisition(session, blockingOptions(), Runnable::run));
   }
 
   /**
    * Takes the lock as {@link #acquire()} does, runs the task on this thread, and closes the guard.
+   * If the task throws, or returns with its thread interrupted, the release reports a failure.
    */
   public <E extends Exception> void run(Task<E> task) throws E, InterruptedException {
     Objects.requireNonNull(task, "task");
-    session.taskLocks.run(acquire(), task);
+    runAndClose(acquire(), task);
   }
 
   /**
-   * Runs the task unless the lock is held, and returns whether it did. This is meant for a job that
-   * is scheduled on several machines. Nobody else gets the lock until {@code atLeast} after the
-   * task's start, even if the task fails or this process dies, because the TTL is raised to cover
-   * that time. A task that closes the guard itself releases the lock at once.
+   * Runs a scheduled job on only one of several machines, and returns whether it ran here. The task
+   * is skipped if the lock is held, if another run began or was due less than {@code atLeast} from
+   * this one, or if the {@link #period} has run. The lock is released as soon as the task ends. The
+   * run has failed if the task throws, returns with its thread interrupted, calls
+   * {@link Guard#fail}, or loses the lock.
    *
-   * <p>An outage can delay the acquire until another machine has run the job and released the lock.
-   * So if an exclusive acquire with an {@code atLeast} and without a wait took a second or more,
-   * this method reads the lock's history. It returns false if another run's {@code atLeast}
-   * overlapped the delay, and throws if the read fails. In both cases it releases the lock at once.
+   * <p>With an {@code atLeast} of zero, and without {@link #period}, {@link #untilSuccess} and
+   * {@link #alertAfter}, the call is no job. It then only skips the task if the lock is not free.
+   *
+   * @throws IllegalArgumentException if a job's request has a wait, or is for a shared lock or a
+   *     semaphore, or if the cluster is too old to run jobs
    */
   public <E extends Exception> boolean runIfFree(Duration atLeast, Task<E> task)
       throws E, InterruptedException {
     Objects.requireNonNull(task, "task");
+    if (Millis.of("atLeast", atLeast, 0) == 0 && !hasJobOption()) {
+      Optional<Guard> guard = tryAcquire();
+      if (guard.isPresent()) {
+        runAndClose(guard.get(), task);
+      }
+      return guard.isPresent();
+    }
+    Optional<JobRun> begun = tryBeginRun(atLeast);
+    if (begun.isPresent()) {
+      try (JobRun run = begun.get()) {
+        session.taskLocks.run(List.of(run.guard()), () -> task.run(run.guard()));
+        run.succeed();
+      }
+    }
+    return begun.isPresent();
+  }
+
+  /**
+   * Begins a run as {@link #runIfFree} does, but leaves it to the caller to end it. This is for
+   * frameworks such as ShedLock. The call is always a job, even with an {@code atLeast} of zero.
+   *
+   * @return empty if the lock is held, or the job has already run
+   */
+  public Optional<JobRun> tryBeginRun(Duration atLeast) throws InterruptedException {
     long atLeastMs = Millis.of("atLeast", atLeast, 0);
-    // The TTL is 4 % longer than `atLeast`, so that the client can release the lock before it
-    // expires.
-    long marginMs = atLeastMs / 25;
-    Acquisition.Options options =
-        options(Math.max(ttlMs, atLeastMs + marginMs), holdingOnThisThread());
-    long beganMs = Moment.steadyMs();
-    Optional<Guard> guard = tryAcquireForAtLeast(options, atLeast);
-    if (guard.isEmpty()) {
-      return false;
+    if (waitMs > 0 || mode == Mode.SHARED) {
+      throw new IllegalArgumentException(
+          "atLeast, period, untilSuccess and alertAfter cannot be combined with waitUpTo, shared or"
+              + " permits: to keep such a lock for a least time, sleep inside the lock");
     }
-    long delayMs = Moment.steadyMs() - beganMs;
-    boolean isScheduledJob = atLeastMs > 0 && waitMs == 0 && mode == Mode.EXCLUSIVE;
-    boolean isLateJob = isScheduledJob && delayMs >= LATE_AFTER_MS;
-    if (isLateJob && !keepIfGapIsAtLeast(atLeastMs + delayMs, guard.get(), options.caller())) {
-      return false;
+    var job =
+        new Request.Job(System.currentTimeMillis(), atLeastMs, period, untilSuccess, alertAfterMs);
+    var call =
+        new Acquisition(session, options(Optional.of(job), holdingOnThisThread()), Runnable::run);
+    Optional<JobRun> run = tryAcquire(call).map(guard -> new JobRun(call, guard));
+    try {
+      run.map(JobRun::guard).ifPresent(Guard::check);
+    } catch (LockLostException loss) {
+      run.get().withdraw();
+      throw loss;
     }
-    guard.get().keepAtLeast(atLeastMs);
-    session.taskLocks.run(guard.get(), task);
-    return true;
+    return run;
   }
 
-  /**
-   * Like {@link #tryAcquire()}, but if the service refuses the raised TTL, the error names
-   * {@code atLeast}. The service's own message names only a TTL that the caller never gave.
-   */
-  private Optional<Guard> tryAcquireForAtLeast(Acquisition.Options options, Duration atLeast)
-      throws InterruptedException {
-    try {
-      return tryAcquire(options);
-    } catch (IllegalArgumentException refusal) {
-      boolean isTtlRaised = options.terms().ttlMs() > ttlMs;
-      if (isTtlRaised && String.valueOf(refusal.getMessage()).contains("ttl_ms")) {
-        String message = "atLeast: %s needs a TTL of %s ms, which the service refuses: %s";
-        throw new IllegalArgumentException(
-            message.formatted(atLeast, options.terms().ttlMs(), refusal.getMessage()), refusal);
-      }
-      throw refusal;
+  private <E extends Exception> void runAndClose(Guard guard, Task<E> task) throws E {
+    try (guard) {
+      session.taskLocks.run(List.of(guard), () -> task.run(guard));
     }
   }
 
-  /**
-   * Returns whether the lock's previous grant was made at least {@code leastMs} before the guard's.
-   * If it was not, or if the history cannot be read, this method closes the guard. A shorter gap
-   * means that another machine may have run the same job while this acquire was delayed.
-   */
-  private boolean keepIfGapIsAtLeast(long leastMs, Guard guard, Caller caller)
-      throws InterruptedException {
-    boolean isKept = false;
-    try {
-      isKept =
-          Query.callBlocking(session, new Request.ReadGap(guard.hold.grant), caller) >= leastMs;
-      return isKept;
-    } finally {
-      if (!isKept) {
-        guard.closeUnused(caller);
-      }
-    }
+  private boolean hasJobOption() {
+    return period.isPresent() || untilSuccess || alertAfterMs.isPresent();
   }
 
-  private Optional<Guard> tryAcquire(Acquisition.Options options) throws InterruptedException {
+  private Optional<Guard> tryAcquire(Acquisition call) throws InterruptedException {
     try {
-      return Optional.of(acquire(options));
+      return Optional.of(acquire(call));
     } catch (NotAcquiredException refusal) {
       if (refusal.problem().endsTry()) {
         return Optional.empty();
@@ -272,16 +292,17 @@ public final class LockRequest {
     }
   }
 
-  private Guard acquire(Acquisition.Options options) throws InterruptedException {
-    // The application never sees this future, so completing it on the event loop runs no foreign
-    // code.
-    return Futures.callBlocking(
-        () -> session.acquire(options, Runnable::run), waitMs + session.callMaxMs());
+  /**
+   * The application never sees the call's future, so the event loop may complete it without running
+   * foreign code.
+   */
+  private Guard acquire(Acquisition call) throws InterruptedException {
+    return Futures.callBlocking(() -> session.submit(call), waitMs + session.callMaxMs());
   }
 
   /** The options of a blocking call, which also holds the locks of the tasks on this thread. */
   Acquisition.Options blockingOptions() {
-    return options(ttlMs, holdingOnThisThread());
+    return options(Optional.empty(), holdingOnThisThread());
   }
 
   /**
@@ -289,7 +310,7 @@ public final class LockRequest {
    * as held, because a task need not wait for the future, and then cannot deadlock with it.
    */
   Acquisition.Options asyncOptions() {
-    return options(ttlMs, holding);
+    return options(Optional.empty(), holding);
   }
 
   private List<Guard> holdingOnThisThread() {
@@ -298,8 +319,14 @@ public final class LockRequest {
         .toList();
   }
 
-  private Acquisition.Options options(long ttlMs, List<Guard> held) {
-    var terms = new Request.Terms(session.clientId, mode, ttlMs, metadata, permits, holdTargetMs);
+  private Acquisition.Options options(Optional<Request.Job> job, List<Guard> held) {
+    if (job.isEmpty() && hasJobOption()) {
+      // A guard in try-with-resources cannot see an exception, so a failed run would look good.
+      throw new IllegalArgumentException(
+          "period, untilSuccess and alertAfter make the lock a job: take it with runIfFree");
+    }
+    OptionalLong targetMs = job.isPresent() ? OptionalLong.empty() : holdTargetMs;
+    var terms = new Request.Terms(session.clientId, mode, ttlMs, metadata, permits, targetMs, job);
     return new Acquisition.Options(
         resource, terms, waitMs, shedsEarly, maxHoldMs, held, session.caller());
   }

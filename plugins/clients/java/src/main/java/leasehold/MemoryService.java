@@ -3,7 +3,7 @@ package leasehold;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.BitSet;
-import java.util.Comparator;
+import java.util.Collections;
 import java.util.HashMap;
 import java.util.LinkedHashSet;
 import java.util.List;
@@ -36,9 +36,10 @@ final class MemoryService implements Service {
   private final EventLoop loop;
   private final LongSupplier tokens;
   private final Consumer<Grant> tellHolder;
-  private final Set<Request.Release> released = new LinkedHashSet<>();
+  private final Set<Map.Entry<String, Long>> released = new LinkedHashSet<>();
   private final Map<String, Grant> grantsByRequestId = new HashMap<>();
-  private final Map<Grant, Map<String, String>> metadata = new HashMap<>();
+  private final Map<Grant, Request.Terms> termsByGrant = new HashMap<>();
+  private final MemoryJobs jobs = new MemoryJobs();
   private final Map<String, RuntimeException> refusals = new HashMap<>();
   private final List<Waiter> waiters = new ArrayList<>();
 
@@ -97,31 +98,31 @@ final class MemoryService implements Service {
         .toList();
   }
 
-  /** Ends the grant, passes the lock on to its waiters, and returns whether the grant was live. */
-  boolean end(Grant grant) {
-    tellHolder.accept(grant);
-    boolean wasHeld = grantsByRequestId.values().remove(grant);
-    metadata.remove(grant);
-    serveQueue(grant.resource());
-    return wasHeld;
+  /** Ends a live grant, and remembers it if it is the run of a job. */
+  void end(Grant grant, Report report) {
+    termsByGrant.get(grant).job().ifPresent(job -> jobs.add(grant.resource(), job, report));
+    passOn(grant);
   }
 
-  private void release(Grant grant) {
-    if (end(grant)) {
-      released.add(new Request.Release(grant));
-    }
-    if (released.size() > RELEASES_REMEMBERED) {
-      released.remove(released.iterator().next());
-    }
+  private void passOn(Grant grant) {
+    tellHolder.accept(grant);
+    grantsByRequestId.values().remove(grant);
+    termsByGrant.remove(grant);
+    serveQueue(grant.resource());
   }
 
   private boolean release(Request.Release request) {
     Optional<Grant> held = holders(request.resource()).stream().filter(request::names).findAny();
-    if (held.isEmpty() && !released.contains(request)) {
+    var grantId = Map.entry(request.resource(), request.token());
+    if (held.isEmpty() && !released.contains(grantId)) {
       String message = "token " + request.token() + " does not hold " + request.resource();
       throw new NotAcquiredException(message, Problem.of(Problem.NOT_HOLDER));
     }
-    held.ifPresent(this::release);
+    held.ifPresent(grant -> end(grant, request.report()));
+    released.add(grantId);
+    if (released.size() > RELEASES_REMEMBERED) {
+      released.remove(released.iterator().next());
+    }
     return held.isPresent();
   }
 
@@ -135,13 +136,9 @@ final class MemoryService implements Service {
       answer.complete(true);
     } else if (request instanceof Request.ReadLeader read) {
       answer.complete(leader(read.resource()));
-    } else if (request instanceof Request.ReadRecent read) {
-      answer.complete(recentGrants(read.resource()));
-    } else if (request instanceof Request.ReadGap) {
-      // The fake keeps no history, so each grant looks like the lock's first.
-      answer.complete(Long.MAX_VALUE);
     } else {
-      answer.complete(((Request.Upkeep) request).operations().stream().map(this::apply).toList());
+      int count = ((Request.Upkeep) request).operations().size();
+      answer.complete(Collections.nCopies(count, new Operation.Renewed(Millis.FOR_EVER)));
     }
   }
 
@@ -150,33 +147,14 @@ final class MemoryService implements Service {
         .filter(waiter -> waiter.request().requestId().equals(requestId))
         .findAny()
         .ifPresent(waiter -> turnAway(waiter, Problem.GRANT_ENDED));
-    Optional.ofNullable(grantsByRequestId.get(requestId)).ifPresent(this::release);
+    Optional.ofNullable(grantsByRequestId.get(requestId)).ifPresent(this::passOn);
   }
 
   private Optional<Leader> leader(String resource) {
     return holders(resource).stream()
         .filter(grant -> grant.mode() == Mode.EXCLUSIVE)
         .findAny()
-        .map(grant -> Leader.ofHolder(grant.clientId(), grant.token(), metadata.get(grant)));
-  }
-
-  /** Lists the live grants, the newest first. The fake keeps no history of ended grants. */
-  private List<RecentGrant> recentGrants(String resource) {
-    return holders(resource).stream()
-        .sorted(Comparator.comparingLong(Grant::token).reversed())
-        .limit(RecentGrant.COUNT_MAX)
-        .map(held -> new RecentGrant(held.token(), held.mode() == Mode.SHARED, metadata.get(held)))
-        .toList();
-  }
-
-  private Operation.Outcome apply(Operation operation) {
-    if (operation.kind() == Operation.Kind.RENEW) {
-      return new Operation.Renewed(Millis.FOR_EVER);
-    }
-    // Release in a later task. The release may grant the lock to a waiter, and the keeper, which is
-    // in the middle of sending this request, cannot take on a new grant now.
-    loop.execute(() -> release(operation.grant()));
-    return new Operation.Released();
+        .map(it -> Leader.ofHolder(it.clientId(), it.token(), termsByGrant.get(it).metadata()));
   }
 
   private void acquire(Waiter waiter, long deadlineMs) {
@@ -192,6 +170,10 @@ final class MemoryService implements Service {
     if (waitsForOwnPermit(request)) {
       turnAway(waiter, Problem.WOULD_DEADLOCK);
       return;
+    }
+    boolean isTryOfFreeLock = request.waitMs() == 0 && holders(resource).isEmpty();
+    if (isTryOfFreeLock && jobs.hasRun(resource, request.terms().job())) {
+      throw new NotAcquiredException("the job " + resource + " has already run");
     }
     waiters.add(waiter);
     serveQueue(resource);
@@ -241,7 +223,7 @@ final class MemoryService implements Service {
               terms.ttlMs(),
               Millis.FOR_EVER,
               lowestFreeSlot(resource, terms));
-      metadata.put(grant, terms.metadata());
+      termsByGrant.put(grant, terms);
       waiters.remove(waiter);
       grantsByRequestId.put(waiter.request().requestId(), grant);
       waiter.answer().complete(grant);

@@ -88,6 +88,11 @@ public final class MultiGuard implements AutoCloseable {
     guards.forEach(Guard::interruptOnLoss);
   }
 
+  /** Calls {@link Guard#fail} for every lock. */
+  public void fail() {
+    guards.forEach(Guard::fail);
+  }
+
   /** Releases every lock as {@link Guard#close} does, and then throws if any of them was lost. */
   @Override
   public void close() {
@@ -110,7 +115,9 @@ public final class MultiGuard implements AutoCloseable {
   private List<Release> beginClose(Caller caller) {
     List<Release> releases = new ArrayList<>();
     for (Guard guard : guards) {
-      guard.beginClose(caller).ifPresent(done -> releases.add(new Release(guard, done)));
+      if (guard.markClosed()) {
+        releases.add(new Release(guard, session.keeper.endWork(guard.hold, caller)));
+      }
     }
     return releases;
   }
@@ -123,7 +130,7 @@ public final class MultiGuard implements AutoCloseable {
     LockLostException first = null;
     for (Release release : releases) {
       try {
-        release.guard().finishClose(release.done());
+        release.guard().throwIfLost();
       } catch (LockLostException loss) {
         if (first == null) {
           first = loss;

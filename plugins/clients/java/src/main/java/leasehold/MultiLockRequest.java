@@ -134,10 +134,7 @@ public final class MultiLockRequest {
   public <E extends Exception> void run(Task<E> task) throws E, InterruptedException {
     Objects.requireNonNull(task, "task");
     try (MultiGuard held = acquire()) {
-      TaskLocks.Ending block = session.taskLocks.enter(held.guards());
-      try (block) {
-        task.run(held);
-      }
+      session.taskLocks.run(held.guards(), () -> task.run(held));
     }
   }
 }

@@ -1,25 +1,17 @@
 package leasehold;
 
 import java.util.List;
-import java.util.Locale;
 import java.util.Map;
 
 /**
- * A renewal or a release of one grant. The {@link Keeper}, which looks after all locks of a client,
- * sends it as a request of its own or in a batch with others, and gets an {@link Outcome} for it.
+ * The renewal of one grant. The {@link Keeper}, which looks after all locks of a client, sends it
+ * as a request of its own or in a batch with others, and gets an {@link Outcome} for it.
  */
-record Operation(Kind kind, Grant grant) {
-  enum Kind {
-    RENEW,
-    RELEASE
-  }
-
+record Operation(Grant grant) {
   sealed interface Outcome {}
 
   /** The lock is valid for this long, counted from when the request was sent. */
   record Renewed(long validForMs) implements Outcome {}
-
-  record Released() implements Outcome {}
 
   /** A gateway or a node refused the whole batch, which says nothing about this grant. */
   record Refused() implements Outcome {}
@@ -45,12 +37,8 @@ record Operation(Kind kind, Grant grant) {
     }
   }
 
-  String verb() {
-    return kind.name().toLowerCase(Locale.ROOT);
-  }
-
   Map<String, Object> body() {
-    return Map.of("op", verb(), "resource", grant.resource(), "token", grant.token());
+    return Map.of("op", "renew", "resource", grant.resource(), "token", grant.token());
   }
 
   /** Reads this operation's result in a batch. */
@@ -59,19 +47,15 @@ record Operation(Kind kind, Grant grant) {
       Problem problem = Problem.read(result.get("problem"));
       return new Failed(problem.detail(), problem, null);
     }
-    return readSuccess(result.get(kind == Kind.RENEW ? "renewed" : "released"));
+    return readSuccess(result.get("renewed"));
   }
 
   Outcome readSuccess(Json body) {
-    if (kind == Kind.RENEW) {
-      // A faulty proxy may deliver the answer to somebody's acquire, which has a validity too.
-      // Taking it for a renewal would keep the guard valid while the lock expires.
-      if (body.get("token").value() instanceof Long token && token != grant.token()) {
-        throw AttemptFailure.ofMismatch();
-      }
-      return new Renewed(body.count("valid_for_ms"));
+    // A faulty proxy may deliver the answer to somebody's acquire, which has a validity too. Taking
+    // it for a renewal would keep the guard valid while the lock expires.
+    if (body.get("token").value() instanceof Long token && token != grant.token()) {
+      throw AttemptFailure.ofMismatch();
     }
-    body.required("released", Boolean.class);
-    return new Released();
+    return new Renewed(body.count("valid_for_ms"));
   }
 }

@@ -11,6 +11,7 @@ import java.util.Set;
  * @param code the kind of error, such as {@code held}
  * @param detail the message for people
  * @param reason a finer cause within the code, such as {@code queue_full}
+ * @param field the field of the request that is at fault
  * @param how how a grant has ended, such as {@code expired}
  * @param policy the policy that caused the error
  * @param holders the client ids of the lock's holders
@@ -20,6 +21,7 @@ record Problem(
     String code,
     String detail,
     String reason,
+    String field,
     String how,
     String policy,
     List<String> holders,
@@ -57,13 +59,18 @@ record Problem(
    */
   private static final long QUEUE_FULL_PAUSE_MAX_MS = 5_000;
 
+  /** Follows the message with which a node of 0.8.0 refuses the unknown field {@code job}. */
+  private static final String NO_JOBS =
+      "; this node cannot run jobs: upgrade every node, and wait until `leasehold cluster status`"
+          + " shows command version 9";
+
   static Problem of(String code) {
     return of(code, List.of(), 0);
   }
 
   static Problem of(String code, List<String> holders, long retryAfterMs) {
     Objects.requireNonNull(code, "code");
-    return new Problem(code, "", "", "", "", List.copyOf(holders), retryAfterMs);
+    return new Problem(code, "", "", "", "", "", List.copyOf(holders), retryAfterMs);
   }
 
   /** The problem that an error carries, or {@link #NONE}. The error may be null. */
@@ -80,6 +87,7 @@ record Problem(
         json.required("code", String.class),
         json.text("detail"),
         json.text("reason"),
+        json.text("field"),
         json.text("how"),
         json.text("policy"),
         holders,
@@ -145,6 +153,10 @@ record Problem(
   }
 
   RuntimeException toException(int status) {
+    if (field.equals("job")) {
+      // The cluster is too old for jobs. A caller could take a NotAcquiredException for a skip.
+      return new IllegalArgumentException(status == 400 ? detail + NO_JOBS : detail);
+    }
     return switch (status) {
       case 401, 403 -> new DeniedException(detail, this, null);
       case 409, 410, 429 -> new NotAcquiredException(detail, this);

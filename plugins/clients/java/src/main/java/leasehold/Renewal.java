@@ -9,9 +9,8 @@ import java.util.Optional;
  *
  * <p>{@link State} says how the renewals are going, and {@link Phase} says why the client still
  * keeps the grant. The work, which is the application's code under the lock, may rely on the lock
- * only in the phase {@code HELD}. A grant can have a maximum hold time, after which it is lost, and
- * a minimum hold time (the "at-least time"), before which it is not released. Both count from the
- * arrival of the grant.
+ * only in the phase {@code HELD}. A grant can have a maximum hold time, after which it is lost.
+ * That time counts from the arrival of the grant.
  *
  * <p>The validity is the time for which the service has promised the lock. It counts from when the
  * request was sent, on the clock that has run furthest. So it ends before the service can give the
@@ -69,8 +68,6 @@ final class Renewal {
     STOPPING,
     /** The maximum hold time is over. The grant is released soon, even if the work hangs. */
     HELD_TOO_LONG,
-    /** The work has ended, and the grant is kept until its at-least time. */
-    LINGERING,
     /** The release is under way. */
     RELEASING,
     /** The keeper forgets the grant. If the grant has not ended, closing the guard releases it. */
@@ -83,7 +80,6 @@ final class Renewal {
   private final long ttlMs;
   private final long maxHoldMs;
   private final Moment began;
-  private long atLeastMs;
   private State state = State.CONFIRMED;
   private Phase phase = Phase.HELD;
   private boolean hasWorkEnded;
@@ -154,17 +150,6 @@ final class Renewal {
   }
 
   /**
-   * Whether the work has ended, and the grant is kept only because its at-least time is not over.
-   */
-  boolean isKeptForAtLeast(Moment now) {
-    return phase == Phase.LINGERING && untilReleaseMs(now) > 0;
-  }
-
-  void keepAtLeast(long atLeastMs) {
-    this.atLeastMs = atLeastMs;
-  }
-
-  /**
    * Loses the lock if its maximum hold time or its validity has ended. A loss is final, whatever
    * the clocks and the answers say later.
    */
@@ -204,29 +189,23 @@ final class Renewal {
     return validForMs - now.since(sent);
   }
 
-  /** The time until {@link #advance} changes the state. */
+  /** The time until {@link #advance} changes the state, or {@link #beginForcedRelease} does. */
   long untilChangeMs(Moment now) {
-    return isRenewedForWork() ? Math.min(validityLeftMs(now), holdLeftMs(now)) : Millis.FOR_EVER;
+    return isRenewedForWork()
+        ? Math.min(validityLeftMs(now), holdLeftMs(now))
+        : untilForcedReleaseMs(now);
   }
 
   /**
-   * The time until a renewal or the release is due. If the grant only waits for its release, it is
-   * renewed only if it would otherwise expire before that.
+   * The time until a renewal is due. If the grant only waits for its forced release, it is renewed
+   * only if it would otherwise expire before that.
    */
   long untilOperationMs(Moment now) {
-    if (!needsTimer()) {
-      return Millis.FOR_EVER;
-    }
     long validityLeftMs = validityLeftMs(now);
+    boolean isNeeded =
+        isRenewedForWork() || (needsTimer() && validityLeftMs <= untilForcedReleaseMs(now));
     boolean mayRenew = isRenewable() && validityLeftMs > 0;
-    long untilRenewalMs = mayRenew ? nextAttemptAfterMs - now.since(sent) : Millis.FOR_EVER;
-    if (isRenewedForWork()) {
-      return untilRenewalMs;
-    }
-    long untilReleaseMs = untilReleaseMs(now);
-    long lastsMs = phase == Phase.LINGERING ? leftWithoutMarginMs(now) : validityLeftMs;
-    boolean lastsUntilRelease = lastsMs > untilReleaseMs;
-    return lastsUntilRelease ? untilReleaseMs : Math.min(untilRenewalMs, untilReleaseMs);
+    return isNeeded && mayRenew ? nextAttemptAfterMs - now.since(sent) : Millis.FOR_EVER;
   }
 
   /** How long before it is due the renewal may join a request that is sent for other locks. */
@@ -250,18 +229,13 @@ final class Renewal {
     return needsTimer() && asked.steady() > sent.steady();
   }
 
-  /** Notes that the operation that is due is being sent, and says which operation that is. */
-  Operation.Kind beginOperation(Moment now) {
-    if (!isRenewedForWork() && untilReleaseMs(now) <= 0) {
-      phase = Phase.RELEASING;
-      return Operation.Kind.RELEASE;
-    }
+  /** Notes that a renewal is being sent. */
+  void beginOperation(Moment now) {
     state = State.SENDING;
     lastAttempt = now;
     // The attempt's outcome or timeout comes sooner, and replaces this time. This is the fallback
     // for an OutOfMemoryError that drops the callback, after which nothing would renew the lock.
     nextAttemptAfterMs = now.since(sent) + Math.max(1, ttlMs / 4);
-    return Operation.Kind.RENEW;
   }
 
   /**
@@ -294,20 +268,23 @@ final class Renewal {
   void endWork(Moment now) {
     advance(now);
     hasWorkEnded = true;
-    boolean mustStay = atLeastMs > Math.max(0, now.since(began));
     if (state != State.ENDED) {
-      phase = mustStay ? Phase.LINGERING : Phase.RELEASING;
+      phase = Phase.RELEASING;
     }
+  }
+
+  /** Returns true, once, when the keeper must release the grant of work that hangs. */
+  boolean beginForcedRelease(Moment now) {
+    boolean isDue = untilForcedReleaseMs(now) <= 0;
+    if (isDue) {
+      phase = Phase.RELEASING;
+    }
+    return isDue;
   }
 
   void onReleased() {
     state = State.ENDED;
     phase = Phase.DROPPED;
-  }
-
-  /** Makes the release due again, because its batch was refused. */
-  void onReleaseRefused() {
-    phase = hasWorkEnded ? Phase.LINGERING : Phase.HELD_TOO_LONG;
   }
 
   /**
@@ -404,30 +381,15 @@ final class Renewal {
     return Math.round(ttlMs * share);
   }
 
-  /**
-   * How long the service will keep the grant, with its margin for clock drift added back. That
-   * margin is about a tenth of the TTL, and so a ninth of the validity.
-   *
-   * <p>No work relies on a lingering grant, so it needs no margin. A renewal for the margin's sake
-   * would do harm: if the process then ended, the grant would stay well beyond its at-least time,
-   * and a scheduled job would miss its next run.
-   */
-  private long leftWithoutMarginMs(Moment now) {
-    long withoutMarginMs = Math.min(validForMs + validForMs / 9, ttlMs);
-    return Math.max(validForMs, withoutMarginMs) - now.since(sent);
-  }
-
   private long holdLeftMs(Moment now) {
     return maxHoldMs - now.since(began);
   }
 
-  private long untilReleaseMs(Moment now) {
-    long atLeastLeftMs = atLeastMs - now.since(began);
-    if (phase != Phase.HELD_TOO_LONG) {
-      return atLeastLeftMs;
-    }
+  private long untilForcedReleaseMs(Moment now) {
     // The grace time counts from the report of the loss, because only then can the work stop. It
     // uses the steady clock, because a jump of the wall clock gives the work no time to run.
-    return Math.max(atLeastLeftMs, heldTooLongSince.steady() + GRACE_MS - now.steady());
+    return phase == Phase.HELD_TOO_LONG
+        ? heldTooLongSince.steady() + GRACE_MS - now.steady()
+        : Millis.FOR_EVER;
   }
 }

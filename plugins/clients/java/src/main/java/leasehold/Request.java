@@ -1,5 +1,6 @@
 package leasehold;
 
+import java.time.Instant;
 import java.util.Collections;
 import java.util.HashMap;
 import java.util.List;
@@ -25,6 +26,11 @@ sealed interface Request<T> {
 
   /** The fields of the JSON body. A request without fields is a GET, and any other is a POST. */
   default Map<String, Object> body() {
+    return Map.of();
+  }
+
+  /** The headers that belong to this kind of request. */
+  default Map<String, String> headers() {
     return Map.of();
   }
 
@@ -56,7 +62,8 @@ sealed interface Request<T> {
 
   /**
    * The settings of an acquire that stay the same in every repeat, and for each lock of a call for
-   * several locks. {@code permits} is empty unless the lock is a semaphore.
+   * several locks. {@code permits} is empty unless the lock is a semaphore, and {@code job} is
+   * empty unless the acquire is for the run of a job.
    */
   record Terms(
       String clientId,
@@ -64,7 +71,33 @@ sealed interface Request<T> {
       long ttlMs,
       Map<String, String> metadata,
       OptionalInt permits,
-      OptionalLong holdTargetMs) {}
+      OptionalLong holdTargetMs,
+      Optional<Job> job) {}
+
+  /**
+   * The run of a scheduled job that an acquire is for. docs/scheduled-jobs.md has the rule by which
+   * the service refuses a repeat.
+   *
+   * @param dueAtMs the caller's wall clock before the first attempt
+   */
+  record Job(
+      long dueAtMs,
+      long atLeastMs,
+      Optional<String> period,
+      boolean untilSuccess,
+      OptionalLong alertAfterMs) {
+    Map<String, Object> fields() {
+      Map<String, Object> fields = new HashMap<>();
+      fields.put("due_at", Instant.ofEpochMilli(dueAtMs).toString());
+      fields.put("at_least_ms", atLeastMs);
+      period.ifPresent(name -> fields.put("period", name));
+      alertAfterMs.ifPresent(ms -> fields.put("alert_after_ms", ms));
+      if (untilSuccess) {
+        fields.put("until_success", true);
+      }
+      return fields;
+    }
+  }
 
   /**
    * The wait of one request. A long wait is sent in parts, because proxies cut silent requests.
@@ -106,6 +139,7 @@ sealed interface Request<T> {
       body.put("request_id", requestId);
       terms.permits().ifPresent(permits -> body.put("permits", permits));
       terms.holdTargetMs().ifPresent(ms -> body.put("hold_target_ms", ms));
+      terms.job().ifPresent(job -> body.put("job", job.fields()));
       if (!terms.metadata().isEmpty()) {
         body.put("metadata", terms.metadata());
       }
@@ -156,37 +190,6 @@ sealed interface Request<T> {
     }
   }
 
-  /** Reads a lock's live grants, and then the newest grants that have ended. */
-  record ReadRecent(String resource) implements Request<List<RecentGrant>> {
-    @Override
-    public String path() {
-      String name = Names.percentEncoded(resource);
-      return "/v1/grants?resource=" + name + "&limit=" + RecentGrant.COUNT_MAX;
-    }
-
-    @Override
-    public List<RecentGrant> read(Json answer) {
-      return grantsOf(resource, answer).stream().map(ReadRecent::readGrant).toList();
-    }
-
-    private static RecentGrant readGrant(Json item) {
-      boolean isShared = item.required("mode", String.class).equals(Mode.SHARED.wireName());
-      return new RecentGrant(item.count("token"), isShared, item.pairs("metadata"));
-    }
-  }
-
-  /** The items of a response from {@code /v1/grants}, which must all be grants of this lock. */
-  private static List<Json> grantsOf(String resource, Json page) {
-    page.required("items", List.class);
-    List<Json> items = page.list("items");
-    for (Json item : items) {
-      if (!item.required("resource", String.class).equals(resource)) {
-        throw AttemptFailure.ofMismatch();
-      }
-    }
-    return items;
-  }
-
   /** Reads a lock's exclusive holder, which is the leader if the lock is used for an election. */
   record ReadLeader(String resource) implements Request<Optional<Leader>> {
     @Override
@@ -208,31 +211,6 @@ sealed interface Request<T> {
         }
       }
       return Optional.empty();
-    }
-  }
-
-  /**
-   * Reads how many milliseconds before this grant the lock's previous grant was made, by the
-   * service's clock. {@code runIfFree} uses that gap to see whether another machine has just run
-   * the job. The answer is {@code Long.MAX_VALUE} if there is no previous grant. It is 0 if this
-   * grant is not the newest, because somebody else has then had the lock since.
-   */
-  record ReadGap(Grant grant) implements Request<Long> {
-    @Override
-    public String path() {
-      return "/v1/grants?resource=" + Names.percentEncoded(grant.resource()) + "&limit=2";
-    }
-
-    @Override
-    public Long read(Json answer) {
-      List<Json> newestFirst = grantsOf(grant.resource(), answer);
-      if (newestFirst.isEmpty() || newestFirst.get(0).count("token") != grant.token()) {
-        return 0L;
-      }
-      if (newestFirst.size() == 1) {
-        return Long.MAX_VALUE;
-      }
-      return newestFirst.get(0).epochMs("granted_at") - newestFirst.get(1).epochMs("granted_at");
     }
   }
 
@@ -286,9 +264,9 @@ sealed interface Request<T> {
   }
 
   /** Releases the grant with this token. The answer is false if it had been released before. */
-  record Release(String resource, long token) implements Request<Boolean> {
-    Release(Grant grant) {
-      this(grant.resource(), grant.token());
+  record Release(String resource, long token, Report report) implements Request<Boolean> {
+    Release(Grant grant, Report report) {
+      this(grant.resource(), grant.token(), report);
     }
 
     boolean names(Grant grant) {
@@ -303,7 +281,15 @@ sealed interface Request<T> {
     @Override
     public Map<String, Object> body() {
       // The client id is left out, or the service would refuse to release another process's grant.
-      return Map.of("resource", resource, "token", token);
+      Map<String, Object> body = report.fields();
+      body.put("resource", resource);
+      body.put("token", token);
+      return body;
+    }
+
+    @Override
+    public Map<String, String> headers() {
+      return report.headers();
     }
 
     @Override
@@ -342,9 +328,9 @@ sealed interface Request<T> {
   }
 
   /**
-   * The renewals and releases that the {@link Keeper} sends together. Several go as a batch. A
-   * single operation "goes alone", to its own route, which works even if a gateway refuses batches.
-   * The answer has one outcome for each operation.
+   * The renewals that the {@link Keeper} sends together. Several go as a batch. A single renewal
+   * "goes alone", to its own route, which works even if a gateway refuses batches. The answer has
+   * one outcome for each operation.
    */
   record Upkeep(List<Operation> operations) implements Request<List<Operation.Outcome>> {
     boolean goesAlone() {
@@ -353,7 +339,7 @@ sealed interface Request<T> {
 
     @Override
     public String path() {
-      return goesAlone() ? "/v1/" + operations.get(0).verb() + "-lock" : BATCH_PATH;
+      return goesAlone() ? "/v1/renew-lock" : BATCH_PATH;
     }
 
     @Override

@@ -19,6 +19,10 @@ final class TaskLocks {
     void close();
   }
 
+  interface Work<E extends Exception> {
+    void run() throws E;
+  }
+
   private final ThreadLocal<List<Guard>> enclosing = new ThreadLocal<>();
 
   /** The guards of all tasks on this thread's stack, the innermost first. */
@@ -26,13 +30,19 @@ final class TaskLocks {
     return Objects.requireNonNullElse(enclosing.get(), List.of());
   }
 
-  /** Runs the task under the guard, and then closes the guard, even if the task throws. */
-  <E extends Exception> void run(Guard guard, LockRequest.Task<E> task) throws E {
-    Ending ending = guard::endTask;
-    try (ending) {
-      Ending block = enter(List.of(guard));
-      try (block) {
-        task.run(guard);
+  /**
+   * Runs the work under the guards. It has failed if it throws, or returns with its thread
+   * interrupted, which is how Java code passes on a cancellation that it cannot throw.
+   */
+  <E extends Exception> void run(List<Guard> guards, Work<E> work) throws E {
+    boolean isDone = false;
+    Ending block = enter(guards);
+    try (block) {
+      work.run();
+      isDone = !Thread.currentThread().isInterrupted();
+    } finally {
+      if (!isDone) {
+        guards.forEach(Guard::fail);
       }
     }
   }

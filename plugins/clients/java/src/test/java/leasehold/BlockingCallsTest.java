@@ -1,6 +1,5 @@
 package leasehold;
 
-import static java.time.Duration.ofDays;
 import static java.time.Duration.ofMinutes;
 import static java.time.Duration.ofSeconds;
 import static org.junit.jupiter.api.Assertions.assertEquals;
@@ -44,31 +43,6 @@ class BlockingCallsTest extends WithServer {
     assertTrue(closing.get());
   }
 
-  @Test
-  void runIfFreeLeavesTheRequestAsItWas() throws Exception {
-    LockRequest request = client.lock("a").ttl(ofSeconds(5));
-    Future<Boolean> ran = onThread(() -> request.runIfFree(ofSeconds(100), Guard::check));
-    var raised = server.next();
-    raised.refuse(409, "held");
-    assertFalse(ran.get());
-    assertEquals(104_000, raised.body().number("ttl_ms"));
-
-    onThread(request::acquire);
-    assertEquals(5_000, server.next().body().number("ttl_ms"));
-  }
-
-  @ParameterizedTest
-  @CsvSource({"`ttl_ms` is too high,true", "`resource` is too long,false"})
-  void theRefusalOfARaisedTtlNamesAtLeast(String detail, boolean isNamed) throws Exception {
-    var ran = onThread(() -> client.lock("a").runIfFree(ofDays(6), Guard::check));
-    String code = "invalid_request";
-    var problem = Map.of("type", "urn:leasehold:problem:" + code, "code", code, "detail", detail);
-    server.next().answer(400, problem);
-    String message = failure(IllegalArgumentException.class, ran).getMessage();
-    assertEquals(isNamed, message.startsWith("atLeast: PT144H"), message);
-    assertTrue(message.endsWith(detail), message);
-  }
-
   @ParameterizedTest
   @CsvSource({"409,conflict", "429,shed"})
   void onlyAHeldLockSkipsTheJob(int status, String code) throws Exception {
@@ -88,19 +62,6 @@ class BlockingCallsTest extends WithServer {
     second.grant();
     assertEquals(7, guard.get().token());
     assertNotEquals(first.socket(), second.socket());
-  }
-
-  @Test
-  void aDelayedTryThatCannotReadTheHistoryFreesTheLockAndFails() throws Exception {
-    var ran = onThread(() -> client.lock("a").runIfFree(ofMinutes(60), Guard::check));
-    server.next().answer(503, Map.of(), "Retry-After: 1");
-    server.next().grant();
-    var read = server.next();
-    assertEquals("/v1/grants?resource=a&limit=2", read.path());
-    read.answer(200, Map.of("items", List.of(Map.of("resource", "other", "token", 7))));
-    server.next().refuse(403, "forbidden");
-    server.next().confirmRelease();
-    failure(DeniedException.class, ran);
   }
 
   @Test

@@ -52,6 +52,11 @@ final class Driver {
     void run() throws Exception;
   }
 
+  /** What the task of the order {@code once} throws if it is told to fail. */
+  private static final class OrderedFailure extends Exception {
+    private static final long serialVersionUID = 1;
+  }
+
   /** What the orders need of one lock or of several. */
   private record Held(
       String trace,
@@ -285,6 +290,9 @@ final class Driver {
   private void release(Json order) {
     String id = order.text("id");
     Held held = locks.get(id);
+    if (order.is("fails")) {
+      held.guards().forEach(Guard::fail);
+    }
     boolean isAsync = acquires.get(id) instanceof CompletableFuture;
     closes.computeIfAbsent(
         id,
@@ -313,9 +321,31 @@ final class Driver {
     say(order, "state", Map.of("state", state, "remaining_ms", held.remaining().get().toMillis()));
   }
 
-  private void once(Json order) throws InterruptedException {
-    boolean ran = request(order).runIfFree(ofMillis(order.number("at_least_ms")), Guard::check);
-    say(order, "ran", Map.of("ran", ran));
+  private void once(Json order) throws Exception {
+    LockRequest request = request(order);
+    if (has(order, "period")) {
+      request.period(order.text("period"));
+    }
+    if (order.is("until_success")) {
+      request.untilSuccess();
+    }
+    if (has(order, "alert_after_ms")) {
+      request.alertAfter(ofMillis(order.number("alert_after_ms")));
+    }
+    LockRequest.Task<Exception> task =
+        guard -> {
+          guard.check();
+          Thread.sleep(order.number("work_ms"));
+          if (order.is("fails")) {
+            throw new OrderedFailure();
+          }
+        };
+    try {
+      boolean ran = request.runIfFree(ofMillis(order.number("at_least_ms")), task);
+      say(order, "ran", Map.of("ran", ran));
+    } catch (OrderedFailure _) {
+      say(order, "ran", Map.of("ran", true));
+    }
   }
 
   private void close(Json order) {

@@ -13,6 +13,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import java.time.Duration;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.OptionalInt;
 import java.util.OptionalLong;
 import java.util.Set;
@@ -151,23 +152,6 @@ class GuardTest {
     assertEquals(Set.of("a"), fake.held());
   }
 
-  @Test
-  void closeLeavesALockThatIsKeptForAtLeast() throws Exception {
-    client.lock("a").runIfFree(ofHours(1), Guard::check);
-    assertTrue(client.close(ofHours(1)));
-    assertEquals(Set.of("a"), fake.held());
-  }
-
-  @Test
-  void onlyTheTaskItselfCanGiveUpAtLeast() throws Exception {
-    client.lock("a").runIfFree(ofHours(1), Guard::close);
-    client.lock("b").runIfFree(ofHours(1), guard -> guard.closeAsync().get());
-    CompletableFuture<Guard> escaped = new CompletableFuture<>();
-    client.lock("c").runIfFree(ofHours(1), escaped::complete);
-    escaped.get().close();
-    assertEquals(Set.of("c"), fake.held());
-  }
-
   /** Otherwise it deadlocks with a shutdown, which holds the session and needs the keeper. */
   @Test
   void aCallThatMissedItsGrantEndsOutsideTheKeepersMonitor() throws Exception {
@@ -176,7 +160,13 @@ class GuardTest {
     Session session = new Session(loop, new Workers(loop), service, "me", 60_000, Map::of);
     var terms =
         new Request.Terms(
-            "me", Mode.EXCLUSIVE, 60_000, Map.of(), OptionalInt.empty(), OptionalLong.empty());
+            "me",
+            Mode.EXCLUSIVE,
+            60_000,
+            Map.of(),
+            OptionalInt.empty(),
+            OptionalLong.empty(),
+            Optional.empty());
     var options =
         new Acquisition.Options("a", terms, 0, false, Millis.FOR_EVER, List.of(), Caller.NOBODY);
     CompletableFuture<Runnable> delivery = new CompletableFuture<>();

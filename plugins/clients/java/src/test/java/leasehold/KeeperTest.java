@@ -113,33 +113,6 @@ class KeeperTest {
     assertEquals(List.of(2), sizes(at(Service.PAUSE_MAX_MS + TTL_MS * 4)));
   }
 
-  @Test
-  void theReleasesOfARefusedBatchGoAlone() throws Exception {
-    for (Hold hold : keep(2)) {
-      keeper.keepAtLeast(hold, 1_000);
-      keeper.endWork(hold, Caller.NOBODY);
-    }
-    List<Pending> alone = answer(at(1_000).get(0), new Operation.Refused());
-    assertEquals(List.of(1, 1), sizes(alone));
-    assertEquals("/v1/release-lock", alone.get(0).request.path());
-  }
-
-  @Test
-  void aShutdownWaitsForTheReleasesOfARefusedBatch() throws Exception {
-    for (Hold hold : keep(2)) {
-      keeper.keepAtLeast(hold, 1_000);
-      keeper.endWork(hold, Caller.NOBODY);
-    }
-    Pending batch = at(1_000).get(0);
-    var freed = keeper.stopAll();
-    List<Pending> alone = answer(batch, new Operation.Refused());
-    assertFalse(freed.isDone());
-    for (Pending release : alone) {
-      answer(release, new Operation.Released());
-    }
-    assertTrue(freed.get());
-  }
-
   @ParameterizedTest
   @CsvSource({"'',4499,0", "'',4500,64", "no_leader,4500,0"})
   void withoutAnAnswerFromLeaseholdRetriesGoAloneAtHalfTheTtl(String code, long atMs, int alone)
@@ -196,7 +169,7 @@ class KeeperTest {
     var grant =
         new Grant("n" + token, "me", Mode.EXCLUSIVE, token, ttlMs, withLeadMs, OptionalInt.empty());
     var granted = new Service.Answer<>(grant, now);
-    return onLoop(() -> keeper.keep(granted, Millis.FOR_EVER).orElseThrow());
+    return onLoop(() -> keeper.keep(granted, Millis.FOR_EVER, false).orElseThrow());
   }
 
   /** A boot clock of zero would mean that there is none. */

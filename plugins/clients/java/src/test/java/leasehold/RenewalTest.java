@@ -25,7 +25,7 @@ class RenewalTest {
   void itRenewsAfterAThirdAndCountsFromTheSending() {
     assertEquals(3_000, renewal.untilOperationMs(at(0)));
     assertEquals(900, renewal.earlyMs());
-    assertEquals(Operation.Kind.RENEW, renewal.beginOperation(at(3_000)));
+    renewal.beginOperation(at(3_000));
     assertEquals(Renewal.State.SENDING, renewal.state());
     assertEquals(0, renewal.earlyMs());
     renewal.onOutcome(RENEWED, at(3_000), at(5_000), 0);
@@ -74,7 +74,7 @@ class RenewalTest {
   @Test
   void anOlderAnswerCountsFromItsOwnSendingAndEndsNoDrain() {
     renewal.beginOperation(at(3_000));
-    var draining = new Problem("conflict", "", "draining", "", "", List.of(), 0);
+    var draining = new Problem("conflict", "", "draining", "", "", "", List.of(), 0);
     answer(new Operation.Failed("draining", draining, null), 5_000);
     renewal.onOutcome(RENEWED, at(3_000), at(6_000), 0);
     assertEquals(6_000, renewal.remainingMs(at(6_000)));
@@ -128,39 +128,25 @@ class RenewalTest {
   void workThatIsToldLateOfTheLongestHoldStillGetsItsTimeToStop() {
     renewal = withMaxHold(2_000);
     renewal.advance(at(4_000));
-    assertEquals(1_000, renewal.untilOperationMs(at(4_000)));
-    assertEquals(900, renewal.untilOperationMs(new Moment(4_100, 4_101, 6_000)));
-  }
-
-  @ParameterizedTest
-  @CsvSource({"0,3000", "5000,5000"})
-  void afterTheLongestHoldItIsReleasedButNotBeforeAtLeast(long atLeastMs, long releaseAtMs) {
-    renewal = withMaxHold(2_000);
-    renewal.keepAtLeast(atLeastMs);
-    assertEquals(0, renewal.remainingMs(at(2_000)));
-    assertEquals(0, renewal.earlyMs());
-    assertEquals(0, renewal.untilOperationMs(at(releaseAtMs)));
-    assertEquals(Operation.Kind.RELEASE, renewal.beginOperation(at(releaseAtMs)));
+    assertEquals(1_000, renewal.untilChangeMs(at(4_000)));
+    assertEquals(900, renewal.untilChangeMs(new Moment(4_100, 4_101, 6_000)));
   }
 
   @Test
-  void itLingersWithOnlyTheRenewalsThatAtLeastNeeds() {
-    renewal.keepAtLeast(11_000);
-    renewal.endWork(at(0));
-    assertEquals(3_000, renewal.untilOperationMs(at(0)));
-    answer(RENEWED, 3_000);
-    assertEquals(8_000, renewal.untilOperationMs(at(3_000)));
-    assertEquals(Optional.empty(), renewal.loss());
+  void afterTheLongestHoldItIsReleasedOnceAndNotRenewedMeanwhile() {
+    renewal = withMaxHold(2_500);
+    assertEquals(0, renewal.remainingMs(at(2_500)));
+    assertEquals(Millis.FOR_EVER, renewal.untilOperationMs(at(3_000)));
+    assertFalse(renewal.beginForcedRelease(at(3_499)));
+    assertTrue(renewal.beginForcedRelease(at(3_500)));
+    assertFalse(renewal.beginForcedRelease(at(3_500)));
   }
 
   @Test
-  void itLingersWithoutARenewalIfItsTtlCoversAtLeast() {
-    renewal = new Renewal(grantAfter(0, 52_000), at(0), at(0), Millis.FOR_EVER);
-    renewal.keepAtLeast(50_000);
-    renewal.endWork(at(0));
-    assertEquals(50_000, renewal.untilOperationMs(at(0)));
-    assertEquals(1_000, renewal.untilOperationMs(at(49_000)));
-    assertEquals(Operation.Kind.RELEASE, renewal.beginOperation(at(50_000)));
+  void itIsRenewedIfItWouldExpireBeforeThatRelease() {
+    renewal = withMaxHold(8_500);
+    renewal.advance(at(8_500));
+    assertTrue(renewal.untilOperationMs(at(8_500)) <= 0);
   }
 
   @ParameterizedTest
@@ -179,15 +165,6 @@ class RenewalTest {
   }
 
   @Test
-  void aGrantWhoseValidityHasEndedIsStillReleasedAfterAtLeast() {
-    renewal.keepAtLeast(20_000);
-    renewal.endWork(at(10_000));
-    assertEquals(10_000, renewal.untilOperationMs(at(10_000)));
-    renewal.advance(at(20_000));
-    assertEquals(Operation.Kind.RELEASE, renewal.beginOperation(at(20_000)));
-  }
-
-  @Test
   void whileItStopsItIsLostAndStillRenewed() {
     renewal.stopWork();
     answer(RENEWED, 3_000);
@@ -202,12 +179,12 @@ class RenewalTest {
   void anExpiryAtTheReleaseIsALossOnlyWithinTheValidity(long atMs, boolean isLoss) {
     renewal.endWork(at(8_000));
     renewal.onReleaseFailed(
-        new Problem("grant_ended", "", "", "expired", "", List.of(), 0), at(atMs));
+        new Problem("grant_ended", "", "", "", "expired", "", List.of(), 0), at(atMs));
     assertEquals(isLoss, renewal.loss().isPresent());
   }
 
   private void answer(Operation.Outcome outcome, long atMs) {
-    assertEquals(Operation.Kind.RENEW, renewal.beginOperation(at(atMs)));
+    renewal.beginOperation(at(atMs));
     renewal.onOutcome(outcome, at(atMs), at(atMs), 0);
   }
 
