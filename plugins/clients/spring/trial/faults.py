@@ -38,7 +38,7 @@ def through_all_phases(work_s: float, at_least_s: float) -> list[Tick]:
 TICKS = [
     # It ends before the other instance has retried.
     *through_all_phases(work_s=0.1, at_least_s=5),
-    # It ends with nothing but a release.
+    # It outlasts its lockAtLeastFor.
     *through_all_phases(work_s=3, at_least_s=2),
     # The rest of its lockAtLeastFor outlasts a shutdown.
     *through_all_phases(work_s=3, at_least_s=12),
@@ -207,11 +207,11 @@ def longest_excess_s(played: Round, ours: Side, jdbc: Side) -> float:
     )
 
 
-def compare(home: Path, binary: Path, class_path: str) -> bool:
+def compare(home: Path, binary: Path, class_path: str, faults: list[str]) -> bool:
     with contextlib.ExitStack() as clean_up:
         ours = Side(Leasehold(home, binary), class_path, clean_up)
         jdbc = Side(Postgres(home), class_path, clean_up)
         ours.warm_up()
         jdbc.warm_up()
-        rounds = [play(fault, ours, jdbc) for fault in FAULTS]
+        rounds = [play(fault, ours, jdbc) for fault in FAULTS if fault in faults]
         return judge(rounds, ours, jdbc)

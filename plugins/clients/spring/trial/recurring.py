@@ -25,8 +25,8 @@ ROUND_S = 30
 # Where in its round a stall begins. The rest of the round shows what it has left.
 STALL_AT_S = 5
 WORK_S = 0.1
-# The provider leaves a marker alone that is this late, and takes such a request to be on time.
-UNNOTICED_S = 0.5
+# The calls before and after a job's work take at most this long without a stall.
+CALLS_S = 0.5
 # A client repeats a failed release within a second, and several take their turns.
 RELEASE_REPEAT_S = 1.5
 
@@ -56,7 +56,7 @@ JOBS = [
     Job(10, 2, -0.02, (0,)),
     Job(10, 1, -0.4, (0, 1)),
     Job(10, 1, -0.4, (1, 0)),
-    # It delays both the request and the release of the last run's marker.
+    # It begins within the last run's lockAtLeastFor, and delays the request.
     Job(5, 3, 2.2, (0,)),
 ]
 
@@ -96,10 +96,10 @@ class Outcome:
         delay_s = max(self.returned[number][tick.name()] - due for number, due in dues.items())
         is_in_time = delay_s + job.at_least_s < job.period_s
         last_began = self.started.get(tick.name(earlier_by=1), -math.inf)
-        free_from = last_began + job.at_least_s + UNNOTICED_S
-        is_at_recovery = stall.ended - UNNOTICED_S < tick.due < stall.ended + RELEASE_REPEAT_S
-        may_overtake_release = is_at_recovery and free_from > stall.began
-        return is_in_time and free_from < tick.due and not may_overtake_release
+        is_free = last_began + job.at_least_s < tick.due
+        is_release_delayed = last_began + WORK_S + CALLS_S > stall.began
+        may_overtake_release = is_release_delayed and tick.due < stall.ended + RELEASE_REPEAT_S
+        return is_in_time and is_free and not may_overtake_release
 
 
 def plan(begins: float, rounds: int) -> list[Tick]:

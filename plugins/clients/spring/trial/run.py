@@ -28,6 +28,13 @@ def read_options() -> argparse.Namespace:
     parser.add_argument("--maven-repository", type=Path, default=TOP / "target/tools/maven")
     parser.add_argument("--only", choices=["faults", "recurring", "pollers", "actuator"])
     parser.add_argument(
+        "--faults",
+        nargs="+",
+        choices=faults.FAULTS,
+        default=list(faults.FAULTS),
+        help="those that the comparison with JDBC injects; by default all",
+    )
+    parser.add_argument(
         "--stalls",
         nargs="+",
         choices=recurring.STALLS,
@@ -56,7 +63,7 @@ def run(options: argparse.Namespace, home: Path) -> bool:
     plain = class_path(home / "faults", [])
     has_passed = True
     if options.only in (None, "faults"):
-        has_passed &= faults.compare(home / "faults", binary, plain)
+        has_passed &= faults.compare(home / "faults", binary, plain, options.faults)
     if options.only in (None, "recurring"):
         print("Recurring jobs:")
         has_passed &= recurring.check(home / "recurring", binary, plain, options.stalls)

@@ -7,6 +7,7 @@ import socket
 import subprocess
 import urllib.request
 from abc import ABC, abstractmethod
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
@@ -22,6 +23,12 @@ def get_json(url: str) -> Any:
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     with opener.open(url, timeout=TIMEOUT_S) as answer:
         return json.load(answer)
+
+
+def blocks_now(run: dict[str, Any]) -> bool:
+    """Whether the run holds its lock, or its at-least time is not over."""
+    age = datetime.now(UTC) - datetime.fromisoformat(run["granted_at"])
+    return "ended_at" not in run or age < timedelta(milliseconds=run["at_least_ms"])
 
 
 class Store(ABC):
@@ -80,13 +87,11 @@ class Leasehold(Store):
 
     def locked(self) -> set[str] | None:
         try:
-            page = get_json(f"http://127.0.0.1:{self.port}/v1/locks?prefix=jobs/&limit=1000")
+            page = get_json(f"http://127.0.0.1:{self.port}/v1/jobs?prefix=jobs/&limit=1000")
         except OSError:
             return None
-        held = [lock["resource"] for lock in page["items"] if lock["holders"]]
-        # No instance that is on time looks at this marker.
-        blocking = [resource for resource in held if not resource.endswith("#just-ran")]
-        return {resource.removeprefix("jobs/").removesuffix("#at-least") for resource in blocking}
+        blocked = [job for job in page["items"] if any(map(blocks_now, job["runs"]))]
+        return {job["resource"].removeprefix("jobs/") for job in blocked}
 
 
 class Postgres(Store):

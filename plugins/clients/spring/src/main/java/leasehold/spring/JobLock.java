@@ -7,10 +7,12 @@ import java.time.Duration;
 import java.util.Deque;
 import java.util.Map;
 import java.util.Objects;
+import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentLinkedDeque;
 import java.util.function.Consumer;
 import leasehold.Guard;
+import leasehold.JobRun;
 import leasehold.LockLostException;
 
 /**
@@ -31,14 +33,18 @@ public final class JobLock {
 
   private final Deque<JobLock> jobsOfThread = RUNNING.get();
   private final CompletableFuture<LockLostException> lost = new CompletableFuture<>();
+  private final Run run;
+  private final JobRun grant;
   private final Guard guard;
   private CompletableFuture<Void> timer = new CompletableFuture<>();
   private long startNanos;
   private Duration atMost;
   private boolean hasEnded;
 
-  private JobLock(Guard guard) {
-    this.guard = guard;
+  private JobLock(Run run, JobRun grant) {
+    this.run = run;
+    this.grant = grant;
+    guard = grant.guard();
   }
 
   /**
@@ -101,11 +107,16 @@ public final class JobLock {
     }
   }
 
-  static JobLock begin(Guard guard, Duration atMost) {
-    JobLock job = new JobLock(guard);
+  /** The run of the innermost job on this thread. */
+  static Optional<Run> currentRun() {
+    return Optional.ofNullable(RUNNING.get().peekLast()).map(job -> job.run);
+  }
+
+  static JobLock begin(Run run, JobRun grant, Duration atMost) {
+    JobLock job = new JobLock(run, grant);
     job.jobsOfThread.addLast(job);
     job.setDeadline(atMost);
-    guard.onLost(job::lose);
+    job.guard.onLost(job::lose);
     return job;
   }
 
@@ -123,13 +134,12 @@ public final class JobLock {
     return true;
   }
 
-  /** The time since the grant, or since the last extension. */
-  synchronized Duration elapsed() {
-    return Duration.ofNanos(System.nanoTime() - startNanos);
-  }
-
   /** Notes that the job has ended, so that no loss is reported any more. It releases nothing. */
   synchronized void end() {
+    if (isOverdue()) {
+      // The timer may not have fired yet.
+      guard.fail();
+    }
     hasEnded = true;
     timer.cancel(false);
     leaveThread();
@@ -169,8 +179,9 @@ public final class JobLock {
   private synchronized void expire() {
     if (!hasEnded && isOverdue()) {
       LockLostException loss = overdue();
+      guard.fail();
       lose(loss);
-      guard.closeAsync();
+      grant.closeAsync();
       LOG.log(Level.WARNING, loss.getMessage());
     }
   }

@@ -5,18 +5,16 @@ import java.time.Duration;
 import java.util.Collections;
 import java.util.List;
 import java.util.Map;
-import java.util.Optional;
 import java.util.Set;
 import java.util.WeakHashMap;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.function.Consumer;
 import leasehold.Client;
-import leasehold.LockRequest;
 
 /**
  * The shared state of all ShedLock jobs that use one client: the runs that hold a lock, the
- * observers for meters, the hold target, and whether the application is shutting down.
+ * observers for meters, the alerts, and whether the application is shutting down.
  *
  * <p>A {@link LeaseholdLockProvider} writes this state, and the starter's beans for shutdown,
  * health and meters use it. Those beans look it up by the client. They cannot inject the provider,
@@ -46,7 +44,7 @@ final class Jobs {
   private final Set<Run> runs = ConcurrentHashMap.newKeySet();
   private final List<Observer> observers = new CopyOnWriteArrayList<>();
   private volatile String prefix = "";
-  private volatile Optional<Duration> holdTarget = Optional.empty();
+  private volatile Alerts alerts = new Alerts(Map.of());
   private volatile boolean isClosing;
 
   private Jobs() {}
@@ -55,21 +53,12 @@ final class Jobs {
     return BY_CLIENT.computeIfAbsent(client, key -> new Jobs());
   }
 
-  /** Begins the request for a job's lock or for a marker, with the hold target if one is set. */
-  static LockRequest request(Client client, String resource) {
-    LockRequest request = client.lock(resource);
-    of(client).holdTarget.ifPresent(request::holdTarget);
-    return request;
+  Alerts alerts() {
+    return alerts;
   }
 
-  /** Sets the hold target of the client's jobs. A bad value fails now, and not at every tick. */
-  static void setHoldTarget(Client client, Duration holdTarget) {
-    try {
-      client.lock("never-sent").holdTarget(holdTarget);
-    } catch (IllegalArgumentException error) {
-      throw new IllegalArgumentException("leasehold.job-hold-target: " + error.getMessage(), error);
-    }
-    of(client).holdTarget = Optional.of(holdTarget);
+  void setAlerts(Alerts alerts) {
+    this.alerts = alerts;
   }
 
   /** The prefix of lock names in the client's latest provider, or "" if it has no provider. */

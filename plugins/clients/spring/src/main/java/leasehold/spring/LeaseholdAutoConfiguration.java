@@ -1,19 +1,29 @@
 package leasehold.spring;
 
 import java.io.File;
+import java.util.Map;
+import java.util.Objects;
 import java.util.Optional;
 import leasehold.Client;
+import net.javacrumbs.shedlock.spring.ExtendedLockConfigurationExtractor;
+import org.springframework.aop.Advisor;
 import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.beans.factory.SmartInitializingSingleton;
+import org.springframework.beans.factory.config.BeanDefinition;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnBean;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
 import org.springframework.boot.context.properties.EnableConfigurationProperties;
 import org.springframework.context.annotation.Bean;
+import org.springframework.context.annotation.Configuration;
+import org.springframework.context.annotation.Role;
 import org.springframework.core.env.Environment;
+import org.springframework.util.function.SingletonSupplier;
 
 /**
  * Makes a {@link Client} bean from the properties under {@code leasehold.}, unless the application
- * has its own. It also registers the bean that prepares running jobs for the shutdown.
+ * has its own. Its other beans serve ShedLock jobs: their outcomes, their alerts and the shutdown.
  */
 @AutoConfiguration
 @EnableConfigurationProperties(LeaseholdProperties.class)
@@ -26,15 +36,26 @@ public class LeaseholdAutoConfiguration {
     return new Shutdown();
   }
 
-  /** Gives the jobs their hold target, also if they use a client of the application's own. */
+  /** Applies if the application has {@code @EnableSchedulerLock}. */
+  @Configuration(proxyBeanMethods = false)
+  @ConditionalOnClass(ExtendedLockConfigurationExtractor.class)
+  @ConditionalOnBean(ExtendedLockConfigurationExtractor.class)
+  static class Outcomes {
+    /** ShedLock's proxy creator takes only advisors with this role. */
+    @Bean
+    @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
+    static Advisor leaseholdOutcomeAdvisor(
+        ObjectProvider<ExtendedLockConfigurationExtractor> extractor) {
+      return OutcomeAdvisor.create(SingletonSupplier.of(extractor::getObject));
+    }
+  }
+
+  /** Gives the jobs their alerts, also if they use a client of the application's own. */
   @Bean
-  SmartInitializingSingleton leaseholdJobHoldTarget(
+  SmartInitializingSingleton leaseholdJobAlerts(
       LeaseholdProperties properties, ObjectProvider<Client> clients) {
-    return () -> {
-      if (properties.jobHoldTarget() != null) {
-        clients.forEach(client -> Jobs.setHoldTarget(client, properties.jobHoldTarget()));
-      }
-    };
+    var alerts = new Alerts(Objects.requireNonNullElse(properties.jobs(), Map.of()));
+    return () -> clients.forEach(client -> Jobs.of(client).setAlerts(alerts));
   }
 
   /**

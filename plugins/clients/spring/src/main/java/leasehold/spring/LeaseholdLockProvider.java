@@ -1,14 +1,11 @@
 package leasehold.spring;
 
-import java.lang.System.Logger.Level;
 import java.time.Duration;
-import java.util.List;
 import java.util.Objects;
 import java.util.Optional;
-import java.util.Set;
-import java.util.concurrent.ConcurrentHashMap;
 import leasehold.Client;
-import leasehold.Guard;
+import leasehold.JobRun;
+import leasehold.LockRequest;
 import leasehold.spring.Jobs.Outcome;
 import net.javacrumbs.shedlock.core.AbstractSimpleLock;
 import net.javacrumbs.shedlock.core.ExtensibleLockProvider;
@@ -23,38 +20,30 @@ import net.javacrumbs.shedlock.support.LockException;
  * <p>A job runs under a lock whose TTL is {@code lockAtMostFor} (but from 10 s to 24 h), so an
  * outage cannot give the lock to another instance earlier than ShedLock promises.
  *
- * <p>A job that ends early must stay locked until {@code lockAtLeastFor} is over. Keeping its own
- * lock would not do: a TTL cannot be shortened, so if the process then ended, the job would stay
- * locked for the whole TTL. So a second lock, the marker {@code NAME#at-least}, covers what is left
- * of {@code lockAtLeastFor} after the job. The marker is set and checked under the job's lock.
- *
- * <p>A tick is one scheduled occasion to run the job. {@code Admission} decides whether the job may
- * run for a tick, and {@code Run} sets the marker and releases the lock afterwards.
+ * <p>Each lock is a job in Leasehold's sense: the service remembers its runs, and refuses a run
+ * within {@code lockAtLeastFor} of another. So the lock is released as soon as the job ends.
  */
 public final class LeaseholdLockProvider implements ExtensibleLockProvider {
-  /**
-   * How long a delayed tick keeps trying while the job is still locked. It is twice the time within
-   * which a client repeats a failed release.
-   */
-  private static final Duration RELEASE_WAIT = Duration.ofSeconds(2);
+  /** The client's default TTL, which outlasts a failover. */
+  private static final Duration TTL_MIN = Duration.ofSeconds(10);
+
+  /** The longest TTL that the service accepts by default. */
+  private static final Duration TTL_MAX = Duration.ofHours(24);
 
   /**
-   * The pause between those tries. Each makes several calls to a service that has just recovered.
+   * The suffix of the marker: a shared lock that the starter of 0.8.0 holds for what is left of
+   * {@code lockAtLeastFor} after a job. It takes the marker before it releases the job's lock.
    */
-  private static final Duration RETRY_PAUSE = Duration.ofMillis(400);
+  private static final String OLD_MARKER = "#at-least";
 
   /**
-   * Bounds {@link #warnedJobs}, because an application may make up a name for each run. Further
-   * names get no warning.
+   * The probe of the marker is no job, so under its domain's hold target it could be shed along
+   * with slow request handlers. With a target of its own, it is judged apart from them.
    */
-  private static final int WARNED_JOBS_MAX = 200;
+  private static final Duration PROBE_HOLD_TARGET = Duration.ofHours(1);
 
-  private static final System.Logger LOG = System.getLogger("leasehold");
-
-  private final Set<String> warnedJobs = ConcurrentHashMap.newKeySet();
   private final Client client;
   private final String prefix;
-  private final Markers markers;
   private final Jobs jobs;
 
   /**
@@ -64,7 +53,6 @@ public final class LeaseholdLockProvider implements ExtensibleLockProvider {
   public LeaseholdLockProvider(Client client, String prefix) {
     this.client = Objects.requireNonNull(client, "client");
     this.prefix = Objects.requireNonNull(prefix, "prefix");
-    markers = new Markers(client);
     jobs = Jobs.of(client);
     jobs.onNewProvider(prefix);
   }
@@ -78,10 +66,12 @@ public final class LeaseholdLockProvider implements ExtensibleLockProvider {
   @Override
   public Optional<SimpleLock> lock(LockConfiguration configuration) {
     String resource = prefix + configuration.getName();
-    Tick tick = Tick.now();
+    long startNanos = System.nanoTime();
     Outcome outcome = Outcome.FAILED;
     try {
-      Optional<Run> run = begin(resource, configuration, tick);
+      LockedCall.current().ifPresent(LockedCall::releaseEndedRun);
+      Optional<Run> run = begin(resource, configuration);
+      LockedCall.current().ifPresent(call -> run.ifPresent(call::offer));
       outcome = run.isPresent() ? Outcome.ACQUIRED : Outcome.SKIPPED;
       return run.map(begun -> new Handle(configuration, begun));
     } catch (InterruptedException interrupt) {
@@ -90,76 +80,50 @@ public final class LeaseholdLockProvider implements ExtensibleLockProvider {
     } catch (RuntimeException error) {
       throw new LockException("cannot lock \"" + resource + "\": " + error.getMessage(), error);
     } finally {
-      jobs.reportAttempt(resource, outcome, tick.delay());
+      jobs.reportAttempt(resource, outcome, Duration.ofNanos(System.nanoTime() - startNanos));
     }
   }
 
-  private Optional<Run> begin(String resource, LockConfiguration configuration, Tick tick)
+  private Optional<Run> begin(String resource, LockConfiguration configuration)
       throws InterruptedException {
-    refuseReservedName(resource);
-    warnOnceOfLongAtLeast(resource, configuration.getLockAtLeastFor());
-    var admission = new Admission(markers, resource, configuration.getLockAtLeastFor(), tick);
-    Optional<Run> run = tryBegin(resource, configuration, admission);
-    // A stall of the service also delays the release of the previous run's lock, and this request
-    // can overtake that release. So a delayed tick that nobody has run yet tries again for a while.
-    Duration delayMax = tick.delay().plus(RELEASE_WAIT);
-    while (run.isEmpty() && tick.delay().compareTo(delayMax) < 0 && admission.isOverdue()) {
-      Thread.sleep(RETRY_PAUSE);
-      run = tryBegin(resource, configuration, admission);
+    if (resource.endsWith(OLD_MARKER)) {
+      throw new IllegalArgumentException(
+          "the lock name \"" + resource + "\" must not end in the reserved " + OLD_MARKER);
     }
-    run.ifPresentOrElse(begun -> admission.logRun(), admission::logSkip);
-    return run;
-  }
-
-  private Optional<Run> tryBegin(
-      String resource, LockConfiguration configuration, Admission admission)
-      throws InterruptedException {
-    Duration ttl = ttlFor(configuration.getLockAtMostFor());
-    Optional<Guard> guard = Jobs.request(client, resource).ttl(ttl).tryAcquire();
+    LockRequest request = client.lock(resource).ttl(ttlFor(configuration.getLockAtMostFor()));
+    jobs.alerts().after(configuration.getName()).ifPresent(request::alertAfter);
+    Optional<JobRun> grant = request.tryBeginRun(configuration.getLockAtLeastFor());
     Optional<Run> run = Optional.empty();
     try {
-      if (guard.isPresent() && admission.admit()) {
-        // The calls for the markers can be slow, and the job's lock may have been lost meanwhile.
-        guard.get().check();
-        run = Optional.of(Run.begin(jobs, markers, guard.get(), configuration));
+      if (grant.isPresent() && !hasOldMarker(resource)) {
+        // The probe can be slow, and the job's lock may have been lost meanwhile.
+        grant.get().guard().check();
+        run = Optional.of(new Run(jobs, grant.get(), configuration));
       }
       return run;
     } finally {
       if (run.isEmpty()) {
-        guard.ifPresent(Run::release);
-      }
-    }
-  }
-
-  private static void refuseReservedName(String resource) {
-    for (String suffix : List.of(Markers.AT_LEAST, Markers.JUST_RAN)) {
-      if (resource.endsWith(suffix)) {
-        throw new IllegalArgumentException(
-            "the lock name \"" + resource + "\" must not end in the reserved " + suffix);
+        grant.ifPresent(JobRun::withdraw);
       }
     }
   }
 
   /**
-   * Warns if {@code lockAtLeastFor} is above the longest TTL. Such a marker must be replaced before
-   * it expires, which happens only while this process runs.
+   * Whether an instance with the starter of 0.8.0 has just run the job, of which the service has no
+   * record. The caller must hold the job's lock, or such a run could come between this probe and
+   * the grant. The probe is a plain try, which leaves no job behind.
    */
-  private void warnOnceOfLongAtLeast(String resource, Duration atLeast) {
-    boolean outlastsATtl = atLeast.compareTo(Markers.TTL_MAX) > 0;
-    if (outlastsATtl && warnedJobs.size() < WARNED_JOBS_MAX && warnedJobs.add(resource)) {
-      String message =
-          "the lockAtLeastFor of \"%s\" is %s, above the limit of %s: if this process ends,"
-              + " the job stays locked for at most that limit, and can then run again early";
-      LOG.log(Level.WARNING, message.formatted(resource, atLeast, Markers.TTL_MAX));
-    }
+  private boolean hasOldMarker(String resource) throws InterruptedException {
+    LockRequest marker = client.lock(resource + OLD_MARKER).holdTarget(PROBE_HOLD_TARGET);
+    return !marker.runIfFree(Duration.ZERO, _ -> {});
   }
 
   /** {@code lockAtMostFor}, within the bounds for a TTL. Renewals keep the lock of a longer job. */
   private static Duration ttlFor(Duration atMost) {
-    if (atMost.compareTo(Markers.TTL_USUAL) < 0) {
-      return Markers.TTL_USUAL;
+    if (atMost.compareTo(TTL_MIN) < 0) {
+      return TTL_MIN;
     }
-    return atMost.compareTo(Markers.TTL_MAX) > 0 ? Markers.TTL_MAX : atMost;
+    return atMost.compareTo(TTL_MAX) > 0 ? TTL_MAX : atMost;
   }
 
   /**
@@ -181,7 +145,6 @@ public final class LeaseholdLockProvider implements ExtensibleLockProvider {
 
     @Override
     protected Optional<SimpleLock> doExtend(LockConfiguration next) {
-      warnOnceOfLongAtLeast(run.resource(), next.getLockAtLeastFor());
       if (run.extend(next)) {
         return Optional.of(new Handle(next, run));
       }

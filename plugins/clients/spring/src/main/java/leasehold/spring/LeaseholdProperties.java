@@ -18,8 +18,8 @@ import org.springframework.boot.context.properties.ConfigurationProperties;
  * @param timeout Limit of a call with its retries, beyond its wait. By default 15 seconds.
  * @param requestHeaders Headers that go with every request, such as a key for a gateway.
  * @param combine Whether concurrent acquires and releases share requests. Off by default.
- * @param jobHoldTarget Hold target of all locks that ShedLock jobs take, from 50 ms to 1 h. By
- *     default that of their domain.
+ * @param jobs Settings of ShedLock jobs. NAME.alert-after is the time without a success after which
+ *     the job is overdue, such as 26h.
  */
 @ConfigurationProperties("leasehold")
 public record LeaseholdProperties(
@@ -34,7 +34,8 @@ public record LeaseholdProperties(
     // variable is meant for Leasehold's command-line tools.
     Map<String, String> requestHeaders,
     Boolean combine,
-    Duration jobHoldTarget) {
+    // The values are no records, because Spring would then end a job's name at its first dot.
+    Map<String, String> jobs) {
 
   /** Leaves out the credential, the headers and the URLs, which may have a password. */
   @Override

@@ -2,83 +2,43 @@ package leasehold.spring;
 
 import java.lang.System.Logger.Level;
 import java.time.Duration;
-import java.util.Collections;
-import java.util.List;
-import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.locks.Lock;
-import java.util.concurrent.locks.ReentrantLock;
-import leasehold.DeniedException;
-import leasehold.Guard;
+import java.util.Optional;
+import leasehold.JobRun;
 import leasehold.LockLostException;
 import net.javacrumbs.shedlock.core.LockConfiguration;
 
 /**
  * One run of a ShedLock job, from the grant of the job's lock to its release.
  *
- * <p>If the job ends before its {@code lockAtLeastFor} is over, the run first sets a marker for the
- * remaining time: a second lock, which makes other instances skip the job (see {@link Markers}).
- * The job's lock is released only once the marker is set, or no time remains. Otherwise another
- * instance could run the job again too early. If the marker cannot be set, the run keeps the job's
- * lock, and retries in the background.
+ * <p>The lock is released when ShedLock unlocks it. But if a {@link LockedCall} follows the run and
+ * does not know the method's outcome yet, the release waits for that outcome.
  */
 final class Run {
   private static final System.Logger LOG = System.getLogger("leasehold");
 
-  /**
-   * The pause before the next try to set the marker. The client has already retried in the call.
-   */
-  private static final Duration PAUSE = Duration.ofSeconds(1);
-
-  /** The pause after a denial. The service logs each denial, and only an operator can end them. */
-  private static final Duration PAUSE_AFTER_DENIAL = Duration.ofMinutes(1);
-
   private final Jobs jobs;
-  private final Markers markers;
-  private final Guard guard;
+  private final JobRun grant;
+  private final String name;
   private final JobLock job;
   private final long startNanos = System.nanoTime();
-
-  /** Keeps the job's thread and the shutdown from both setting the marker. */
-  private final Lock markerMutex = new ReentrantLock();
-
-  private volatile Duration atLeast;
+  private volatile boolean isFollowed;
   private volatile boolean hasEnded;
-  private volatile boolean isMarkerSet;
 
-  private Run(Jobs jobs, Markers markers, Guard guard, LockConfiguration configuration) {
-    this.jobs = jobs;
-    this.markers = markers;
-    this.guard = guard;
-    atLeast = configuration.getLockAtLeastFor();
-    job = JobLock.begin(guard, configuration.getLockAtMostFor());
-  }
+  /** Whether the method has succeeded, if that is known. After retries, the last call counts. */
+  private volatile Optional<Boolean> outcome = Optional.empty();
 
   /** Begins a run for a job that is about to execute on the calling thread. */
-  static Run begin(Jobs jobs, Markers markers, Guard guard, LockConfiguration configuration) {
-    Run run = new Run(jobs, markers, guard, configuration);
-    jobs.add(run);
-    run.job.whenLost(run::onLost);
-    if (jobs.isClosing()) {
-      // The shutdown may have looked for running jobs before this one was added.
-      run.settleOrWarn();
-    }
-    return run;
-  }
-
-  /**
-   * Closes the guard, and only logs a lost lock. ShedLock unlocks in a finally block, where an
-   * exception would hide the job's own error.
-   */
-  static void release(Guard guard) {
-    try {
-      guard.close();
-    } catch (LockLostException loss) {
-      LOG.log(Level.WARNING, "a scheduled job has ended without its lock: " + loss.getMessage());
-    }
+  Run(Jobs jobs, JobRun grant, LockConfiguration configuration) {
+    this.jobs = jobs;
+    this.grant = grant;
+    name = configuration.getName();
+    job = JobLock.begin(this, grant, configuration.getLockAtMostFor());
+    jobs.add(this);
+    job.whenLost(this::onLost);
   }
 
   String resource() {
-    return guard.resource();
+    return job.resource();
   }
 
   boolean hasEnded() {
@@ -90,105 +50,61 @@ final class Run {
     if (!job.extend(next.getLockAtMostFor())) {
       return false;
     }
-    atLeast = next.getLockAtLeastFor();
-    isMarkerSet = false;
+    grant.restartAtLeast(next.getLockAtLeastFor());
     return true;
   }
 
-  /** Gives up a run that ShedLock will never unlock. Its lock ends with {@code lockAtMostFor}. */
+  /** Gives up a run that ShedLock may never unlock. Its lock ends with {@code lockAtMostFor}. */
   void abandon() {
     job.abandon();
   }
 
   /**
-   * Notes the job's end, and tries once to set the marker and release the lock. After a failure,
-   * further tries are made in the background.
+   * Makes the release wait for {@link #stopFollowing}. Returns false, and does nothing, if the run
+   * has another ShedLock name or is followed already.
    */
+  boolean follow(String wantedName) {
+    if (isFollowed || !name.equals(wantedName)) {
+      return false;
+    }
+    isFollowed = true;
+    return true;
+  }
+
+  void stopFollowing(Optional<Boolean> hasSucceeded) {
+    outcome = hasSucceeded;
+    isFollowed = false;
+    if (hasEnded) {
+      release();
+    }
+  }
+
+  /** Notes that ShedLock has unlocked the job. */
   void end() {
     job.end();
     hasEnded = true;
     jobs.reportEnd(resource(), Duration.ofNanos(System.nanoTime() - startNanos));
-    // A job that was interrupted needs its marker too. The thread's interrupt flag would abort the
-    // marker's acquire, so it is cleared here and restored below.
-    boolean wasInterrupted = Thread.interrupted();
-    try {
-      settle();
-    } catch (InterruptedException interrupt) {
-      wasInterrupted = true;
-      retryAfter(interrupt);
-    } catch (RuntimeException error) {
-      LOG.log(
-          Level.WARNING,
-          "cannot acquire the marker lock that enforces lockAtLeastFor, so the job's lock \""
-              + resource()
-              + "\" stays held for now: "
-              + error);
-      retryAfter(error);
-    } finally {
-      if (wasInterrupted) {
-        Thread.currentThread().interrupt();
-      }
-    }
-  }
-
-  /** Sets the marker now, on another thread, because a closed client would refuse to acquire it. */
-  CompletableFuture<Void> prepareForShutdown() {
-    return CompletableFuture.runAsync(
-        this::settleOrWarn, task -> Markers.onNewThread(Duration.ZERO, task));
-  }
-
-  private void settleOrWarn() {
-    try {
-      settle();
-    } catch (InterruptedException | RuntimeException error) {
-      LOG.log(
-          Level.WARNING,
-          "cannot acquire the marker lock of \"" + resource() + "\" at the shutdown: " + error);
-    }
-  }
-
-  /** Sets the marker, and releases the lock if the job has ended. It may be called again. */
-  private void settle() throws InterruptedException {
-    setMarkerOnce();
-    if (hasEnded) {
-      release(guard);
-      jobs.remove(this);
-    }
-  }
-
-  private void setMarkerOnce() throws InterruptedException {
-    markerMutex.lock();
-    try {
-      Duration rest = rest();
-      if (!isMarkerSet && rest.toMillis() > 0) {
-        markers.set(resource() + Markers.AT_LEAST, rest);
-        isMarkerSet = true;
-      }
-    } finally {
-      markerMutex.unlock();
-    }
-  }
-
-  private void retryAfter(Exception error) {
-    Duration pause = error instanceof DeniedException ? PAUSE_AFTER_DENIAL : PAUSE;
-    Markers.onNewThread(Collections.min(List.of(pause, rest())), this::retry);
-  }
-
-  private void retry() {
-    try {
-      settle();
-    } catch (InterruptedException | RuntimeException error) {
-      retryAfter(error);
+    if (!isFollowed) {
+      release();
     }
   }
 
   /**
-   * What is left of {@code lockAtLeastFor}, counted from the grant or the last extension. ShedLock
-   * itself counts from before the request. An outage could use that time up, so that no marker is
-   * set, and another instance that also waited for the service would run the job a second time.
+   * Only logs a lost lock, because the release happens in a finally block, where an exception would
+   * hide the job's own error.
    */
-  private Duration rest() {
-    return atLeast.minus(job.elapsed());
+  private void release() {
+    if (outcome.orElse(false)) {
+      grant.succeed();
+    } else if (outcome.isPresent()) {
+      grant.guard().fail();
+    }
+    try {
+      grant.close();
+    } catch (LockLostException loss) {
+      LOG.log(Level.WARNING, "a scheduled job has ended without its lock: " + loss.getMessage());
+    }
+    jobs.remove(this);
   }
 
   /** Forgets the run when its lock is lost, because ShedLock may never unlock it. */

@@ -54,7 +54,7 @@ class ApplicationTest {
     private final CompletableFuture<Void> closing = new CompletableFuture<>();
 
     @Scheduled(fixedDelayString = "PT1H")
-    @SchedulerLock(name = "report", lockAtLeastFor = "5m")
+    @SchedulerLock(name = "report", lockAtMostFor = "7d", lockAtLeastFor = "6d")
     public void run() {
       JobLock lock = JobLock.current();
       lock.check();
@@ -103,6 +103,8 @@ class ApplicationTest {
       assertThat(holder.clientId()).isEqualTo("first");
     }
     assertThat(observer.leader("billing/report")).isEmpty();
+    assertThat(node.outcomes("billing/report")).containsExactly("succeeded");
+    assertThat(node.fieldOfJob("billing/report", "at_least_ms")).containsExactly("518400000");
     assertThatThrownBy(client.lock("late")::acquire).isInstanceOf(UnavailableException.class);
 
     Report report;

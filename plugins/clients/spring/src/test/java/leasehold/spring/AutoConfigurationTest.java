@@ -1,31 +1,27 @@
 package leasehold.spring;
 
-import static java.nio.charset.StandardCharsets.UTF_8;
-import static java.time.Duration.ZERO;
-import static java.time.Duration.ofMinutes;
+import static java.time.Duration.ofHours;
 import static org.assertj.core.api.Assertions.assertThat;
-import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import com.sun.net.httpserver.Headers;
 import com.sun.net.httpserver.HttpServer;
 import java.io.IOException;
 import java.net.InetSocketAddress;
 import java.nio.file.Path;
-import java.time.Instant;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.logging.Logger;
 import leasehold.Client;
 import leasehold.FakeService;
-import net.javacrumbs.shedlock.core.LockConfiguration;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.CsvSource;
 import org.springframework.boot.autoconfigure.AutoConfigurations;
+import org.springframework.boot.test.context.FilteredClassLoader;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
+import org.springframework.core.env.MapPropertySource;
 import org.springframework.core.env.SystemEnvironmentPropertySource;
 
 class AutoConfigurationTest {
@@ -36,6 +32,13 @@ class AutoConfigurationTest {
   @Test
   void itNeedsNoProperty() {
     runner.run(context -> assertThat(context).hasSingleBean(Client.class));
+  }
+
+  @Test
+  void itNeedsNoShedLock() {
+    runner
+        .withClassLoader(new FilteredClassLoader("net.javacrumbs"))
+        .run(context -> assertThat(context).hasSingleBean(Client.class));
   }
 
   @Test
@@ -51,8 +54,9 @@ class AutoConfigurationTest {
     "server=http://127.0.0.1:1, rename leasehold.server to leasehold.servers",
     "proxy=ftp://127.0.0.1, ftp://127.0.0.1",
     "timeout=0s, PT0S",
-    "job-hold-target=49ms, leasehold.job-hold-target: holdTarget: PT0.049S",
-    "job-hold-target=61m, leasehold.job-hold-target: holdTarget: PT1H1M",
+    "jobs.a.alert-after=0s, leasehold.jobs.a.alert-after",
+    "jobs.a.alert-after=401d, leasehold.jobs.a.alert-after",
+    "jobs.a.alert-after=daily, leasehold.jobs.a.alert-after",
     "combine=perhaps, leasehold.combine",
     "request-headers.Content-Length=1, Content-Length",
     "ca-file=absent.pem, absent.pem",
@@ -88,43 +92,30 @@ class AutoConfigurationTest {
     }
   }
 
-  @Test
-  void jobsAndTheirMarkersStateTheHoldTargetAndOtherLocksDoNot() throws IOException {
-    List<String> bodies = new CopyOnWriteArrayList<>();
-    HttpServer node = HttpServer.create(new InetSocketAddress("127.0.0.1", 0), 0);
-    node.createContext(
-        "/",
-        request -> {
-          bodies.add(new String(request.getRequestBody().readAllBytes(), UTF_8));
-          String held = "{\"type\":\"urn:leasehold:problem:held\",\"code\":\"held\"}";
-          request.sendResponseHeaders(409, held.length());
-          request.getResponseBody().write(held.getBytes(UTF_8));
-          request.close();
-        });
-    node.start();
-    String url = "http://127.0.0.1:" + node.getAddress().getPort();
-    try {
-      runner
-          .withBean("own", Client.class, () -> Client.builder().servers(url).build())
-          .withPropertyValues("leasehold.job-hold-target=20m")
-          .run(
-              context -> {
-                Client client = context.getBean(Client.class);
-                var job = new LockConfiguration(Instant.now(), "job", ofMinutes(1), ZERO);
-                assertThat(new LeaseholdLockProvider(client, "").lock(job)).isEmpty();
-                var markers = new Markers(client);
-                assertThat(markers.isSet("marker")).isTrue();
-                assertThatThrownBy(() -> markers.set("marker", ofMinutes(1)))
-                    .hasMessageContaining("is held");
-                assertThat(client.lock("other").tryAcquire()).isEmpty();
-              });
-    } finally {
-      node.stop(0);
-    }
-    assertThat(bodies.removeLast()).contains("other").doesNotContain("hold_target_ms");
-    assertThat(bodies)
-        .hasSizeGreaterThanOrEqualTo(3)
-        .allSatisfy(body -> assertThat(body).contains("\"hold_target_ms\":1200000"));
+  @ParameterizedTest
+  @CsvSource({
+    "leasehold.jobs.nightly-report.alert-after, nightly-report",
+    "leasehold.jobs.nightlyReport.alertAfter, nightlyReport",
+    "leasehold.jobs.com.acme.Jobs_run.alert_after, com.acme.Jobs_run",
+    "leasehold.jobs.billing/Jobs#run.alert-after, billing/Jobs#run",
+    "leasehold.jobs[Tägliche Läufe].alert-after, Tägliche Läufe",
+    "LEASEHOLD_JOBS_NIGHTLYREPORT_ALERTAFTER, nightly-report",
+    "LEASEHOLD_JOBS_NIGHTLY_REPORT_ALERT_AFTER, nightlyReport"
+  })
+  void anAlertFindsItsJobInEachSpelling(String property, String job) {
+    Map<String, Object> setting = Map.of(property, "26h");
+    var source =
+        property.startsWith("LEASEHOLD")
+            ? new SystemEnvironmentPropertySource("systemEnvironment", setting)
+            : new MapPropertySource("file", setting);
+    runner
+        .withInitializer(context -> context.getEnvironment().getPropertySources().addFirst(source))
+        .run(
+            context -> {
+              Alerts alerts = Jobs.of(context.getBean(Client.class)).alerts();
+              assertThat(alerts.after(job)).contains(ofHours(26));
+              assertThat(alerts.after(job + "2")).isEmpty();
+            });
   }
 
   @Test
@@ -136,11 +127,14 @@ class AutoConfigurationTest {
                 "leasehold.server=http://127.0.0.1:1",
                 "leasehold.servers[0]=${leasehold.server}",
                 "leasehold.clientId=me",
+                "leasehold.jobs.a.b.alert-after=26h",
+                "leasehold.jobs.a.b.alert=26h",
                 "leasehold.request_headers.X-Api-Key=sesame",
                 "leaseholder.name=other"));
     assertThat(warnings)
         .containsExactlyInAnyOrder(
             "ignoring the unknown property leasehold.credentail",
+            "ignoring the unknown property leasehold.jobs.a.b.alert",
             "ignoring the unknown property leasehold.server");
   }
 

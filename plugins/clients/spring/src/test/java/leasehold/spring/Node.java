@@ -4,10 +4,10 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 
 import java.io.IOException;
 import java.io.InputStream;
+import java.io.UncheckedIOException;
 import java.net.URI;
 import java.net.URLEncoder;
 import java.nio.file.Path;
-import java.time.Duration;
 import java.util.List;
 import java.util.Objects;
 import java.util.regex.Pattern;
@@ -49,15 +49,42 @@ record Node(Process process, String url) implements AutoCloseable {
     return URI.create(url).getPort();
   }
 
-  /** How long each holder keeps the lock if its process ends now. */
-  List<Duration> expiries(String resource) throws IOException {
-    String query = "/v1/lock?resource=" + URLEncoder.encode(resource, UTF_8);
-    try (InputStream answer = URI.create(url + query).toURL().openStream()) {
-      return Pattern.compile("\"expires_in_ms\":\\s*(\\d+)")
-          .matcher(new String(answer.readAllBytes(), UTF_8))
-          .results()
-          .map(match -> Duration.ofMillis(Long.parseLong(match.group(1))))
-          .toList();
+  /** The outcomes of the job's runs, the newest first. A run without one has "none". */
+  List<String> outcomes(String resource) {
+    return Pattern.compile("\\{[^{}]*\"granted_at\"[^{}]*}")
+        .matcher(job(resource))
+        .results()
+        .map(run -> find("outcome", run.group()).stream().findAny().orElse("none"))
+        .toList();
+  }
+
+  /** The values of all fields with this name in the job and its runs. */
+  List<String> fieldOfJob(String resource, String field) {
+    return find(field, job(resource));
+  }
+
+  /** The names of the jobs with this prefix. */
+  List<String> jobs(String prefix) {
+    return find("resource", read("/v1/jobs?prefix=" + URLEncoder.encode(prefix, UTF_8)));
+  }
+
+  private String job(String resource) {
+    return read("/v1/jobs?resource=" + URLEncoder.encode(resource, UTF_8));
+  }
+
+  private static List<String> find(String field, String json) {
+    return Pattern.compile("\"" + field + "\":\\s*\"?([^\",}]*)")
+        .matcher(json)
+        .results()
+        .map(match -> match.group(1))
+        .toList();
+  }
+
+  private String read(String path) {
+    try (InputStream answer = URI.create(url + path).toURL().openStream()) {
+      return new String(answer.readAllBytes(), UTF_8);
+    } catch (IOException error) {
+      throw new UncheckedIOException(error);
     }
   }
 

@@ -15,7 +15,6 @@ import java.util.concurrent.CountDownLatch;
 import java.util.logging.LogManager;
 import leasehold.Client;
 import leasehold.FakeService;
-import leasehold.UnavailableException;
 import net.javacrumbs.shedlock.core.DefaultLockingTaskExecutor;
 import net.javacrumbs.shedlock.core.LockConfiguration;
 import net.javacrumbs.shedlock.core.LockExtender;
@@ -66,42 +65,18 @@ class ShutdownTest {
   }
 
   @Test
-  void aJobThatTheShutdownEndsLeavesOnlyItsMarker() {
+  void aJobThatTheShutdownEndsReleasesItsLock() {
     closeDuringAJob(() -> {});
-    assertThat(fake.held()).containsExactly("a#at-least");
+    assertThat(fake.held()).isEmpty();
   }
 
   @Test
-  void aJobWhoseExtensionTheShutdownRefusesLeavesOnlyItsMarker() {
+  void aJobWhoseExtensionTheShutdownRefusesReleasesItsLock() {
     closeDuringAJob(
         () ->
             assertThatThrownBy(() -> LockExtender.extendActiveLock(LONG, ZERO))
                 .isInstanceOf(LockException.class));
-    assertThat(fake.held()).containsExactly("a#at-least");
-  }
-
-  @Test
-  void aJobThatHasEndedInAnOutageLeavesOnlyItsMarker() {
-    withFake.run(
-        context -> {
-          SimpleLock lock = lock(client, ofMinutes(5));
-          fake.refuse("a#at-least", new UnavailableException("down"));
-          lock.unlock();
-          fake.allow("a#at-least");
-        });
-    assertThat(fake.held()).containsExactly("a#at-least");
-  }
-
-  @Test
-  void aJobThatBeginsJustBeforeTheClientClosesLeavesOnlyItsMarker() {
-    var provider = new LeaseholdLockProvider(client, "");
-    starter
-        .withBean(Client.class, () -> client, bean -> bean.setDestroyMethodName(""))
-        .run(context -> {});
-    SimpleLock lock = provider.lock(job(ofMinutes(5))).orElseThrow();
-    client.close(ZERO);
-    lock.unlock();
-    assertThat(fake.held()).containsExactly("a#at-least");
+    assertThat(fake.held()).isEmpty();
   }
 
   /** This is what happens with virtual threads, for which Spring does not wait. */
@@ -125,8 +100,8 @@ class ShutdownTest {
       LogManager.getLogManager().readConfiguration();
     }
     assertThat(log.getErr())
-        .contains("WARN leasehold - the job of the lock \"a\" is still running")
+        .containsPattern("WARN leasehold - .*the job of the lock \"a\" is still running")
         .contains("spring.task.scheduling.shutdown.await-termination")
-        .contains("WARN leasehold - the lock \"a\" is lost: the client is closed");
+        .containsPattern("WARN leasehold - .*the lock \"a\" is lost: the client is closed");
   }
 }
