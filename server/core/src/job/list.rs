@@ -61,7 +61,8 @@ impl LockTable {
     }
 
     /// The first `limit` jobs of a scope that are overdue, or else whose last ended run has failed
-    /// or was lost since the date `failed_since_ms`.
+    /// or was lost since the date `failed_since_ms`. The longest overdue and the newest failure come
+    /// first.
     ///
     /// The latter have the state `Failed` here even while they run again. Otherwise each new run of
     /// a job that always fails would clear its alert.
@@ -73,16 +74,17 @@ impl LockTable {
         failed_since_ms: u64,
         limit: usize,
     ) -> Vec<JobView> {
-        let filter = JobFilter { scope: scope.clone(), ..JobFilter::default() };
-        let suspects = self.matching(&filter, now_ms).take_while(|it| it.state < JobState::Unknown);
-        let troubled = suspects.filter_map(|JobView { job, state }| {
-            if state == JobState::Overdue {
-                return Some(JobView { job, state });
-            }
-            let has_failed = job.last_ended_run()?.is_bad();
-            (has_failed && job.last_failure_at_ms >= Some(failed_since_ms))
-                .then_some(JobView { job, state: JobState::Failed })
-        });
+        let failures = self.state.jobs.by_failed_at.downwards_from(None).map(|(key, ())| key);
+        let failed = failures.take_while(|(at_ms, _)| *at_ms >= failed_since_ms);
+        let failed = failed.map(|(_, name)| (name, JobState::Failed));
+        let names = self.overdue(now_ms).map(|name| (name, JobState::Overdue)).chain(failed);
+        let troubled =
+            names.filter(|(name, _)| scope.covers(name.as_str())).filter_map(|(name, state)| {
+                let job = self
+                    .job(name)
+                    .filter(|job| job.state(now_ms).min(JobState::Failed) == state)?;
+                Some(JobView { job: job.clone(), state })
+            });
         troubled.take(limit).collect()
     }
 

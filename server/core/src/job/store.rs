@@ -11,7 +11,7 @@
 //!
 //! A quiet job is kept for its history, and to refuse a request that an outage has delayed.
 
-use super::{Job, JobState};
+use super::{Job, JobState, Run};
 use crate::cow_map::CowMap;
 use crate::name::{Principal, ResourceName};
 use crate::principals::Used;
@@ -32,6 +32,8 @@ pub(crate) struct Jobs {
     pub(super) by_state: [CowMap<ResourceName, ()>; JobState::ALL.len()],
     /// The jobs with an alert, by the date from which they are overdue.
     pub(super) by_overdue_at: CowMap<(u64, ResourceName), ()>,
+    /// The jobs whose last ended run has failed or was lost, by the date of that end.
+    pub(super) by_failed_at: CowMap<(u64, ResourceName), ()>,
     /// What a sweep must do, by the stamp from which it is due.
     due: CowMap<(u64, ResourceName), Due>,
     /// The quiet jobs of each principal, in the order in which they are forgotten.
@@ -80,6 +82,9 @@ impl Jobs {
         if let Some(alert) = job.alert {
             self.by_overdue_at.insert(at(alert.overdue_at_ms), ());
         }
+        if let Some(failed_at_ms) = job.failed_at_ms() {
+            self.by_failed_at.insert(at(failed_at_ms), ());
+        }
         if let Some((from_ms, due)) = job.due() {
             self.due.insert(at(from_ms), due);
         }
@@ -99,6 +104,9 @@ impl Jobs {
         self.by_state[job.state_of_runs() as usize].remove(resource);
         if let Some(alert) = job.alert {
             self.by_overdue_at.remove(&at(alert.overdue_at_ms));
+        }
+        if let Some(failed_at_ms) = job.failed_at_ms() {
+            self.by_failed_at.remove(&at(failed_at_ms));
         }
         if let Some((from_ms, _)) = job.due() {
             self.due.remove(&at(from_ms));
@@ -144,6 +152,7 @@ impl Jobs {
         self.totals == anew.totals
             && self.by_state.iter().zip(&anew.by_state).all(|(a, b)| same(a, b))
             && same(&self.by_overdue_at, &anew.by_overdue_at)
+            && same(&self.by_failed_at, &anew.by_failed_at)
             && same(&self.due, &anew.due)
             && self.quiet.keys().eq(anew.quiet.keys())
             && quiet.all(|(a, b)| same(&a.singles, &b.singles) && same(&a.others, &b.others))
@@ -164,6 +173,10 @@ impl Job {
     /// Whether the job is blocking or quiet.
     fn may_go(&self) -> bool {
         !self.is_pinned() && self.live_run().is_none()
+    }
+
+    fn failed_at_ms(&self) -> Option<u64> {
+        self.last_failure_at_ms.filter(|_| self.last_ended_run().is_some_and(Run::is_bad))
     }
 
     fn due(&self) -> Option<(u64, Due)> {
