@@ -47,7 +47,8 @@ fn mode_parser() -> impl TypedValueParser<Value = Mode> {
 
 /// Parses the `--hold-target` of an acquire.
 pub(crate) fn hold_target(text: &str) -> Result<Duration, String> {
-    let target = duration(text)?;
+    // A bare 0 needs no advice about its unit, because no unit would make it valid.
+    let target = if text == "0" { Duration::ZERO } else { duration(text)? };
     if !SetDomain::HOLD_TARGET_MS.contains(&ms(target)) {
         return Err("the hold target must be from 50ms to 1h".to_owned());
     }

@@ -167,6 +167,6 @@ fn is_blank(value: impl AsRef<OsStr>) -> bool {
 fn is_of_other_part(name: &str) -> bool {
     matches!(name, "SERVER" | "SERVER_CA" | "SERVER_PROXY" | "CLIENT_CERT" | "CLIENT_KEY")
         || matches!(name, "CREDENTIAL" | "CREDENTIAL_FILE" | "CREDENTIAL_COMMAND")
-        || matches!(name, "HEADERS" | "SLOT" | "LOG")
+        || matches!(name, "HEADERS" | "SLOT" | "PERIOD" | "LOG")
         || name.starts_with("FENCE_PROXY_")
 }

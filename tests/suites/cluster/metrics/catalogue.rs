@@ -46,6 +46,21 @@ fn scrape_of_slow_holders() -> String {
     page
 }
 
+/// One metric exists only while a job is overdue or has failed.
+fn scrape_of_troubled_jobs() -> String {
+    let server = Server::builder(leasehold_bin()).start();
+    let mut client = server.client();
+    let run = |name, job| with(ask(name, "cron", 600_000), json!({"job": job}));
+    client.acquire(&run("hung", json!({"alert_after_ms": 1}))).token();
+    let token = client.acquire(&run("broken", json!({}))).token();
+    let failure = json!({"resource": "broken", "token": token, "outcome": "failed"});
+    client.post("/v1/release-lock", &failure).ok();
+    eventually("both are exported", || {
+        client.get("/metrics").total("leasehold_job_trouble", &[]) == 2
+    });
+    text(&mut client, "/metrics")
+}
+
 #[test]
 fn a_leader_exports_what_the_manual_lists_and_all_that_was_released() {
     let cluster = nodes().flag("--memory-max-bytes", 1 << 30).start(3);
@@ -62,7 +77,9 @@ fn a_leader_exports_what_the_manual_lists_and_all_that_was_released() {
     });
     let page = text(&mut client, "/metrics") + &text(&mut client, RESOURCES);
 
-    reference::check(&(scrape_of_a_node_in_transition() + &scrape_of_slow_holders() + &page));
+    let rare =
+        [scrape_of_a_node_in_transition(), scrape_of_slow_holders(), scrape_of_troubled_jobs()];
+    reference::check(&(rare.concat() + &page));
 
     let series = parse(&page);
     for line in include_str!("released.txt").lines().skip(1) {
