@@ -76,7 +76,14 @@ class LastRelease(unittest.TestCase):
 
     def test_python(self):
         (wheel,) = BUILT.glob("*.whl")
-        source = PROGRAMS / "main.py"
+        program = (PROGRAMS / "main.py").read_text()
+        # 0.8.0 refused an at-least time beyond the longest TTL. It is now allowed on purpose,
+        # because the service remembers the run and no lock is held for that time.
+        weekly = 'locks.run_if_free("python/weekly", {}, at_least=7 * 24 * HOUR)'.format
+        refused = f"    raised(ValueError, lambda: {weekly('print')})\n"
+        self.assertEqual(program.count(refused), 1)
+        source = self.project / "main.py"
+        source.write_text(program.replace(refused, f"    assert {weekly('Guard.check')}\n"))
         self.assert_it_runs("python/", sys.executable, source, PYTHONPATH=str(wheel))
 
     def test_go(self):
