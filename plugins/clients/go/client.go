@@ -77,7 +77,7 @@ func (c *Client) Acquire(ctx context.Context, resource string, options Options) 
 // error such as [ErrNotAcquired], [ErrDenied] or [ErrUnavailable] without running the task. If the
 // lock is lost during the task, it returns [ErrLost], joined with the error of the task. If the
 // context has ended, a slow release is finished in the background. If the task returns an error or
-// panics, the release tells the service that the work has failed.
+// panics while it holds the lock, the release tells the service that the work has failed.
 func (c *Client) Do(ctx context.Context, resource string, options Options, task Task) error {
 	guard, err := c.Acquire(ctx, resource, options)
 	if err != nil {
@@ -94,16 +94,16 @@ func run(ctx context.Context, guard *Guard, task Task) (err error) {
 
 // perform calls the task under the guard, and leaves the release to the caller.
 func (g *Guard) perform(ctx context.Context, task Task) error {
-	return noteFailure(g.Fail, func() error { return task(g.newContext(withScope(ctx, g)), g) })
+	return noteFailure(func() error { return task(g.newContext(withScope(ctx, g)), g) }, g)
 }
 
-// noteFailure calls work, and then calls fail if work has returned an error or has not returned at
-// all, as in a panic.
-func noteFailure(fail func(), work func() error) error {
+// noteFailure calls work, and fails the guards if work has returned an error or has not returned at
+// all, as in a panic. After a loss it does not, because the loss has probably caused the error.
+func noteFailure(work func() error, guards ...*Guard) error {
 	hasSucceeded := false
 	defer func() {
-		if !hasSucceeded {
-			fail()
+		if !hasSucceeded && !slices.ContainsFunc(guards, (*Guard).wasLost) {
+			(&Guards{guards}).Fail()
 		}
 	}()
 	err := work()

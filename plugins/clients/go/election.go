@@ -131,12 +131,12 @@ func (c *Client) isTemporary(err error) bool {
 // runTerm runs the task and releases the lock. It waits for the release even if the context has
 // ended, because the process may exit next.
 func runTerm(ctx context.Context, guard *Guard, task Task) (wasLost bool, err error) {
+	guard.isTerm.Store(true)
 	defer func() {
 		loss := guard.Release()
 		// If the task has called Release itself, the call above reports no loss, so the state is read
 		// too.
-		state := guard.snapshot()
-		wasLost = loss != nil || state.loss() != nil
+		wasLost = loss != nil || guard.wasLost()
 	}()
 	return false, guard.perform(ctx, task)
 }

@@ -39,6 +39,8 @@ type Guard struct {
 	grant  api.Grant
 	// isRun is set if the grant is the run of a scheduled job.
 	isRun bool
+	// isTerm is set if the work is a leader's term, which has no outcome.
+	isTerm atomic.Bool
 	// origin has the values of the acquire's context, for a release that is given no context.
 	origin     context.Context
 	isReleased atomic.Bool

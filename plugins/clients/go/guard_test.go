@@ -48,7 +48,7 @@ func TestMaxHoldEndsTheContextsAndFreesTheLockOfWorkThatHangs(t *testing.T) {
 	expect.Receive(t, derived.Done())
 	expect.Is(t, context.Cause(derived), leasehold.ErrLost)
 	expect.Eventually(t, func() bool { return len(node.seen(releasePath)) > 0 })
-	expect.Equal(t, node.seen(releasePath)[0].header.Get(outcomeHeader), "failed")
+	expect.Equal(t, node.seen(releasePath)[0].header.Get(outcomeHeader), "")
 }
 
 func TestATaskMayReleaseWithItsOwnContext(t *testing.T) {

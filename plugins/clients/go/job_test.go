@@ -103,7 +103,11 @@ func TestTheReleaseOfAJobHasItsOutcomeInTheBody(t *testing.T) {
 		"Fail":    {func(_ context.Context, g *leasehold.Guard) error { g.Fail(); return nil }, failed},
 		"own release": {
 			func(_ context.Context, g *leasehold.Guard) error { return g.Release() },
-			`"outcome":"succeeded","at_least_ms":0}`,
+			`"at_least_ms":0}`,
+		},
+		"Fail and own release": {
+			func(_ context.Context, g *leasehold.Guard) error { g.Fail(); return g.Release() },
+			`"outcome":"failed","at_least_ms":0}`,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -131,12 +135,31 @@ func TestAJobThatIsStoppedByCloseHasFailed(t *testing.T) {
 	expect.Contains(t, node.seen(releasePath)[0].body, `"outcome":"failed"`)
 }
 
+func TestAnErrorAfterALossIsNoFailureOfAPlainLock(t *testing.T) {
+	for _, want := range []string{"", "failed"} {
+		node, client := start(t)
+		err := client.Do(ctx, "a", once, func(held context.Context, g *leasehold.Guard) error {
+			go func() { _ = client.Close(ctx) }()
+			<-held.Done()
+			if want != "" {
+				g.Fail()
+			}
+			return held.Err()
+		})
+		expect.Is(t, err, leasehold.ErrLost)
+		expect.Equal(t, node.seen(releasePath)[0].header.Get(outcomeHeader), want)
+	}
+}
+
+func TestALeadersTermHasNoOutcome(t *testing.T) {
+	node, client := start(t)
+	expect.Is(t, client.Lead(ctx, "a", leasehold.LeadOptions{}, failing), io.EOF)
+	expect.Equal(t, node.seen(releasePath)[0].header.Get(outcomeHeader), "")
+}
+
 func TestEveryBlockReportsAFailureInAHeaderAndRepeatsIt(t *testing.T) {
 	for name, block := range map[string]func(*leasehold.Client) error{
 		"Do": func(c *leasehold.Client) error { return c.Do(ctx, "a", once, failing) },
-		"Lead": func(c *leasehold.Client) error {
-			return c.Lead(ctx, "a", leasehold.LeadOptions{}, failing)
-		},
 		"DoAll": func(c *leasehold.Client) error {
 			task := func(context.Context, *leasehold.Guards) error { return io.EOF }
 			return c.DoAll(ctx, []string{"a"}, once, task)

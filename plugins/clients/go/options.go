@@ -63,9 +63,6 @@ func (o Options) validate() error {
 	if o.Permits != nil && (*o.Permits < 1 || *o.Permits > api.MaxPermits) {
 		return invalidf("Permits is %d, and must be 1 to %d", *o.Permits, api.MaxPermits)
 	}
-	if o.HoldTarget != 0 && (o.HoldTarget < api.MinHoldTarget || o.HoldTarget > api.MaxHoldTarget) {
-		return invalidf("HoldTarget is %v, and must be from 50ms to 1h", o.HoldTarget)
-	}
 	if len(o.Holding) > api.MaxHolding {
 		return invalidf("Holding has %d guards, and the limit is %d", len(o.Holding), api.MaxHolding)
 	}
@@ -76,6 +73,7 @@ func (o Options) validate() error {
 		validateDuration("TTL", o.TTL),
 		validateDuration("Wait", o.Wait),
 		validateDuration("MaxHold", o.MaxHold),
+		validateDuration("HoldTarget", o.HoldTarget),
 	)
 }
 

@@ -79,19 +79,18 @@ func (g *Guard) Fail() {
 	}
 }
 
-// report returns what the release says. Work that has lost its lock counts as failed, whether by an
-// expiry, [Options.MaxHold] or [Client.Close], because it may have been cut short.
+// report returns what the release says. A run that has lost its lock counts as failed, whether by
+// an expiry, [Options.MaxHold] or [Client.Close], because it may have been cut short.
 func (g *Guard) report() api.Report {
-	s := g.snapshot()
-	hasFailed := g.hasFailed.Load() || s.loss() != nil
 	report := api.Report{GrantID: g.grant.GrantID}
 	if !g.isRun {
-		report.HasFailureHeader = hasFailed
+		report.HasFailureHeader = g.hasFailed.Load() && !g.isTerm.Load()
 		return report
 	}
-	report.Outcome = api.Succeeded
-	if hasFailed {
+	if g.hasFailed.Load() || g.wasLost() {
 		report.Outcome = api.Failed
+	} else if !g.waivesAtLeast.Load() {
+		report.Outcome = api.Succeeded
 	}
 	if g.waivesAtLeast.Load() {
 		report.AtLeast = new(api.Millis(0))
@@ -99,13 +98,19 @@ func (g *Guard) report() api.Report {
 	return report
 }
 
+// wasLost reports whether the lock was lost. Unlike [Guard.Check], it counts no release as a loss.
+func (g *Guard) wasLost() bool {
+	s := g.snapshot()
+	return s.loss() != nil
+}
+
 // Release frees the lock, and returns [ErrLost] if it was lost first. A second call does nothing.
 // If the service cannot be reached within 5 s, or within the TTL if that is shorter, the failure is
 // logged, and the release is retried in the background until the service answers or the client has
 // closed.
 //
-// In a task of [Client.RunIfFree], Release ends the run and cancels its atLeast. The run has then
-// succeeded, whatever the task returns, unless [Guard.Fail] was called first. The request has the
+// In a task of [Client.RunIfFree], Release ends the run and cancels its atLeast. The run then has
+// no outcome, whatever the task returns, unless [Guard.Fail] was called first. The request has the
 // values of the context with which the lock was acquired, such as its trace.
 func (g *Guard) Release() error { return g.ReleaseContext(cmp.Or(g.origin, context.Background())) }
 

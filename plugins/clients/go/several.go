@@ -33,7 +33,7 @@ func (c *Client) DoAll(
 	for _, guard := range held.sorted {
 		scoped = withScope(scoped, guard)
 	}
-	return noteFailure(held.Fail, func() error { return task(held.Context(scoped), held) })
+	return noteFailure(func() error { return task(held.Context(scoped), held) }, held.sorted...)
 }
 
 // AcquireAll takes 1 to 16 locks, all or none, which the caller must release. It drops duplicates

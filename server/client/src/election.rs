@@ -97,7 +97,7 @@ impl Lead {
             };
             // This instance has been elected once, so from now on every denial is retried.
             start_ends = Instant::now();
-            guard.fails_on_drop = true;
+            guard.is_term = true;
             let value = tokio::select! {
                 // After a pause of the process both branches can be ready. The loss must win, or
                 // the task would take another step without the lock.

@@ -82,6 +82,8 @@ pub struct Guard {
     has_failed: AtomicBool,
     /// Whether a drop without a release means that the work was cut short.
     pub(crate) fails_on_drop: bool,
+    /// Whether the work is a leader's term, which has no outcome.
+    pub(crate) is_term: bool,
 }
 
 impl Guard {
@@ -142,6 +144,7 @@ impl Guard {
             is_job,
             has_failed: AtomicBool::new(false),
             fails_on_drop: is_job,
+            is_term: false,
         })
     }
 
@@ -267,11 +270,13 @@ impl Guard {
 
     /// What the release says about the work, if the lock is `lost` for this reason.
     fn report(&self, lost: Option<Lost>) -> Report {
-        let has_failed = self.has_failed.load(Ordering::Relaxed)
-            || self.fails_on_drop
-            || std::thread::panicking()
-            || lost.is_some_and(|why| why != Lost::Released);
-        Report { is_job: self.is_job, has_failed }
+        let is_cut_short = match lost {
+            None | Some(Lost::Released) => self.fails_on_drop || std::thread::panicking(),
+            // Only a job fails by a loss, or by the cancellation or panic that follows it.
+            Some(_) => self.is_job,
+        };
+        let has_failed = is_cut_short || self.has_failed.load(Ordering::Relaxed);
+        Report { is_job: self.is_job, has_failed: has_failed && !self.is_term }
     }
 
     /// Marks the lock as lost, and stops its renewals.

@@ -168,7 +168,7 @@ impl Keeper {
 
     async fn release_after_grace(self) {
         tokio::time::sleep(GRACE).await;
-        let report = Report { is_job: self.is_job, has_failed: true };
+        let report = Report { is_job: self.is_job, has_failed: self.is_job };
         self.client.release_or_retry(&self.resource, self.token, report).await;
     }
 }

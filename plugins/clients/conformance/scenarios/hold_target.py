@@ -3,7 +3,7 @@
 import asyncio
 
 from proxy import Call, Proxy, problem
-from scene import HOUR_MS, Scene, scenario
+from scene import HOUR_MS, Scene, needs_jobs, scenario
 from stage import Driver, Json
 
 TARGET_MS = 2500
@@ -51,16 +51,12 @@ async def every_kind_of_acquire_sends_the_hold_target_if_it_is_set(s: Scene) -> 
 
 
 @scenario
-async def the_client_refuses_a_hold_target_out_of_range(s: Scene) -> None:
-    proxy, client = await begin_with_targets(s)
+@needs_jobs  # A node without jobs has no hold targets either.
+async def a_hold_target_out_of_range_is_an_invalid_argument(s: Scene) -> None:
+    _, client = await s.begin()
     for wrong_ms in (49, HOUR_MS + 1):
         client.tell("acquire", **s.ask(hold_target_ms=wrong_ms))
         assert "target" in (await client.hear(kind="invalid"))["detail"].lower()
-    assert not proxy.calls
-    limits = {f"{s.resource}/least": 50, f"{s.resource}/most": HOUR_MS}
-    for name, target_ms in limits.items():
-        await client.ask("acquire", name, resource=name, ttl_ms=HOUR_MS, hold_target_ms=target_ms)
-    assert targets(proxy) == limits
 
 
 @scenario

@@ -176,6 +176,22 @@ async def a_plain_lock_reports_only_a_failure_and_only_in_the_header(s: Scene) -
 
 
 @scenario
+async def a_plain_lock_has_no_outcome_after_its_longest_hold_or_a_shutdown(s: Scene) -> None:
+    proxy, client = await s.begin()
+    await client.ask("acquire", "hung", **s.ask(ttl_ms=HOUR_MS, max_hold_ms=100, hangs=True))
+    await s.until_released(s.resource)
+    client.tell("release", "hung")
+
+    task, term = f"{s.resource}/task", f"{s.resource}/term"
+    client.tell("lead", term, resource=term, ttl_ms=HOUR_MS)
+    await client.hear(term, event="leading")
+    client.tell("once", task, **job(s, resource=task, ttl_ms=ROOMY_TTL_MS, work_ms=ROOMY_TTL_MS))
+    await until("the task has the lock", lambda: s.ends(task))
+    assert (await client.ask("close", "close", timeout_ms=60_000))["freed"]
+    assert {reports(release) for release in proxy.seen("release")} == {(None, "")}
+
+
+@scenario
 @needs_jobs
 async def concurrent_calls_keep_their_jobs_and_outcomes(s: Scene) -> None:
     proxy, client = await s.begin()

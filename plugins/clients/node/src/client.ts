@@ -83,8 +83,8 @@ export class Client implements AsyncDisposable {
   /**
    * Takes the lock, runs the task, and releases the lock. If it cannot get the lock, it throws
    * NotAcquired, Denied or Unavailable without running the task. If the lock was lost during the
-   * task, it throws LockLost afterwards, unless the task has thrown an error of its own. In both
-   * cases, the release tells the service that the work has failed.
+   * task, it throws LockLost afterwards, unless the task has thrown an error of its own. If the
+   * task throws while it holds the lock, the release tells the service that the work has failed.
    */
   request<T>(resource: string, options: LockOptions, task: Task<T>): Promise<T>;
   async request<T>(resource: string, options: LockOptions, task: Task<T, Permit>): Promise<T> {

@@ -124,6 +124,7 @@ export class Candidate {
 
   /** Runs the task and releases the lock. Returns undefined if the lock was lost first. */
   async #runTerm<T>(hold: Hold, task: Task<T>): Promise<PromiseSettledResult<T> | undefined> {
+    hold.isTerm = true;
     const guard = new LockGuard(hold, this.#keeper);
     const stop = () => hold.lose(messageOf(this.#signal.reason));
     const work = async () => {
@@ -136,7 +137,6 @@ export class Candidate {
     this.#signal.addEventListener("abort", stop);
     const [outcome] = await Promise.allSettled([work()]);
     this.#signal.removeEventListener("abort", stop);
-    if (outcome.status === "rejected") guard.fail();
     const [release] = await Promise.allSettled([guard.release()]);
     // If the task has released the lock itself, the release above reports no loss, so `hold.loss`
     // is checked too.

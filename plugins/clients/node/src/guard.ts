@@ -33,7 +33,7 @@ export interface Guard extends AsyncDisposable {
    * Frees the lock, and throws a LockLost if it was lost first. A second call does nothing. If the
    * service cannot be reached, the release is repeated in the background.
    *
-   * In a task of `runIfFree`, it ends the run and cancels `atLeastMs`. The run has then succeeded,
+   * In a task of `runIfFree`, it ends the run and cancels `atLeastMs`. The run then has no outcome,
    * whatever the task does afterwards, unless `fail` was called first.
    */
   release(): Promise<void>;
@@ -121,9 +121,9 @@ export class LockGuard implements Guard, Failable {
 }
 
 /**
- * @internal Runs the task and then releases its locks. If the task throws, the release reports a
- * failure, and the task's error wins over an error of the release. But if that error is the
- * AbortError that a lost lock has caused, this throws the LockLost instead.
+ * @internal Runs the task and then releases its locks. If the task throws, its error wins over an
+ * error of the release. But if that error is the AbortError that a lost lock has caused, this
+ * throws the LockLost instead.
  */
 export async function runAndRelease<T, G>(
   held: G & Failable,
@@ -135,8 +135,9 @@ export async function runAndRelease<T, G>(
   try {
     result = await task(held);
   } catch (error) {
-    // A mock of `acquire` may have made up a guard without `fail`.
-    held.fail?.();
+    // An error after a loss is no failure, because the loss has probably caused it. A mock of
+    // `acquire` may have made up a guard without `fail`.
+    if (!losses().some(Boolean)) held.fail?.();
     await release().catch(ignoreLoss);
     throw losses().find((loss) => isAbortBy(loss, error)) ?? error;
   }

@@ -20,6 +20,8 @@ const JUMPED = "the wall clock has jumped forward: it was set, or the machine wa
 export class Hold {
   readonly grant: Grant;
   readonly renewal: Renewal;
+  /** Whether the work is a leader's term, which has no outcome. */
+  isTerm = false;
   readonly #maxHoldMs: number;
   readonly #began: Instant;
   readonly #onLoss: (loss: LockLost) => void;
@@ -110,12 +112,13 @@ export class Hold {
   }
 
   /**
-   * Returns what the release reports. Work that has lost its lock counts as failed, whether by an
+   * Returns what the release reports. A run that has lost its lock counts as failed, whether by an
    * expiry, `maxHoldMs` or `close`, because it may have been cut short.
    */
   report(waivesAtLeast: boolean): Report {
-    const hasFailed = this.#hasFailed || this.#loss !== undefined;
-    return { hasFailed, isRun: this.grant.run !== undefined, waivesAtLeast };
+    const isRun = this.grant.run !== undefined;
+    const hasFailed = (this.#hasFailed && !this.isTerm) || (isRun && this.#loss !== undefined);
+    return { hasFailed, isRun, waivesAtLeast };
   }
 
   endWork(): void {

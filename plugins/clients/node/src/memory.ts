@@ -213,7 +213,8 @@ function lowestFreeSlot(lock: Lock): number {
  * newest run, and a request that may wait never does.
  */
 function refuseRepeat({ job, waitMs }: LockRequest, runs: Run[]): void {
-  const counts = (run: Run) => !job?.until_success || run.report?.hasFailed === false;
+  const counts = ({ report }: Run) =>
+    !job?.until_success || (report !== undefined && !report.hasFailed && !report.waivesAtLeast);
   const blocks = (run: Run) =>
     (job?.period !== undefined && job.period === run.job.period) ||
     (!run.report?.waivesAtLeast && steadyNow() - run.began < run.job.at_least_ms);

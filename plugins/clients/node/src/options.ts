@@ -128,11 +128,9 @@ const DEFAULT_TTL_MS = 10_000;
 const DEFAULT_TIMEOUT_MS = 15_000;
 /** Half of the time that Docker leaves between SIGTERM and SIGKILL. */
 const DEFAULT_CLOSE_MS = 5000;
-/** The service's limits on `holding`, `permits` and `holdTargetMs`. */
+/** The service's limits on `holding` and `permits`. */
 const HOLDING_MAX = 256;
 const PERMITS_MAX = 1024;
-const HOLD_TARGET_MIN_MS = 50;
-const HOLD_TARGET_MAX_MS = 3_600_000;
 /**
  * The most locks of `acquireAll`, as in all client libraries. The limit is low because each lock is
  * held, and of no use to anybody, while the call waits for the later locks.
@@ -171,6 +169,7 @@ export function lockRequest(resource: string, options: OwnOptions): LockRequest 
   refuseUnknown(options, LOCK_OPTIONS);
   const { ttlMs = DEFAULT_TTL_MS, waitMs = 0, maxHoldMs = Infinity, holding = [] } = options;
   checkResource(resource);
+  const { holdTargetMs } = options;
   const permits = checkedPermits(options);
   if (maxHoldMs === 0) throw new RangeError("maxHoldMs is 0; leave it out for no limit");
   return {
@@ -180,7 +179,7 @@ export function lockRequest(resource: string, options: OwnOptions): LockRequest 
     ttlMs: Math.round(duration("ttlMs", ttlMs)),
     waitMs: duration("waitMs", waitMs),
     maxHoldMs: duration("maxHoldMs", maxHoldMs),
-    holdTargetMs: checkedHoldTargetMs(options),
+    holdTargetMs: holdTargetMs === undefined ? undefined : wholeMs("holdTargetMs", holdTargetMs),
     shedEarly: Boolean(options.shedEarly),
     metadata: options.metadata,
     holding: heldGuards(holding),
@@ -276,16 +275,6 @@ function checkedPermits({ permits, shared }: LockOptions): number | undefined {
     );
   }
   return permits;
-}
-
-function checkedHoldTargetMs({ holdTargetMs }: LockOptions): number | undefined {
-  if (holdTargetMs === undefined) return undefined;
-  if (duration("holdTargetMs", holdTargetMs, HOLD_TARGET_MIN_MS) > HOLD_TARGET_MAX_MS) {
-    throw new RangeError(
-      `holdTargetMs is ${holdTargetMs}, and must be at most ${HOLD_TARGET_MAX_MS}`,
-    );
-  }
-  return Math.round(holdTargetMs);
 }
 
 function heldGuards(holding: readonly Guard[]): Guard[] {

@@ -73,7 +73,7 @@ export interface Report {
   readonly hasFailed: boolean;
   /** Whether the grant is the run of a job. */
   readonly isRun: boolean;
-  /** Whether the run's at-least time is cancelled. */
+  /** Whether the task has released the run itself, and so before its result is known. */
   readonly waivesAtLeast: boolean;
 }
 

@@ -95,7 +95,8 @@ test("the release of a job has its outcome in the body", async (t) => {
     [nothing, { outcome: "succeeded" }],
     [failing, { outcome: "failed" }],
     [(guard) => guard.fail(), { outcome: "failed" }],
-    [(guard) => guard.release(), { outcome: "succeeded", at_least_ms: 0 }],
+    [(guard) => guard.release(), { at_least_ms: 0 }],
+    [(guard) => (guard.fail(), guard.release()), { outcome: "failed", at_least_ms: 0 }],
     [close, { outcome: "failed" }],
   ];
   for (const [task] of cases) await client.runIfFree("r", JOB, task).catch(nothing);
@@ -106,7 +107,6 @@ test("the release of a job has its outcome in the body", async (t) => {
 for (const [name, block] of Object.entries<(client: Client) => Promise<unknown>>({
   request: (client) => client.request("r", {}, failing),
   requestAll: (client) => client.requestAll(["r"], {}, failing),
-  lead: (client) => client.lead("r", {}, failing),
 })) {
   test(`${name} reports a failure in a header, and repeats it`, async (t) => {
     const { node, client } = await start(t);
@@ -117,6 +117,28 @@ for (const [name, block] of Object.entries<(client: Client) => Promise<unknown>>
     assert.deepEqual(node.seen("release-lock").map(reportOf), [failed, failed]);
   });
 }
+
+test("an error after a loss is no failure of a plain lock, but a call of fail is", async (t) => {
+  for (const outcome of [undefined, "failed"]) {
+    const { node, client } = await start(t);
+    const work = client.request("r", {}, async (guard) => {
+      const aborted = once(guard.signal, "abort");
+      void client.close(LONG_CLOSE);
+      await aborted;
+      if (outcome) guard.fail();
+      guard.check();
+    });
+    await assert.rejects(work, LockLost);
+    assert.deepEqual(node.seen("release-lock").map(reportOf), [[{}, outcome]]);
+  }
+});
+
+test("a leader's term has no outcome", async (t) => {
+  const { node, client } = await start(t);
+  const term = client.lead("r", {}, (guard) => (guard.fail(), failing()));
+  await assert.rejects(term, /in the task/);
+  assert.deepEqual(node.seen("release-lock").map(reportOf), [[{}, undefined]]);
+});
 
 test("concurrent releases that need the header go alone", async (t) => {
   const { node, client } = await start(t);
@@ -156,6 +178,7 @@ test("the fake runs a period once, or until it has a success", async () => {
   await assert.rejects(lost, LockLost);
   assert.equal(await run({ period: "2" }), true);
   assert.equal(await run({ period: "1" }), false);
+  assert.ok(await locks.runIfFree("r", { period: "1", untilSuccess: true }, (it) => it.release()));
   assert.equal(await run({ period: "1", untilSuccess: true }), true);
   assert.equal(await run({ period: "1", untilSuccess: true }), false);
 });

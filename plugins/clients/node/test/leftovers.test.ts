@@ -62,7 +62,7 @@ describe("the repeats", { concurrency: true, timeout: 120_000 }, () => {
     const { token } = await client.acquire("r", { ttlMs: HOUR, maxHoldMs: 1 });
     const { body, request } = await node.until("release-lock", 2);
     assert.deepEqual(body, { resource: "r", token });
-    assert.equal(request.headers["work-outcome"], "failed");
+    assert.equal(request.headers["work-outcome"], undefined);
     assert.ok(await client.close(LONG_CLOSE));
   });
 

@@ -48,9 +48,6 @@ JOB_NOT_FREE = (*NOT_FREE, "would_deadlock")
 NO_JOB = Job()
 # The service's limit on the permits of a semaphore.
 PERMITS_MAX = 1024
-# The service's limits on a hold target, in seconds.
-HOLD_TARGET_MIN = 0.05
-HOLD_TARGET_MAX = 3600
 
 
 class _Runtimes(dict[Process, Runtime]):
@@ -162,7 +159,7 @@ class Client:
             shared=bool(shared or permits),
             permits=permits,
             max_hold=FOREVER if max_hold is None else seconds("max_hold", max_hold),
-            hold_target=None if hold_target is None else _hold_target(hold_target),
+            hold_target=None if hold_target is None else seconds("hold_target", hold_target),
             shed_early=shed_early,
             metadata=dict(metadata or {}),
         )
@@ -248,6 +245,7 @@ class Client:
             if error.code in JOB_NOT_FREE:
                 return False
             raise
+        guard._holds[0].is_task = True
         with guard:
             result = task(guard)
             if inspect.isawaitable(result):
@@ -276,6 +274,7 @@ class Client:
             if error.code in JOB_NOT_FREE:
                 return False
             raise
+        guard._holds[0].is_task = True
         async with guard:
             await task(guard)
         return True
@@ -412,13 +411,6 @@ def _job(
     alert_after = None if alert_after is None else seconds("alert_after", alert_after)
     job = Job(seconds("at_least", at_least, least=0), period, until_success, alert_after)
     return None if job == NO_JOB else job
-
-
-def _hold_target(value: Duration) -> float:
-    target = seconds("hold_target", value, least=HOLD_TARGET_MIN)
-    if target > HOLD_TARGET_MAX:
-        raise ValueError(f"hold_target={value!r} must be at most {HOLD_TARGET_MAX} seconds")
-    return target
 
 
 def _guards(holding: Iterable[Guard]) -> list[Guard]:

@@ -143,6 +143,7 @@ class Term[T]:
         #: Whether the task has ended while the lock was still held, so that `lead` returns.
         self.is_last = False
         self._guard = guard
+        guard._holds[0].is_term = True
         self._error: Exception | None = None
 
     @contextlib.contextmanager
@@ -151,7 +152,6 @@ class Term[T]:
             yield
         except Exception as error:
             self._error = error
-            self._guard.fail()
         self.is_last = not self._guard._was_lost
         if not self.is_last and not isinstance(self._error, LockLost | None):
             log.warning(

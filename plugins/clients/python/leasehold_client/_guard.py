@@ -6,7 +6,7 @@ pause of the process, the first check already finds that the lock is lost, witho
 timer to fire.
 
 A lock's *work* is the application's code under it, which ends with the block or the release. The
-release tells the service if the work has failed, which includes work whose lock was lost.
+release tells the service if the work has failed. Only for a job is a lost lock a failure.
 
 A guard is *inherited* in a forked child. It counts as lost there and releases nothing, because the
 lock belongs to the parent. See also "The guard" in docs/client-design.md.
@@ -149,7 +149,7 @@ class BaseGuard(ABC):
         """Releases the lock, and raises LockLost for a loss unless the block has raised."""
         # The release comes first, so that an exception from a signal handler does not skip it.
         try:
-            if error is not None:
+            if error is not None and not self._was_lost:
                 self.fail()
             if self._release("left") and error is None:
                 self._raise_loss()
@@ -164,7 +164,7 @@ class BaseGuard(ABC):
 
     async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
         self._leave_block()
-        if error is not None:
+        if error is not None and not self._was_lost:
             self.fail()
         was_cancelled = isinstance(error, asyncio.CancelledError)
         was_for_loss = self._cancel_on_loss is not None and self._cancel_on_loss.disarm()
@@ -210,8 +210,8 @@ class BaseGuard(ABC):
         """Tells the keeper that the work is over. Returns the locks for which that is news."""
         if self._is_inherited:
             return []
-        if len(self._holds) > 1 and self._was_lost:
-            # The work has failed under all its locks, and not only under the one that is lost.
+        if len(self._holds) > 1 and self._holds[0].withdrawal and self._was_lost:
+            # A job has failed under all its locks, and not only under the one that is lost.
             self.fail()
         return [hold for hold in self._holds if self._keeper.end_work(hold, ending)]
 

@@ -85,8 +85,12 @@ class Hold:
     #: For the run of a job, the request that undoes its acquire. None for other locks.
     withdrawal: Withdraw | None = None
     ending: Ending | None = None
-    #: Whether the work has raised an exception, or has called `Guard.fail`.
+    #: Whether the work has raised an exception before any loss, or has called `Guard.fail`.
     has_failed: bool = False
+    #: Whether the work is a leader's term, which has no outcome.
+    is_term: bool = False
+    #: Whether the work is a task of `run_if_free`, which may still fail after its own release.
+    is_task: bool = False
     #: Set when the lock is lost or its work has ended.
     over: Flag = field(default_factory=Flag)
     #: Set when no release can follow: the grant has ended, or is left to expire after its work.
@@ -253,16 +257,18 @@ class Keeper:
     def _free(self, hold: Hold, call: Call) -> Steps[None]:
         """Makes the call that ends the grant, and tells the service how the work has ended."""
         release = Release(hold.grant.id)
-        has_failed = hold.has_failed or hold.renewal.loss is not None
         if hold.withdrawal and hold.ending == "unused":
             # A release would count as a run, so it is only for a gateway that lacks the route.
             with contextlib.suppress(NoSuchRoute):
                 return (yield from self._service.call(hold.withdrawal, call))
             release = Release(hold.grant.id, "failed", keeps_at_least=False)
         elif hold.withdrawal:
-            outcome: Literal["succeeded", "failed"] = "failed" if has_failed else "succeeded"
-            release = Release(hold.grant.id, outcome, keeps_at_least=hold.ending != "released")
-        elif has_failed and hold.ending != "unused":
+            release = Release(hold.grant.id, keeps_at_least=hold.ending != "released")
+            if hold.has_failed or hold.renewal.loss:
+                release.outcome = "failed"
+            elif not (hold.is_task and hold.ending == "released"):
+                release.outcome = "succeeded"
+        elif hold.has_failed and not hold.is_term:
             # A node of 0.8.0 ignores the header. A call with a header of its own is not combined.
             call.headers = {**call.headers, "Work-Outcome": "failed"}
         yield from self._service.call(release, call)

@@ -179,7 +179,7 @@ class _MemoryService:
         with self._mutex:
             if self.end(grant):
                 self._released.append(grant)
-                if request.outcome:
+                if request.outcome or not request.keeps_at_least:
                     run = self._runs[grant.resource][-1]
                     run.has_succeeded = request.outcome == "succeeded"
                     if not request.keeps_at_least:

@@ -53,13 +53,38 @@ def test_a_failure_is_in_a_jobs_body_and_in_another_locks_header(
     assert reports(server) == [("failed", None), (None, "failed")]
 
 
-def test_a_leaders_task_that_raises_has_failed(server: Scripted, client: Client) -> None:
+def test_a_leaders_term_has_no_outcome(server: Scripted, client: Client) -> None:
     with pytest.raises(ZeroDivisionError):
-        client.lead("a", lambda _: 1 / 0)
-    assert reports(server) == [(None, "failed")]
+        client.lead("a", lambda guard: guard.fail() or 1 / 0)
+    assert reports(server) == [(None, None)]
 
 
-def test_work_that_has_lost_one_lock_has_failed_under_all(server: Scripted, client: Client) -> None:
+@pytest.mark.parametrize("calls_fail", [False, True])
+def test_an_error_after_a_loss_is_no_failure_of_a_plain_lock(
+    server: Scripted, client: Client, calls_fail: bool
+) -> None:
+    with pytest.raises(LockLost), client.lock("a") as guard:
+        client.shutdown(timeout=0)
+        if calls_fail:
+            guard.fail()
+        guard.check()
+    assert reports(server) == [(None, "failed" if calls_fail else None)]
+
+
+def test_the_cancellation_for_a_loss_fails_no_plain_lock(server: Scripted, client: Client) -> None:
+    async def main() -> None:
+        async with client.lock_all(["a", "b"]) as held:
+            client.release("b", held["b"].token)
+            await asyncio.sleep(TIMEOUT)
+
+    with pytest.raises(LockLost):
+        asyncio.run(main())
+    assert reports(server) == [(None, None)] * 2
+
+
+def test_a_job_that_has_lost_one_lock_has_failed_under_all(
+    server: Scripted, client: Client
+) -> None:
     with pytest.raises(LockLost), client.lock_all(["a", "b"], period="monday") as held:
         client.release("b", held["b"].token)
     assert reports(server) == [(None, None), ("failed", None)]
@@ -69,7 +94,16 @@ def test_only_an_explicit_release_gives_up_at_least(server: Scripted, client: Cl
     for task in (Guard.check, Guard.release):
         assert client.run_if_free("a", task, at_least=HOUR)
     assert [it.body.get("at_least_ms") for it in server.seen["release"]] == [None, 0]
-    assert reports(server) == [("succeeded", None)] * 2
+
+
+def test_only_a_tasks_own_release_has_no_outcome(server: Scripted, client: Client) -> None:
+    client.run_if_free("a", Guard.release, at_least=HOUR)
+    asyncio.run(client.run_if_free_async("a", Guard.release_async, at_least=HOUR))
+    client.run_if_free("a", lambda guard: guard.fail() or guard.release(), at_least=HOUR)
+    client.run_if_free("a", Guard.check, at_least=HOUR)
+    with client.lock("a", at_least=HOUR) as guard:
+        guard.release()
+    assert [body for body, _ in reports(server)] == [None, None, "failed", "succeeded", "succeeded"]
 
 
 def test_fail_after_the_release_does_not_change_its_repeat(

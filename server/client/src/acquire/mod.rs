@@ -30,9 +30,7 @@ use crate::semaphore::{self, Granted};
 use crate::sent::Sent;
 use crate::verbs::new_request_id;
 use leasehold_wire::api::batch::Verb;
-use leasehold_wire::api::{
-    self, Code, Grant, Holding, Metadata, Mode, Problem, RunRequest, SetDomain,
-};
+use leasehold_wire::api::{self, Code, Grant, Holding, Metadata, Mode, Problem, RunRequest};
 use std::future::IntoFuture;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -287,9 +285,6 @@ impl Acquire {
         if let Some(permits) = self.permits {
             semaphore::check(permits, self.wanted_mode())?;
         }
-        if let Some(hold_target) = self.hold_target {
-            check_hold_target(hold_target)?;
-        }
         self.prepare_job()?;
         self.holding.extend(nesting::held_by(&self.client));
         // Pinned in place, or `select!` would copy the large future.
@@ -503,14 +498,6 @@ impl IntoFuture for Acquire {
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(self.guard())
     }
-}
-
-fn check_hold_target(hold_target: Duration) -> Result<(), Error> {
-    if SetDomain::HOLD_TARGET_MS.contains(&ms(hold_target)) {
-        return Ok(());
-    }
-    let detail = format!("`hold_target` must be from 50 ms to 1 h, not {hold_target:?}");
-    Err(Error::invalid("hold_target", detail))
 }
 
 fn is_delay(error: &Error) -> bool {

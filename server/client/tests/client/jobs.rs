@@ -55,7 +55,7 @@ async fn every_attempt_has_the_same_job_and_no_option_of_a_waiter() {
 }
 
 #[tokio::test]
-async fn work_that_does_not_finish_has_failed() {
+async fn unfinished_work_has_failed_unless_a_plain_lock_was_lost() {
     for (at_least, failed) in
         [(HOUR, json!(["failed", null])), (Duration::ZERO, json!([null, "failed"]))]
     {
@@ -80,9 +80,20 @@ async fn work_that_does_not_finish_has_failed() {
                 _ => {}
             }
             fake.until(|received| count(received, RELEASE) == 1).await;
-            assert_eq!(last_report(&fake), failed, "{cause}");
+            if at_least.is_zero() && matches!(cause, "close" | "max_hold") {
+                assert_eq!(last_report(&fake), json!([null, null]), "{cause}");
+            } else {
+                assert_eq!(last_report(&fake), failed, "{cause}");
+            }
         }
     }
+}
+
+#[tokio::test]
+async fn a_leaders_term_has_no_outcome() {
+    let (fake, client) = service(None).await;
+    assert_eq!(client.lead("r").run(async |guard| guard.fail()).await, Ok(Some(())));
+    assert_eq!(last_report(&fake), json!([null, null]));
 }
 
 #[tokio::test]

@@ -262,23 +262,17 @@ async fn a_full_line_is_tried_again_only_within_a_wait_and_if_the_service_advise
 }
 
 #[tokio::test]
-async fn a_hold_target_is_sent_only_if_it_is_set_and_in_range() {
+async fn a_hold_target_is_sent_only_if_it_is_set() {
     let (fake, client) = fake(|received| Reply::grant(received, 34, 60_000)).await;
     let request = client.acquire("r").max_hold(Duration::from_secs(5));
-    for target_ms in [0, 49, 3_600_001] {
-        let target = Duration::from_millis(target_ms);
-        let error = request.clone().hold_target(target).grant().await.expect_err("out of range");
-        assert!(matches!(error, Error::Invalid(_)), "{error:?}");
-        assert!(error.to_string().contains(&format!("1 h, not {target:?}")), "{error}");
-    }
-    for target_ms in [50, 3_600_000] {
+    for target_ms in [0, 50] {
         let target = Duration::from_millis(target_ms);
         request.clone().hold_target(target).grant().await.expect("a grant");
     }
     request.grant().await.expect("a grant");
     let target_of = |asked: &Received| asked.json()["hold_target_ms"].as_u64();
     let sent: Vec<_> = fake.received().iter().map(target_of).collect();
-    assert_eq!(sent, [Some(50), Some(3_600_000), None]);
+    assert_eq!(sent, [Some(0), Some(50), None]);
 }
 
 #[tokio::test]

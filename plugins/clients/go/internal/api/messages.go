@@ -8,12 +8,10 @@ import (
 	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/clock"
 )
 
-// The service's limits on the fields Holding, Permits and HoldTarget of an [Acquire].
+// The service's limits on the fields Holding and Permits of an [Acquire].
 const (
-	MaxHolding    = 256
-	MaxPermits    = 1024
-	MinHoldTarget = 50 * time.Millisecond
-	MaxHoldTarget = time.Hour
+	MaxHolding = 256
+	MaxPermits = 1024
 )
 
 // Mode says whether a grant admits other holders.

@@ -107,7 +107,8 @@ export function releaseRequest({ resource, token }: GrantId, report?: Report): A
   const path = "/v1/release-lock";
   const read = (json: Json) => asBoolean(json.released);
   if (report?.isRun) {
-    const outcome = report.hasFailed ? "failed" : "succeeded";
+    const success = report.waivesAtLeast ? undefined : "succeeded";
+    const outcome = report.hasFailed ? "failed" : success;
     const at_least_ms = report.waivesAtLeast ? 0 : undefined;
     return { path, body: { resource, token, outcome, at_least_ms }, read };
   }

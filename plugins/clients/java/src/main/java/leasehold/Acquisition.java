@@ -104,6 +104,9 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
    */
   private int sendsInDoubt;
 
+  /** The grant of a job whose work has never begun, or null. */
+  private volatile Grant unusedRun;
+
   Acquisition(Session session, Options options, Executor delivery) {
     super(session, new WaitFuture<>(), delivery);
     this.options = options;
@@ -316,6 +319,7 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
   /** Closes this call's guard by a withdrawal, because a release would count as a run. */
   void withdrawGrant(Guard guard) {
     if (guard.markClosed()) {
+      unusedRun = guard.hold.grant;
       session.keeper.withdraw(guard.hold, this::cleanUp);
     }
   }
@@ -360,8 +364,24 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
     var withdraw = new Request.Withdraw(options.resource(), options.terms().clientId(), requestId);
     return call(withdraw, caller, Moment.steadyMs() + CLEAN_UP_MS)
         .thenCompose(
-            isWithdrawn ->
-                isWithdrawn ? CompletableFuture.completedFuture(true) : cancelWait(caller));
+            isWithdrawn -> {
+              if (isWithdrawn) {
+                return CompletableFuture.completedFuture(true);
+              }
+              return isRun() ? releaseUnusedRun(caller) : cancelWait(caller);
+            });
+  }
+
+  /**
+   * Cleans up after a job behind a gateway that lacks the route for withdrawals. A grant that never
+   * arrived is left to expire, because a repeat of the acquire could use up the period.
+   */
+  private CompletableFuture<Boolean> releaseUnusedRun(Caller caller) {
+    if (unusedRun == null) {
+      return CompletableFuture.completedFuture(true);
+    }
+    var unused = new Report(true, Report.Outcome.FAILED, OptionalLong.of(0));
+    return call(new Request.Release(unusedRun, unused), caller, Moment.steadyMs() + CLEAN_UP_MS);
   }
 
   /**
@@ -379,18 +399,13 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
                     : findAndRelease(caller, untilMs));
   }
 
-  /**
-   * Repeats the acquire, which returns its grant or makes a new one, and releases that grant. For a
-   * job this leaves a run behind, so the run is reported as failed, and keeps no at-least time.
-   */
+  /** Repeats the acquire, which returns its grant or makes a new one, and releases that grant. */
   private CompletableFuture<Boolean> findAndRelease(Caller caller, long untilMs) {
-    Report unused =
-        isRun() ? new Report(true, Report.Outcome.FAILED, OptionalLong.of(0)) : Report.NONE;
     var repeat =
         new Request.Acquire(
             options.resource(), options.terms(), requestId, Request.Wait.NONE, List.of());
     return call(repeat, caller, untilMs)
-        .thenCompose(grant -> call(new Request.Release(grant, unused), caller, untilMs));
+        .thenCompose(grant -> call(new Request.Release(grant, Report.NONE), caller, untilMs));
   }
 
   private <T> CompletableFuture<T> call(Request<T> request, Caller caller, long untilMs) {

@@ -109,6 +109,7 @@ final class Campaign<T, E extends Exception> {
    * lock. Returns whether the lock was held until then.
    */
   private boolean leadOnce(Guard guard, CompletableFuture<T> outcome) throws InterruptedException {
+    guard.hold.isTerm = true;
     TaskLocks.Ending term = () -> guard.close(options.caller());
     try (term) {
       // The task gets its own thread. On the caller's thread, we could not tell the interrupt that
@@ -118,13 +119,9 @@ final class Campaign<T, E extends Exception> {
       try {
         Futures.await(outcome, Millis.FOR_EVER);
       } catch (InterruptedException cancellation) {
-        guard.fail();
         worker.interrupt();
         Futures.awaitUninterruptibly(outcome, Millis.FOR_EVER);
         throw cancellation;
-      }
-      if (outcome.isCompletedExceptionally()) {
-        guard.fail();
       }
     } catch (LockLostException loss) {
       return false;

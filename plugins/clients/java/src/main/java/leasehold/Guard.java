@@ -139,18 +139,18 @@ public final class Guard implements AutoCloseable {
    * does nothing. An interrupt does not stop the release, and the thread's interrupt flag stays
    * set. If the service cannot be reached, the client repeats the release in the background.
    *
-   * <p>A job's task that closes its own guard gives up the at-least time. Its run has then
-   * succeeded, unless it has called {@link #fail} first.
+   * <p>A job's task that closes its own guard gives up the at-least time. Its run then has no
+   * outcome, unless it has called {@link #fail} first.
    */
   @Override
   public void close() {
-    endRunEarly();
+    hold.atLeastMs = OptionalLong.of(0);
     close(session.releasingCaller());
   }
 
   /** Like {@link #close}, without blocking. Cancelling the future does not stop the release. */
   public CompletableFuture<Void> closeAsync() {
-    endRunEarly();
+    hold.atLeastMs = OptionalLong.of(0);
     return closeAsync(session.releasingCaller());
   }
 
@@ -187,10 +187,8 @@ public final class Guard implements AutoCloseable {
     }
   }
 
-  /** The release of a grant that is no run leaves both of these out. */
-  private void endRunEarly() {
-    hold.hasSucceeded = true;
-    hold.atLeastMs = OptionalLong.of(0);
+  boolean wasLost() {
+    return keeper.loss(hold).isPresent();
   }
 
   /**

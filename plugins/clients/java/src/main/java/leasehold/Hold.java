@@ -15,6 +15,9 @@ final class Hold {
   /** Whether the grant is the run of a job. */
   final boolean isRun;
 
+  /** Whether the work is a leader's term, which has no outcome. */
+  volatile boolean isTerm;
+
   // What the application has said about its work, for the release.
   volatile boolean hasFailed;
   volatile boolean hasSucceeded;
@@ -40,10 +43,10 @@ final class Hold {
     this.isRun = isRun;
   }
 
-  /** The release as of now. Work that has lost its lock has failed, whatever it says itself. */
+  /** The release as of now. A run that has lost its lock has failed, whatever it says itself. */
   Request.Release release() {
     Report.Outcome outcome = hasSucceeded ? Report.Outcome.SUCCEEDED : Report.Outcome.UNKNOWN;
-    if (hasFailed || renewal.loss().isPresent()) {
+    if ((hasFailed && !isTerm) || (isRun && renewal.loss().isPresent())) {
       outcome = Report.Outcome.FAILED;
     }
     return new Request.Release(grant, new Report(isRun, outcome, atLeastMs));

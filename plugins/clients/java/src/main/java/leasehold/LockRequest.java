@@ -28,10 +28,6 @@ public final class LockRequest {
   /** The largest number of permits that the service accepts for a semaphore. */
   private static final int PERMITS_MAX = 1_024;
 
-  // The service's limits on a hold target.
-  private static final long HOLD_TARGET_MIN_MS = 50;
-  private static final long HOLD_TARGET_MAX_MS = 3_600_000;
-
   private final Session session;
   private final String resource;
   private Mode mode = Mode.EXCLUSIVE;
@@ -104,12 +100,7 @@ public final class LockRequest {
    * It never ends a hold. By default, the domain's target applies. No target applies to a job.
    */
   public LockRequest holdTarget(Duration holdTarget) {
-    long ms = Millis.of("holdTarget", holdTarget, HOLD_TARGET_MIN_MS);
-    if (ms > HOLD_TARGET_MAX_MS) {
-      throw new IllegalArgumentException(
-          "holdTarget: " + holdTarget + " is above the maximum of 1 h");
-    }
-    holdTargetMs = OptionalLong.of(ms);
+    holdTargetMs = OptionalLong.of(Millis.of("holdTarget", holdTarget, 1));
     return this;
   }
 
@@ -204,7 +195,8 @@ public final class LockRequest {
 
   /**
    * Takes the lock as {@link #acquire()} does, runs the task on this thread, and closes the guard.
-   * If the task throws, or returns with its thread interrupted, the release reports a failure.
+   * If the task throws or returns with its thread interrupted, and has not lost the lock, the
+   * release reports a failure.
    */
   public <E extends Exception> void run(Task<E> task) throws E, InterruptedException {
     Objects.requireNonNull(task, "task");

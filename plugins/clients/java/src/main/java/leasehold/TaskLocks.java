@@ -32,7 +32,8 @@ final class TaskLocks {
 
   /**
    * Runs the work under the guards. It has failed if it throws, or returns with its thread
-   * interrupted, which is how Java code passes on a cancellation that it cannot throw.
+   * interrupted, which is how Java code passes on a cancellation that it cannot throw. Neither
+   * counts after a loss, which has probably caused it.
    */
   <E extends Exception> void run(List<Guard> guards, Work<E> work) throws E {
     boolean isDone = false;
@@ -41,7 +42,7 @@ final class TaskLocks {
       work.run();
       isDone = !Thread.currentThread().isInterrupted();
     } finally {
-      if (!isDone) {
+      if (!isDone && guards.stream().noneMatch(Guard::wasLost)) {
         guards.forEach(Guard::fail);
       }
     }

@@ -22,6 +22,7 @@ import java.util.Set;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.Executors;
 import leasehold.LockRequest.Task;
 import leasehold.ScriptedServer.Call;
 import org.junit.jupiter.api.Test;
@@ -45,10 +46,16 @@ class JobsTest extends WithServer {
   }
 
   @Test
-  void aTaskThatClosesItsGuardGivesUpTheAtLeastTime() throws Exception {
-    var early = Map.of("outcome", "succeeded", "at_least_ms", 0L);
+  void aTaskThatClosesItsGuardHasNoOutcomeAndGivesUpTheAtLeastTime() throws Exception {
+    var early = Map.of("at_least_ms", 0L);
     assertEquals(early, reportOfRun(Guard::close));
     assertEquals(early, reportOfRun(guard -> guard.closeAsync().get()));
+    Task<IOException> failing =
+        guard -> {
+          guard.fail();
+          guard.close();
+        };
+    assertEquals(Map.of("outcome", "failed", "at_least_ms", 0L), reportOfRun(failing));
   }
 
   @Test
@@ -76,37 +83,56 @@ class JobsTest extends WithServer {
             () -> {
               client.lockAll(List.of("a")).run(held -> THROWING.run(held.get("a")));
               return null;
-            },
-            () -> client.election("a").lead(guard -> List.of().getFirst()));
+            });
     for (Callable<?> call : calls) {
       Call release = releaseOf(call);
       assertEquals("failed", release.headers().get("Work-Outcome"));
       assertEquals(Map.of(), reportIn(release));
     }
-    assertNull(releaseOf(() -> client.election("a").lead(_ -> 1)).headers().get("Work-Outcome"));
   }
 
   @Test
-  void aLeaderThatIsCancelledHasFailed() throws Exception {
-    var leading = new CountDownLatch(1);
-    var term =
-        client
-            .election("a")
-            .leadAsync(
-                guard -> {
-                  leading.countDown();
-                  return assertThrows(InterruptedException.class, new CountDownLatch(1)::await);
-                });
+  void aLeadersTermHasNoOutcome() throws Exception {
+    Callable<?> term =
+        () ->
+            client
+                .election("a")
+                .lead(
+                    guard -> {
+                      guard.fail();
+                      return List.of().getFirst();
+                    });
+    assertNull(releaseOf(term).headers().get("Work-Outcome"));
+  }
+
+  @Test
+  void anErrorAfterALossIsNoFailureOfAPlainLock() throws Exception {
+    Task<InterruptedException> task =
+        guard -> {
+          guard.interruptOnLoss();
+          new CountDownLatch(1).await();
+        };
+    Call release = releaseOf(() -> client.lock("a").maxHold(ofMillis(1)).runIfFree(ZERO, task));
+    assertNull(release.headers().get("Work-Outcome"));
+  }
+
+  @Test
+  void withoutTheRouteForWithdrawalsAJobIsNotAskedForAgain() throws Exception {
+    var begun = onThread(() -> client.lock("a").tryBeginRun(ofHours(1)).orElseThrow());
     server.next().grant();
-    leading.await();
-    term.cancel(false);
-    assertEquals("failed", server.next().headers().get("Work-Outcome"));
-  }
+    JobRun run = begun.get();
+    onThread(Executors.callable(run::withdraw));
+    server.next().answer(404, Map.of());
+    Call release = server.next();
+    release.confirmRelease();
+    assertEquals(Map.of("outcome", "failed", "at_least_ms", 0L), reportIn(release));
 
-  @Test
-  void workThatHangsBeyondItsLongestHoldHasFailed() throws Exception {
-    Call release = releaseOf(client.lock("a").maxHold(ofMillis(1))::acquire);
-    assertEquals("failed", release.headers().get("Work-Outcome"));
+    onThread(() -> client.lock("b").tryBeginRun(ofHours(1)));
+    server.next();
+    var closed = onThread(() -> client.close(ofMinutes(1)));
+    server.next().answer(404, Map.of());
+    assertTrue(closed.get());
+    assertFalse(server.hasCall());
   }
 
   @Test
