@@ -68,7 +68,7 @@ looks like a daemon if timeout or Ctrl-C has ended su; runuser -u avoids that.
 
 Each of --once-per, --hold-at-least, --until-success and --alert-after makes the lock a scheduled
 job, whose last runs the service remembers: see `leasehold jobs`. exec then tries once, for an
-exclusive lock. With several locks, the first in sorted order is the scheduled job.
+exclusive lock. With several locks, the first that you name is the scheduled job.
 
 The lock's history shows the exit code of exec. Only 0 counts as a success.
 

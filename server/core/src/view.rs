@@ -99,6 +99,8 @@ pub struct Counts {
     pub jobs: usize,
     /// The jobs that count as held locks, because their at-least time is not over.
     pub blocking_jobs: usize,
+    /// The jobs that have a live run.
+    pub running_jobs: usize,
     /// The runs of all jobs.
     pub runs: usize,
     /// Bytes of the names, client ids and periods in the jobs.
@@ -176,6 +178,7 @@ impl LockTable {
             name_bytes: state.name_bytes,
             jobs: state.jobs.len(),
             blocking_jobs: state.jobs.totals.used.grants as usize,
+            running_jobs: state.jobs.running(),
             runs: state.jobs.totals.runs,
             job_text_bytes: state.jobs.totals.text_bytes,
         }

@@ -26,8 +26,8 @@ use std::time::Instant;
 impl Evaluator {
     /// The TTL that an acquire asks for; `None` if its lease is not live.
     ///
-    /// The run of a job refuses other tries for its at-least time, as a lock with that TTL would. So
-    /// the policies judge the longer of the two, and their cap limits both.
+    /// The run of a job refuses plain tries for its at-least time, as a lock with that TTL would. So
+    /// the policies judge the longer of the two, and their cap limits those refusals too.
     pub(crate) fn ttl_ms(&self, acquire: &Acquire) -> Option<u64> {
         match acquire.basis {
             Basis::Single { ttl_ms, .. } if let Some(job) = &acquire.job => {

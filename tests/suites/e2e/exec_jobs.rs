@@ -134,7 +134,7 @@ fn the_period_is_the_local_date_and_reaches_only_the_steps_of_its_own_job() {
 #[test]
 fn a_command_that_never_started_is_no_run() {
     let server = server();
-    let flags = "-r b -r a --hold-at-least 1h";
+    let flags = "-r a -r b --hold-at-least 1h";
     for (program, code) in [("/no/such/program", 127), ("/etc/passwd", 126)] {
         assert_exit(&leasehold(&server, &format!("exec {flags} -- {program}")), code);
         assert_eq!(record(&server, "a"), json!(["passed_on", null, null]));
@@ -208,8 +208,8 @@ fn only_the_release_of_the_jobs_lock_has_the_outcome_in_its_body() {
             header("work-exit-code")
         ])
     };
-    assert_eq!(report("a"), json!(["failed", 1, null, null]));
-    assert_eq!(report("b"), json!([null, null, "failed", "1"]));
+    assert_eq!(report("b"), json!(["failed", 1, null, null]));
+    assert_eq!(report("a"), json!([null, null, "failed", "1"]));
 }
 
 #[test]

@@ -240,7 +240,7 @@ fn made_up_names_leave_room_for_locks_and_go_when_their_time_is_over() {
     let builder = configured().flag("--grants-max", 40).flag("--jobs-max", 2);
     let with_clock =
         clock.environment().iter().fold(builder, |all, (name, value)| all.env(name, value));
-    let server: Server = with_clock.start();
+    let mut server: Server = with_clock.start();
     let mut client = server.client();
     let hour = json!({"at_least_ms": HOUR_MS});
     for number in 0..20 {
@@ -258,6 +258,8 @@ fn made_up_names_leave_room_for_locks_and_go_when_their_time_is_over() {
     assert_eq!(client.acquire(&run_of("daily/3", daily.clone())).problem(429, "shed")["max"], 2);
 
     clock.step(2 * 3_600);
+    server.stop_and_restart();
+    let mut client = server.client();
     eventually("only two are kept", || states(&mut client, "&prefix=invoice/").len() == 2);
     run(&mut client, "invoice/20", hour, "succeeded");
     assert_already_ran(&mut client, &run_of("daily/1", daily));
@@ -265,10 +267,25 @@ fn made_up_names_leave_room_for_locks_and_go_when_their_time_is_over() {
 }
 
 #[test]
+fn live_runs_count_against_the_room_for_jobs() {
+    let server = configured().flag("--grants-max", 20).start();
+    let mut client = server.client();
+    let granted = (0..20).map(|n| client.acquire(&run_of(&format!("j{n}"), json!({}))).status);
+    assert_eq!(granted.filter(|status| *status == 200).count(), 10);
+}
+
+#[test]
 fn a_hold_target_refuses_no_job() {
     let server = server();
     let mut client = server.client();
-    client.call("PUT", "/v1/domains?domain=d", &[], br#"{"hold_target_ms":400}"#).ok();
+    client
+        .call(
+            "PUT",
+            "/v1/domains?domain=d",
+            &[("If-None-Match", "*")],
+            br#"{"hold_target_ms":400}"#,
+        )
+        .ok();
     let mut number = 0;
     eventually("plain tries are refused", || {
         number += 1;

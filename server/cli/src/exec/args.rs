@@ -33,7 +33,7 @@ pub(crate) struct ExecOptions {
     margin: Share,
     pub(crate) forward_to: ForwardTo,
     pub(crate) stop_leftovers: bool,
-    /// The run to ask for, if the first of `resources` is a scheduled job.
+    /// The run to ask for, if the first of `named` is a scheduled job.
     pub(crate) run: Option<RunRequest<'static>>,
     pub(crate) hold_target: Option<Duration>,
     pub(crate) client_id: Option<String>,

@@ -119,7 +119,7 @@ impl LockRequest<'_> {
 
     /// The run to ask for, if this lock is the scheduled job.
     fn run(&self) -> Option<&RunRequest<'static>> {
-        self.options.run.as_ref().filter(|_| self.resource == self.options.resources[0])
+        self.options.run.as_ref().filter(|_| self.resource == self.options.named[0])
     }
 
     /// Builds the request identically each time, so that the service recognises a repeat.

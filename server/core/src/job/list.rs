@@ -61,8 +61,8 @@ impl LockTable {
     }
 
     /// The first `limit` jobs of a scope that are overdue, or else whose last ended run has failed
-    /// or was lost since the date `failed_since_ms`. The longest overdue and the newest failure come
-    /// first.
+    /// or was lost since the date `failed_since_ms`. Each kind has its newest trouble first, so that
+    /// jobs which were left in trouble long ago cannot hide a new one.
     ///
     /// The latter have the state `Failed` here even while they run again. Otherwise each new run of
     /// a job that always fails would clear its alert.
@@ -125,9 +125,11 @@ impl LockTable {
         self.state.jobs.next_due(now_ms, quiet_max).is_some()
     }
 
+    /// The overdue jobs, starting with the one that became so last.
     fn overdue(&self, now_ms: u64) -> impl Iterator<Item = &ResourceName> {
-        let deadlines = self.state.jobs.by_overdue_at.iter().map(|(key, ())| key);
-        deadlines.take_while(move |(at_ms, _)| *at_ms <= now_ms).map(|(_, name)| name)
+        let first_name = ResourceName::parse(" ").expect("a space is a name");
+        let first_ahead = (now_ms.saturating_add(1), first_name);
+        self.state.jobs.by_overdue_at.downwards_from(Some(first_ahead)).map(|((_, name), ())| name)
     }
 
     fn matching<'a>(&'a self, filter: &'a JobFilter, now_ms: u64) -> impl Iterator<Item = JobView> {

@@ -16,10 +16,11 @@ use crate::cow_map::CowMap;
 use crate::name::{Principal, ResourceName};
 use crate::principals::Used;
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
-/// The most quiet jobs with a single run that one principal keeps. Made-up names therefore push out
-/// only each other.
+/// The most quiet jobs with a single run that one [`Group`] keeps. Made-up names therefore push out
+/// no job that has run twice, and none of another group.
 const SINGLES_MAX: usize = 1_000;
 /// A quiet job with a single run is forgotten after this time. A monthly job runs again before.
 const SINGLE_KEPT_MS: u64 = 35 * 24 * 3_600_000;
@@ -36,10 +37,13 @@ pub(crate) struct Jobs {
     pub(super) by_failed_at: CowMap<(u64, ResourceName), ()>,
     /// What a sweep must do, by the stamp from which it is due.
     due: CowMap<(u64, ResourceName), Due>,
-    /// The quiet jobs of each principal, in the order in which they are forgotten.
-    quiet: BTreeMap<Principal, Quiet>,
+    /// The quiet jobs of each group, in the order in which they are forgotten.
+    quiet: BTreeMap<Group, Quiet>,
     pub(crate) totals: Totals,
 }
+
+/// A principal and a domain. Without credentials, only the domain tells two programs apart.
+type Group = (Principal, String);
 
 #[derive(Debug, Clone, Default)]
 struct Quiet {
@@ -72,6 +76,10 @@ impl Jobs {
         self.by_name.len()
     }
 
+    pub(crate) fn running(&self) -> usize {
+        self.by_state[JobState::Running as usize].len()
+    }
+
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Arc<Job>> {
         self.by_name.iter().map(|(_, job)| job)
     }
@@ -89,7 +97,7 @@ impl Jobs {
             self.due.insert(at(from_ms), due);
         }
         if job.may_go() && job.is_quiet {
-            let quiet = self.quiet.entry(job.principal.clone()).or_default();
+            let quiet = self.quiet.entry(job.group()).or_default();
             quiet.like(&job).insert(at(job.quiet_from_ms), ());
         }
         self.totals.used += job.used();
@@ -111,10 +119,10 @@ impl Jobs {
         if let Some((from_ms, _)) = job.due() {
             self.due.remove(&at(from_ms));
         }
-        if let Some(quiet) = self.quiet.get_mut(&job.principal) {
-            quiet.like(&job).remove(&at(job.quiet_from_ms));
-            if quiet.len() == 0 {
-                self.quiet.remove(&job.principal);
+        if let Entry::Occupied(mut quiet) = self.quiet.entry(job.group()) {
+            quiet.get_mut().like(&job).remove(&at(job.quiet_from_ms));
+            if quiet.get().len() == 0 {
+                quiet.remove();
             }
         }
         self.totals.used -= job.used();
@@ -125,8 +133,8 @@ impl Jobs {
 
     /// The next thing for a sweep to do at the stamp `now_ms`, if `quiet_max` quiet jobs are kept.
     ///
-    /// Beyond that number, the principal with the most gives one up. So no team can push out the
-    /// jobs of a smaller one.
+    /// Beyond that number, the group with the most gives one up, so it cannot push out the jobs of
+    /// a smaller one.
     pub(super) fn next_due(&self, now_ms: u64, quiet_max: u64) -> Option<(ResourceName, Due)> {
         let all = || self.quiet.values();
         let is_full = all().map(Quiet::len).sum::<usize>() as u64 > quiet_max;
@@ -173,6 +181,10 @@ impl Job {
     /// Whether the job is blocking or quiet.
     fn may_go(&self) -> bool {
         !self.is_pinned() && self.live_run().is_none()
+    }
+
+    fn group(&self) -> Group {
+        (self.principal.clone(), self.resource.domain().to_owned())
     }
 
     fn failed_at_ms(&self) -> Option<u64> {

@@ -101,7 +101,7 @@ pub(super) fn rows() -> Vec<Row> {
                 "Cleans up after an acquire whose outcome is unknown. A request that waits leaves \
                  the queue, its grant ends as `passed_on`, and a copy that arrives later gets \
                  `grant_ended`. A repeat is safe. Never send it once the application has the \
-                 grant: the lock passes on at once.",
+                 grant: the lock passes on at once, and a job can run again.",
             )
             .takes::<api::Withdraw<'_>>()
             .gives::<api::Withdrawn>()

@@ -148,8 +148,8 @@ impl Node {
             drop(table);
             return Err(self.explain(refusal));
         }
-        if let Some(asked) = request.job.as_ref().filter(|_| !is_known) {
-            self.check_job(&table, call, request, asked)?;
+        if request.job.is_some() && !is_known {
+            self.check_job(&table, call, request)?;
         }
 
         let contender = may_refuse_from_memory.then_some(request);

@@ -5,7 +5,7 @@ use crate::config::NodeConfig;
 use crate::memory;
 use crate::node::Node;
 use crate::runtime;
-use leasehold_core::command::{Acquire, RunRequest};
+use leasehold_core::command::Acquire;
 use leasehold_core::job::{JobFilter, JobState, JobView};
 use leasehold_core::list::Slice;
 use leasehold_core::{Command, LockTable, ResourceName, Scope};
@@ -46,7 +46,6 @@ impl Node {
         table: &LockTable,
         call: Call,
         request: &Acquire,
-        asked: &RunRequest,
     ) -> Result<(), Failure> {
         check_jobs_supported(table)?;
         let JobBounds { count_max, bytes_max } = self.inner.leader.job_bounds;
@@ -54,12 +53,16 @@ impl Node {
             (table.used_in_all().jobs >= count_max).then_some(JobsFull::Pinned { max: count_max })
         } else {
             let counts = table.counts();
-            let is_crowded = counts.blocking_jobs as u64 >= table.limits().grants_max.div_ceil(2)
+            // A running job blocks its lock as soon as it ends.
+            let is_crowded = (counts.blocking_jobs + counts.running_jobs) as u64
+                >= table.limits().grants_max.div_ceil(2)
                 || memory::job_bytes(&counts) >= bytes_max;
             let has_few = call.team.is_some()
                 && table.used_by_principal(&request.owner.principal).grants < FEW_LOCKS;
-            let is_new = !asked.pins() && table.job(&request.resource).is_none();
-            (is_new && is_crowded && !has_few).then_some(JobsFull::Blocking)
+            // The number of pinned and of quiet jobs has a bound of its own.
+            let job = table.job(&request.resource);
+            let is_unbounded = job.is_none_or(|job| !job.is_pinned() && !job.is_quiet);
+            (is_unbounded && is_crowded && !has_few).then_some(JobsFull::Blocking)
         };
         let Some(full) = full else { return Ok(()) };
         self.inner.metrics.count_refusal("jobs");
