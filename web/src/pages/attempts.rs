@@ -170,7 +170,7 @@ impl Attempt {
     fn of_grant(cx: &Context<'_>, grant: &GrantRecord<'_>, entries: &[JournalEntry]) -> Self {
         let (outcome, tone) = grant.outcome();
         let reason = grant.ended_by.as_ref().map(|it| it.reason.to_string());
-        let exit_code = grant.exit_code.map(|code| format!("Exit code {code}"));
+        let exit_code = grant.exit_code.filter(|it| *it != 0).map(|it| format!("Exit code {it}"));
         Self {
             key: grant.token.to_string(),
             asked_at: grant.asked_at,

@@ -94,7 +94,7 @@ impl RunText for Run<'_> {
             (None, _) => ("Running", "info", '›'),
             (_, Some(WorkOutcome::Succeeded)) => ("Succeeded", "ok", '+'),
             (_, Some(WorkOutcome::Failed)) => ("Failed", "bad", '×'),
-            (Some(EndedHow::Released), None) => ("No outcome", "", '·'),
+            (Some(EndedHow::Released), None) => ("No outcome", "", '•'),
             (Some(_), None) => ("Lost", "warn", '?'),
         }
     }
@@ -127,7 +127,7 @@ fn is_bad(run: &Run<'_>) -> bool {
 enum Trouble<'a> {
     /// Every grant so far was withdrawn before the work began.
     NeverRan,
-    /// The live run takes far longer than the earlier ones, whose longest took `usual_ms`.
+    /// The live run takes far longer than is usual for the job.
     Hangs {
         run: &'a Run<'a>,
         usual_ms: Option<u64>,
