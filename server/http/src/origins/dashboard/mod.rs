@@ -83,6 +83,10 @@ pub(super) fn show_problem(app: &App, path: &str, mut answer: Answer) -> Answer 
 }
 
 impl web::Api for Visitor<'_> {
+    fn serves_tls(&self) -> bool {
+        self.app.settings.access.tls.is_some()
+    }
+
     fn call(&self, request: web::Request) -> LocalBoxFuture<'_, web::Response> {
         Box::pin(async move {
             let since = std::time::Instant::now();
@@ -119,7 +123,7 @@ impl web::Api for Visitor<'_> {
     }
 
     fn other_nodes(&self) -> Vec<(u64, String)> {
-        let scheme = if self.app.settings.access.tls.is_some() { "https" } else { "http" };
+        let scheme = if web::Api::serves_tls(self) { "https" } else { "http" };
         let others = self.app.node.other_members().into_iter().filter(|(_, at)| !at.is_empty());
         others.map(|(id, at)| (id, format!("{scheme}://{at}/ui/"))).collect()
     }
