@@ -10,11 +10,12 @@
 
 use crate::line;
 use leasehold_core::command::Command;
+use leasehold_core::job::{JobFilter, JobState};
 use leasehold_core::limits::Limits;
 use leasehold_core::list::LockFilter;
 use leasehold_core::outcome::Outcome;
 use leasehold_core::search::{LockOrder, LockSearch};
-use leasehold_core::{ClientId, Header, LeaseId, LockTable};
+use leasehold_core::{ClientId, Header, LeaseId, LockTable, Scope};
 use std::time::{Duration, Instant};
 
 const HEADER: Header = Header { term: 1, at_ms: 1_000 };
@@ -259,6 +260,69 @@ fn a_page_costs_what_it_shows_however_much_there_is_beside_it() {
         best_of(50, |_| assert_eq!(table.clients(None, None, 50).items.len(), 50))
     };
     within_five_times("clients", time(&few), time(&many));
+}
+
+/// Runs a job once, with a lease that no earlier run has had.
+fn run_job(table: &mut LockTable, name: &str, terms: &str, outcome: &str) {
+    let token = table.last_token().0 + 1;
+    let run = command(&format!("acquire {name} by=c lease={token:x} job {terms}"));
+    let finish = command(&format!("finish {name} {token} {outcome}"));
+    assert_eq!(table.apply(HEADER, &[run, finish]).outcomes[1], Outcome::Released);
+}
+
+/// A table with twenty failed jobs, twenty overdue ones, and `others` of each kind: pinned,
+/// blocking and quiet.
+fn table_of_jobs(others: u64) -> LockTable {
+    let mut table = LockTable::new(Limits::default());
+    table.apply(HEADER, &[command("level 9")]);
+    for n in 0..20 {
+        run_job(&mut table, &format!("team/failed/{n}"), "period=p", "failed");
+        run_job(&mut table, &format!("team/overdue/{n}"), "alert=1", "succeeded");
+    }
+    for name in (0..others).map(mixed) {
+        run_job(&mut table, &format!("pinned/{name}"), "alert=60000", "succeeded");
+        run_job(&mut table, &format!("blocking/{name}"), "least=60000", "failed");
+        (0..2).for_each(|_| run_job(&mut table, &format!("quiet/{name}"), "", "succeeded"));
+    }
+    while table.needs_sweep(HEADER.at_ms, u64::MAX) {
+        table.apply(HEADER, &[Command::SweepJobs { quiet_max: u64::MAX }]);
+    }
+    let counts = table.counts();
+    assert_eq!((counts.jobs as u64, counts.blocking_jobs as u64), (40 + 3 * others, others));
+    table
+}
+
+#[test]
+fn a_run_and_a_page_of_jobs_cost_the_same_among_few_and_among_many() {
+    let mut tables = [200, if crate::full_tier() { 30_000 } else { 5_000 }].map(table_of_jobs);
+    let mut compare = |what: &str, work: &dyn Fn(&mut LockTable)| {
+        let [few, many] = tables.each_mut().map(|table| best_of(50, |_| work(table)));
+        within_five_times(what, few, many);
+    };
+    let now_ms = HEADER.at_ms + 1;
+    let team = Scope::of(["quiet/none".to_owned(), "team/".to_owned()]);
+    let filters = [
+        JobFilter::default(),
+        JobFilter { scope: team, ..JobFilter::default() },
+        JobFilter { prefix: "team/".to_owned(), ..JobFilter::default() },
+        JobFilter { state: Some(JobState::Ok), ..JobFilter::default() },
+        JobFilter { after: Some((JobState::Ok, line::resource("quiet/"))), ..JobFilter::default() },
+    ];
+    for filter in &filters {
+        compare(&format!("{filter:?}"), &|table| {
+            assert!(table.jobs(filter, now_ms, 100).items.len() >= 40);
+        });
+    }
+    compare("counts of jobs", &|table| assert_eq!(table.job_counts(now_ms)[0], 20));
+    compare("troubled jobs", &|table| {
+        let found = |since_ms| table.troubled_jobs(&Scope::default(), now_ms, since_ms, 100).len();
+        assert_eq!([0, now_ms].map(found), [100, 20]);
+    });
+    compare("a new job that runs twice, is swept and is forgotten", &|table| {
+        (0..2).for_each(|_| run_job(table, "new", "", "succeeded"));
+        let commands = [Command::SweepJobs { quiet_max: u64::MAX }, command("forget new")];
+        assert_eq!(table.apply(HEADER, &commands).outcomes[1], Outcome::Done { more: false });
+    });
 }
 
 fn within_five_times(what: &str, few: Duration, many: Duration) {

@@ -4,10 +4,10 @@
 use crate::line::{changed, order, parse};
 use leasehold_core::command::{
     Acquire, Action, Basis, Caller, ClusterChange, Command, Expected, ForceWhen, GrantRef, Holding,
-    LeftHow, Metadata, Mode, OpenLease, Stage, Withdraw,
+    LeftHow, Metadata, Mode, OpenLease, Report, RunRequest, Stage, Withdraw, WorkOutcome,
 };
 use leasehold_core::limits::{DomainLimits, Limits, Share};
-use leasehold_core::name::{ClientId, Owner, Principal, RequestId, ResourceName};
+use leasehold_core::name::{ClientId, Owner, Period, Principal, RequestId, ResourceName};
 use leasehold_core::outcome::Grant;
 use leasehold_core::row::Ticket;
 use leasehold_core::{
@@ -17,6 +17,11 @@ use proptest::prelude::*;
 use std::fmt;
 use std::sync::Arc;
 
+/// Longer than a job with a single run is kept.
+const LEAP_MS: u64 = 36 * 86_400_000;
+/// A history with this share of commands for jobs has few names, so that one job gets many runs.
+const MOSTLY_JOBS: u8 = 90;
+
 /// The seed of a command. All zeros gives the simplest one.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Seed {
@@ -25,6 +30,9 @@ pub(crate) struct Seed {
     what: u8,
     pick: u16,
     flags: u16,
+    /// A high one makes it a command for jobs.
+    share: u8,
+    dice: u16,
 }
 
 /// The seed of an entry, including term changes and clock steps.
@@ -32,6 +40,8 @@ pub(crate) struct Seed {
 pub(crate) struct EntrySeed {
     term: bool,
     ms: u16,
+    /// Decides whether the clock steps, in a history with jobs.
+    clock: u8,
     commands: Vec<Seed>,
 }
 
@@ -43,6 +53,8 @@ pub(crate) struct HistorySeed {
     pub(crate) priorities: bool,
     /// Otherwise it begins with the first command version, which may rise.
     begins_with_newest: bool,
+    /// The share of commands that are for jobs, once the command version allows them.
+    job_percent: u8,
     pub(crate) entries: Vec<EntrySeed>,
 }
 
@@ -61,18 +73,29 @@ impl fmt::Debug for HistorySeed {
 
 /// Histories of up to `max` entries.
 pub(crate) fn histories(max: usize) -> impl Strategy<Value = HistorySeed> {
-    let seed = (0u8..100, 0u8..4, 0u8..8, any::<u16>(), any::<u16>())
-        .prop_map(|(kind, who, what, pick, flags)| Seed { kind, who, what, pick, flags });
+    let seed = (0u8..100, 0u8..4, 0u8..8, any::<u16>(), any::<u16>(), 0u8..100, any::<u16>())
+        .prop_map(|(kind, who, what, pick, flags, share, dice)| Seed {
+            kind,
+            who,
+            what,
+            pick,
+            flags,
+            share,
+            dice,
+        });
     // Most entries carry one command; some carry a few, as batches do.
     let commands = prop_oneof![4 => prop::collection::vec(seed.clone(), 1..2), 1 => prop::collection::vec(seed, 2..5)];
-    let entry = (prop::bool::weighted(0.02), 0u16..200, commands)
-        .prop_map(|(term, ms, commands)| EntrySeed { term, ms, commands });
+    let entry = (prop::bool::weighted(0.02), 0u16..200, any::<u8>(), commands)
+        .prop_map(|(term, ms, clock, commands)| EntrySeed { term, ms, clock, commands });
     let entries = prop::collection::vec(entry, 1..max);
-    (any::<bool>(), any::<bool>(), any::<bool>(), entries).prop_map(
-        |(tight, priorities, begins_with_newest, entries)| HistorySeed {
+    // Jobs crowd out the rare events of queues, so most histories have none.
+    let job_percent = prop_oneof![6 => Just(0), 2 => Just(50), 1 => Just(MOSTLY_JOBS)];
+    (any::<bool>(), any::<bool>(), any::<bool>(), job_percent, entries).prop_map(
+        |(tight, priorities, begins_with_newest, job_percent, entries)| HistorySeed {
             tight,
             priorities,
-            begins_with_newest,
+            begins_with_newest: begins_with_newest || job_percent > 0,
+            job_percent,
             entries,
         },
     )
@@ -107,6 +130,7 @@ pub(crate) struct Drawer {
     next_lease: u128,
     priorities: bool,
     begins_with_newest: bool,
+    job_percent: u8,
 }
 
 impl Drawer {
@@ -116,13 +140,14 @@ impl Drawer {
             next_lease: 1,
             priorities: seed.priorities,
             begins_with_newest: seed.begins_with_newest,
+            job_percent: seed.job_percent,
         }
     }
 
     /// Draws the next entry from the current table.
     pub(crate) fn entry(&mut self, seed: &EntrySeed, table: &LockTable) -> (Header, Vec<Command>) {
         self.header.term += u64::from(seed.term);
-        self.header.at_ms += u64::from(seed.ms);
+        self.header.at_ms = self.next_date(seed);
         let mut commands = Vec::new();
         if self.begins_with_newest && table.command_version() < Command::NEWEST {
             commands.push(Command::RaiseCommandVersion { to: Command::NEWEST });
@@ -131,7 +156,87 @@ impl Drawer {
         (self.header, commands)
     }
 
+    /// All dates are before 2026, so the stamps just stand still while the clock is behind them.
+    fn next_date(&self, seed: &EntrySeed) -> u64 {
+        let (at_ms, ms) = (self.header.at_ms, u64::from(seed.ms));
+        if self.job_percent == 0 {
+            return at_ms + ms;
+        }
+        // Round steps often meet the very end of an at-least time.
+        let ms = ms.next_multiple_of(50);
+        match seed.clock {
+            255 => at_ms + LEAP_MS,
+            245.. if at_ms > LEAP_MS => at_ms - LEAP_MS,
+            235.. if at_ms > 5 * ms => at_ms - 5 * ms,
+            _ => at_ms + ms,
+        }
+    }
+
+    /// Mostly ends what holds a lock, or else runs its job.
+    fn job_command(&mut self, seed: Seed, table: &LockTable) -> Command {
+        let what = if self.job_percent == MOSTLY_JOBS { seed.what / 7 * 7 } else { seed.what };
+        let seed = Seed { what, ..seed };
+        let resource = resource(what);
+        let holder = table.grants().find(|grant| grant.resource == resource).map(|it| &**it);
+        let term = self.header.term;
+        match (seed.kind, holder) {
+            (0..10, _) => Command::SweepJobs { quiet_max: u64::from(seed.pick % 5) },
+            (10..12, _) => order(Action::ForgetJob { resource }),
+            (12..20, _) => Command::Acquire(Box::new(self.acquire(seed, table))),
+            (20..26, Some(_)) => withdraw(Seed { flags: 0, ..seed }, holder, None),
+            (26..32, Some(grant)) => Command::Expire { leases: vec![grant.lease], term },
+            (32..35, Some(_)) => force(seed, holder, table),
+            (35..40, Some(grant)) => Command::Acquire(Box::new(self.run_again(seed, grant, table))),
+            (40..94, Some(_)) => Command::Finish(grant_ref(seed, holder, table), report(seed)),
+            _ => Command::Acquire(Box::new(self.run(seed, table))),
+        }
+    }
+
+    fn run(&mut self, seed: Seed, table: &LockTable) -> Acquire {
+        // Some names are never pinned, so that a sweep has something to do.
+        let may_pin = matches!(seed.what, 0 | 1 | 4);
+        let mut dice = Dice::of(seed);
+        let skew_ms = dice.pick(&[None, Some(0), Some(0), Some(300), Some(1_000)]);
+        let period = dice.pick(&[None, None, None, Some("p"), Some("q")]).filter(|_| may_pin);
+        let asked = RunRequest {
+            // A request's fingerprint does not tell the date 0 from none.
+            due_at_ms: skew_ms.map(|ms| self.header.at_ms.saturating_sub(ms).max(1)),
+            at_least_ms: dice.pick(&[0, 0, 100, 100, 300, 1_500]),
+            period: period.map(|text| Period::parse(text).expect("legal period")),
+            until_success: dice.pick(&[false, false, true]),
+            alert_after_ms: dice.pick(&[None, None, Some(200), Some(1_000)]).filter(|_| may_pin),
+        };
+        Acquire {
+            basis: Basis::Single { lease: self.new_lease(seed), ttl_ms: 1_000 },
+            mode: Mode::Exclusive,
+            permits: None,
+            wait: false,
+            claim_ms: None,
+            request_id: RequestId::parse(&format!("j{}", seed.pick % 64)).ok(),
+            ttl_cap_ms: dice.pick(&[None, None, Some(500)]),
+            job: Some(Box::new(asked)),
+            ..self.acquire(seed, table)
+        }
+    }
+
+    /// Repeats the request of a grant, or else reuses its id for another run.
+    fn run_again(&mut self, seed: Seed, grant: &Grant, table: &LockTable) -> Acquire {
+        let mut asked = self.run(seed, table);
+        asked.owner = (*grant.owner).clone();
+        (asked.request_id, asked.metadata) = (grant.request_id.clone(), grant.metadata.clone());
+        let live = table.job(&grant.resource).and_then(|job| job.live_run());
+        if let Some((job, run)) = asked.job.as_mut().zip(live.filter(|_| seed.who > 0)) {
+            (job.due_at_ms, job.at_least_ms) = (run.due_at_ms, run.at_least_ms);
+            (job.period, job.alert_after_ms) = (run.period.clone(), run.alert_after_ms);
+        }
+        asked
+    }
+
     fn command(&mut self, seed: Seed, table: &LockTable) -> Command {
+        let is_for_job = seed.share >= 100 - self.job_percent;
+        if is_for_job && table.command_version() >= Command::NINTH {
+            return self.job_command(seed, table);
+        }
         // One decision in twenty is of another term.
         let term = self.header.term - u64::from(seed.flags % 20 == 19);
         let grant = pick(&table.grants().cloned().collect::<Vec<_>>(), seed.pick);
@@ -263,6 +368,7 @@ impl Drawer {
                 .then(|| [1_000, 500, 499, 0][usize::from(seed.pick / 16 % 4)]),
             policies: None,
             approval: approval(seed, table),
+            job: None,
         }
     }
 
@@ -303,6 +409,31 @@ impl Drawer {
         (0..=seed.flags % 3)
             .map(|n| self.lease(Seed { pick: seed.pick.wrapping_add(n * 7), ..seed }, table))
             .collect()
+    }
+}
+
+/// Makes independent choices from one number.
+struct Dice(usize);
+
+impl Dice {
+    fn of(seed: Seed) -> Self {
+        Self(seed.dice.into())
+    }
+
+    fn pick<T: Copy>(&mut self, all: &[T]) -> T {
+        let picked = all[self.0 % all.len()];
+        self.0 /= all.len();
+        picked
+    }
+}
+
+fn report(seed: Seed) -> Report {
+    let mut dice = Dice::of(seed);
+    let exit_code = dice.pick(&[None, Some(0), Some(3)]);
+    let has_succeeded = dice.pick(&[Some(true), Some(true), Some(false), None]);
+    Report {
+        outcome: has_succeeded.map(|has_succeeded| WorkOutcome { has_succeeded, exit_code }),
+        at_least_ms: dice.pick(&[None, None, None, None, Some(0), Some(700)]),
     }
 }
 

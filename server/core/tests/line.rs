@@ -3,6 +3,8 @@
 //! ```text
 //! acquire R by=A [as=P] (lease=ID ttl=N | on=ID) [shared] [wait] [req=ID] [prio=N] [claim=N]
 //!         [keep] [permits=N] [cap=N] [holding=R#T,R#T] [meta=k:v,k:v] [from=IP] [APPROVAL]
+//!         [job [due=N] [least=N] [period=P] [until] [alert=N]]
+//! finish R T [by=A] [succeeded|failed] [exit=N] [least=N]  sweep QUIET_MAX       forget R
 //! approve TICKET [ttl=N] [cap=N] [APPROVAL]                APPROVAL: [saw=VERSION] [now|after=T|place]
 //! release R T [by=A]           renew R T ttl=N [saw=N]     force R T drain|now   revoke L
 //! open ID by=A ttl=N [meta=..] end ID [by=A]               continue ID
@@ -21,11 +23,11 @@
 use leasehold_core::catalog::Value;
 use leasehold_core::command::{
     Acquire, Action, Administer, Approve, Basis, Caller, CatalogAudit, ClusterChange, Command,
-    Expected, ForceWhen, GrantRef, Holding, LeftHow, Metadata, Mode, OpenLease, Stage, Withdraw,
-    WriteCatalog,
+    Expected, ForceWhen, GrantRef, Holding, LeftHow, Metadata, Mode, OpenLease, Report, RunRequest,
+    Stage, Withdraw, WorkOutcome, WriteCatalog,
 };
 use leasehold_core::limits::{DomainLimits, Limits, Share};
-use leasehold_core::name::{ClientId, Owner, Principal, RequestId, ResourceName};
+use leasehold_core::name::{ClientId, Owner, Period, Principal, RequestId, ResourceName};
 use leasehold_core::{Approval, ClusterId, Covers, LeaseId, Restore, Revision, TicketId, Token};
 use std::sync::Arc;
 
@@ -111,6 +113,9 @@ pub(crate) fn parse(line: &str, term: u64, limits: &Limits) -> Command {
             Command::Approve(Box::new(Approve::new(ticket(words.at(1)), term, &request)))
         }
         "release" => Command::Release(words.grant()),
+        "finish" => Command::Finish(words.grant(), report(&words)),
+        "sweep" => Command::SweepJobs { quiet_max: number(words.at(1)) },
+        "forget" => order(Action::ForgetJob { resource: resource(words.at(1)) }),
         "renew" => Command::Renew {
             grant: words.grant(),
             ttl_ms: words.number("ttl").expect("ttl="),
@@ -218,6 +223,26 @@ fn acquire(words: &Words<'_>) -> Acquire {
         ttl_cap_ms: words.number("cap"),
         policies: None,
         approval: Approval::new(words.number("saw").unwrap_or(0), covers(words)),
+        job: words.has("job").then(|| Box::new(run_request(words))),
+    }
+}
+
+fn run_request(words: &Words<'_>) -> RunRequest {
+    RunRequest {
+        due_at_ms: words.number("due"),
+        at_least_ms: words.number("least").unwrap_or(0),
+        period: words.get("period").map(|text| Period::parse(text).expect("legal period")),
+        until_success: words.has("until"),
+        alert_after_ms: words.number("alert"),
+    }
+}
+
+fn report(words: &Words<'_>) -> Report {
+    let has_succeeded = words.has("succeeded");
+    let outcome = WorkOutcome { has_succeeded, exit_code: words.number("exit") };
+    Report {
+        outcome: (has_succeeded || words.has("failed")).then_some(outcome),
+        at_least_ms: words.number("least"),
     }
 }
 
@@ -335,7 +360,7 @@ fn request(text: &str) -> RequestId {
     RequestId::parse(text).expect("legal request id")
 }
 
-fn resource(text: &str) -> ResourceName {
+pub(crate) fn resource(text: &str) -> ResourceName {
     ResourceName::parse(text).expect("legal name")
 }
 

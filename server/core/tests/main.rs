@@ -7,6 +7,7 @@
 //! | `pages` | lists and standings agree with a full scan |
 //! | `replay` | the same log gives the same state, also through a snapshot at any index |
 //! | `restored` | a restored state holds nothing and issues no token twice |
+//! | `jobs` | no period or tick runs twice, in any interleaving or under wrong clocks; which jobs are kept |
 //! | `calendar` | a wrong wall clock does harm only while it is wrong |
 //! | `catalog` | the catalog keeps its bounds, and its rows their order |
 //! | `ids`, `scope` | how ids and scopes are written; a log shows no whole lease id |
@@ -21,6 +22,7 @@ mod catalog;
 mod cost;
 mod draw;
 mod ids;
+mod jobs;
 mod line;
 mod model;
 mod naive;

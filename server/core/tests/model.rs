@@ -5,6 +5,7 @@ use crate::draw::{Drawer, HistorySeed, histories, limits};
 use crate::naive::Naive;
 use crate::{pages, print, show};
 use leasehold_core::command::{Command, Mode};
+use leasehold_core::job::RUNS_MAX;
 use leasehold_core::outcome::{EventKind, Outcome, Refusal};
 use leasehold_core::row::Ticket;
 use leasehold_core::{Applied, Header, LockTable, TicketId};
@@ -16,7 +17,10 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 
 /// Enough to meet the rarest event, a deadlock at a reattachment.
-const FULL_CASES: u32 = 12_000;
+const FULL_CASES: u32 = 18_000;
+
+const FULL_JOB: &str = "a job has a live run beside all that it can remember";
+const SWEPT_JOB: &str = "a sweep forgets a job";
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: if crate::full_tier() { FULL_CASES } else { 1_200 }, max_shrink_iters: 20_000, failure_persistence: None, ..ProptestConfig::default() })]
@@ -74,6 +78,14 @@ fn random_histories_meet_every_outcome_and_event() {
         "changed",
         "trimmed",
         "catalog put",
+        "already ran",
+        "no job",
+        "released succeeded",
+        "released failed exit=",
+        "forget x by ops from ...:: stuck: Done",
+        "forget x by ops from ...:: stuck: Refused",
+        FULL_JOB,
+        SWEPT_JOB,
     ];
     let mut runner = TestRunner::deterministic();
     for _ in 0..FULL_CASES {
@@ -83,7 +95,16 @@ fn random_histories_meet_every_outcome_and_event() {
         let mut met = BTreeSet::new();
         for entry in &seed.entries {
             let (header, commands) = drawer.entry(entry, &table);
+            let jobs_before = table.counts().jobs;
             let applied = table.apply(header, &commands);
+            if table.all_jobs().any(|job| job.runs.len() > RUNS_MAX) {
+                met.insert(FULL_JOB.to_owned());
+            }
+            if matches!(commands[..], [Command::SweepJobs { .. }])
+                && table.counts().jobs < jobs_before
+            {
+                met.insert(SWEPT_JOB.to_owned());
+            }
             met.extend(applied.outcomes.iter().map(|outcome| kind_of(&show::outcome(outcome))));
             met.extend(applied.events.iter().map(|event| kind_of(&show::event(event))));
         }
@@ -133,6 +154,7 @@ fn check(seed: &HistorySeed) -> Result<(), TestCaseError> {
                     .then(|| "another level".to_owned())
             })
             .or_else(|| (!naive.has_catalog(table.catalog())).then(|| "another catalog".to_owned()))
+            .or_else(|| refusal_from_memory(&before, header, &commands, &applied.outcomes))
             .or_else(|| repeat_changes(&table, header, &commands, &applied.outcomes))
             .or_else(|| {
                 (table.counts().ended != naive.ended_len()).then(|| "remembers too much".to_owned())
@@ -306,6 +328,24 @@ fn passed_in_a_held_lock(
         }
     }
     None
+}
+
+/// The leader refuses a new request from memory exactly if the log would find that it repeats a run.
+fn refusal_from_memory(
+    before: &LockTable,
+    header: Header,
+    commands: &[Command],
+    outcomes: &[Outcome],
+) -> Option<String> {
+    let Command::Acquire(asked) = &commands[0] else { return None };
+    let predicted = before.already_ran(asked, || header.at_ms).filter(|_| !before.remembers(asked));
+    let agrees = match &outcomes[0] {
+        Outcome::Refused(logged @ Refusal::AlreadyRan { .. }) => predicted.as_ref() == Some(logged),
+        // An earlier check may refuse it for another reason.
+        Outcome::Refused(_) => true,
+        _ => predicted.is_none(),
+    };
+    (!agrees).then(|| format!("from memory: {predicted:?}"))
 }
 
 /// A repeat returns the same grant or ticket and has no other effect.

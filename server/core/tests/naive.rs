@@ -6,8 +6,11 @@ mod approval;
 mod catalog;
 mod deadlock;
 mod ends;
+mod jobs;
 
-use leasehold_core::command::{Command, EndedHow, Metadata, Mode, WriteCatalog};
+use leasehold_core::command::{
+    Command, EndedHow, Metadata, Mode, Report, RunRequest, WriteCatalog,
+};
 use leasehold_core::limits::{DomainSettings, Limits};
 use leasehold_core::name::{Owner, RequestId, ResourceName};
 use leasehold_core::outcome::{Blockers, Event, EventKind, Grant, Outcome, Refusal};
@@ -27,8 +30,16 @@ struct Lease {
     lost: Vec<LostGrant>,
 }
 
-/// The fields that a repeat must match: resource, mode, permits, lease or TTL, metadata.
-type Content = (ResourceName, Mode, Option<u16>, Option<LeaseId>, u64, Vec<(Arc<str>, Arc<str>)>);
+/// The fields that a repeat must match: resource, mode, permits, lease or TTL, metadata, job.
+type Content = (
+    ResourceName,
+    Mode,
+    Option<u16>,
+    Option<LeaseId>,
+    u64,
+    Vec<(Arc<str>, Arc<str>)>,
+    Option<Box<RunRequest>>,
+);
 
 #[derive(Debug, Clone)]
 enum Memory {
@@ -51,6 +62,8 @@ pub(crate) struct Naive {
     limits: Limits,
     domains: BTreeMap<String, DomainSettings>,
     now_ms: u64,
+    /// The date of the entry. Unlike `now_ms`, it can go back.
+    date_ms: u64,
     term: u64,
     revision: u64,
     last_token: u64,
@@ -72,6 +85,7 @@ pub(crate) struct Naive {
     /// Every grant whose policies have read the previous one.
     spaced: Vec<Arc<Grant>>,
     called: Vec<TicketId>,
+    jobs: BTreeMap<ResourceName, jobs::Past>,
 }
 
 impl Naive {
@@ -85,6 +99,7 @@ impl Naive {
 
     pub(crate) fn apply(&mut self, header: Header, commands: &[Command]) -> Applied {
         self.now_ms = self.now_ms.max(header.at_ms);
+        self.date_ms = header.at_ms;
         self.term = header.term;
         self.renewals.clear();
         let outcomes = commands.iter().map(|command| self.run(command)).collect();
@@ -116,7 +131,9 @@ impl Naive {
     fn run(&mut self, command: &Command) -> Outcome {
         let result = match command {
             Command::Acquire(asked) => self.acquire(asked),
-            Command::Release(asked) => self.release(asked),
+            Command::Release(asked) => self.release(asked, Report::default()),
+            Command::Finish(asked, report) => self.release(asked, *report),
+            Command::SweepJobs { quiet_max } => self.sweep(*quiet_max),
             Command::OpenLease(open) => {
                 self.open(open.lease, &open.owner, open.ttl_ms, open.metadata.as_ref())
             }

@@ -2,14 +2,15 @@
 
 use crate::naive::Naive;
 use leasehold_core::client_position::{ClientPosition, Subject};
+use leasehold_core::job::{JobFilter, JobState, JobView};
 use leasehold_core::list::{ClientView, LeasesAfter, LockFilter, LocksAfter};
 use leasehold_core::outcome::Grant;
 use leasehold_core::row::Ticket;
 use leasehold_core::search::{LockOrder, LockSearch};
 use leasehold_core::view::LockView;
 use leasehold_core::{
-    Census, ClientId, LeaseId, Limits, LockTable, Owner, Piece, RequestId, ResourceName, Scope,
-    TicketId,
+    Census, ClientId, LeaseId, Limits, LockTable, Owner, Piece, Principal, RequestId, ResourceName,
+    Scope, TicketId, Used,
 };
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -34,12 +35,14 @@ impl Choice {
         all.get(self.of(all.len() * 2)).copied()
     }
 
+    fn scope(&mut self) -> Scope {
+        let parts = self.maybe(&SCOPES);
+        parts.map(|it| Scope::of(it.split(' ').map(str::to_owned))).unwrap_or_default()
+    }
+
     fn filter(&mut self) -> LockFilter {
         LockFilter {
-            scope: self
-                .maybe(&SCOPES)
-                .map(|it| Scope::of(it.split(' ').map(str::to_owned)))
-                .unwrap_or_default(),
+            scope: self.scope(),
             prefix: self.maybe(&PREFIXES).map(str::to_owned),
             domain: self.maybe(&DOMAINS).map(str::to_owned),
             client: self.maybe(&CLIENTS).map(client),
@@ -68,6 +71,8 @@ pub(crate) fn difference(table: &LockTable, naive: &Naive) -> Option<String> {
         .or_else(|| client_position(table, naive, &mut choice))
         .or_else(|| search(table, naive, limit, &mut choice))
         .or_else(|| census(table, naive, limit, &mut choice))
+        .or_else(|| job_totals(table, naive, &mut choice))
+        .or_else(|| job_lists(table, naive, limit, &mut choice))
 }
 
 /// All pages of all lists, for comparing two tables.
@@ -83,7 +88,9 @@ pub(crate) fn all(table: &LockTable) -> String {
         said += &format!("{:?}\n", table.leases(who, None, 100).items);
         said += &format!("{:?}\n", table.clients(who, None, 100).items);
     }
-    said
+    let now_ms = table.at_ms();
+    said += &format!("{:?}\n", table.jobs(&JobFilter::default(), now_ms, 100).items);
+    said + &format!("{:?} {:?}\n", table.job_counts(now_ms), table.used_in_all())
 }
 
 /// Follows the cursors. Only the last page may be short.
@@ -217,6 +224,69 @@ fn census(table: &LockTable, naive: &Naive, limit: usize, choice: &mut Choice) -
 
     let (got, want) = ((got_tokens, got_leases, got_owners), (Ok(tokens), Ok(leases), Ok(owners)));
     unequal(&format!("census of {filter:?} by {limit}"), &got, &want)
+}
+
+/// The jobs themselves, and what they take of the service's bounds.
+fn job_totals(table: &LockTable, naive: &Naive, choice: &mut Choice) -> Option<String> {
+    let jobs = naive.jobs();
+    let counts = table.counts();
+    let held = naive.grants().len() + naive.tickets().len();
+    let runs = jobs.iter().map(|job| job.runs.len()).sum::<usize>();
+    let want_counts = (jobs.len(), runs, naive.used(None).grants as usize - held);
+    let principal = Principal::parse(["dev", "ops"][choice.of(2)]).expect("legal principal");
+    let got_used = [table.used_in_all(), table.used_by_principal(&principal)];
+    let want_used = [naive.used(None), naive.used(Some(&principal))];
+    let of_jobs = |used: Used| (used.grants, used.jobs);
+    let quiet_max = choice.of(4) as u64;
+    let needs_sweep = table.needs_sweep(table.at_ms(), quiet_max);
+    unequal("jobs", &table.all_jobs().map(|job| (**job).clone()).collect(), &jobs)
+        .or_else(|| {
+            unequal("job totals", &(counts.jobs, counts.runs, counts.blocking_jobs), &want_counts)
+        })
+        .or_else(|| unequal("quotas", &got_used.map(of_jobs), &want_used.map(of_jobs)))
+        .or_else(|| unequal("needs a sweep", &needs_sweep, &naive.needs_sweep(quiet_max)))
+}
+
+fn job_lists(
+    table: &LockTable,
+    naive: &Naive,
+    limit: usize,
+    choice: &mut Choice,
+) -> Option<String> {
+    let now_ms = table.at_ms().saturating_sub(500) + 50 * choice.of(30) as u64;
+    let since_ms = now_ms.saturating_sub(50 * choice.of(40) as u64);
+    let filter = JobFilter {
+        scope: choice.scope(),
+        prefix: choice.maybe(&PREFIXES).unwrap_or_default().to_owned(),
+        state: JobState::ALL.get(choice.of(15)).copied(),
+        after: None,
+    };
+    let rows = |views: Vec<JobView>| {
+        Vec::from_iter(views.into_iter().map(|view| (view.state, view.job.resource.clone())))
+    };
+
+    let mut all = naive.job_states(now_ms);
+    let want_counts = JobState::ALL.map(|state| all.iter().filter(|it| it.0 == state).count());
+    all.retain(|(_, name)| filter.scope.covers(name.as_str()));
+    let mut want_troubled = naive.troubled_jobs(now_ms, since_ms);
+    want_troubled.retain(|(_, name)| filter.scope.covers(name.as_str()));
+    want_troubled.truncate(limit);
+    let got_troubled = rows(table.troubled_jobs(&filter.scope, now_ms, since_ms, limit));
+
+    all.retain(|(state, name)| {
+        filter.state.is_none_or(|only| only == *state) && name.as_str().starts_with(&filter.prefix)
+    });
+    let want_pages = Ok((all.len().div_ceil(limit).max(1), all));
+    let pages =
+        walk(limit, |after| table.jobs(&JobFilter { after, ..filter.clone() }, now_ms, limit));
+    let got_pages = pages.map(|pages| (pages.len(), rows(pages.concat())));
+
+    let got = (got_pages, table.job_counts(now_ms), got_troubled);
+    let want = (want_pages, want_counts, want_troubled);
+    (got != want).then(|| {
+        let asked = format!("{filter:?} by {limit} at {now_ms}, failed since {since_ms}");
+        format!("pages, counts and troubled jobs of {asked}\n  table: {got:?}\n  naive: {want:?}")
+    })
 }
 
 fn lock(naive: &Naive, view: &LockView) -> Option<String> {
@@ -373,7 +443,7 @@ fn bounds(got: &ClientPosition, limits: &Limits, naive: &Naive, in_line: usize) 
         in_line as u64,
         got.owner.as_ref().map_or(0, of_owner),
         all as u64,
-        (all + naive.grants().len()) as u64,
+        naive.used(None).grants,
     ];
     unequal("bounds used", &used, &want)
         .or_else(|| unequal("bound of tickets", &tickets.max, &limits.tickets_max))

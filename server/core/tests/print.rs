@@ -2,7 +2,7 @@
 
 use leasehold_core::command::{
     Acquire, Action, Basis, Caller, ClusterChange, Command, Expected, ForceWhen, GrantRef, LeftHow,
-    Metadata, Mode, Stage,
+    Metadata, Mode, RunRequest, Stage, WorkOutcome,
 };
 use leasehold_core::limits::Limits;
 use leasehold_core::name::Owner;
@@ -32,6 +32,11 @@ fn body(command: &Command) -> String {
     match command {
         Command::Acquire(asked) => acquire(asked),
         Command::Release(grant) => format!("release {}", grant_ref(grant)),
+        Command::Finish(grant, report) => {
+            let said = outcome(report.outcome) + &optional("least", report.at_least_ms);
+            format!("finish {}{said}", grant_ref(grant))
+        }
+        Command::SweepJobs { quiet_max } => format!("sweep {quiet_max}"),
         Command::Renew { grant, ttl_ms, approved_in } => {
             format!("renew {} ttl={ttl_ms}{}", grant_ref(grant), optional("saw", *approved_in))
         }
@@ -131,7 +136,21 @@ fn acquire(asked: &Acquire) -> String {
             asked.holding.iter().map(|one| format!("{}#{}", one.resource, one.token)).collect();
         push(&mut text, format_args!(" holding={}", held.join(",")));
     }
+    text.extend(asked.job.as_deref().map(run_request));
     text + &metadata(asked.metadata.as_ref()) + &address(asked.address) + &approval(asked.approval)
+}
+
+fn run_request(asked: &RunRequest) -> String {
+    let mut text = format!(" job{} least={}", optional("due", asked.due_at_ms), asked.at_least_ms);
+    text.extend(asked.period.as_ref().map(|period| format!(" period={period}")));
+    text.extend(asked.until_success.then_some(" until"));
+    text + &optional("alert", asked.alert_after_ms)
+}
+
+pub(crate) fn outcome(outcome: Option<WorkOutcome>) -> String {
+    let Some(WorkOutcome { has_succeeded, exit_code }) = outcome else { return String::new() };
+    let word = if has_succeeded { "succeeded" } else { "failed" };
+    format!(" {word}{}", optional("exit", exit_code.map(u64::from)))
 }
 
 pub(crate) fn approval(approval: Approval) -> String {
@@ -144,7 +163,7 @@ pub(crate) fn approval(approval: Approval) -> String {
     }
 }
 
-fn optional(key: &str, number: Option<u64>) -> String {
+pub(crate) fn optional(key: &str, number: Option<u64>) -> String {
     number.map(|number| format!(" {key}={number}")).unwrap_or_default()
 }
 
@@ -159,6 +178,7 @@ pub(crate) fn action(action: &Action) -> String {
         Action::PauseGrants { floor, ttl_ms } => format!("hold {floor} {ttl_ms}"),
         Action::ResumeGrants => "lift".to_owned(),
         Action::RefuseCatalog { .. } => "refuse".to_owned(),
+        Action::ForgetJob { resource } => format!("forget {resource}"),
         Action::RevokeLease { lease } => format!("revoke {:x}", lease.0),
         Action::SetDomain { domain, limits, expected } => {
             let limits = limits.map_or(" none".to_owned(), |limits| {

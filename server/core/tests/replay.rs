@@ -3,10 +3,15 @@
 
 use crate::draw::{Drawer, HistorySeed, histories, limits};
 use crate::{line, pages};
+use leasehold_core::command::{EndedHow, WorkOutcome};
+use leasehold_core::job::{Alert, Job, RUNS_MAX, Run, RunEnd};
 use leasehold_core::limits::Limits;
 use leasehold_core::outcome::Grant;
 use leasehold_core::row::{EndedRow, EndedWhat, Head, LeaseRow, LiveRequest, Row, Ticket};
-use leasehold_core::{Applied, Command, Header, ImportError, LeaseId, LockTable, RequestId, Token};
+use leasehold_core::{
+    Applied, ClientId, Command, Header, ImportError, LeaseId, LockTable, Period, Principal,
+    RequestId, Token,
+};
 use proptest::prelude::*;
 use std::sync::Arc;
 
@@ -93,6 +98,10 @@ fn full() -> LockTable {
         "end f by=b",
         "acquire w by=a on=a",
         "force w 5 now",
+        "level 9",
+        "acquire j by=a lease=10 job period=p alert=500",
+        "finish j 6 failed",
+        "acquire j by=a lease=11 job period=q",
     ] {
         let command = line::parse(text, 1, table.limits());
         table.apply(Header { term: 1, at_ms: 1_000 }, &[command]);
@@ -115,6 +124,13 @@ fn change_grant(rows: &mut [Row], token: u64, change: impl FnOnce(&mut Grant)) {
     let at = position(rows, |row| matches!(row, Row::Grant(grant) if grant.token.0 == token));
     if let Row::Grant(grant) = &mut rows[at] {
         change(Arc::make_mut(grant));
+    }
+}
+
+fn change_job(rows: &mut [Row], change: impl FnOnce(&mut Job)) {
+    let at = position(rows, |row| matches!(row, Row::Job(_)));
+    if let Row::Job(job) = &mut rows[at] {
+        change(Arc::make_mut(job));
     }
 }
 
@@ -196,11 +212,51 @@ fn requests_and_what_they_name_must_name_each_other() {
     });
     assert_eq!(both, Err(ImportError::NotEnded));
     let alive = import(|rows| {
-        if let Some(Row::Ended(EndedRow { what: EndedWhat::Lease { id }, .. })) = rows.last_mut() {
+        let last = rows.iter_mut().rfind(|row| matches!(row, Row::Ended(_)));
+        if let Some(Row::Ended(EndedRow { what: EndedWhat::Lease { id }, .. })) = last {
             *id = LeaseId(0xa);
         }
     });
     assert_eq!(alive, Err(ImportError::NotEnded));
+}
+
+#[test]
+fn runs_that_contradict_each_other_or_the_grants_are_refused() {
+    let with_ended_runs = |count: u64| {
+        move |job: &mut Job| {
+            let run = |token| Run { token: Token(token), period: None, ..job.runs[0].clone() };
+            job.runs = (1..=count).map(run).collect();
+        }
+    };
+    let changed = |change: &dyn Fn(&mut Job)| {
+        import(|rows| {
+            change_head(rows, |head| head.last_token = 100);
+            change_job(rows, change);
+        })
+    };
+    assert_eq!(changed(&with_ended_runs(RUNS_MAX as u64)), Ok(()));
+    let refused = Err(ImportError::Job(line::resource("j")));
+    assert_eq!(changed(&with_ended_runs(RUNS_MAX as u64 + 1)), refused);
+    assert_eq!(changed(&|job| job.runs[0].end = None), refused, "two live runs");
+    assert_eq!(changed(&|job| job.runs[0].token = Token(8)), refused, "out of order");
+    assert_eq!(changed(&|job| job.runs[1].token = Token(8)), refused, "live without a grant");
+    let of_another_lock = |job: &mut Job| {
+        job.runs.remove(0);
+        job.runs[0].token = Token(1);
+    };
+    assert_eq!(changed(&of_another_lock), refused);
+}
+
+#[test]
+fn a_period_that_ran_again_after_its_success_is_unsound() {
+    let mut rows: Vec<Row> = full().freeze().rows().collect();
+    change_job(&mut rows, |job| {
+        job.runs[1].period = job.runs[0].period.clone();
+        let end = job.runs[0].end.as_mut().expect("it has ended");
+        end.outcome = Some(WorkOutcome { has_succeeded: true, exit_code: None });
+    });
+    let table = LockTable::import(rows).expect("the rows fit");
+    assert_eq!(table.sound(), [leasehold_core::Breach::RanAgain(Token(7))]);
 }
 
 #[test]
@@ -231,6 +287,10 @@ fn the_digest_sees_every_field() {
     };
     let grant = |change: &dyn Fn(&mut Grant)| digest(&|rows| change_grant(rows, 1, change));
     let head = |change: &dyn Fn(&mut Head)| digest(&|rows| change_head(rows, change));
+    let job = |change: &dyn Fn(&mut Job)| digest(&|rows| change_job(rows, change));
+    let run = |change: &dyn Fn(&mut Run)| job(&|job| change(&mut job.runs[0]));
+    let end = |change: &dyn Fn(&mut RunEnd)| run(&|run| run.end.iter_mut().for_each(change));
+    let outcome = |has_succeeded, exit_code| Some(WorkOutcome { has_succeeded, exit_code });
     let all = [
         digest(&|_| ()),
         head(&|head| head.revision += 1),
@@ -253,6 +313,26 @@ fn the_digest_sees_every_field() {
         grant(&|grant| grant.ttl_cap_ms = Some(0)),
         grant(&|grant| grant.asked_at_ms = 0),
         grant(&|grant| grant.granted_at_ms = 0),
+        job(&|job| job.principal = Principal::parse("ops").expect("legal principal")),
+        job(&|job| job.last_success_at_ms = Some(0)),
+        job(&|job| job.last_failure_at_ms = None),
+        job(&|job| job.alert = job.alert.map(|alert| Alert { after_ms: 1, ..alert })),
+        job(&|job| job.alert = job.alert.map(|alert| Alert { overdue_at_ms: 1, ..alert })),
+        job(&|job| job.quiet_from_ms = 0),
+        job(&|job| job.is_quiet = true),
+        run(&|run| run.token = Token(5)),
+        run(&|run| run.client = ClientId::parse("b").expect("legal client")),
+        run(&|run| run.due_at_ms = Some(0)),
+        run(&|run| run.period = Period::parse("o").ok()),
+        run(&|run| run.at_least_ms = 1),
+        run(&|run| run.alert_after_ms = None),
+        run(&|run| run.ttl_max_ms = 1),
+        run(&|run| run.granted_at_ms = 0),
+        end(&|end| end.at_ms = 0),
+        end(&|end| end.how = EndedHow::Expired),
+        end(&|end| end.outcome = None),
+        end(&|end| end.outcome = outcome(true, None)),
+        end(&|end| end.outcome = outcome(false, Some(0))),
     ];
     let different: std::collections::BTreeSet<u128> = all.iter().copied().collect();
     assert_eq!(different.len(), all.len());

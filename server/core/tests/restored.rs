@@ -3,6 +3,7 @@
 use crate::draw::{Drawer, histories, limits};
 use crate::line;
 use leasehold_core::command::EndedHow;
+use leasehold_core::job::{Job, RUNS_MAX, Run, RunEnd};
 use leasehold_core::outcome::EventKind;
 use leasehold_core::restore::{RestoreError, UsedFloor};
 use leasehold_core::{ClusterId, Event, Header, Limits, LockTable, Outcome, Restore, Token};
@@ -42,6 +43,10 @@ proptest! {
         prop_assert_eq!(table.limits(), before.limits());
         prop_assert_eq!(table.catalog(), before.catalog());
 
+        let jobs = Vec::from_iter(table.all_jobs().map(|job| without_sweep_marks(job)));
+        let want = before.all_jobs().map(|job| after_restore(job, &events, restore.now_ms));
+        prop_assert_eq!(jobs, Vec::from_iter(want));
+
         // Every live grant gets exactly one end event.
         let mut ended = BTreeSet::new();
         for event in &events {
@@ -74,6 +79,25 @@ proptest! {
             other => prop_assert!(false, "{:?}", other),
         }
     }
+}
+
+/// A live run is lost in the same way as its grant, and all else is kept.
+fn after_restore(job: &Job, events: &[Event], now_ms: u64) -> Job {
+    let mut job = without_sweep_marks(job);
+    if let Some(Run { token, end: end @ None, .. }) = job.runs.last_mut() {
+        let how = events.iter().find_map(|event| match &event.kind {
+            EventKind::Ended(record) if record.grant.token == *token => Some(record.how),
+            _ => None,
+        });
+        *end = Some(RunEnd { at_ms: now_ms, how: how.expect("its grant ends"), outcome: None });
+        job.last_failure_at_ms = Some(now_ms);
+        job.runs.drain(..job.runs.len().saturating_sub(RUNS_MAX));
+    }
+    job
+}
+
+fn without_sweep_marks(job: &Job) -> Job {
+    Job { quiet_from_ms: 0, is_quiet: false, ..job.clone() }
 }
 
 fn jump(table: &LockTable, now_ms: u64) -> u64 {

@@ -8,8 +8,10 @@
 //! term N          their term
 //! + COMMAND       joins the entry of the command before it
 //! times A..B CMD  one entry for each number, put in for {} (decimal) or {x} (hexadecimal);
-//!                 only counts come out
+//!                 only counts come out. A `;` separates several commands
 //! show R          the line for a resource
+//! jobs            the list of jobs
+//! runs R          the runs of a job, oldest first
 //! level           the version of commands that is in force
 //! catalog         its version, size and entries
 //! lost ID         what a lease lost without its client's doing
@@ -21,6 +23,7 @@
 //! must be sound, and equal to itself after a snapshot.
 
 use crate::{line, show};
+use leasehold_core::job::JobFilter;
 use leasehold_core::limits::Limits;
 use leasehold_core::row::Row;
 use leasehold_core::{Applied, Command, Header, LockTable, ResourceName};
@@ -100,6 +103,8 @@ impl Run {
             _ if text.is_empty() || text.starts_with('#') => {}
             None if text == "level" => self.say(&self.table.command_version().to_string()),
             None if text == "catalog" => self.catalog(),
+            None if text == "jobs" => self.jobs(),
+            Some(("runs", name)) => self.runs(name),
             Some(("at", at_ms)) => self.header.at_ms = line::number(at_ms),
             Some(("term", term)) => self.header.term = line::number(term),
             Some(("times", rest)) => self.times(rest),
@@ -146,8 +151,9 @@ impl Run {
         for number in line::number::<u64>(from)..=line::number(to) {
             let text =
                 template.replace("{}", &number.to_string()).replace("{x}", &format!("{number:x}"));
-            let command = line::parse(&text, self.header.term, self.table.limits());
-            let applied = self.table.apply(self.header, &[command]);
+            let parse = |text| line::parse(text, self.header.term, self.table.limits());
+            let commands = Vec::from_iter(text.split(';').map(parse));
+            let applied = self.table.apply(self.header, &commands);
             let outcomes = applied
                 .outcomes
                 .iter()
@@ -180,6 +186,19 @@ impl Run {
         for ticket in &view.queue {
             self.say(&show::ticket(ticket));
         }
+    }
+
+    fn jobs(&mut self) {
+        let page = self.table.jobs(&JobFilter::default(), self.header.at_ms, usize::MAX);
+        if page.items.is_empty() {
+            self.say("none");
+        }
+        page.items.iter().for_each(|job| self.say(&show::job(job)));
+    }
+
+    fn runs(&mut self, name: &str) {
+        let job = self.table.job(&line::resource(name)).expect("the job exists").clone();
+        job.runs.iter().for_each(|run| self.say(&show::run(run)));
     }
 
     fn catalog(&mut self) {

@@ -1,6 +1,8 @@
 //! Outcomes and events as text.
 
+use crate::print;
 use leasehold_core::command::{Administer, EndedHow, Mode};
+use leasehold_core::job::{JobView, Run};
 use leasehold_core::outcome::{
     AuditRecord, Blockers, Bound, Event, EventKind, Grant, Outcome, Refusal,
 };
@@ -32,6 +34,8 @@ pub(crate) fn outcome(outcome: &Outcome) -> String {
 fn why(refusal: &Refusal) -> String {
     match refusal {
         Refusal::Held(blockers) => held(blockers),
+        Refusal::AlreadyRan { resource, run } => format!("already ran {resource}#{}", run.token),
+        Refusal::NoJob => "no job".to_owned(),
         Refusal::Full { bound, max, queue_length } => {
             format!("full {} max={max} length={queue_length}", bound_name(*bound))
         }
@@ -110,13 +114,14 @@ pub(crate) fn event(event: &Event) -> String {
         }
         EventKind::Granted { grant: given, .. } => grant(given),
         EventKind::Ended(record) => {
-            format!("ended {} {}", grant(&record.grant), how_name(record.how))
+            let outcome = print::outcome(record.outcome);
+            format!("ended {} {}{outcome}", grant(&record.grant), how_name(record.how))
         }
         EventKind::Draining { grant: given } => format!("draining {}", grant(given)),
         EventKind::Audited(record) => {
             let AuditRecord { order, result } = &**record;
             let Administer { by, source, reason, action } = order;
-            let action = crate::print::action(action);
+            let action = print::action(action);
             format!("audited {action} by {by} from {source}: {reason}: {result:?}")
         }
         EventKind::Ending { lease } => format!("lease {:x} ending", lease.0),
@@ -165,6 +170,22 @@ pub(crate) fn ticket(ticket: &Ticket) -> String {
         ticket.overtaken,
         ticket.attachment
     )
+}
+
+pub(crate) fn job(JobView { job, state }: &JobView) -> String {
+    let dates = [
+        print::optional("success", job.last_success_at_ms),
+        print::optional("failure", job.last_failure_at_ms),
+        print::optional("overdue", job.alert.map(|alert| alert.overdue_at_ms)),
+    ];
+    format!("{} {state:?} runs={}{}", job.resource, job.runs.len(), dates.concat())
+}
+
+pub(crate) fn run(run: &Run) -> String {
+    let end = run.end.map_or(" live".to_owned(), |end| {
+        format!("{} {}{}", end.at_ms, how_name(end.how), print::outcome(end.outcome))
+    });
+    format!("#{} by={} {}..{end}", run.token, run.client, run.granted_at_ms)
 }
 
 fn shared(mode: Mode) -> &'static str {

@@ -20,6 +20,7 @@ impl Naive {
         if self.admitted(&asked.resource, asked.mode, asked.permits)
             && first.is_none_or(|first| first < asked.priority)
         {
+            self.check_runs(asked)?;
             if self.holds(asked.approval, &asked.resource, asked.mode) {
                 return Ok(self.grant_new(asked));
             }
@@ -158,7 +159,7 @@ impl Naive {
         if let Some(cap_ms) = asked.ttl_cap_ms.filter(|cap_ms| ttl_ms > *cap_ms) {
             return Err(Refusal::TtlAboveCap { cap_ms });
         }
-        room(Bound::Grants, (self.grants.len() + self.tickets.len()) as u64, limits.grants_max)?;
+        room(Bound::Grants, self.used(None).grants, limits.grants_max)?;
         let more = bytes(asked.metadata.as_ref());
         if more > 0 && self.metadata_bytes() + more > limits.metadata_bytes_max {
             return Err(Refusal::Full {
@@ -272,6 +273,7 @@ impl Naive {
         let ticket = self.ticket_of(asked, TicketId(u64::MAX));
         self.age(&ticket);
         let grant = self.grant(&ticket, None);
+        self.run_began(&grant, asked);
         self.pump(&asked.resource);
         Outcome::Granted { ttl_ms: self.leases[&grant.lease].ttl_ms, grant, repeat: false }
     }
@@ -374,5 +376,5 @@ pub(super) fn content_of(asked: &Acquire) -> Content {
         Basis::Explicit { lease } => (Some(lease), 0),
     };
     let metadata = asked.metadata.iter().flat_map(|pairs| pairs.iter().cloned()).collect();
-    (asked.resource.clone(), asked.mode, asked.permits, lease, ttl_ms, metadata)
+    (asked.resource.clone(), asked.mode, asked.permits, lease, ttl_ms, metadata, asked.job.clone())
 }

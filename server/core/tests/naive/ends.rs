@@ -16,7 +16,12 @@ use std::sync::Arc;
 
 impl Naive {
     pub(super) fn grant_ended(&mut self, grant: &Arc<Grant>, how: EndedHow) {
+        self.grant_ended_with(grant, how, Report::default());
+    }
+
+    fn grant_ended_with(&mut self, grant: &Arc<Grant>, how: EndedHow, report: Report) {
         self.grants.retain(|one| one.token != grant.token);
+        self.run_ended(grant, how, report);
         let lease = self.leases.get_mut(&grant.lease).expect("a grant stands on a lease");
         let lease_metadata = lease.metadata.clone().filter(|_| self.command_version >= 2);
         if lease.single {
@@ -32,6 +37,7 @@ impl Naive {
             ended_at_ms: self.now_ms,
             renewed_at_ms: self.renewals.get(&grant.lease).copied(),
             lease_metadata,
+            outcome: report.outcome,
         };
         self.emit(EventKind::Ended(Arc::new(record)));
     }
@@ -117,9 +123,9 @@ impl Naive {
         }
     }
 
-    pub(super) fn release(&mut self, asked: &GrantRef) -> Result<Outcome, Refusal> {
+    pub(super) fn release(&mut self, asked: &GrantRef, report: Report) -> Result<Outcome, Refusal> {
         let grant = self.callers_grant(asked)?;
-        self.grant_ended(&grant, EndedHow::Released);
+        self.grant_ended_with(&grant, EndedHow::Released, report);
         self.pump(&grant.resource);
         Ok(Outcome::Released)
     }
@@ -284,6 +290,7 @@ impl Naive {
                 Ok(_) => Ok(self.end_pieces(&[*lease], EndedHow::Revoked)),
                 Err(refusal) => Err(refusal),
             },
+            Action::ForgetJob { resource } => self.forget(resource),
             Action::SetDomain { domain, limits, expected } => {
                 self.set_domain(domain, *limits, *expected)
             }
@@ -299,6 +306,7 @@ impl Naive {
             }
             Ok(_) if matches!(order.action, Action::ChangeCluster { .. }) => AuditResult::Refused,
             Ok(_) => AuditResult::Done,
+            Err(_) if matches!(order.action, Action::ForgetJob { .. }) => AuditResult::Refused,
             Err(Refusal::NotLive) => AuditResult::NotLive,
             Err(Refusal::VersionDiffers { .. }) => AuditResult::VersionDiffers,
             Err(_) => AuditResult::NoLease,
