@@ -6,12 +6,13 @@ use std::process::Command;
 use leasehold_harness::process::{clean_command, client_of};
 use leasehold_harness::{
     Cluster, Files, Nodes, Response, Roaming, Server, Value, ask, eventually, json, leasehold_bin,
-    with,
+    with, within,
 };
 
 use crate::TIMEOUT;
 use crate::reserve::{self, HISTORY_MAX, JOB, QUIET, run_job, tokens_on_record};
 
+const ACQUIRE: &str = "/v1/acquire-lock";
 /// A binding shortens every TTL to this, which no test outlasts.
 const TTL_CAP_MS: u64 = 1_800_000;
 /// The newest command version that the last release knows.
@@ -71,6 +72,105 @@ fn a_cluster_of_the_last_release_upgrades_node_by_node() {
             });
         }
     }
+}
+
+#[test]
+#[ignore = "needs the binary of the last release, which the full tier builds"]
+fn no_release_fails_for_its_outcome_and_jobs_run_once_the_upgrade_is_over() {
+    let released = std::env::var("LEASEHOLD_RELEASED_BIN").expect("it names that binary");
+    let mut cluster = Nodes::of(&released).start(3);
+    await_released_command_version(&cluster);
+    for id in 1..=3 {
+        // The last node would otherwise end the phase in which all are new and the version is not.
+        if id == 3 {
+            cluster.node_mut(id).set_flag("--command-version-max", RELEASED_COMMAND_VERSION);
+        }
+        restart_as_leader(&mut cluster, id, leasehold_bin());
+        for leader in [id, 3] {
+            assert_outcomes_and_jobs_before_version_9(&cluster, leader, leader <= id);
+        }
+    }
+
+    cluster.node_mut(3).unset_flag("--command-version-max");
+    restart_as_leader(&mut cluster, 3, leasehold_bin());
+    for id in cluster.up() {
+        eventually("it uses command version 9", || {
+            cluster.client(id).get("/v1/cluster").json()["command_version"] == 9
+        });
+    }
+    for id in cluster.up() {
+        for (period, report) in [("header", Report::InHeaders), ("body", Report::InBody)] {
+            let request = run_of_job(&format!("{period}-{id}"));
+            let token = call(&cluster, id, ACQUIRE, &[], &request).token();
+            release_as_failed(&cluster, id, "nightly", token, report);
+            let run = cluster.client(id).list("jobs", 1, "")[0]["runs"][0].clone();
+            let end = json!([run["token"], run["outcome"], run["exit_code"]]);
+            assert_eq!(end, json!([token, "failed", 3]));
+
+            let again = with(request, json!({"request_id": "again"}));
+            let refusal = call(&cluster, id, ACQUIRE, &[], &again).problem(409, "held");
+            assert_eq!(refusal["reason"], "already_ran");
+        }
+    }
+}
+
+/// Calls each node. A follower forwards a body unread, so the leader's release decides.
+fn assert_outcomes_and_jobs_before_version_9(cluster: &Cluster, leader: u64, is_new: bool) {
+    let reports = [Some(Report::InHeaders), is_new.then_some(Report::InBody)];
+    cluster.hand_over(Some(leader));
+    for id in cluster.up() {
+        for report in reports.into_iter().flatten() {
+            let token = call(cluster, id, ACQUIRE, &[], &ask("plain", "a", TTL_CAP_MS)).token();
+            release_as_failed(cluster, id, "plain", token, report);
+        }
+
+        let answer = call(cluster, id, ACQUIRE, &[], &run_of_job("early"));
+        let (status, code) = if is_new { (409, "conflict") } else { (400, "invalid_request") };
+        let problem = answer.problem(status, code);
+        assert_eq!(problem["field"], "job", "{answer}");
+        assert!(problem["retry_after_ms"].is_null(), "{answer}");
+        if is_new {
+            assert_eq!(problem["reason"], "command_version");
+            assert!(problem["detail"].to_string().contains("command version 9"), "{answer}");
+        }
+        assert!(cluster.client(id).holders("nightly").is_empty());
+    }
+}
+
+/// Where a release says how its work has ended.
+#[derive(Clone, Copy)]
+enum Report {
+    InHeaders,
+    InBody,
+}
+
+fn release_as_failed(cluster: &Cluster, id: u64, resource: &str, token: u64, report: Report) {
+    let body = json!({"resource": resource, "token": token});
+    let (headers, body) = match report {
+        Report::InHeaders => (&[("Work-Outcome", "failed"), ("Work-Exit-Code", "3")][..], body),
+        Report::InBody => (&[][..], with(body, json!({"outcome": "failed", "exit_code": 3}))),
+    };
+    call(cluster, id, "/v1/release-lock", headers, &body).ok();
+    assert!(cluster.client(id).holders(resource).is_empty());
+}
+
+fn run_of_job(period: &str) -> Value {
+    with(ask("nightly", "a", TTL_CAP_MS), json!({"request_id": period, "job": {"period": period}}))
+}
+
+/// Posts to this node and no other, until it knows the leader.
+fn call(
+    cluster: &Cluster,
+    id: u64,
+    path: &str,
+    headers: &[(&str, &str)],
+    body: &Value,
+) -> Response {
+    let headers = [headers, &[("Content-Type", "application/json")]].concat();
+    within(TIMEOUT, "the node serves", || {
+        let answer = cluster.client(id).call("POST", path, &headers, body.to_string().as_bytes());
+        (answer.status != 503).then_some(answer)
+    })
 }
 
 #[test]

@@ -9,6 +9,7 @@ mod clocks;
 mod disks;
 mod frozen;
 mod hold_target;
+mod jobs;
 mod killed;
 mod load;
 mod members;

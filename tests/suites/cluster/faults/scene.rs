@@ -1,5 +1,6 @@
 //! What the callers and the fault injector of a trial share.
 
+use super::jobs::Notes;
 use super::rules::Denied;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -17,11 +18,12 @@ pub(super) struct Scene {
     pub(super) workload: Workload,
     /// Set once the cluster uses today's lock rules, by which the views of its locks are judged.
     pub(super) has_todays_rules: AtomicBool,
-    /// Set once no node runs the last release, which refuses a caller's own hold target.
+    /// Set once no node runs the last release, which refuses jobs and a caller's own hold target.
     pub(super) is_upgraded: AtomicBool,
     /// Set once a wall clock was stepped. Dates may then advance at half speed.
     pub(super) has_wrong_clock: AtomicBool,
     pub(super) denied: Denied,
+    pub(super) job_notes: Notes,
     uses: Mutex<BTreeMap<Feature, u64>>,
     acknowledged: AtomicU64,
     over: OnceLock<Instant>,
@@ -36,6 +38,7 @@ impl Scene {
             uses: Mutex::new(workload.features.iter().map(|feature| (*feature, 0)).collect()),
             workload,
             denied: Denied::default(),
+            job_notes: Notes::default(),
             has_todays_rules: AtomicBool::new(false),
             is_upgraded: AtomicBool::new(false),
             has_wrong_clock: AtomicBool::new(false),

@@ -13,7 +13,7 @@ use leasehold_harness::{Cluster, History, Nodes, Random, enforced, json, rounds,
 use super::load::{self, combining, readers};
 use super::scene::Scene;
 use super::workload::{Feature, Kind, PREFIX, URGENT, Workload, priority_of};
-use super::{rules, small_history, verdict};
+use super::{jobs, rules, small_history, verdict};
 use crate::TIMEOUT;
 
 /// The grants that prove progress: more than can be in flight when a fault begins.
@@ -235,6 +235,9 @@ fn play(cluster: &mut Cluster, scene: &Scene, seed: u64, harm: impl FnOnce(&mut 
         if combines {
             working.push(scope.spawn(move || combining::compete(scene, Random::new(!seed))));
         }
+        if scene.workload.has(Feature::Jobs) {
+            working.extend(jobs::start(scope, scene, Random::new(seed.reverse_bits())));
+        }
         if has_small_history {
             working.push(scope.spawn(|| small_history::keep_asking(scene)));
         }
@@ -261,6 +264,9 @@ fn play(cluster: &mut Cluster, scene: &Scene, seed: u64, harm: impl FnOnce(&mut 
     if scene.workload.has(Feature::Rules) {
         rules::judge(scene, &events);
         events.retain(|event| event["resource"].as_str().is_some_and(|it| it.starts_with(PREFIX)));
+    }
+    if scene.workload.has(Feature::Jobs) {
+        jobs::judge(cluster, scene, &events);
     }
     scene.history.judge_fairness(&events, priority_of);
     verdict::judge(cluster, scene, &events);

@@ -89,6 +89,8 @@ pub(super) enum Feature {
     SmallHistory,
     /// The domain has a hold target for half of the time, and some callers state their own.
     HoldTarget,
+    /// More callers, who run scheduled jobs by skewed clocks.
+    Jobs,
 }
 
 impl Feature {
@@ -132,7 +134,7 @@ impl Workload {
 
     pub(super) fn everything() -> Self {
         let mut features = BTreeSet::from(Feature::USUAL);
-        features.extend([Feature::Combining, Feature::HoldTarget]);
+        features.extend([Feature::Combining, Feature::HoldTarget, Feature::Jobs]);
         Self { kinds: Kind::ALL.into(), features, ttl_min: LAN_TTL_MIN }
     }
 
@@ -152,6 +154,8 @@ impl Workload {
         if random.clone().fork().chance(50) {
             features.insert(Feature::HoldTarget);
         }
+        // They have locks of their own, and so hide no other feature's fault.
+        features.insert(Feature::Jobs);
         Self { kinds, features, ttl_min }
     }
 

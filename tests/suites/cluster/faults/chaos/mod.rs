@@ -64,7 +64,7 @@ fn each_grant_obeys_the_rules_of_its_moment() {
 fn all_work_goes_on_through_every_operation() {
     let story = |chaos: &mut Chaos<'_, '_>| {
         let mix = chaos.mix;
-        chaos.trial.judge_queues();
+        chaos.expect_this_release();
         // In this order, each of them meets three nodes or more.
         for (operation, round_trip) in mix.operations.iter().zip(mix.round_trips.iter().cycle()) {
             chaos.set_round_trip(*round_trip);
@@ -92,6 +92,7 @@ fn everything_goes_wrong() {
         if released.is_some() {
             chaos.upgrade();
         }
+        chaos.expect_this_release();
         chaos.storm(&[Fault::DeadDns, Fault::Kill], Demand::JobKeepsItsLock);
         chaos.storm(&[Fault::KillAll], Demand::MajorityServesAlone);
         chaos.deal();
@@ -173,8 +174,7 @@ struct Chaos<'a, 'b> {
 impl Chaos<'_, '_> {
     /// Plays each operation and fault of the mix in a random order, again and again until the time is over.
     fn deal(&mut self) {
-        self.trial.judge_queues();
-        self.trial.scene.is_upgraded.store(true, Ordering::Relaxed);
+        self.expect_this_release();
         // What happens in a round draws numbers too, and must not change the later rounds.
         let mut dealer = self.trial.random.fork();
         while self.trial.goes_on() {
@@ -194,6 +194,12 @@ impl Chaos<'_, '_> {
                 }
             }
         }
+    }
+
+    /// Waits until the cluster has all that this release brings. From then on it must run jobs.
+    fn expect_this_release(&self) {
+        self.trial.judge_queues();
+        self.trial.scene.is_upgraded.store(true, Ordering::Relaxed);
     }
 
     /// Plays a fault alone if others have always kept it from its effect.
