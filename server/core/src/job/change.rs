@@ -84,7 +84,11 @@ impl Step<'_> {
             if let Some(job) = self.state.take_job(&resource)
                 && due == Due::Quiet
             {
+                let principal = job.principal.clone();
                 self.state.put_job(Job { is_quiet: true, ..job });
+                if let Some(surplus) = self.state.jobs.surplus_single(&principal) {
+                    self.state.take_job(&surplus);
+                }
             }
         }
         Outcome::Done { more: true }

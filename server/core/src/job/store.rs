@@ -15,15 +15,16 @@ use super::{Job, JobState, Run};
 use crate::cow_map::CowMap;
 use crate::name::{Principal, ResourceName};
 use crate::principals::Used;
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The most quiet jobs with a single run that one [`Group`] keeps. Made-up names therefore push out
-/// no job that has run twice, and none of another group.
+/// The most quiet jobs with a single run that one principal keeps. Made-up names therefore push out
+/// no job that has run twice, and none of another principal.
 const SINGLES_MAX: usize = 1_000;
 /// A quiet job with a single run is forgotten after this time. A monthly job runs again before.
 const SINGLE_KEPT_MS: u64 = 35 * 24 * 3_600_000;
+
+type ByTime = CowMap<(u64, ResourceName), ()>;
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Jobs {
@@ -32,23 +33,22 @@ pub(crate) struct Jobs {
     /// date.
     pub(super) by_state: [CowMap<ResourceName, ()>; JobState::ALL.len()],
     /// The jobs with an alert, by the date from which they are overdue.
-    pub(super) by_overdue_at: CowMap<(u64, ResourceName), ()>,
+    pub(super) by_overdue_at: ByTime,
     /// The jobs whose last ended run has failed or was lost, by the date of that end.
-    pub(super) by_failed_at: CowMap<(u64, ResourceName), ()>,
+    pub(super) by_failed_at: ByTime,
     /// What a sweep must do, by the stamp from which it is due.
     due: CowMap<(u64, ResourceName), Due>,
-    /// The quiet jobs of each group, in the order in which they are forgotten.
-    quiet: BTreeMap<Group, Quiet>,
+    /// The quiet jobs of each principal, in the order in which they are forgotten.
+    quiet: BTreeMap<Principal, Quiet>,
+    /// Those principals, by their number of quiet jobs.
+    quiet_sizes: BTreeSet<(usize, Principal)>,
     pub(crate) totals: Totals,
 }
 
-/// A principal and a domain. Without credentials, only the domain tells two programs apart.
-type Group = (Principal, String);
-
 #[derive(Debug, Clone, Default)]
 struct Quiet {
-    singles: CowMap<(u64, ResourceName), ()>,
-    others: CowMap<(u64, ResourceName), ()>,
+    singles: ByTime,
+    others: ByTime,
 }
 
 /// What a sweep does to a job.
@@ -62,6 +62,7 @@ pub(super) enum Due {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Totals {
     pub(crate) used: Used,
+    quiet: usize,
     pub(crate) runs: usize,
     /// The bytes of the names, client ids and periods.
     pub(crate) text_bytes: usize,
@@ -96,10 +97,7 @@ impl Jobs {
         if let Some((from_ms, due)) = job.due() {
             self.due.insert(at(from_ms), due);
         }
-        if job.may_go() && job.is_quiet {
-            let quiet = self.quiet.entry(job.group()).or_default();
-            quiet.like(&job).insert(at(job.quiet_from_ms), ());
-        }
+        self.change_quiet(&job, |names| names.insert(at(job.quiet_from_ms), ()));
         self.totals.used += job.used();
         self.totals.runs += job.runs.len();
         self.totals.text_bytes += job.text_bytes();
@@ -119,29 +117,44 @@ impl Jobs {
         if let Some((from_ms, _)) = job.due() {
             self.due.remove(&at(from_ms));
         }
-        if let Entry::Occupied(mut quiet) = self.quiet.entry(job.group()) {
-            quiet.get_mut().like(&job).remove(&at(job.quiet_from_ms));
-            if quiet.get().len() == 0 {
-                quiet.remove();
-            }
-        }
+        self.change_quiet(&job, |names| names.remove(&at(job.quiet_from_ms)));
         self.totals.used -= job.used();
         self.totals.runs -= job.runs.len();
         self.totals.text_bytes -= job.text_bytes();
         Some(job)
     }
 
+    /// If the job is quiet, applies `change` to the index that it belongs in.
+    fn change_quiet(&mut self, job: &Job, change: impl FnOnce(&mut ByTime) -> Option<()>) {
+        if !job.may_go() || !job.is_quiet {
+            return;
+        }
+        let quiet = self.quiet.entry(job.principal.clone()).or_default();
+        let before = quiet.len();
+        change(if job.runs.len() == 1 { &mut quiet.singles } else { &mut quiet.others });
+        self.totals.quiet = self.totals.quiet + quiet.len() - before;
+        self.quiet_sizes.remove(&(before, job.principal.clone()));
+        if quiet.len() == 0 {
+            self.quiet.remove(&job.principal);
+        } else {
+            self.quiet_sizes.insert((quiet.len(), job.principal.clone()));
+        }
+    }
+
+    /// A principal's oldest quiet job with a single run, if it has too many of those.
+    pub(super) fn surplus_single(&self, principal: &Principal) -> Option<ResourceName> {
+        let singles = &self.quiet.get(principal)?.singles;
+        singles.first().filter(|_| singles.len() > SINGLES_MAX).map(|((_, name), ())| name.clone())
+    }
+
     /// The next thing for a sweep to do at the stamp `now_ms`, if `quiet_max` quiet jobs are kept.
     ///
-    /// Beyond that number, the group with the most gives one up, so it cannot push out the jobs of
+    /// Beyond that number, the principal with the most gives one up, so it cannot push out the jobs of
     /// a smaller one.
     pub(super) fn next_due(&self, now_ms: u64, quiet_max: u64) -> Option<(ResourceName, Due)> {
-        let all = || self.quiet.values();
-        let is_full = all().map(Quiet::len).sum::<usize>() as u64 > quiet_max;
-        let crowded = all()
-            .find(|quiet| quiet.singles.len() > SINGLES_MAX)
-            .or_else(|| all().filter(|_| is_full).max_by_key(|quiet| quiet.len()));
-        if let Some(quiet) = crowded {
+        let largest = self.quiet_sizes.last().filter(|_| self.totals.quiet as u64 > quiet_max);
+        if let Some((_, principal)) = largest {
+            let quiet = self.quiet.get(principal)?;
             let ((_, resource), ()) = quiet.singles.first().or(quiet.others.first())?;
             return Some((resource.clone(), Due::Forget));
         }
@@ -163,6 +176,7 @@ impl Jobs {
             && same(&self.by_failed_at, &anew.by_failed_at)
             && same(&self.due, &anew.due)
             && self.quiet.keys().eq(anew.quiet.keys())
+            && self.quiet_sizes == anew.quiet_sizes
             && quiet.all(|(a, b)| same(&a.singles, &b.singles) && same(&a.others, &b.others))
     }
 }
@@ -171,20 +185,12 @@ impl Quiet {
     fn len(&self) -> usize {
         self.singles.len() + self.others.len()
     }
-
-    fn like(&mut self, job: &Job) -> &mut CowMap<(u64, ResourceName), ()> {
-        if job.runs.len() == 1 { &mut self.singles } else { &mut self.others }
-    }
 }
 
 impl Job {
     /// Whether the job is blocking or quiet.
     fn may_go(&self) -> bool {
         !self.is_pinned() && self.live_run().is_none()
-    }
-
-    fn group(&self) -> Group {
-        (self.principal.clone(), self.resource.domain().to_owned())
     }
 
     fn failed_at_ms(&self) -> Option<u64> {

@@ -48,11 +48,10 @@ fn after_many_made_up_names_a_daily_job_is_still_refused() {
         format!("invoice/by-time least={DAY_MS}"),
         format!("invoice/with-alert alert={DAY_MS} due={today} least=60000"),
         format!("invoice/second-run due={today} least=60000"),
-        format!("other-domain due={today} least=60000"),
         format!("invoice/other-team as=ops due={today} least=60000"),
     ];
     // The first bound leaves room for all that the made-up names may keep, and the second does not.
-    for (quiet_max, made_up_kept) in [(10_000, 1_000), (100, 97)] {
+    for (quiet_max, made_up_kept) in [(10_000, 1_000), (100, 98)] {
         let mut table = new_table();
         assert_eq!(run(&mut table, START_MS, "invoice/second-run least=60000"), Ok(()));
         daily.iter().for_each(|terms| assert_eq!(run(&mut table, today, terms), Ok(())));

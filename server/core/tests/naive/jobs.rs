@@ -1,6 +1,6 @@
 //! Jobs. Each keeps every grant that it ever had, and all else is derived from those by a scan.
 //!
-//! Random histories are too short to meet the bound on a group's jobs with a single run, or that
+//! Random histories are too short to meet the bound on a principal's jobs with a single run, or that
 //! on the work of one sweep.
 
 use super::*;
@@ -79,10 +79,6 @@ impl Past {
 
     fn principal(&self) -> &Principal {
         &self.0.last().expect("a grant creates a job").grant.owner.principal
-    }
-
-    fn group(&self) -> (&Principal, &str) {
-        (self.principal(), self.0[0].grant.resource.domain())
     }
 
     fn quiet_from_ms(&self) -> u64 {
@@ -195,14 +191,15 @@ impl Naive {
         self.surplus(quiet_max).is_some() || self.first_due().is_some()
     }
 
-    /// If too many jobs are quiet, the group with the most gives one up: one with a single run if it
-    /// can, and the oldest. Of equal groups, that is the last by name.
+    /// If too many jobs are quiet, the principal with the most gives one up: one with a single run if it
+    /// can, and the oldest. Of equal principals, that is the last by name.
     fn surplus(&self, quiet_max: u64) -> Option<ResourceName> {
         let quiet = Vec::from_iter(self.jobs.iter().filter(|(_, it)| it.kind() == Kind::Quiet));
-        let count_of = |group| quiet.iter().filter(|(_, past)| past.group() == group).count();
+        let count_of =
+            |principal| quiet.iter().filter(|(_, past)| past.principal() == principal).count();
         let first = quiet.iter().min_by_key(|(name, past)| {
-            let group = Reverse((count_of(past.group()), past.group()));
-            (group, !past.is_single(), past.quiet_from_ms(), *name)
+            let principal = Reverse((count_of(past.principal()), past.principal()));
+            (principal, !past.is_single(), past.quiet_from_ms(), *name)
         });
         first.filter(|_| quiet.len() as u64 > quiet_max).map(|(name, _)| (*name).clone())
     }
