@@ -73,8 +73,6 @@ pub(crate) enum Shed {
     /// Holders keep their locks for longer than their hold target, so their
     /// number is limited. The database behind the locks is then slow, and not this service.
     Holders,
-    /// The service has no room for another scheduled job.
-    Jobs,
     /// Any other 429.
     Unspecified,
     /// Any other 503.
@@ -84,7 +82,7 @@ pub(crate) enum Shed {
 impl Shed {
     /// Each reason with its name in error responses, metrics and the journal. It is indexed by the
     /// variant, so keep the two in the same order.
-    pub(crate) const ALL: [(Self, &str); 12] = [
+    pub(crate) const ALL: [(Self, &str); 11] = [
         (Self::QueueFull, "queue_full"),
         (Self::Client, "client"),
         (Self::Capacity, "capacity"),
@@ -94,7 +92,6 @@ impl Shed {
         (Self::Timeout, "timeout"),
         (Self::Wait, "wait"),
         (Self::Holders, Problem::HOLDERS),
-        (Self::Jobs, "jobs"),
         (Self::Unspecified, "shed"),
         (Self::Overloaded, "overloaded"),
     ];
@@ -104,6 +101,7 @@ impl Shed {
             // A policy that tells the client to come back later ("not yet") has denied the request.
             // It only has the form of shedding so that clients retry.
             _ if problem.is_not_yet() => return None,
+            Code::Shed if problem.reason.as_deref() == Some("jobs") => Some(Self::Capacity),
             Code::Shed => Some(Self::Unspecified),
             Code::Overloaded => Some(Self::Overloaded),
             // This counts as shedding only if its `reason` is in `ALL`, as `connections` is.

@@ -25,7 +25,6 @@ pub(super) fn explain(reason: &str) -> (&str, &'static str) {
         "queue_full" => ("Queue full", "Too many waiters for one lock"),
         "client" => ("Client limit", "Too many waiters from one client"),
         "capacity" => ("At capacity", "Too many grants, leases or waiters, or too little memory"),
-        "jobs" => ("Too many jobs", "The service had no room for another job"),
         "connections" => ("Connection limit", "Too many connections to a node"),
         "overloaded" => ("Overloaded", "The Raft log or a node was overloaded"),
         "domain" => ("Domain's share", "The domain exceeded its share of the Raft log"),

@@ -160,7 +160,7 @@ impl AttentionGauges {
             )?),
             jobs: Passing::new(make.gauges(
                 "leasehold_jobs",
-                "Scheduled jobs in each state; leader only.",
+                "Scheduled jobs in each state; leader only, while any job exists.",
                 &["state"],
             )?),
             troubled_jobs: Passing::new(make.gauges(
@@ -206,13 +206,14 @@ impl AttentionGauges {
     }
 
     /// Exports the number of jobs in each state, and the names of the troubled ones. A follower has
-    /// neither.
+    /// neither, and nor has a cluster without jobs.
     pub(crate) fn set_jobs(
         &self,
         counts: Option<[usize; JobState::ALL.len()]>,
         troubled: &[JobView],
     ) {
         let word = |state| to_wire::job::state(state).to_string();
+        let counts = counts.filter(|counts| counts.iter().any(|count| *count > 0));
         let counts = JobState::ALL.into_iter().zip(counts.into_iter().flatten());
         self.jobs.set(counts.map(|(state, count)| (vec![word(state)], count as u64)).collect());
         let series = |it: &JobView| (vec![it.job.resource.to_string(), word(it.state)], 1);

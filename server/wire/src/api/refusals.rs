@@ -52,8 +52,8 @@ pub struct RefusalReason {
     /// The category of a refusal.
     pub kind: RefusalKind,
     /// The reason for the refusals: usually the error code. For shedding it is `queue_full`,
-    /// `client`, `capacity`, `connections`, `policy`, `overloaded`, `domain`, `timeout`, `wait`,
-    /// `holders` or `jobs`. For a policy's pause it is `not_yet`, and for a job that has already run
+    /// `client`, `capacity`, `connections`, `policy`, `overloaded`, `domain`, `timeout`, `wait` or
+    /// `holders`. For a policy's pause it is `not_yet`, and for a job that has already run
     /// it is `already_ran`.
     pub reason: String,
     /// The number of refusals in the whole period.
