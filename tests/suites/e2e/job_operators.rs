@@ -84,7 +84,7 @@ fn troubled_jobs_are_listed_first_and_each_end_of_a_run_looks_different() {
             "succeeded with exit code 0"
         ]
     );
-    assert_eq!(expect_ok(&server, &["jobs", "a/"]), "There is no such job.\n");
+    expect_exit(&server, &["jobs", "a/"], 1);
     let grants = expect_ok(&server, &["grants", "--resource", "a/mixed"]);
     assert_eq!(grants.matches(", failed with exit code 3").count(), 1, "{grants}");
 
@@ -252,7 +252,7 @@ fn jobs_count_against_their_bounds() {
 
     client.acquire(&run_of("third", today())).problem(429, "shed");
     eventually("the refusal is counted", || {
-        client.get("/metrics").total("leasehold_shed_total", &[("reason", "jobs")]) == 1
+        client.get("/metrics").total("leasehold_shed_total", &[("reason", "capacity")]) == 1
     });
 }
 

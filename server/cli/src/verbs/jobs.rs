@@ -82,9 +82,13 @@ pub(crate) async fn run(given: &Args, service: &Service) -> Result<(), Failure> 
             let done = service.client.forget_job(name, reason.text()).await?;
             service.output.show(&done.value, |_| "forgotten")
         }
-        None if given.name.is_some() => {
+        None if let Some(name) = &given.name => {
             let reply = service.get::<Page<'static, Job<'static>>>("/v1/jobs", &query).await?;
-            service.show(&reply, |page| page.items.first().map_or_else(|| empty.to_owned(), render))
+            let job = reply.value.items.first().ok_or_else(|| {
+                let name = escape(name);
+                Failure::Local(format!("no job is named `{name}`; `leasehold jobs` lists them"))
+            })?;
+            service.show(&reply, |_| render(job))
         }
         None => pages::show(service, &given.paging, "/v1/jobs", &query, empty, table).await,
     }
