@@ -117,7 +117,12 @@ fn a_wait_ends_with_the_advice_to_come_again_and_a_full_house_is_said_at_once() 
 #[test]
 fn nothing_that_was_not_sent_has_to_settle() {
     let service = service();
-    let gone = Scripted::start().url();
+    // The port of an open connection refuses others. Unlike a closed listener's, it cannot become
+    // the proxy's own.
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+    let address = listener.local_addr().expect("it is bound");
+    let occupant = std::net::TcpStream::connect(address).expect("it listens");
+    let gone = format!("http://{}", occupant.local_addr().expect("it is connected"));
     let proxy = trusting(&service, &gone).flag("--upstream-settle", "1h").start();
     let detail = begin_put(&proxy, "/a", "r", 33).finish().problem(502, "upstream_failed");
     assert!(detail["detail"].as_str().is_some_and(|text| text.contains("nothing was sent")));
