@@ -50,7 +50,7 @@ fn rule(name: &str, team: &Team) -> (&'static str, Reach, String, Value) {
         "metrics" | "gate" => ("viewer", Closed, none, no),
         "lock" | "watch" => ("viewer", Target, format!("resource={held}"), no),
         "why" => ("viewer", Target, format!("resource={held}&client_id=w"), no),
-        "locks" => ("viewer", Target, format!("prefix={team}/"), no),
+        "locks" | "jobs" => ("viewer", Target, format!("prefix={team}/"), no),
         "grants" => ("viewer", Target, format!("token={token}"), no),
         "domains" | "performance" | "refusals" => ("viewer", Target, format!("domain={team}"), no),
         "stale-holders" | "journal" => ("viewer", Target, format!("domain={team}"), no),
@@ -79,6 +79,7 @@ fn rule(name: &str, team: &Team) -> (&'static str, Reach, String, Value) {
         "lease" => ("operator", Target, none, no),
         "end-lease" => ("operator", Target, "reason=".to_owned(), no),
         "force-release" => ("operator", Target, none, with(gone, json!({"reason": "r"}))),
+        "forget-job" => ("operator", Target, format!("resource={free}"), no),
         "leases" | "clients" | "audit" => ("operator", Own, none, no),
         "test-policy" => ("operator", Own, none, json!({"request": {"resource": "x"}})),
         "backtest-policy" => (
