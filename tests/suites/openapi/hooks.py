@@ -32,6 +32,7 @@ NAME_BYTES = {
     "request_id": 128,
     "domain": 512,
     "reason": 512,
+    "period": 64,
 }
 METADATA_BYTES = 4096
 SETTINGS_KEYS = 32
@@ -134,9 +135,22 @@ def fit_credential(body, turn):
         body[key] = [f"team-{number}/" for number in range(len(body[key])) if has_scope]
 
 
+def fit_job(body: dict[str, Any], headers: dict[str, str]) -> None:
+    """A run is a plain try that is due after 1970, and an exit code needs an outcome."""
+    if "job" in body:
+        for name in ("wait_ms", "mode", "permits", "claim_ms", "lease_id"):
+            body.pop(name, None)
+        body.setdefault("ttl_ms", 60_000)
+        if "due_at" in body["job"]:
+            body["job"]["due_at"] = max(body["job"]["due_at"][:4], "2020") + "-03-01T00:00:00Z"
+    if "exit_code" in body or "Work-Exit-Code" in headers:
+        body.setdefault("outcome", "failed")
+
+
 def fit_batch(body: dict[str, Any]) -> None:
     """Only an independent batch takes waits and timeouts."""
     for operation in body["operations"]:
+        fit_job(operation, headers={})
         if operation.keys() & {"wait_ms", "keep_place", "shed_early", "timeout_ms"}:
             body["independent"] = True
 
@@ -191,6 +205,8 @@ def fit_query(path, query):
     if path == "/v1/leases/{id}" and "reason" in query:
         # A revocation must be confirmed.
         query["now"] = "true"
+    if path == "/v1/jobs" and "resource" in query:
+        query.pop("prefix", None)
     # Opaque: only one from a page is valid.
     query.pop("cursor", None)
     if "token" in query:
@@ -300,6 +316,8 @@ def before_call(context, case, kwargs):
             case.body["except"] = [f"some/{number}" for number, _ in enumerate(case.body["except"])]
         if case.path.endswith("/credentials") and case.method == "POST":
             fit_credential(case.body, turn)
+        if case.path.endswith(("acquire-lock", "release-lock")):
+            fit_job(case.body, case.headers)
         if case.path.endswith("/batch"):
             fit_batch(case.body)
         if case.path.endswith("/retention") and case.method == "POST":

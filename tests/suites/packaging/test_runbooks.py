@@ -170,6 +170,7 @@ class OnCall(unittest.TestCase):
             "DOMAIN": "payments",
             "FILE": "new.backup",
             "LABEL": "worker",
+            "NAME": "payments/nightly",
             "POLICY": "cel",
             "RESOURCE": "payments/stuck",
             "TEXT": "drill",
@@ -178,6 +179,9 @@ class OnCall(unittest.TestCase):
         if "TOKEN" in command:
             grant = self.cluster.ask("acquire payments/stuck --ttl 1h --mode shared")
             values["TOKEN"] = grant["token"]
+        elif "NAME" in command:
+            run = "leasehold exec --resource payments/nightly --until-success -- true"
+            self.cluster.sh(AS_FIRST_ADMIN + run)
         elif "policy shadow" in command:
             self.cluster.ask("policy enforce rule")
         elif "cluster replace" in command:
