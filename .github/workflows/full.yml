@@ -41,6 +41,7 @@ jobs:
           - memory
           - postgres
           - stores
+          - feed
           - bite
           - portable
           - rustdoc
