@@ -6,6 +6,7 @@ mod client;
 mod copies;
 mod fairness;
 mod faults;
+mod feed;
 mod forwarding;
 mod health;
 mod hold_target;

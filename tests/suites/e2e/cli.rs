@@ -12,7 +12,7 @@ use crate::server;
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The commands that call the service.
-const COMMANDS: [&str; 19] = [
+const COMMANDS: [&str; 20] = [
     "exec",
     "acquire",
     "renew",
@@ -31,6 +31,7 @@ const COMMANDS: [&str; 19] = [
     "attention",
     "config",
     "audit",
+    "feed",
     "backup",
 ];
 

@@ -21,6 +21,7 @@ mod exec_stop;
 mod exec_terminal;
 mod exits;
 mod fairness;
+mod feed;
 mod freeze;
 mod gate;
 mod golden;

@@ -8,6 +8,7 @@ mod client;
 mod clock;
 mod cluster;
 mod disk;
+pub mod feed;
 mod files;
 pub mod firewall;
 pub mod haproxy;
