@@ -7,6 +7,7 @@
 mod chaos;
 mod clocks;
 mod disks;
+mod feed;
 mod frozen;
 mod hold_target;
 mod jobs;

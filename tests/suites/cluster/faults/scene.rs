@@ -18,7 +18,7 @@ pub(super) struct Scene {
     pub(super) workload: Workload,
     /// Set once the cluster uses today's lock rules, by which the views of its locks are judged.
     pub(super) has_todays_rules: AtomicBool,
-    /// Set once no node runs the last release, which refuses jobs and a caller's own hold target.
+    /// Set once no node runs the last release, which lacks jobs, the feed and callers' hold targets.
     pub(super) is_upgraded: AtomicBool,
     /// Set once a wall clock was stepped. Dates may then advance at half speed.
     pub(super) has_wrong_clock: AtomicBool,

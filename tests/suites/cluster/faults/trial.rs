@@ -13,7 +13,7 @@ use leasehold_harness::{Cluster, History, Nodes, Random, enforced, json, rounds,
 use super::load::{self, combining, readers};
 use super::scene::Scene;
 use super::workload::{Feature, Kind, PREFIX, URGENT, Workload, priority_of};
-use super::{jobs, rules, small_history, verdict};
+use super::{feed, jobs, rules, small_history, verdict};
 use crate::TIMEOUT;
 
 /// The grants that prove progress: more than can be in flight when a fault begins.
@@ -222,7 +222,7 @@ fn play(cluster: &mut Cluster, scene: &Scene, seed: u64, harm: impl FnOnce(&mut 
         small_history::prepare(cluster);
     }
     let combines = scene.workload.has(Feature::Combining);
-    let mut events = std::thread::scope(|scope| {
+    let (mut events, loader) = std::thread::scope(|scope| {
         let _ending = Ending(scene);
         let mut random = Random::new(seed);
         let watching = scope.spawn(|| readers::watch(scene));
@@ -244,6 +244,8 @@ fn play(cluster: &mut Cluster, scene: &Scene, seed: u64, harm: impl FnOnce(&mut 
         if scene.workload.has(Feature::HoldTarget) {
             working.push(scope.spawn(|| super::hold_target::keep_changing(scene)));
         }
+        let follow_feed = move || feed::follow(scene, Random::new(seed.swap_bytes()));
+        let loading = scene.workload.has(Feature::Feed).then(|| scope.spawn(follow_feed));
         let mut trial = Trial { cluster: &mut *cluster, random, scene, ends_at: OnceLock::new() };
         trial.progress("before anything goes wrong");
         harm(&mut trial);
@@ -251,13 +253,17 @@ fn play(cluster: &mut Cluster, scene: &Scene, seed: u64, harm: impl FnOnce(&mut 
         trial.use_whole_workload();
         scene.end();
         working.into_iter().for_each(|worker| worker.join().expect("a worker ends"));
+        let loader = loading.map(|loading| loading.join().expect("the loader ends"));
         if combines {
             combining::prove_batches(cluster, scene, Random::new(!seed));
         }
         verdict::everything_ends(cluster);
         verdict::mark_the_end(&scene.book);
-        watching.join().expect("the watcher ends")
+        (watching.join().expect("the watcher ends"), loader)
     });
+    if let Some(loader) = loader {
+        loader.judge(cluster, &events);
+    }
     if has_small_history {
         small_history::judge_reserve(cluster, &scene.history, &events);
     }

@@ -187,19 +187,24 @@ pub(super) fn records_of(cluster: &Cluster, id: u64) -> Option<Vec<Value>> {
 
 /// All grants that the leader has on record.
 pub(crate) fn records(client: &mut Client) -> Option<Vec<Value>> {
+    list(client, "grants")
+}
+
+/// All pages of `/v1/<name>`.
+pub(super) fn list(client: &mut Client, name: &str) -> Option<Vec<Value>> {
     let mut records = Vec::new();
-    let mut path = "/v1/grants?limit=1000".to_owned();
+    let mut path = format!("/v1/{name}?limit=1000");
     loop {
         let mut page = get(client, &path)?;
         records.append(page["items"].as_array_mut()?);
         match page["next_cursor"].as_str() {
-            Some(cursor) => path = format!("/v1/grants?limit=1000&cursor={}", encode(cursor)),
+            Some(cursor) => path = format!("/v1/{name}?limit=1000&cursor={}", encode(cursor)),
             None => return Some(records),
         }
     }
 }
 
-fn connect(cluster: &Cluster, id: u64) -> Option<Client> {
+pub(super) fn connect(cluster: &Cluster, id: u64) -> Option<Client> {
     let client = Client::try_new(cluster.node(id).addr()).ok()?;
     client.patient_for(Duration::from_secs(20)).ok()
 }

@@ -91,6 +91,8 @@ pub(super) enum Feature {
     HoldTarget,
     /// More callers, who run scheduled jobs by skewed clocks.
     Jobs,
+    /// A loader follows the feed, and sometimes starts again in the middle of a page.
+    Feed,
 }
 
 impl Feature {
@@ -134,7 +136,7 @@ impl Workload {
 
     pub(super) fn everything() -> Self {
         let mut features = BTreeSet::from(Feature::USUAL);
-        features.extend([Feature::Combining, Feature::HoldTarget, Feature::Jobs]);
+        features.extend([Feature::Combining, Feature::HoldTarget, Feature::Jobs, Feature::Feed]);
         Self { kinds: Kind::ALL.into(), features, ttl_min: LAN_TTL_MIN }
     }
 
@@ -151,8 +153,13 @@ impl Workload {
             features.insert(Feature::Combining);
         }
         // Its own generator leaves the later draws of each seed as they are.
-        if random.clone().fork().chance(50) {
+        let mut own = random.clone().fork();
+        if own.chance(50) {
             features.insert(Feature::HoldTarget);
+        }
+        // A loader writes log entries, which could hide a fault of an idle log.
+        if own.chance(50) {
+            features.insert(Feature::Feed);
         }
         // They have locks of their own, and so hide no other feature's fault.
         features.insert(Feature::Jobs);

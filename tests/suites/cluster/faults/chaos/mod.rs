@@ -24,7 +24,7 @@ use std::time::{Duration, Instant};
 use leasehold_harness::{Files, Server, leasehold_bin};
 
 use super::trial::{self, Trial, for_each_seed, is_long};
-use super::workload::Workload;
+use super::workload::{Feature, Workload};
 use crate::TIMEOUT;
 use bounds::Bounds;
 use mix::Mix;
@@ -55,7 +55,8 @@ fn each_seed_draws_its_own_mix() {
 fn each_grant_obeys_the_rules_of_its_moment() {
     let faults = vec![Fault::Transfer, Fault::Freeze];
     let mix = Mix { workload: Workload::plain(), faults, ..Mix::of_all_work() };
-    let mix = mix.with_rules_and_small_history();
+    let mut mix = mix.with_rules_and_small_history();
+    mix.workload.features.insert(Feature::Feed);
     for_each_seed(1, |seed| run(&mix, seed, leasehold_bin(), |chaos| chaos.deal()));
 }
 
