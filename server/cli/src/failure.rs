@@ -33,6 +33,8 @@ pub enum Failure {
     Policy(String),
     /// The given servers belong to different clusters.
     DifferentClusters(String),
+    /// `policy apply --check` found that the cluster differs from the file.
+    Differs(String),
     /// Any other local failure.
     Local(String),
     /// Another failure, with extra lines for a human reader, such as a rule with a caret under its
@@ -59,6 +61,7 @@ impl Failure {
             Self::Unclean(_) => "unclean_stop",
             Self::Policy(_) => "policy_failed",
             Self::DifferentClusters(_) => "different_clusters",
+            Self::Differs(_) => "differs",
             Self::Local(_) => "local_failure",
             Self::WithExcerpt(failure, _) => failure.code(),
         }
@@ -77,6 +80,7 @@ impl Failure {
             | Self::Held(detail)
             | Self::Unclean(detail)
             | Self::DifferentClusters(detail)
+            | Self::Differs(detail)
             | Self::Local(detail) => detail.clone(),
             Self::Output(error) => format!("standard output: {error}"),
             Self::WithExcerpt(failure, excerpt) => format!("{}{excerpt}", failure.detail()),
@@ -125,6 +129,7 @@ impl Failure {
             Self::Output(_) => exit::OUTPUT,
             Self::Held(_) => exit::NOT_GOT,
             Self::Unclean(_) => exit::UNCLEAN,
+            Self::Differs(_) => exit::DIFFERS,
             Self::Policy(_) | Self::DifferentClusters(_) | Self::Local(_) => exit::REFUSED,
             Self::WithExcerpt(failure, _) => failure.exit_code(),
         }

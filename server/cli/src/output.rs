@@ -7,6 +7,7 @@ use serde_json::Value;
 use std::fmt::Display;
 use std::future::pending;
 use std::io::{self, Write as _};
+use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
@@ -75,8 +76,16 @@ pub(crate) fn json(value: &impl Serialize) -> Result<String, Failure> {
     serde_json::to_string(value).map_err(|error| Failure::Local(error.to_string()))
 }
 
+static IGNORES_CLOSED_PIPE: AtomicBool = AtomicBool::new(false);
+
+/// Lets the command go on if the reader closes standard output. This is for a command that has work
+/// to finish, or whose exit code is a result.
+pub(crate) fn ignore_closed_pipe() {
+    IGNORES_CLOSED_PIPE.store(true, Ordering::Relaxed);
+}
+
 /// Writes a line to standard output. If the reader has closed the pipe, as `head` does, this exits
-/// the process with 0.
+/// the process with 0, unless `ignore_closed_pipe` was called.
 pub fn line(text: &impl Display) -> Result<(), Failure> {
     part(&format!("{text}\n"))
 }
@@ -85,7 +94,9 @@ pub fn line(text: &impl Display) -> Result<(), Failure> {
 pub(crate) fn part(text: &str) -> Result<(), Failure> {
     let mut stdout = io::stdout().lock();
     match write!(stdout, "{text}").and_then(|()| stdout.flush()) {
-        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => std::process::exit(0),
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => {
+            if IGNORES_CLOSED_PIPE.load(Ordering::Relaxed) { Ok(()) } else { std::process::exit(0) }
+        }
         written => written.map_err(Failure::Output),
     }
 }

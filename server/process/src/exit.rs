@@ -3,6 +3,8 @@
 
 /// A refusal that no other code covers.
 pub const REFUSED: u8 = 1;
+/// `policy apply --check`: the cluster differs from the file.
+pub const DIFFERS: u8 = 2;
 /// Wrong use of the command line, or a request that cannot be understood.
 pub const USAGE: u8 = 64;
 /// No server could be reached, or none was able to serve the request.

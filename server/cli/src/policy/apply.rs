@@ -1,18 +1,21 @@
-//! `policy apply` makes the cluster's bindings match a TOML file, and `policy export` prints that
-//! file. A *binding* applies a policy, with settings, to the resources that match a pattern.
+//! `policy apply` makes the cluster's bindings and the settings of its domains match a TOML file,
+//! and `policy export` prints that file.
 //!
 //! `apply` first checks the whole file, so that a mistake in it changes nothing. It also
 //! *back-tests* each changed binding, which means that it runs the binding on recorded past
-//! requests to show whom it would refuse. Then it makes the changes one by one. Deletions come
-//! last, so that a resource that moves to another binding is never without a policy in between.
+//! requests to show whom it would refuse. Then it makes the changes one by one. Bindings are
+//! deleted only after all others are stored, so that a resource that moves to another binding is
+//! never without a policy in between. The domains come last.
 //!
-//! A binding's *revision* number rises with each change. `apply` sends the revision that it
-//! compared with the file, so its change fails instead of overwriting somebody else's concurrent
-//! change.
+//! Each change names the revision or version that `apply` compared with the file, so it fails
+//! instead of overwriting somebody else's concurrent change.
+//!
+//! `--check` only compares. It runs no policy, so that a viewer can use it.
 
 use super::args::Apply;
+use super::diff::{self, Difference, Fields};
 use super::file::{self, Declared, Entry, File};
-use super::{bindings, input, render, versions};
+use super::{bindings, domains, input, render, versions};
 use crate::escape::escape;
 use crate::failure::Failure;
 use crate::output::{self, Output};
@@ -25,10 +28,10 @@ use leasehold_wire::api::{
 };
 use serde::Serialize;
 use serde_json::{Value, json};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// The end of the message for a mistake that is found before the first change.
-const UNCHANGED: &str = "; nothing was changed";
+pub(super) const UNCHANGED: &str = "; nothing was changed";
 
 /// The planned change of one binding. This is also the JSON output.
 #[derive(Serialize)]
@@ -43,31 +46,40 @@ struct Step {
     /// Why the back-test could not be run.
     #[serde(skip_serializing_if = "Option::is_none")]
     backtest_error: Option<String>,
+    /// The stored binding, if there is one.
+    #[serde(skip)]
+    old: Option<Binding>,
     /// The binding to store, or `None` to delete it.
     #[serde(skip)]
     new: Option<SetBinding>,
 }
 
-#[derive(Serialize)]
-struct Difference {
-    field: String,
-    from: Option<Value>,
-    to: Option<Value>,
+/// Whether a binding belongs in the caller's file, so that it is exported and `--prune` counts it.
+/// The service sets `read_only` on each binding that this caller may not change. A role that can
+/// change none has the file only for `--check`, which must then cover all that the role can read.
+fn is_own(binding: &Binding, caller: &Caller) -> bool {
+    !binding.read_only || caller.role < Role::Operator
 }
 
-/// Prints the bindings that the caller may change, each with the digest of its policy's code.
+async fn whoami(service: &Service) -> Result<Caller, Failure> {
+    Ok(service.client.get("/v1/whoami", &[]).await?.value)
+}
+
+/// Prints the caller's domains and bindings, each binding with the digest of its policy's code.
 pub(super) async fn export(service: &Service) -> Result<(), Failure> {
+    let caller = whoami(service).await?;
     let all = service.client.bindings().all().await?;
-    // The service sets `read_only` on each binding that this caller may not change.
-    let (own, others): (Vec<_>, Vec<_>) = all.into_iter().partition(|one| !one.read_only);
-    if !others.is_empty() {
-        let names: Vec<_> = others.iter().map(|one| &*one.name).collect();
-        crate::notice::warning(&format!(
-            "these bindings were not exported because you lack permission to change them: {}",
-            names.join(", ")
-        ));
+    let (own, others): (Vec<_>, Vec<_>) = all.into_iter().partition(|one| is_own(one, &caller));
+    warn_of_omitted("bindings", others.iter().map(|one| &*one.name).collect());
+    let mut domains = service.client.domains().all().await?;
+    // Only an admin changes domains. An operator could not apply a file that has them, once their
+    // settings have changed, or on another cluster.
+    if caller.role == Role::Operator {
+        warn_of_omitted("domains", domains.iter().map(|one| &*one.domain).collect());
+        domains.clear();
     }
-    let mut file = File { bindings: BTreeMap::new() };
+    let domains = domains.iter().map(|one| (one.domain.to_string(), one.into())).collect();
+    let mut bindings = BTreeMap::new();
     let policies = service.client.policies().all().await?;
     for Binding { name, current, .. } in own {
         let stored = policies.iter().filter(|it| it.name == current.policy);
@@ -75,76 +87,151 @@ pub(super) async fn export(service: &Service) -> Result<(), Failure> {
         let changed =
             || Failure::Local(format!("the binding `{name}` changed during the export: try again"));
         let sha256 = version.ok_or_else(changed)?.sha256.clone();
-        file.bindings.insert(name, Entry::portable(current.into(), sha256));
+        bindings.insert(name, Entry::portable(current.into(), sha256));
     }
+    let file = File { domains, bindings: Some(bindings) };
     let text = toml::to_string(&file).map_err(|error| Failure::Local(error.to_string()))?;
     service.output.show(&file, |_| text.trim_end())
 }
 
+fn warn_of_omitted(what: &str, names: Vec<&str>) {
+    if !names.is_empty() {
+        crate::notice::warning(&format!(
+            "these {what} were not exported because you lack permission to change them: {}",
+            names.join(", ")
+        ));
+    }
+}
+
+/// What `apply` would do.
+struct Plan {
+    bindings: Vec<Step>,
+    domains: Vec<domains::Step>,
+    /// The caller's bindings that are not in the file, unless they are pruned.
+    kept: Vec<String>,
+    /// The domains that have settings, but are not in the file.
+    kept_domains: Vec<String>,
+}
+
 pub(super) async fn apply(given: &Apply, service: &Service) -> Result<(), Failure> {
-    let Apply { file: path, reason, .. } = given;
+    // Otherwise `apply --check | head` could exit with 0 although the cluster differs.
+    output::ignore_closed_pipe();
+    let plan = plan(given, service).await?;
+    let Plan { kept, kept_domains, .. } = &plan;
+    let dry_run = given.dry_run || given.check;
+    for step in &plan.bindings {
+        let title = format!("{} {}", step.action, step.binding);
+        say(service, &(diff::shown(&title, &step.differences) + &effect(step, dry_run)))?;
+    }
+    plan.domains.iter().try_for_each(|step| say(service, &step.shown()))?;
+    if !kept.is_empty() {
+        say(service, &format!("Not in the file, and kept without --prune: {}", kept.join(", ")))?;
+    }
+    if !kept_domains.is_empty() {
+        let names = escape(&kept_domains.join(", "));
+        say(service, &format!("Domains that are not in the file keep their settings: {names}"))?;
+    }
+    if !dry_run {
+        carry_out(&plan, given.reason.text(), service).await?;
+    }
+    let bindings = plan.bindings.iter().map(|step| json!(step));
+    let changes: Vec<_> = bindings.chain(plan.domains.iter().map(|step| json!(step))).collect();
+    let report = json!({
+        "changes": changes, "kept": kept, "kept_domains": kept_domains, "applied": !dry_run
+    });
+    service.output.show(&report, |_| match changes.len() {
+        0 => "No change: the cluster already matches the file.".to_owned(),
+        count if dry_run => format!("Changes: {count}. Nothing was done."),
+        count => format!("Changes: {count}. All were applied."),
+    })?;
+    if given.check && !changes.is_empty() {
+        return Err(Failure::Differs("the cluster differs from the file".to_owned()));
+    }
+    Ok(())
+}
+
+/// Prints a line that the JSON output does not have.
+fn say(service: &Service, line: &str) -> Result<(), Failure> {
+    if service.output == Output::Json { Ok(()) } else { output::line(&line) }
+}
+
+/// Reads the file, compares it with the cluster, and makes all checks that come before a change.
+async fn plan(given: &Apply, service: &Service) -> Result<Plan, Failure> {
+    let path = &given.file;
+    let file = file::read(path, UNCHANGED)?;
+    if given.prune && !file.has_bindings {
+        return Err(input::wrong(path, format!("{}{UNCHANGED}", file::NO_BINDINGS)));
+    }
+    let caller = whoami(service).await?;
+    let configured = service.client.domains().all().await?;
+    let domains = domains::plan(path, &file.domains, &configured, service).await?;
+    let mut kept_domains: Vec<_> = configured.iter().map(|one| one.domain.to_string()).collect();
+    kept_domains.retain(|name| file.domains.iter().all(|one| one.name != *name));
+
     // `declared` has the bindings in the file, and `all` has those in the cluster.
-    let declared = file::read(path, UNCHANGED)?;
+    let declared = &file.bindings;
     let all = service.client.bindings().all().await?;
     let old = |name: &str| all.iter().find(|one| one.name == name);
     let new = declared.iter().filter(|one| old(&one.name).is_none()).count();
-    let room = room(&service.client.get("/v1/whoami", &[]).await?.value, &all);
-    if new > room {
+    let room = room(&caller, &all);
+    if new > room && !given.check {
         let why = format!(
             "the file has {new} new bindings, but the cluster has room for {room}: delete some \
              bindings first{UNCHANGED}"
         );
         return Err(input::wrong(path, why));
     }
-    let mut steps = check_all(&declared, &all, service).await?;
-    steps.retain(|step| !step.differences.is_empty());
-    if let Some(step) =
-        steps.iter().find(|step| old(&step.binding).is_some_and(|old| old.read_only))
-    {
-        return Err(input::wrong(
-            path,
-            format!(
-                "you lack permission to change the binding `{}`; nothing was changed",
-                step.binding
-            ),
-        ));
-    }
+    let mut bindings = check_all(given, declared, &all, service).await?;
+    bindings.retain(|step| !step.differences.is_empty());
     let is_declared = |name: &str| declared.iter().any(|one| one.name == name);
-    let extra = all.iter().filter(|one| !one.read_only && !is_declared(&one.name));
-    let mut kept: Vec<&str> = Vec::new();
+    let extra = all.iter().filter(|one| is_own(one, &caller) && !is_declared(&one.name));
+    let mut kept = Vec::new();
     if given.prune {
-        steps.extend(extra.map(|one| step(&one.name, Some(one), None)));
+        bindings.extend(extra.map(|one| step(&one.name, Some(one), None)));
     } else {
-        kept.extend(extra.map(|one| one.name.as_str()));
+        kept.extend(extra.map(|one| one.name.clone()));
     }
+    let plan = Plan { bindings, domains, kept, kept_domains };
+    match plan.forbidden(&caller) {
+        Some(what) if !given.check => {
+            Err(input::wrong(path, format!("you lack permission to change the {what}{UNCHANGED}")))
+        }
+        _ => Ok(plan),
+    }
+}
 
-    let say =
-        |line: String| if service.output == Output::Json { Ok(()) } else { output::line(&line) };
-    let dry_run = given.dry_run;
-    steps.iter().try_for_each(|step| say(shown(step) + &effect(step, dry_run)))?;
-    if !kept.is_empty() {
-        say(format!("Not in the file, and kept without --prune: {}", kept.join(", ")))?;
-    }
-    if !dry_run {
-        for (made, step) in steps.iter().enumerate() {
-            let outcome = make(service, step, old(&step.binding), reason.text()).await;
-            if outcome.is_err() {
-                crate::notice::warning(&format!(
-                    "applying the file stopped at the binding `{}`, with {made} of {} changes made",
-                    step.binding,
-                    steps.len()
-                ));
-            }
-            say(outcome? + "\n")?;
+impl Plan {
+    /// Names the first binding or domain in the plan that the caller may not change.
+    fn forbidden(&self, caller: &Caller) -> Option<String> {
+        let is_read_only = |step: &&Step| step.old.as_ref().is_some_and(|old| old.read_only);
+        if let Some(step) = self.bindings.iter().find(is_read_only) {
+            return Some(format!("binding `{}`", step.binding));
         }
+        let step = self.domains.first().filter(|_| caller.role != Role::Admin)?;
+        Some(format!("domain `{}`", step.domain))
     }
-    service.output.show(&json!({"changes": steps, "kept": kept, "applied": !dry_run}), |_| {
-        match steps.len() {
-            0 => "No change: the bindings already match the file.".to_owned(),
-            count if dry_run => format!("Changes: {count}. Nothing was done."),
-            count => format!("Changes: {count}. All were applied."),
+}
+
+/// Makes the changes one by one, and stops at the first that fails.
+async fn carry_out(plan: &Plan, reason: Option<&str>, service: &Service) -> Result<(), Failure> {
+    let count = plan.bindings.len() + plan.domains.len();
+    let mut made = 0;
+    let mut report = |kind: &str, name: &str, outcome: Result<String, Failure>| {
+        if outcome.is_err() {
+            crate::notice::warning(&format!(
+                "applying the file stopped at the {kind} `{name}`, with {made} of {count} changes made"
+            ));
         }
-    })
+        made += 1;
+        say(service, &(outcome? + "\n"))
+    };
+    for step in &plan.bindings {
+        report("binding", &step.binding, make(service, step, reason).await)?;
+    }
+    for step in &plan.domains {
+        report("domain", &step.domain, step.make(service, reason).await)?;
+    }
+    Ok(())
 }
 
 /// How many more bindings the caller can create at most. Operators without a scope have a limit of
@@ -161,11 +248,10 @@ fn room(caller: &Caller, all: &[Binding]) -> usize {
 /// Carries out one step, and returns the text that reports it.
 async fn make(
     service: &Service,
-    Step { binding: name, new, .. }: &Step,
-    old: Option<&Binding>,
+    Step { binding: name, old, new, .. }: &Step,
     reason: Option<&str>,
 ) -> Result<String, Failure> {
-    let revision = old.map(|old| old.current.revision);
+    let revision = old.as_ref().map(|old| old.current.revision);
     if let Some(new) = new {
         return Ok(render::changed(&bindings::set(service, name, new, revision, reason).await?));
     }
@@ -176,6 +262,7 @@ async fn make(
 /// Checks each binding of the file against the service, and returns a step for each, even for those
 /// without differences. An error that the file has caused is reported with its line.
 async fn check_all(
+    given: &Apply,
     file: &[Declared],
     old: &[Binding],
     service: &Service,
@@ -183,7 +270,12 @@ async fn check_all(
     let mut steps = Vec::new();
     for declared in file {
         let old = old.iter().find(|one| one.name == declared.name);
-        let step = checked(declared, old, service).await.map_err(|failure| match &failure {
+        let step = if given.check {
+            compared(declared, old, service).await
+        } else {
+            checked(declared, old, service).await
+        };
+        let step = step.map_err(|failure| match &failure {
             // Only 400, 404 and 422 blame the file. Any other error of the service, such as an
             // outage, is passed on without a line.
             Failure::Service(error)
@@ -196,6 +288,21 @@ async fn check_all(
         steps.push(step);
     }
     Ok(steps)
+}
+
+/// Plans the step for one binding without running its policy, for `--check`.
+async fn compared(
+    declared: &Declared,
+    old: Option<&Binding>,
+    service: &Service,
+) -> Result<Step, Failure> {
+    // A binding that the caller may not read is not listed, but must not be reported as missing.
+    // The service refuses a request for it.
+    if old.is_none() {
+        versions::if_found(service.client.binding(&declared.name).await)?;
+    }
+    let binding = declared.bound_to(&version(declared, service).await?).map_err(Failure::Usage)?;
+    Ok(step(&declared.name, old, Some(&binding)))
 }
 
 /// Plans the step for one binding. If it has changed, checks that its policy accepts its settings,
@@ -267,12 +374,6 @@ async fn version(declared: &Declared, service: &Service) -> Result<PolicyVersion
 fn step(name: &str, old: Option<&Binding>, new: Option<&SetBinding>) -> Step {
     let from = fields(old.map(|old| old.current.clone().into()));
     let to = fields(new.cloned());
-    let names: BTreeSet<_> = from.keys().chain(to.keys()).collect();
-    let pairs = names.into_iter().map(|field| Difference {
-        field: field.clone(),
-        from: from.get(field).cloned(),
-        to: to.get(field).cloned(),
-    });
     let action = match (old, new) {
         (None, _) => "create",
         (_, None) => "delete",
@@ -281,18 +382,18 @@ fn step(name: &str, old: Option<&Binding>, new: Option<&SetBinding>) -> Step {
     Step {
         binding: name.to_owned(),
         action,
-        differences: pairs.filter(|one| one.from != one.to).collect(),
+        differences: diff::between(&from, &to),
         backtest: None,
         backtest_error: None,
+        old: old.cloned(),
         new: new.cloned(),
     }
 }
 
 /// Flattens a binding into the keys and values that the file would have for it, such as
 /// `settings.max_ttl_ms` and `rules.1.message`.
-fn fields(rule: Option<SetBinding>) -> BTreeMap<String, Value> {
-    let mut all: BTreeMap<String, Value> =
-        serde_json::from_value(json!(rule.map(Entry::from))).unwrap_or_default();
+fn fields(rule: Option<SetBinding>) -> Fields {
+    let mut all: Fields = serde_json::from_value(json!(rule.map(Entry::from))).unwrap_or_default();
     if let Some(Value::Object(settings)) = all.remove("settings") {
         all.extend(settings.into_iter().map(|(key, value)| (format!("settings.{key}"), value)));
     }
@@ -304,21 +405,6 @@ fn fields(rule: Option<SetBinding>) -> BTreeMap<String, Value> {
         }
     }
     all
-}
-
-/// Renders a step as a diff.
-fn shown(step: &Step) -> String {
-    let lines = step.differences.iter().flat_map(|Difference { field, from, to }| {
-        let line = move |sign: char, value: &Value| {
-            format!("  {sign} {}", escape(&format!("{field} = {value}")))
-        };
-        from.iter().map(move |it| line('-', it)).chain(to.iter().map(move |it| line('+', it)))
-    });
-    [format!("{} {}", step.action, step.binding)]
-        .into_iter()
-        .chain(lines)
-        .map(|line| line + "\n")
-        .collect()
 }
 
 /// Describes which recorded requests a step would refuse. The affected current holders and waiters

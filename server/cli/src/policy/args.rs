@@ -57,8 +57,13 @@ node. A case has no settings, and can expect the `binding` that refuses it:
   leasehold policy test policies.toml --cases cases.json --module tickets=policy.wasm";
 
 const AFTER_APPLY: &str = "\
-The file has one table per binding. Omitted fields get their defaults; the default mode is shadow.
-A binding that is enforced now must state its mode, or the file is refused:
+The file has one table per binding or domain. Omitted fields get their defaults; the default mode is
+shadow. A binding that is enforced now must state its mode, or the file is refused. Domains that the
+file does not name are never changed:
+  [domains.payments]
+  queue_max = 500
+  hold_target_ms = \"2500ms\"
+
   [bindings.short]
   pattern = \"payments/**\"
   policy = \"ttl-limits\"
@@ -67,7 +72,10 @@ A binding that is enforced now must state its mode, or the file is refused:
 
   [bindings.ticket]
   pattern = \"prod/**\"
-  rules = [{ rule = 'has(metadata.ticket)', message = 'Name a ticket' }]";
+  rules = [{ rule = 'has(metadata.ticket)', message = 'Name a ticket' }]
+
+Exit codes: 0 success, 1 request refused, 2 --check found a difference, 64 usage error or invalid
+file, 69 service unavailable.";
 
 /// A reference to a policy, written as `NAME` or `NAME@VERSION`.
 #[derive(Debug, Clone)]
@@ -143,7 +151,7 @@ pub(super) enum Remote {
     /// Delete a binding and its revisions
     Unbind(Target),
     Apply(Apply),
-    /// Print the bindings that you may change, as a TOML file for `policy apply`
+    /// Print the bindings and the settings of domains, as a TOML file for `policy apply`
     Export,
 }
 
@@ -386,7 +394,7 @@ pub(super) struct Rollback {
     pub(super) target: Target,
 }
 
-/// Create and update bindings to match a TOML file
+/// Make bindings and the settings of domains match a TOML file
 #[derive(Debug, clap::Args)]
 #[command(after_help = AFTER_APPLY)]
 pub(super) struct Apply {
@@ -395,6 +403,9 @@ pub(super) struct Apply {
     /// Show the changes and the recorded requests that they would refuse, and change nothing
     #[arg(long)]
     pub(super) dry_run: bool,
+    /// Show the changes, change nothing, and exit with 2 if there are any; a viewer may run this
+    #[arg(long)]
+    pub(super) check: bool,
     /// Also delete bindings that are not in the file, if you may change them
     #[arg(long)]
     pub(super) prune: bool,

@@ -1,5 +1,5 @@
-//! The TOML file of bindings that `policy apply` and `policy test` read, and `policy export`
-//! writes. A *binding* applies a policy, with settings, to the resources that match a pattern.
+//! The TOML file of bindings and domains that `policy apply` and `policy test` read, and
+//! `policy export` writes.
 //!
 //! A binding takes three forms here. `Entry` is its table in the file. [`Declared`] is an entry
 //! that has passed the checks that need no policy. `SetBinding` is the API's form, which also needs
@@ -9,9 +9,9 @@
 //! `not_before` and `max_ttl`, which are short for the settings of the built-in policy `cel`.
 
 use super::args::{Named, named};
-use super::input;
 use super::mistakes::point_at_mistakes;
 use super::rules::{self, Rule, RuleSet};
+use super::{domains, input};
 use crate::failure::Failure;
 use leasehold_builtin_policies::replaces;
 use leasehold_wire::api::binding::BINDINGS_MAX;
@@ -28,14 +28,29 @@ use toml::Spanned;
 /// The most bindings that a cluster can have, and so that an admin's export can have.
 const DECLARED_MAX: usize = BINDINGS_MAX + BINDINGS_MAX / 2;
 
-/// The whole file. The key `K` is a binding's name, with its position in the text when the file is
-/// read.
+pub(super) const NO_BINDINGS: &str =
+    "the file has no table like [bindings.NAME]; to declare no bindings at all, write [bindings]";
+
+/// The whole file. The key `K` is a name, with its position in the text when the file is read.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct File<K: Ord> {
-    /// This table is required. Otherwise `apply --prune` with an empty file would delete all
-    /// bindings.
-    pub(super) bindings: BTreeMap<K, Entry>,
+    /// The domains are written first. A script that picks bindings from an export, like the one in
+    /// `docs/capacity.md`, would take any later tables for a part of the last binding.
+    #[serde(default = "BTreeMap::new", skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) domains: BTreeMap<K, domains::Entry>,
+    pub(super) bindings: Option<BTreeMap<K, Entry>>,
+}
+
+/// A file that has passed the checks that need no policy.
+#[derive(Debug)]
+pub struct Contents {
+    /// The bindings, by name.
+    pub bindings: Vec<Declared>,
+    /// Whether the file has the table `bindings`. `--prune` requires it, because it would otherwise
+    /// delete all bindings when it is given a file of domains.
+    pub(super) has_bindings: bool,
+    pub(super) domains: Vec<domains::Declared>,
 }
 
 /// The table `[bindings.NAME]`.
@@ -129,7 +144,7 @@ impl Entry {
     }
 }
 
-fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
@@ -176,26 +191,29 @@ pub struct Declared {
 }
 
 /// Reads a file, and makes the checks that need no policy. `consequence` is appended to the message
-/// for an invalid binding, such as "; nothing was changed".
-pub fn read(path: &Path, consequence: &str) -> Result<Vec<Declared>, Failure> {
+/// for an invalid binding or domain, such as "; nothing was changed".
+pub fn read(path: &Path, consequence: &str) -> Result<Contents, Failure> {
     // Git may check the file out with CRLF. A rule of several lines would then differ from the
     // stored one, and count as a change.
     let text = input::text(path)?.replace("\r\n", "\n");
     let line_ends: Vec<_> = text.match_indices('\n').map(|(offset, _)| offset).collect();
     let line_of = |offset: usize| line_ends.partition_point(|end| *end < offset) + 1;
     let file: File<Spanned<String>> = toml::from_str(&text).map_err(|error| {
-        let why = match error.message() {
-            "missing field `bindings`" => {
-                "the file has no table like [bindings.NAME]; to declare no bindings at all, write \
-                 [bindings]"
-            }
-            other => other,
+        let span = error.span().unwrap_or_default();
+        let line = line_of(span.start);
+        let why = match (error.message(), text.get(span)) {
+            ("duplicate key", Some(key)) => format!("duplicate key `{key:.80}`"),
+            (other, _) => other.to_owned(),
         };
-        let line = line_of(error.span().map_or(0, |span| span.start));
         let hint = crate::settings::space_hint(&text, &error);
         input::wrong(path, format!("line {line}: {why}{hint}"))
     })?;
-    let count = file.bindings.len();
+    let has_bindings = file.bindings.is_some();
+    if !has_bindings && file.domains.is_empty() {
+        return Err(input::wrong(path, NO_BINDINGS));
+    }
+    let bindings = file.bindings.unwrap_or_default();
+    let count = bindings.len();
     if count > DECLARED_MAX {
         let why =
             format!("the file has {count} bindings, but an admin can store at most {BINDINGS_MAX}");
@@ -207,7 +225,15 @@ pub fn read(path: &Path, consequence: &str) -> Result<Vec<Declared>, Failure> {
         Declared::of(&name, entry, path, line)
             .map_err(|why| wrong(path, line, &name, &(why + consequence)))
     };
-    file.bindings.into_iter().map(declare).collect()
+    let bindings = bindings.into_iter().map(declare).collect::<Result<_, _>>()?;
+    let mut domains = Vec::new();
+    for (name, entry) in file.domains {
+        let line = line_of(name.span().start);
+        let declared = domains::Declared { name: name.into_inner(), entry, line };
+        entry.check().map_err(|why| declared.wrong(path, &(why + consequence)))?;
+        domains.push(declared);
+    }
+    Ok(Contents { bindings, has_bindings, domains })
 }
 
 fn wrong(path: &Path, line: usize, binding: &str, why: &str) -> Failure {

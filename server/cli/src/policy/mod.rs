@@ -10,6 +10,7 @@
 //! | `versions` | uploads, lists, back-tests and deletes policies |
 //! | `bindings` | changes one binding |
 //! | `apply`, [`file`](mod@file) | `apply` and `export`, and their TOML file |
+//! | `domains`, `diff` | the domains in that file, and the differences that `apply` shows |
 //! | `rules`, `mistakes` | handle rules in the expression language CEL, and show errors in them |
 //! | `case` | turns a recent denial into a test case |
 //! | `project` | `new`, which creates a project for a policy |
@@ -22,6 +23,8 @@ mod apply;
 mod args;
 mod bindings;
 mod case;
+mod diff;
+mod domains;
 pub mod file;
 pub mod input;
 mod mistakes;

@@ -12,6 +12,8 @@ use leasehold_core::limits::DomainSettings;
 use leasehold_wire::api::{self, Code, Invalid, Problem};
 use std::sync::Arc;
 
+const _: () = assert!(api::domain::DOMAINS_MAX == leasehold_core::limits::DOMAINS_MAX);
+
 /// `GET /v1/domains`: the settings of the named domain, or else a page of all domains that have
 /// settings.
 pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {

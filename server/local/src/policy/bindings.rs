@@ -30,7 +30,7 @@ pub(super) fn load(flags: &Test) -> Result<Offline, Failure> {
     if input::has_settings(&flags.policy) {
         return Err(input::wrong(&flags.policy.file, "write settings and rules into this file"));
     }
-    let all = file::read(&flags.policy.file, "")?;
+    let all = file::read(&flags.policy.file, "")?.bindings;
     let modules: Vec<_> =
         flags.module.iter().map(|typed| Module::read(typed, &all)).collect::<Result<_, _>>()?;
     let offline = Offline::new(local::sandbox(&flags.policy));

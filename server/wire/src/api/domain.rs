@@ -12,6 +12,9 @@ use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 use std::ops::RangeInclusive;
 
+/// How many domains may have settings of their own.
+pub const DOMAINS_MAX: usize = 4_096;
+
 /// The settings of a domain: the resources whose names share the part before the first `/`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]

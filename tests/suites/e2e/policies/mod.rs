@@ -4,6 +4,7 @@ mod author;
 mod backtests;
 mod cookbook;
 mod denials;
+mod domains;
 mod emergency;
 mod facts;
 mod failures;
