@@ -317,7 +317,7 @@ impl Caller {
             Some(from) => from.to_string(),
             None => "unknown".to_owned(),
         };
-        Operator { by: self.principal.clone(), source: Arc::from(source), reason }
+        Operator { by: self.principal.clone(), source: Arc::from(source), reason, settings: None }
     }
 
     /// The principal and the client id, with which the lock table checks who owns a grant or lease.

@@ -110,10 +110,11 @@ impl Step<'_> {
             Some(prefixes) => prefixes.iter().for_each(|prefix| self.note_rebinding(prefix)),
             None => self.note_rebinding(""),
         }
-        if let Some(CatalogAudit { by, source, reason, action, target }) = write.audit.clone() {
+        if let Some(audit) = write.audit.clone() {
+            let CatalogAudit { by, source, reason, action, target, settings } = audit;
             self.emit(EventKind::CatalogChanged { action: action.clone(), target: target.clone() });
             let action = Action::ChangeCatalog { action, target };
-            let order = Administer { by, source, reason, action };
+            let order = Administer { by, source, reason, action, settings };
             let record = AuditRecord { order, result: AuditResult::Done };
             self.emit(EventKind::Audited(Arc::new(record)));
         }

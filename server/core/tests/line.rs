@@ -266,6 +266,7 @@ fn write(words: &Words<'_>) -> WriteCatalog {
         reason: Arc::from("stuck"),
         action: Arc::from("put"),
         target: Arc::from(target),
+        settings: None,
     });
     let rebinds =
         words.get("rebinds").map(|all| all.split_terminator(',').map(Arc::from).collect());
@@ -283,6 +284,7 @@ pub(crate) fn order(action: Action) -> Command {
         source: Arc::from("10.0.0.7:4711"),
         reason: Arc::from("stuck"),
         action,
+        settings: None,
     }))
 }
 

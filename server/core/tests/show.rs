@@ -120,7 +120,7 @@ pub(crate) fn event(event: &Event) -> String {
         EventKind::Draining { grant: given } => format!("draining {}", grant(given)),
         EventKind::Audited(record) => {
             let AuditRecord { order, result } = &**record;
-            let Administer { by, source, reason, action } = order;
+            let Administer { by, source, reason, action, .. } = order;
             let action = print::action(action);
             format!("audited {action} by {by} from {source}: {reason}: {result:?}")
         }

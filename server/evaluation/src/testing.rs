@@ -102,5 +102,8 @@ pub(crate) async fn ready_for_policies() -> Alone {
 
 pub(crate) fn admin() -> (Operator, Rank) {
     let by = Principal::anonymous();
-    (Operator { by, source: "unknown".into(), reason: "a test".into() }, Rank::Admin)
+    (
+        Operator { by, source: "unknown".into(), reason: "a test".into(), settings: None },
+        Rank::Admin,
+    )
 }

@@ -1,11 +1,13 @@
 //! Who gets in: credentials, scopes, sessions, TLS and cluster keys, on real nodes.
 
+mod audit;
 mod bindings;
 mod closed;
 mod commands;
 mod credentials;
 mod expiry;
 mod exposure;
+mod feed;
 mod forms;
 mod issuer;
 mod issuers;

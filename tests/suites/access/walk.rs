@@ -11,7 +11,7 @@ use leasehold_harness::{Cluster, Server, Value, ask, ask_on, by_tier, json, with
 use crate::{Credential, Files, HOUR_MS, sign_in, stream};
 
 /// A test of `server/http` holds these against the table of routes.
-const ROUTES: &str = include_str!("../../../server/http/src/route_table/routes.txt");
+pub(crate) const ROUTES: &str = include_str!("../../../server/http/src/route_table/routes.txt");
 const PAGES: &str = include_str!("../../../web/src/pages/mod.rs");
 const ROLES: [&str; 5] = ["stranger", "viewer", "client", "operator", "admin"];
 
@@ -80,7 +80,7 @@ fn rule(name: &str, team: &Team) -> (&'static str, Reach, String, Value) {
         "end-lease" => ("operator", Target, "reason=".to_owned(), no),
         "force-release" => ("operator", Target, none, with(gone, json!({"reason": "r"}))),
         "forget-job" => ("operator", Target, format!("resource={free}"), no),
-        "leases" | "clients" | "audit" => ("operator", Own, none, no),
+        "leases" | "clients" | "audit" | "feed" => ("operator", Own, none, no),
         "test-policy" => ("operator", Own, none, json!({"request": {"resource": "x"}})),
         "backtest-policy" => (
             "operator",
@@ -217,7 +217,8 @@ fn every_route_keeps_to_role_and_scope() {
         assert!(status < 500, "{story}");
         let named = format!("{target}{body}").contains("zz");
         // The record of a refused change repeats what the visitor itself has typed.
-        let own = |part: &&str| words[2] == "audit" && part.contains(r#""result":"refused""#);
+        let has_audit = matches!(words[2], "audit" | "feed");
+        let own = |part: &&str| has_audit && part.contains(r#""result":"refused""#);
         let shows = answer.split("},{").filter(|part| !own(part)).any(|part| part.contains("zz"));
         assert!(named || !*has_scope || words[2] == "openapi" || !shows, "{story}");
     };
@@ -345,7 +346,8 @@ fn every_page_keeps_to_role_and_scope_and_links_to_none_that_is_closed() {
             let headers =
                 [("Cookie", &*cookie), ("Content-Type", "application/x-www-form-urlencoded")];
             let answer = browser.call(method, &format!("/ui/{target}"), &headers, b"");
-            let html = text(&answer.body);
+            // A workbook is compressed, so it has any letters by chance. Its rows are the CSV's.
+            let html = if target.contains(".xlsx") { String::new() } else { text(&answer.body) };
             assert!(
                 !*has_scope && *role != "stranger" || !html.replace("fuzz", "").contains("zz"),
                 "{target} as {role}: {html}"

@@ -285,7 +285,13 @@ fn one_command_moves_all_nodes_with_their_locks() {
         });
     }
     let audit = pods.nodes[3].client().list("audit", 100, "");
-    assert_eq!(audit.iter().filter(|it| it["action"] == "confirm_move").count(), 1, "{audit:?}");
+    let moves = Vec::from_iter(audit.iter().filter(|it| it["action"] == "confirm_move"));
+    assert_eq!(moves.len(), 1, "{audit:?}");
+    let addresses = moves[0]["settings"]["peer_addrs"].as_object().expect("they are recorded");
+    let is_new = |address: &leasehold_harness::Value| {
+        !pods.first_addresses.iter().any(|first| address == first.as_str())
+    };
+    assert!(addresses.len() == 5 && addresses.values().all(is_new), "{addresses:?}");
 }
 
 /// Four of five, so that no quorum forms unless moved nodes meet.

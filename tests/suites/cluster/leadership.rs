@@ -162,6 +162,10 @@ fn a_transfer_waits_for_the_election_of_a_slow_successor() {
     let (cluster, leader, _dir) = with_slow_followers();
     let transferred = cluster.client(leader).post("/v1/cluster/transfer", &json!({})).ok();
     assert_ne!(transferred["leader"], leader);
+    eventually("the audit log names the successor", || {
+        let audit = cluster.client(leader).get("/v1/audit").json();
+        audit["items"][0]["settings"] == json!({"leader": transferred["leader"]})
+    });
 }
 
 #[test]

@@ -226,7 +226,10 @@ fn when_no_member_has_the_end_they_jump_their_tokens_and_hold() {
         assert!(token > lost + 1, "{token}");
         client.let_go("lost", token);
         assert_eq!(client.list("grants", 10, "&resource=lost")[0]["token"], token);
-        assert_eq!(client.list("audit", 2, "")[1]["action"], "hold");
+        let pause = client.list("audit", 2, "").remove(1);
+        assert_eq!(pause["action"], "hold");
+        let floor = pause["settings"]["token_floor"].as_u64().expect("it is recorded");
+        assert!((lost..token).contains(&floor), "{pause}");
     }
 }
 

@@ -226,6 +226,9 @@ fn a_cluster_that_keeps_its_command_version_goes_back_without_a_restore() {
         .client(3)
         .post("/v1/retention", &json!({"history_max": 54_321, "delete_history": true}))
         .ok();
+    let headers = [("Content-Type", "application/json"), ("If-None-Match", "*")];
+    let settings = br#"{"queue_max":7,"share":3,"hold_target_ms":2500}"#;
+    cluster.client(3).call("PUT", "/v1/domains?domain=pay", &headers, settings).ok();
 
     let mut newest = kept_permit;
     for id in 1..=3 {
@@ -240,7 +243,8 @@ fn a_cluster_that_keeps_its_command_version_goes_back_without_a_restore() {
         assert_eq!(client.holders("pool"), [kept_permit]);
         assert_eq!(client.release("r/0", ended).ok()["reason"], "already_released");
         assert!(client.get("/v1/config").ok().to_string().contains(r#""54321""#));
-        assert!(client.get("/v1/audit").ok().to_string().contains("set_retention"));
+        let audit = client.get("/v1/audit").ok().to_string();
+        assert!(audit.contains("set_retention") && audit.contains("set_domain"), "{audit}");
         assert_all_share_the_journal(&released, &cluster);
     }
 }

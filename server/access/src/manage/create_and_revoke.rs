@@ -54,7 +54,9 @@ impl Access {
             action = "replace_credential";
         }
         let mut credential = stored.credential.clone();
-        let audit = audit(caller.operator(reason), action, &credential);
+        // Record the `Credential`, and never `Stored`, which also has the hash of the secret.
+        let operator = caller.operator(reason).with_settings(&serde_json::json!(credential));
+        let audit = audit(operator, action, &credential);
         let changed = self.change(caller, Some(audit), |all| {
             if let Some(id) = &wanted.replace {
                 all.by_id.get(id).ok_or_else(|| not_stored(id))?;

@@ -5,10 +5,12 @@
 //! withdrew its request.
 
 use super::{date, ended_how, job, left_how, mode, owned};
-use leasehold_core::command::{self, Action, ClusterChange};
+use leasehold_core::command::{self, Action, Administer, ClusterChange};
+use leasehold_core::limits::{DomainLimits, Share};
 use leasehold_core::outcome::AuditResult;
 use leasehold_node::{AuditEntry, Change, ChangeKind, GrantSeen, Named, action_name};
 use leasehold_wire::api::{self, EventKind, Time};
+use serde_json::{Value, json};
 
 /// Converts a change of the cluster's state to the event that a watch sends.
 pub fn event(change: &Change) -> api::Event<'_> {
@@ -204,7 +206,37 @@ pub fn audit_record(entry: &AuditEntry) -> api::AuditRecord<'_> {
         reason: (&*order.reason).into(),
         result: result(entry.record.result).into(),
         rule: None,
+        settings: settings(order),
     }
+}
+
+/// The settings that were recorded with an action, or else those that the stored action itself has.
+fn settings(order: &Administer) -> Option<Value> {
+    match (&order.settings, &order.action) {
+        (Some(text), _) => serde_json::from_str(text).ok(),
+        // The history's file keeps no other field of the limits. Those are known only while the
+        // record is in memory, so showing them would make the nodes' answers differ.
+        (None, Action::SetDomain { limits: Some(limits), .. }) => {
+            Some(json!({ "queue_max": limits.queue_max }))
+        }
+        (None, Action::PauseGrants { floor, .. }) => Some(json!({ "token_floor": floor })),
+        (None, _) => None,
+    }
+}
+
+/// The settings of a domain for its audit record. Defaults are included, so that a reader can tell
+/// them from what an older release has not recorded.
+#[must_use]
+pub fn domain_settings(limits: DomainLimits) -> Value {
+    let DomainLimits { queue_max, share, hold_target_ms } = limits;
+    let Share { weight, strict, long_waits } = share;
+    json!({
+        "queue_max": queue_max,
+        "share": weight.unwrap_or(1),
+        "strict_latency": strict,
+        "long_waits": long_waits,
+        "hold_target_ms": hold_target_ms,
+    })
 }
 
 fn changed_node(change: ClusterChange) -> String {

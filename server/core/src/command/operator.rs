@@ -34,6 +34,9 @@ pub struct Administer {
     pub reason: Arc<str>,
     /// The action.
     pub action: Action,
+    /// What the action sets, as a JSON object. The core only copies it into the audit record.
+    #[serde(skip)]
+    pub settings: Option<Arc<str>>,
 }
 
 /// An operator's action.
@@ -120,6 +123,14 @@ pub struct WriteCatalog {
     pub rebinds: Option<Vec<Arc<str>>>,
 }
 
+impl WriteCatalog {
+    /// The [`CatalogAudit::settings`] of this write, if it has any.
+    #[must_use]
+    pub fn audit_settings(&self) -> Option<&str> {
+        self.audit.as_ref()?.settings.as_deref()
+    }
+}
+
 /// Describes a [`WriteCatalog`] for the audit log and for clients that watch events.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CatalogAudit {
@@ -133,6 +144,9 @@ pub struct CatalogAudit {
     pub action: Arc<str>,
     /// What the write changes.
     pub target: Arc<str>,
+    /// As [`Administer::settings`].
+    #[serde(skip)]
+    pub settings: Option<Arc<str>>,
 }
 
 /// A membership or leadership change.

@@ -43,7 +43,8 @@ impl Command {
     /// the cluster's newest ones from that limit, so that a busy client's request ids are not
     /// forgotten within milliseconds.
     pub const EIGHTH: u16 = 8;
-    /// Version 9 adds [jobs](crate::job), and the outcomes of releases.
+    /// Version 9 adds [jobs](crate::job), the outcomes of releases, and the settings in audit
+    /// records.
     pub const NINTH: u16 = 9;
     /// The lowest version at which a leader serves requests. A new leader first raises an older
     /// cluster to this version, so the rules of lower versions are needed only to replay old logs.
@@ -62,6 +63,8 @@ impl Command {
             Self::RaiseCommandVersion { to } => *to,
             Self::Finish(..) | Self::SweepJobs { .. } => Self::NINTH,
             Self::Acquire(request) if request.job.is_some() => Self::NINTH,
+            Self::Administer(order) if order.settings.is_some() => Self::NINTH,
+            Self::WriteCatalog(write) if write.audit_settings().is_some() => Self::NINTH,
             Self::Withdraw(_) => Self::SEVENTH,
             Self::Approve(_) | Self::Renew { approved_in: Some(_), .. } => Self::SEVENTH,
             Self::Acquire(request) if !request.approval.is_default() => Self::SEVENTH,
@@ -109,6 +112,16 @@ impl Command {
             | Self::SetLimits(_)
             | Self::ConfirmEnded { .. }
             | Self::EndGrantPause { .. } => Self::FIRST,
+        }
+    }
+
+    /// Removes the settings from the command's audit record. Its effect on the state stays the
+    /// same.
+    pub fn drop_audit_settings(&mut self) {
+        match self {
+            Self::Administer(order) => order.settings = None,
+            Self::WriteCatalog(write) => write.audit.iter_mut().for_each(|it| it.settings = None),
+            _ => {}
         }
     }
 }

@@ -14,10 +14,11 @@ impl Naive {
         for prefix in write.rebinds.clone().unwrap_or_else(|| vec!["".into()]) {
             self.rebind(&prefix);
         }
-        if let Some(CatalogAudit { by, source, reason, action, target }) = write.audit.clone() {
+        if let Some(audit) = write.audit.clone() {
+            let CatalogAudit { by, source, reason, action, target, settings } = audit;
             self.emit(EventKind::CatalogChanged { action: action.clone(), target: target.clone() });
             let action = Action::ChangeCatalog { action, target };
-            self.administer(&Administer { by, source, reason, action });
+            self.administer(&Administer { by, source, reason, action, settings });
         }
         DONE
     }

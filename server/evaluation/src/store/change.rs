@@ -97,17 +97,19 @@ impl PolicyStore {
 
     /// As [`Self::change`], for the upload of a policy's file. If another change is waiting between
     /// two chunks, the upload lets it go first, and then applies `rule` again to continue.
+    /// `settings` describes the result for the audit record.
     pub async fn upload<T: Send + 'static>(
         self: &Arc<Self>,
         by: (Operator, Rank),
         (action, name): (&'static str, String),
+        settings: fn(&T) -> serde_json::Value,
         rule: impl FnOnce(&Catalog, &Author) -> Ruled<T> + Clone + Send + 'static,
     ) -> Result<AtRevision<T>, ApiError> {
         let changed = async {
             let _storing = self.storing.lock().await;
             // The loop ends, because each pass stores at least one more chunk.
             loop {
-                let Decided { lock, version, change, audit } =
+                let Decided { lock, version, change, mut audit } =
                     self.decide(&by, action, rule.clone()).await?;
                 let Change { value, prepare, commit } = change;
                 // `prepare` stores and deletes chunks, and `commit` is the last write, which makes
@@ -115,6 +117,7 @@ impl PolicyStore {
                 if commit.is_empty() {
                     return Ok(AtRevision { value, revision: version.revision });
                 }
+                audit.operator = audit.operator.with_settings(&settings(&value));
                 let written = lock.write_or_give_way(version.value, prepare, commit, Some(audit));
                 if let Some(revision) = written.await? {
                     return Ok(self.written(value, revision).await);
@@ -241,7 +244,8 @@ mod tests {
         let alone = ready_for_policies().await;
         let file: Arc<[u8]> = (0..2_u32 << 20).map(|number| (number % 251) as u8).collect();
         let sent = Arc::clone(&file);
-        let upload = alone.store.upload(admin(), ("upload", "p".into()), move |catalog, author| {
+        let (named, settings) = (("upload", "p".into()), |_: &_| serde_json::json!({}));
+        let upload = alone.store.upload(admin(), named, settings, move |catalog, author| {
             Ok((catalog.upload("p", &sent, &Default::default(), author)?, "p".to_owned()))
         });
         let urgent = async {

@@ -5,6 +5,7 @@
 //! that concern that scope.
 
 use super::bindings::pattern_in;
+use super::grants::stamps;
 use super::policies::is_within;
 use crate::answer::{Answer, Answered};
 use crate::app::App;
@@ -26,7 +27,9 @@ pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
     let before = query.text("cursor").map(|text| text.parse::<u64>());
     let before = before.transpose().map_err(|_| bad_cursor())?;
     let limit = query.limit()?;
-    let mut page = app.node.audit(before, limit).await?;
+    let [_, from_ms, to_ms] = stamps(app, &query)?;
+    let period = from_ms.unwrap_or(0)..=to_ms.unwrap_or(u64::MAX);
+    let mut page = app.node.audit(period.clone(), before, limit).await?;
     loop {
         page.value.items =
             shown(app, &request.caller, std::mem::take(&mut page.value.items)).await?;
@@ -34,7 +37,7 @@ pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
         // empty.
         let next = page.value.next.as_deref().and_then(|text| text.parse().ok());
         let Some(before) = next.filter(|_| page.value.items.is_empty()) else { break };
-        page.value = app.node.audit(Some(before), SKIPPED_AT_ONCE).await?.value;
+        page.value = app.node.audit(period.clone(), Some(before), SKIPPED_AT_ONCE).await?.value;
     }
     if page.value.items.len() > limit {
         page.value.items.truncate(limit);
@@ -52,7 +55,7 @@ pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
 /// adds the binding's *rule* (its settings) only if the caller's scope covers the binding's whole
 /// pattern, as reading the binding itself requires. So a team sees that a binding on `**` has
 /// changed, because that affects its locks, but does not see the rule.
-fn with_rule<'a>(entry: &'a AuditEntry, caller: &Caller) -> api::AuditRecord<'a> {
+pub(super) fn with_rule<'a>(entry: &'a AuditEntry, caller: &Caller) -> api::AuditRecord<'a> {
     let mut record = audit_record(entry);
     if let Action::ChangeCatalog { target, .. } = &entry.record.order.action
         && pattern_in(target).is_some_and(|pattern| is_within(&caller.read_scope, pattern))

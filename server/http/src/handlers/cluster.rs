@@ -12,7 +12,8 @@ use leasehold_convert::{ApiError, from_wire, to_wire};
 use leasehold_core::command::ClusterChange;
 use leasehold_core::command::Stage::{Begun, Done, Refused};
 use leasehold_node::{ConfirmedMove, Operator, TokenJump};
-use leasehold_wire::api::{self, Code, NodeStanding};
+use leasehold_wire::api::{self, Code, Invalid, NodeStanding};
+use serde_json::json;
 use std::future::Future;
 
 /// `GET /v1/cluster`. Asks every member for its status, and works without a leader.
@@ -40,7 +41,7 @@ pub(crate) async fn bootstrap(app: &App, request: &Request<'_>) -> Answered {
 /// addresses.
 pub(crate) async fn confirm_move(app: &App, request: &Request<'_>) -> Answered {
     request.body_or_default::<api::Empty>()?;
-    let operator = request.caller.operator(from_wire::reason_or_none(None)?);
+    let operator = operator(request, None)?;
     let ConfirmedMove { moved, missing, unverified, .. } = app.node.confirm_move(&operator).await?;
     tracing::warn!(
         ?moved,
@@ -56,11 +57,13 @@ pub(crate) async fn add(app: &App, request: &Request<'_>) -> Answered {
     let shape: api::AddNode<'_> = api::parse(&request.body)?;
     let node = from_wire::node_id("id", shape.id)?;
     let address = from_wire::peer_addr(&shape.peer_addr)?;
+    let settings = json!({ "id": node, "peer_addr": address });
+    let operator = operator(request, shape.reason.as_deref())?.with_settings(&settings);
     // A cluster begins to require authentication once all its members do. If they all do now,
     // record that first. Otherwise a new member without `--auth` could prevent it.
     app.access.require_auth_if_due().await?;
     let adding = app.node.add_learner(node, address);
-    change(app, request, shape.reason.as_deref(), ClusterChange::Add { node }, adding).await?;
+    change(app, request, operator, ClusterChange::Add { node }, adding).await?;
     // An existing member keeps its role.
     let voter = app.node.is_voter(node);
     Ok(changed(node, if voter { NodeStanding::Voter } else { NodeStanding::Learner }))
@@ -70,9 +73,8 @@ pub(crate) async fn add(app: &App, request: &Request<'_>) -> Answered {
 pub(crate) async fn promote(app: &App, request: &Request<'_>) -> Answered {
     let shape: api::ChangeNode<'_> = api::parse(&request.body)?;
     let node = from_wire::node_id("id", shape.id)?;
-    let promoting = app.node.promote(node);
-    change(app, request, shape.reason.as_deref(), ClusterChange::Promote { node }, promoting)
-        .await?;
+    let operator = operator(request, shape.reason.as_deref())?;
+    change(app, request, operator, ClusterChange::Promote { node }, app.node.promote(node)).await?;
     Ok(changed(node, NodeStanding::Voter))
 }
 
@@ -80,9 +82,9 @@ pub(crate) async fn promote(app: &App, request: &Request<'_>) -> Answered {
 pub(crate) async fn remove(app: &App, request: &Request<'_>) -> Answered {
     let shape: api::ChangeNode<'_> = api::parse(&request.body)?;
     let node = from_wire::node_id("id", shape.id)?;
+    let operator = operator(request, shape.reason.as_deref())?;
     app.statistics.before_removal(node).await;
-    let removing = app.node.remove(node);
-    change(app, request, shape.reason.as_deref(), ClusterChange::Remove { node }, removing).await?;
+    change(app, request, operator, ClusterChange::Remove { node }, app.node.remove(node)).await?;
     Ok(changed(node, NodeStanding::Removed))
 }
 
@@ -95,13 +97,8 @@ pub(crate) async fn transfer(app: &App, request: &Request<'_>) -> Answered {
     let shape: api::TransferLeadership<'_> = request.body_or_default()?;
     let node = shape.to.map(|to| from_wire::node_id("to", to)).transpose()?;
     let transferring = app.node.transfer(node);
-    let change = change(
-        app,
-        request,
-        shape.reason.as_deref(),
-        ClusterChange::Transfer { node },
-        transferring,
-    );
+    let operator = operator(request, shape.reason.as_deref())?;
+    let change = change(app, request, operator, ClusterChange::Transfer { node }, transferring);
     Ok(Answer::json(&api::LeadershipTransferred { leader: change.await? }).no_store())
 }
 
@@ -110,7 +107,7 @@ pub(crate) async fn transfer(app: &App, request: &Request<'_>) -> Answered {
 /// token twice.
 pub(crate) async fn set_token_jump(app: &App, request: &Request<'_>) -> Answered {
     let shape: api::SetTokenJump<'_> = api::parse(&request.body)?;
-    let operator = request.caller.operator(from_wire::reason_or_none(shape.reason.as_deref())?);
+    let operator = operator(request, shape.reason.as_deref())?;
     let wanted = if shape.enabled { TokenJump::On } else { TokenJump::Off };
     // Credentials are stored in the replicated catalog. With the catalog locked, the caller's
     // credential cannot be revoked between the check and the change.
@@ -121,18 +118,21 @@ pub(crate) async fn set_token_jump(app: &App, request: &Request<'_>) -> Answered
     Ok(Answer::json(&api::TokenJump::new(shape.enabled)).at(changed.revision).no_store())
 }
 
+fn operator(request: &Request<'_>, reason: Option<&str>) -> Result<Operator, Invalid> {
+    Ok(request.caller.operator(from_wire::reason_or_none(reason)?))
+}
+
 /// Runs a change between its two audit records.
 async fn change<T, E>(
     app: &App,
     request: &Request<'_>,
-    reason: Option<&str>,
+    operator: Operator,
     change: ClusterChange,
     run: impl Future<Output = Result<T, E>>,
 ) -> Result<T, ApiError>
 where
     ApiError: From<E>,
 {
-    let operator = request.caller.operator(from_wire::reason_or_none(reason)?);
     let note = async |operator: Operator, stage| {
         app.node.note_cluster_change(request.call, operator, change, stage).await
     };

@@ -6,7 +6,7 @@ use crate::answer::{Answer, Answered};
 use crate::app::App;
 use crate::request::query::{Query, bad_cursor};
 use crate::request::{Request, precondition};
-use leasehold_convert::{ApiError, from_wire};
+use leasehold_convert::{ApiError, from_wire, to_wire};
 use leasehold_core::Scope;
 use leasehold_core::limits::DomainSettings;
 use leasehold_wire::api::{self, Code, Invalid, Problem};
@@ -79,7 +79,7 @@ async fn change(
     let query = request.query()?;
     let domain = from_wire::domain(query.required("domain")?)?;
     let reason = from_wire::reason_or_none(query.text("reason"))?;
-    let operator = request.caller.operator(reason);
+    let mut operator = request.caller.operator(reason);
     let current = app.node.domain(&domain).await?.value;
     let old = current.map(|settings| settings.limits).unwrap_or_default();
     let limits = wanted.map(|wanted| from_wire::domain_limits(wanted, old)).transpose()?;
@@ -91,6 +91,9 @@ async fn change(
     )?;
     if limits.is_none() && current.is_none() {
         return Err(none_set(&domain).into());
+    }
+    if let Some(limits) = limits {
+        operator = operator.with_settings(&to_wire::history::domain_settings(limits));
     }
     let done =
         app.node.set_domain(request.call, operator, Arc::clone(&domain), limits, expected).await?;

@@ -27,10 +27,7 @@ const HOW_TO_KEEP: &str = "Within the age limit, the newest grants of each domai
 
 pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
     let query = request.query()?;
-    let time = |field| {
-        query.text(field).map(|text| instant(field, text, app.node.wall_clock_ms())).transpose()
-    };
-    let (at_ms, from_ms, to_ms) = (time("at")?, time("from")?, time("to")?);
+    let [at_ms, from_ms, to_ms] = stamps(app, &query)?;
     if at_ms.is_some() && from_ms.or(to_ms).is_some() {
         return Err(Invalid::field(
             "at",
@@ -39,16 +36,7 @@ pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
         )
         .into());
     }
-    if from_ms.zip(to_ms).is_some_and(|(from_ms, to_ms)| to_ms < from_ms) {
-        return Err(
-            Invalid::field("to", "must not be before `from`", "a time at or after `from`").into()
-        );
-    }
-    // The history is ordered by stamps, which are timestamps that never fall. They differ from the
-    // wall clock's time if that clock has been set back.
-    let at_ms = at_ms.map(stamp_of);
-    let from_ms = from_ms.map(stamp_of).or(at_ms);
-    let to_ms = to_ms.map(stamp_of).or(at_ms);
+    let (from_ms, to_ms) = (from_ms.or(at_ms), to_ms.or(at_ms));
     let resource = query.text("resource").map(from_wire::resource).transpose()?;
     resource.iter().try_for_each(|it| request.caller.may_read(it.as_str()))?;
     if let Some(token) = query.token()? {
@@ -137,6 +125,17 @@ async fn one(
     let items = vec![to_wire::history::grant_record(&seen, at_ms)];
     let shape = api::Page { items, next_cursor: None, total: Some(1) };
     Ok(Answer::json(&shape).at(found.revision).no_store())
+}
+
+/// Reads the parameters `at`, `from` and `to` as stamps, by which the history is ordered.
+pub(super) fn stamps(app: &App, query: &Query) -> Result<[Option<u64>; 3], Invalid> {
+    let now_ms = app.node.wall_clock_ms();
+    let time = |field| query.text(field).map(|text| instant(field, text, now_ms)).transpose();
+    let (at_ms, from_ms, to_ms) = (time("at")?, time("from")?, time("to")?);
+    if from_ms.zip(to_ms).is_some_and(|(from_ms, to_ms)| to_ms < from_ms) {
+        return Err(Invalid::field("to", "must not be before `from`", "a time at or after `from`"));
+    }
+    Ok([at_ms, from_ms, to_ms].map(|date_ms| date_ms.map(stamp_of)))
 }
 
 /// Parses a time. Only the end of a period may lie in the future.

@@ -23,6 +23,7 @@ use leasehold_wire::api::parse::without_bom;
 use leasehold_wire::api::policy::HOLDERS_MAX;
 use leasehold_wire::api::policy_version::{NAME_ALLOWED, is_name};
 use leasehold_wire::api::{self, Code, Invalid, Problem, Role};
+use serde_json::json;
 use std::sync::Arc;
 
 /// `GET /v1/policies`
@@ -116,9 +117,13 @@ async fn store(app: &App, request: &Request<'_>, given: Option<String>) -> Answe
     let target = given.as_deref().unwrap_or("-");
     // A refused upload gets an audit record too.
     let (name, policy) = app.policy_store.audited(operator.clone(), ACTION, target, named).await?;
+    let settings = |uploaded: &api::PolicyUploaded| {
+        let api::PolicyUploaded { name, version, sha256, bytes, .. } = uploaded;
+        json!({ "name": name, "version": version, "sha256": sha256, "bytes": bytes })
+    };
     let done = app
         .policy_store
-        .upload(operator, (ACTION, name.clone()), move |catalog, author| {
+        .upload(operator, (ACTION, name.clone()), settings, move |catalog, author| {
             entitled()?;
             let Change { value, prepare, commit } =
                 catalog.upload(&name, &file, policy.about(), author)?;

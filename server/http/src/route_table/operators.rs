@@ -9,7 +9,7 @@
 
 use super::parameters::{
     binary, client_filter, consistency, cursor, domain, if_match, if_none_match, limit, name_part,
-    reason,
+    reason, time,
 };
 use crate::app::Row;
 use crate::handlers::{audit, backup, clients, domains, force_release};
@@ -128,7 +128,12 @@ pub(super) fn rows() -> Vec<Row> {
             .scoped()
             .mark(Mark::Paged)
             .about("List audit records", "Lists administrative actions, newest first.")
-            .with([limit(), cursor()])
+            .with([
+                time("from", "The time of the oldest record to list, with a time zone."),
+                time("to", "The time of the newest record to list, with a time zone."),
+                limit(),
+                cursor(),
+            ])
             .gives::<api::Page<'_, api::AuditRecord<'_>>>()
             .to(audit::list),
     ]

@@ -11,6 +11,10 @@ pub(super) fn query(name: &'static str, description: &'static str, schema: Value
     Parameter::new(Where::Query, name, description, schema)
 }
 
+pub(super) fn time(name: &'static str, description: &'static str) -> Parameter {
+    query(name, description, json!({ "type": "string", "format": "date-time" }))
+}
+
 pub(super) fn resource(description: &'static str) -> Parameter {
     query("resource", description, schema::name(RESOURCE_MAX).to_value())
 }

@@ -8,7 +8,7 @@
 //! `Leasehold-Revision`. `scoped()` admits callers whose credential is limited to some resources,
 //! and obliges the handler to enforce that limit.
 
-use super::parameters::{client_id, domain, limit, name_part, query, resource, text, words};
+use super::parameters::{client_id, domain, limit, name_part, query, resource, text, time, words};
 use crate::app::Row;
 use crate::handlers::statistics::stage_words;
 use crate::handlers::{journal, statistics};
@@ -157,7 +157,6 @@ fn window(max_ms: u64) -> Parameter {
 
 /// The parameters that name a period of the last week: either `window_ms`, or `from` and `to`.
 fn period() -> [Parameter; 3] {
-    let time = |name, about| query(name, about, json!({ "type": "string", "format": "date-time" }));
     [
         window(api::Journal::KEPT_MS),
         time("from", "The start of the period, with a time zone. Use it instead of `window_ms`."),

@@ -11,10 +11,12 @@
 //! adds a semaphore's limit on holders, and `_APPROVED` adds which bindings of policies allowed the
 //! request. `_REBINDING` adds the prefixes of the locks whose bindings change. `_SHARE` and
 //! `_HOLD_TARGET` add a domain's settings for admission control. `_RUN` adds the run of a job.
+//! `_SETTINGS` adds the settings for the audit record.
 
 use super::{DecodeError, Reader};
 use leasehold_core::Command;
-use leasehold_core::command::{Acquire, Action, Administer, OpenLease, WriteCatalog};
+use leasehold_core::command::{Acquire, Action, Administer, CatalogAudit, OpenLease, WriteCatalog};
+use leasehold_core::limits::DomainLimits;
 use postcard::ser_flavors::{Flavor, Size};
 use postcard::serialize_with_flavor as write;
 
@@ -34,6 +36,8 @@ const SET_DOMAIN_HOLD_TARGET: u32 = 31;
 const ACQUIRE_RUN: u32 = 32;
 const FINISH: u32 = 33;
 const SWEEP_JOBS: u32 = 34;
+const ADMINISTER_SETTINGS: u32 = 35;
+const WRITE_CATALOG_SETTINGS: u32 = 36;
 
 pub(super) fn write_command(command: &Command, out: &mut Vec<u8>) {
     encode(command, out);
@@ -54,6 +58,16 @@ fn encode<F: Flavor>(command: &Command, out: F) -> F::Output {
         }
         Command::Finish(grant, report) => write(&(FINISH, grant, report), out),
         Command::SweepJobs { quiet_max } => write(&(SWEEP_JOBS, quiet_max), out),
+        Command::Administer(order) if let Some(settings) = &order.settings => {
+            let DomainLimits { share, hold_target_ms, .. } = match order.action {
+                Action::SetDomain { limits: Some(limits), .. } => limits,
+                _ => DomainLimits::default(),
+            };
+            write(&(ADMINISTER_SETTINGS, order, share, hold_target_ms, settings), out)
+        }
+        Command::WriteCatalog(change) if let Some(settings) = change.audit_settings() => {
+            write(&(WRITE_CATALOG_SETTINGS, change, &change.rebinds, settings), out)
+        }
         Command::Acquire(acquire) if !acquire.approval.is_default() => write(
             &(ACQUIRE_APPROVED, acquire, acquire.address, acquire.permits, acquire.approval),
             out,
@@ -154,9 +168,19 @@ pub(super) fn read_command(reader: &mut Reader<'_>) -> Result<Command, DecodeErr
         RAISE_TOKEN_FLOOR => Command::RaiseTokenFloor { floor: reader.read()? },
         NOTE_RENEWALS => Command::NoteRenewals(reader.read()?),
         WRITE_CATALOG => Command::WriteCatalog(reader.read()?),
-        tag @ (SET_DOMAIN_SHARE | SET_DOMAIN_HOLD_TARGET) => {
+        WRITE_CATALOG_SETTINGS => {
+            let (change, rebinds, settings): (WriteCatalog, _, _) = reader.read()?;
+            let audit = change.audit.map(|it| CatalogAudit { settings: Some(settings), ..it });
+            Command::WriteCatalog(Box::new(WriteCatalog { audit, rebinds, ..change }))
+        }
+        tag @ (SET_DOMAIN_SHARE | SET_DOMAIN_HOLD_TARGET | ADMINISTER_SETTINGS) => {
             let (mut order, share): (Box<Administer>, _) = reader.read()?;
-            let target_ms = (tag == SET_DOMAIN_HOLD_TARGET).then(|| reader.read()).transpose()?;
+            let target_ms = match tag {
+                SET_DOMAIN_SHARE => None,
+                SET_DOMAIN_HOLD_TARGET => Some(reader.read()?),
+                _ => reader.read()?,
+            };
+            order.settings = (tag == ADMINISTER_SETTINGS).then(|| reader.read()).transpose()?;
             if let Action::SetDomain { limits: Some(limits), .. } = &mut order.action {
                 limits.share = share;
                 limits.hold_target_ms = target_ms;

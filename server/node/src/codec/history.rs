@@ -4,7 +4,7 @@
 //! A *tail* holds the fields that a later release has added to a value. It follows the original
 //! fields, and is left out while they are unset.
 
-use super::{DecodeError, Format, Reader, read, versioned, write, write_bare, write_tails};
+use super::{DecodeError, Format, Reader, versioned, write, write_bare, write_tail, write_tails};
 use crate::change::{Change, ChangeKind};
 use leasehold_core::command::{PolicyVerdict, WorkOutcome};
 use leasehold_core::outcome::{AuditRecord, Grant, GrantRecord};
@@ -35,11 +35,15 @@ pub(crate) fn decode_record(bytes: &[u8]) -> Result<GrantRecord, DecodeError> {
 
 pub(crate) fn encode_audit(at_ms: u64, record: &AuditRecord, out: &mut Vec<u8>) {
     write(AUDIT, &(at_ms, record), out);
+    write_tail(&record.order.settings, out);
 }
 
 /// Decodes an audit record, and returns its time in milliseconds together with it.
 pub(crate) fn decode_audit(bytes: &[u8]) -> Result<(u64, AuditRecord), DecodeError> {
-    read(AUDIT, bytes)
+    let mut reader = Reader::new(AUDIT, versioned(AUDIT, bytes)?);
+    let (at_ms, mut record): (u64, AuditRecord) = reader.read()?;
+    record.order.settings = reader.tail()?;
+    Ok((at_ms, record))
 }
 
 /// Encodes a block of changes. Their revisions must be consecutive, because they are not encoded:

@@ -14,6 +14,7 @@ use crate::token_jump::TokenJump;
 use crate::types::CommittedLeader;
 use leasehold_core::command::{Action, Administer, ClusterChange, Stage};
 use leasehold_core::{Command, Limits, LockTable};
+use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -99,7 +100,13 @@ impl Takeover {
             ClusterChange::Transfer { node } => node.is_none_or(|node| node == self.replica.id),
         };
         let action = Action::ChangeCluster { change, stage: Stage::Done };
-        made.then(|| Administer { action, ..order.clone() })
+        let settings = match change {
+            ClusterChange::Transfer { .. } => {
+                Some(json!({ "leader": self.replica.id }).to_string().into())
+            }
+            _ => order.settings.clone(),
+        };
+        made.then(|| Administer { action, settings, ..order.clone() })
     }
 
     /// Proposes the command that `needed` returns, again and again, until `needed` returns `None`

@@ -19,11 +19,13 @@ use crate::metrics::Metrics;
 use crate::runtime;
 use crate::status::{Members, RaftState};
 use crate::storage::reserve::Reserve;
+use crate::types::Member;
 use leasehold_core::command::{Action, Administer};
 use leasehold_core::{Command, Principal};
 use openraft::ChangeMembers;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::raft::Precondition;
+use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -245,11 +247,13 @@ impl Upkeep {
             }
             let Ok(by) = Principal::parse(&author.principal) else { continue };
             let target = format!("the cluster, at node {id}").into();
+            let settings = json!({ "peer_addrs": self.peer_addresses() });
             let order = Administer {
                 by,
                 source: author.source.into(),
                 reason: "all nodes have moved to new addresses".into(),
                 action: Action::ChangeCatalog { action: "confirm_move".into(), target },
+                settings: Some(settings.to_string().into()),
             };
             let command = Command::Administer(Box::new(order));
             let give_up_at = runtime::now() + CHANGED_WITHIN;
@@ -261,12 +265,24 @@ impl Upkeep {
         }
     }
 
+    /// The members that have moved, with their new addresses.
+    fn moved_members(&self, stored: &BTreeMap<u64, Member>) -> BTreeMap<u64, Member> {
+        let mut advertised = self.replica.identity.announced();
+        advertised.insert(self.replica.id, self.replica.identity.member());
+        moved(stored, advertised)
+    }
+
+    /// The peer address that each member has once the moves are committed.
+    fn peer_addresses(&self) -> BTreeMap<u64, String> {
+        let stored = self.replica.members().nodes().map(|(id, it)| (*id, it.clone())).collect();
+        let moved = self.moved_members(&stored);
+        stored.into_iter().chain(moved).map(|(id, member)| (id, member.peer)).collect()
+    }
+
     /// Commits the new addresses of members that moved.
     async fn update_addresses(&self) {
         let Ok(base) = self.reconfigurer.base() else { return };
-        let mut advertised = self.replica.identity.announced();
-        advertised.insert(self.replica.id, self.replica.identity.member());
-        let moved = moved(&base.nodes, advertised);
+        let moved = self.moved_members(&base.nodes);
         if moved.is_empty() {
             return;
         }

@@ -21,10 +21,10 @@ use leasehold_core::command::{
 use leasehold_core::limits::{DomainLimits, DomainSettings};
 use leasehold_core::outcome::{AuditRecord, AuditResult, Outcome, Refusal};
 use leasehold_core::{Command, LeaseId, LockTable, Principal, ResourceName, Revision, Token};
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 
-/// The origin and the reason of an operator's action.
+/// What the audit record of an operator's action says besides the action itself.
 #[derive(Debug, Clone)]
 pub struct Operator {
     /// Who made the request.
@@ -33,6 +33,16 @@ pub struct Operator {
     pub source: Arc<str>,
     /// The reason.
     pub reason: Arc<str>,
+    /// What the action sets, as a JSON object.
+    pub settings: Option<Arc<str>>,
+}
+
+impl Operator {
+    /// Adds what the action sets. Readers of the audit log see it, so it must contain no secret.
+    #[must_use]
+    pub fn with_settings(self, settings: &serde_json::Value) -> Self {
+        Self { settings: Some(settings.to_string().into()), ..self }
+    }
 }
 
 /// What a forced release did.
@@ -262,8 +272,8 @@ impl Node {
         operator: Operator,
         action: Action,
     ) -> Result<Committed, Failure> {
-        let Operator { by, source, reason } = operator;
-        let order = Administer { by, source, reason, action };
+        let Operator { by, source, reason, settings } = operator;
+        let order = Administer { by, source, reason, action, settings };
         self.batcher()
             .commit(Class::Release, Command::Administer(Box::new(order)), call.deadline)
             .await
@@ -304,23 +314,26 @@ impl Node {
     /// each open dashboard makes it every two seconds.
     pub const LOCAL_AUDIT_MAX: usize = 5_000;
 
-    /// The audit records from this period, newest first, without the stored configurations of
-    /// bindings. It reads this node's own copy, and so needs no leader.
+    /// The audit records from this period, newest first, without their settings and the rules
+    /// of bindings. It reads this node's own copy, and so needs no leader.
     pub async fn local_audit(&self, dates_ms: Range<u64>) -> Result<Vec<AuditEntry>, Failure> {
         let found =
             self.read_history(move |it| it.audit_of(&dates_ms, Self::LOCAL_AUDIT_MAX)).await?;
         Ok(found.into_iter().map(AuditEntry::from).collect())
     }
 
-    /// Audit records before revision `before`, newest first. Long records end a page early.
+    /// Audit records within `stamps` and before revision `before`, newest first. Long records end a
+    /// page early.
     pub async fn audit(
         &self,
+        stamps: RangeInclusive<u64>,
         before: Option<u64>,
         limit: usize,
     ) -> Result<AtRevision<Page<AuditEntry>>, Failure> {
         self.confirm_read(false).await?;
         let revision = self.table().revision();
-        let (found, more) = self.read_history(move |it| it.audit_page(before, limit)).await?;
+        let (found, more) =
+            self.read_history(move |it| it.audit_page(&stamps, before, limit)).await?;
         let next = found.last().filter(|_| more).map(|last| last.revision.to_string());
         let items = found.into_iter().map(AuditEntry::from).collect();
         Ok(AtRevision { value: Page { items, next, total: None }, revision })

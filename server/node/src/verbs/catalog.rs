@@ -110,8 +110,8 @@ impl Node {
         let writes =
             writes.into_iter().map(|(key, new)| (key.into(), new.map(Value::new))).collect();
         let audit = audit.map(|CatalogAudit { operator, action, target }| {
-            let Operator { by, source, reason } = operator;
-            command::CatalogAudit { by, source, reason, action, target }
+            let Operator { by, source, reason, settings } = operator;
+            command::CatalogAudit { by, source, reason, action, target, settings }
         });
         let write = Box::new(WriteCatalog { expected, writes, audit, rebinds: Some(prefixes) });
         // The state machine checks the limits too, but that is too late for an oversized write: no

@@ -12,6 +12,7 @@ use crate::runtime::dates::{date_of, stamp_of};
 use crate::verbs::administer::Operator;
 use leasehold_core::command::Action;
 use leasehold_core::{Catalog, Command, Limits};
+use serde_json::json;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
@@ -134,7 +135,8 @@ impl Node {
             exact_age(old.history_ms)
         );
         let audit = Action::ChangeCatalog { action: "set_retention".into(), target: target.into() };
-        self.administer(Call::now(), operator, audit).await?;
+        let settings = json!({ "history_max": history_max, "history_ms": history_ms });
+        self.administer(Call::now(), operator.with_settings(&settings), audit).await?;
         let limits = Box::new(Limits { history_max, history_ms, ..self.limits() });
         self.batcher().commit(Class::Release, Command::SetLimits(limits), None).await.map(drop)
     }

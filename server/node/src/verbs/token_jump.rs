@@ -10,6 +10,7 @@ use crate::token_jump::{KEY, TokenJump};
 use crate::verbs::administer::Operator;
 use crate::verbs::catalog::CatalogAudit;
 use futures_util::future::BoxFuture;
+use serde_json::json;
 
 impl Node {
     /// The setting as this node has applied it.
@@ -34,7 +35,7 @@ impl Node {
             }
             let writes = vec![(KEY, Some(wanted.as_str().as_bytes().into()))];
             let audit = CatalogAudit {
-                operator,
+                operator: operator.with_settings(&json!({ "enabled": wanted == TokenJump::On })),
                 action: "set_token_jump".into(),
                 target: wanted.as_str().into(),
             };

@@ -99,6 +99,7 @@ fn audit_as_operators_read_it() {
         reason: "the job hangs".into(),
         result: "done".into(),
         rule: None,
+        settings: None,
     };
     let refused = AuditRecord {
         action: "set_domain".into(),

@@ -215,7 +215,7 @@ pub(crate) async fn give_back(node: &Node, resource: &str, token: u64) {
 
 fn operator() -> Operator {
     let by = Principal::parse("anonymous").expect("a name");
-    Operator { by, source: Arc::from("127.0.0.1"), reason: Arc::from("stuck") }
+    Operator { by, source: Arc::from("127.0.0.1"), reason: Arc::from("stuck"), settings: None }
 }
 
 /// Simulates memory corruption on one node.

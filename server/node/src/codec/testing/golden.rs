@@ -337,6 +337,44 @@ fn what_the_ninth_version_adds_keeps_its_bytes() {
 }
 
 #[test]
+fn the_settings_of_audit_records_keep_their_bytes_and_need_the_ninth_version() {
+    use leasehold_core::command::{Action, Administer, CatalogAudit, Expected, WriteCatalog};
+    use leasehold_core::limits::{DomainLimits, Share};
+    use leasehold_core::outcome::{AuditRecord, AuditResult};
+
+    let noted = |action| Administer { settings: Some("{}".into()), ..samples::administer(action) };
+    let share = Share { weight: Some(4), strict: true, long_waits: false };
+    let limits = Some(DomainLimits { queue_max: Some(9), share, hold_target_ms: Some(2_500) });
+    let set = Action::SetDomain { domain: "payments".into(), limits, expected: Expected::Absent };
+    let order = noted(Action::ResumeGrants);
+    let Administer { by, source, reason, settings, .. } = order.clone();
+    let (action, target) = ("put".into(), "hours".into());
+    let audit = Some(CatalogAudit { by, source, reason, action, target, settings });
+    let rebinds = Some(vec!["payments/".into()]);
+    let mut commands = vec![
+        Command::Administer(noted(set).into()),
+        Command::Administer(order.clone().into()),
+        Command::WriteCatalog(
+            WriteCatalog { expected: 3, writes: [].into(), audit, rebinds }.into(),
+        ),
+    ];
+
+    let payload = crate::types::Payload::Normal(samples::batch(commands.clone()));
+    let entry = crate::types::Entry { log_id: samples::log_id(9, 301), payload };
+    let of_entry = encode_with(|out| encode_entry(&entry, out));
+    assert_eq!(decode_entry(&of_entry).expect("it was just written"), entry);
+    let record = AuditRecord { order, result: AuditResult::Done };
+    let of_record = encode_with(|out| encode_audit(77, &record, out));
+    assert_eq!(decode_audit(&of_record).expect("it was just written"), (77, record));
+    for command in &mut commands {
+        assert_eq!(command.version(), Command::NINTH);
+        command.drop_audit_settings();
+        assert!(command.version() <= Command::EIGHTH, "{command:?}");
+    }
+    check("ninth_audit.hex", &[("Entry".to_owned(), of_entry), ("Audit".to_owned(), of_record)]);
+}
+
+#[test]
 fn a_status_report_keeps_its_bytes() {
     let bytes = encode_reply(&Reply::Status(Box::new(samples::report())));
     assert!(matches!(decode_reply(&bytes), Ok(Reply::Status(back)) if *back == samples::report()));
@@ -439,9 +477,15 @@ fn what_the_third_version_adds_keeps_its_bytes() {
         action: action.clone(),
         target: target.clone(),
     });
-    let Administer { by, source, reason, .. } = order.clone();
-    let audit =
-        Some(CatalogAudit { by, source, reason, action: action.clone(), target: target.clone() });
+    let Administer { by, source, reason, settings, .. } = order.clone();
+    let audit = Some(CatalogAudit {
+        by,
+        source,
+        reason,
+        action: action.clone(),
+        target: target.clone(),
+        settings,
+    });
     let value = Value::new(b"\0asm\xff".as_slice().into());
     let writes = [("new".into(), Some(value.clone())), ("old".into(), None)].into();
     let write = Command::WriteCatalog(Box::new(WriteCatalog {

@@ -99,6 +99,7 @@ pub(crate) fn administer(action: Action) -> Administer {
         source: Arc::from("10.0.0.7:4711"),
         reason: Arc::from("stuck"),
         action,
+        settings: None,
     }
 }
 

@@ -170,10 +170,14 @@ impl Batcher {
     /// Fails if the command needs a higher command version than the cluster's, because older
     /// members could not apply it.
     fn prepare(&self, mut proposal: Proposal) -> Result<Proposal, Failure> {
-        let needs = proposal.command.version();
-        if needs > self.command_version.load(Ordering::Relaxed) {
+        if proposal.command.version() > self.command_version.load(Ordering::Relaxed) {
             let command_version = self.shared.table.read().command_version();
             self.command_version.fetch_max(command_version, Ordering::Relaxed);
+            // An operator must be able to act during an upgrade, even if the record then says less.
+            if command_version < Command::NINTH {
+                proposal.command.drop_audit_settings();
+            }
+            let needs = proposal.command.version();
             if needs > command_version {
                 return Err(Failure::CommandVersionTooLow { needs, command_version });
             }

@@ -148,6 +148,7 @@ impl Winner {
             source: format!("node {}", self.id).into(),
             reason: format!("the end of the log may be lost; tokens go on above {floor}").into(),
             action: Action::PauseGrants { floor, ttl_ms },
+            settings: None,
         };
         Command::Administer(order.into())
     }

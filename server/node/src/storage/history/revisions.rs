@@ -17,7 +17,7 @@ use leasehold_core::command::Action;
 use leasehold_core::outcome::AuditRecord;
 use redb::ReadableTable;
 use std::collections::VecDeque;
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 
 /// The most changes in one block of the file. A reader always decodes a whole block.
@@ -25,9 +25,9 @@ pub(super) const BLOCK: usize = 256;
 /// How many audit records are read from the file at a time. Most periods that a caller asks for
 /// have fewer, so one read is usually enough.
 const AUDIT_BATCH: usize = 64;
-/// A page of the audit log ends once the `target` texts of its records add up to this many bytes.
-/// The target of a binding's record may contain a rule of 10 KiB, so a limit on the count alone
-/// would not bound the page's memory.
+/// A page of the audit log ends once the targets and settings of its records add up to this many
+/// bytes. The target of a binding's record may contain a rule of 10 KiB, so a limit on the count
+/// alone would not bound the page's memory.
 const AUDIT_PAGE_BYTES: usize = 1 << 20;
 
 /// An audit record with its revision and time.
@@ -39,11 +39,12 @@ pub(crate) struct Audited {
 }
 
 impl Audited {
-    /// Shortens the target of a catalog change to its first line. In the record of a binding, the
-    /// rest is the text of the binding's rule, which can be large.
-    fn drop_rule(&mut self) {
-        if let Action::ChangeCatalog { target, .. } =
-            &mut Arc::make_mut(&mut self.record).order.action
+    /// Removes what can be large: the settings, and a binding's rule, which follows the first line
+    /// of the target.
+    fn shorten(&mut self) {
+        let order = &mut Arc::make_mut(&mut self.record).order;
+        order.settings = None;
+        if let Action::ChangeCatalog { target, .. } = &mut order.action
             && let Some((first, _)) = target.split_once('\n')
         {
             *target = first.into();
@@ -56,7 +57,7 @@ impl Audited {
 pub(super) struct Tail {
     batches: VecDeque<Arc<[Change]>>,
     len: usize,
-    audits: VecDeque<Audited>,
+    pub(super) audits: VecDeque<Audited>,
 }
 
 impl Tail {
@@ -213,18 +214,23 @@ impl History {
         Ok(found)
     }
 
-    /// Returns up to `limit` audit records below revision `before`, newest first, and whether more
-    /// follow. The page also ends at `AUDIT_PAGE_BYTES`. Blocks the calling thread.
+    /// Returns up to `limit` audit records within `stamps` and below revision `before`, newest
+    /// first, and whether more follow. The page also ends at `AUDIT_PAGE_BYTES`. Blocks the calling
+    /// thread.
     pub(crate) fn audit_page(
         &self,
-        mut before: Option<u64>,
+        stamps: &RangeInclusive<u64>,
+        before: Option<u64>,
         limit: usize,
     ) -> Result<(Vec<Audited>, bool), StorageFault> {
         let (mut found, mut bytes) = (Vec::new(), 0);
+        let end = self.audit_boundary(|at_ms| at_ms > *stamps.end())?;
+        let mut before = before.map_or(end, |before| before.min(end));
         loop {
-            let batch = self.audit(before, AUDIT_BATCH)?;
+            let mut batch = self.audit(Some(before), AUDIT_BATCH)?;
+            batch.retain(|audited| stamps.contains(&audited.at_ms));
             let Some(oldest) = batch.last() else { return Ok((found, false)) };
-            before = Some(oldest.revision);
+            before = oldest.revision;
             for audited in batch {
                 if found.len() == limit || bytes >= AUDIT_PAGE_BYTES {
                     return Ok((found, true));
@@ -232,6 +238,7 @@ impl History {
                 if let Action::ChangeCatalog { target, .. } = &audited.record.order.action {
                     bytes += target.len();
                 }
+                bytes += audited.record.order.settings.as_deref().map_or(0, str::len);
                 found.push(audited);
             }
         }
@@ -240,7 +247,7 @@ impl History {
     /// Returns up to `limit` audit records whose times on the wall clock lie in `dates_ms`, newest
     /// first. Blocks the calling thread.
     ///
-    /// The rules of bindings are removed from the records, because many of them could fill a node's
+    /// Settings and the rules of bindings are removed, because many of them could fill a node's
     /// memory. The records after the period are skipped by a binary search.
     pub(crate) fn audit_of(
         &self,
@@ -254,7 +261,7 @@ impl History {
             page.retain(|audited| date_of(audited.at_ms) >= dates_ms.start);
             let Some(oldest) = page.last() else { return Ok(found) };
             before = oldest.revision;
-            page.iter_mut().for_each(Audited::drop_rule);
+            page.iter_mut().for_each(Audited::shorten);
             found.append(&mut page);
         }
     }

@@ -133,7 +133,7 @@ fn a_watcher_is_woken() {
 }
 
 #[test]
-fn long_rules_end_a_page_of_the_audit_and_are_no_part_of_a_period() {
+fn long_rules_and_settings_end_a_page_of_the_audit_and_are_no_part_of_a_period() {
     use leasehold_core::command::Action;
     let disk = Disk::default();
     let history = History::start(database(&disk, tables::create), setup()).expect("it starts");
@@ -142,17 +142,19 @@ fn long_rules_end_a_page_of_the_audit_and_are_no_part_of_a_period() {
         target: target.into(),
     };
     let mut record = samples::audit_records().remove(0);
-    record.order.action = bound(&format!("b\n{}", "r".repeat(400 << 10)));
+    record.order.action = bound(&format!("b\n{}", "r".repeat(200 << 10)));
+    record.order.settings = Some("s".repeat(200 << 10).into());
     for revision in 1..=5_u64 {
         let audit = Audited { revision, at_ms: revision, record: Arc::new(record.clone()) };
         history.push(Effects { audits: vec![audit], ..effects(revision, revision) }, revision);
     }
     let period = history.audit_of(&(0..9), 9).expect("readable");
     assert_eq!(period.iter().filter(|it| it.record.order.action == bound("b")).count(), 5);
+    assert!(period.iter().all(|it| it.record.order.settings.is_none()));
     for (before, limit, expected, is_cut) in
         [(None, 9, &[5, 4, 3][..], true), (Some(3), 2, &[2, 1], false), (Some(3), 1, &[2], true)]
     {
-        let (found, more) = history.audit_page(before, limit).expect("readable");
+        let (found, more) = history.audit_page(&(0..=9), before, limit).expect("readable");
         assert_eq!(found.iter().map(|it| it.revision).collect::<Vec<_>>(), expected);
         assert!(more == is_cut && found.iter().all(|it| *it.record == record));
     }
@@ -187,6 +189,17 @@ fn the_newest_audit_records_are_kept_and_paged() {
     {
         let found = history.audit_of(&dates_ms, limit).expect("readable");
         assert_eq!(found.iter().map(|audit| audit.at_ms).collect::<Vec<_>>(), expected);
+    }
+    for (stamps, before, expected, has_more) in [
+        (18..=21, None, &[21, 20][..], true),
+        (18..=21, Some(20), &[19, 18], false),
+        (18..=18, Some(25), &[18], false),
+        (0..=15, None, &[], false),
+        (26..=99, None, &[], false),
+    ] {
+        let (found, more) = history.audit_page(&stamps, before, 2).expect("readable");
+        assert_eq!(found.iter().map(|audit| audit.at_ms).collect::<Vec<_>>(), expected);
+        assert_eq!(more, has_more, "{stamps:?} before {before:?}");
     }
     let audit = history.audit(None, 1).expect("readable").remove(0);
     assert_eq!((&*audit.record, audit.at_ms), (&*record, 25));

@@ -103,7 +103,11 @@ async fn restart_recovery_and_every_backup_keep_the_catalog() {
         cluster.start_again().await;
         let node = &cluster.nodes[&cluster.leader().await];
         assert_eq!(node.catalog(), catalog, "{way}");
-        assert_eq!(node.audit(None, 100).await.expect("it leads").value.items.len(), 10, "{way}");
+        assert_eq!(
+            node.audit(0..=u64::MAX, None, 100).await.expect("it leads").value.items.len(),
+            10,
+            "{way}"
+        );
     }
     cluster.shutdown().await;
 }
