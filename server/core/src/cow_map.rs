@@ -41,6 +41,23 @@ impl<K, V> Default for CowMap<K, V> {
     }
 }
 
+impl<K: Ord + Clone, V: Clone + PartialEq> PartialEq for CowMap<K, V> {
+    fn eq(&self, other: &Self) -> bool {
+        self.iter().eq(other.iter())
+    }
+}
+
+impl<K: Ord + Clone> CowMap<K, ()> {
+    /// Inserts or removes a key.
+    pub(crate) fn mark(&mut self, key: K, is_present: bool) {
+        if is_present {
+            self.insert(key, ())
+        } else {
+            self.remove(&key)
+        };
+    }
+}
+
 impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
     pub(crate) fn len(&self) -> usize {
         self.len

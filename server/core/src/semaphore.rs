@@ -17,7 +17,7 @@ use std::collections::BTreeSet;
 ///
 /// They are derived from the grants. They are kept outside of `Lock`, so that ordinary locks need
 /// no memory for them.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Slots(CowMap<(ResourceName, u16), u16>);
 
 impl Slots {
@@ -64,12 +64,6 @@ impl Slots {
     fn of(&self, resource: &ResourceName) -> impl Iterator<Item = Permit> {
         let all = (resource.clone(), 0)..=(resource.clone(), u16::MAX);
         self.0.range(all).map(|((_, slot), permits)| Permit { slot: *slot, permits: *permits })
-    }
-}
-
-impl PartialEq for Slots {
-    fn eq(&self, other: &Self) -> bool {
-        self.0.iter().eq(other.0.iter())
     }
 }
 

@@ -1,7 +1,6 @@
 //! Changes a job: a grant begins a run, the grant's end ends it, and an operator or a sweep forgets
 //! the job.
 
-use super::store::Due;
 use super::{Alert, Job, RUNS_MAX, Run, RunEnd};
 use crate::command::{Acquire, EndedHow, Report, RunRequest};
 use crate::machine::Step;
@@ -26,7 +25,10 @@ impl Step<'_> {
             quiet_from_ms: 0,
             is_quiet: true,
         });
-        job.principal = grant.owner.principal.clone();
+        // Quotas are checked only for the run that pins a job, so the job stays with that principal.
+        if !job.is_pinned() {
+            job.principal = grant.owner.principal.clone();
+        }
         // The first value counts from here, so that a job is overdue even if it never succeeds.
         job.alert = job.alert.or(asked.alert_after_ms.map(|ms| Alert::after(self.date_ms, ms)));
         job.runs.reserve_exact(1);
@@ -78,11 +80,11 @@ impl Step<'_> {
     /// Marks the jobs whose at-least time is over, and forgets those that are not to be kept.
     pub(crate) fn sweep_jobs(&mut self, quiet_max: u64) -> Outcome {
         for _ in 0..SWEEP_MAX {
-            let Some((resource, due)) = self.state.jobs.next_due(self.now_ms(), quiet_max) else {
+            let Some(resource) = self.state.jobs.next_to_sweep(self.now_ms(), quiet_max) else {
                 return Outcome::Done { more: false };
             };
             if let Some(job) = self.state.take_job(&resource)
-                && due == Due::Quiet
+                && !job.is_quiet
             {
                 let principal = job.principal.clone();
                 self.state.put_job(Job { is_quiet: true, ..job });

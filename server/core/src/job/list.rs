@@ -122,7 +122,7 @@ impl LockTable {
     /// `now_ms`.
     #[must_use]
     pub fn needs_sweep(&self, now_ms: u64, quiet_max: u64) -> bool {
-        self.state.jobs.next_due(now_ms, quiet_max).is_some()
+        self.state.jobs.next_to_sweep(now_ms, quiet_max).is_some()
     }
 
     /// The overdue jobs, starting with the one that became so last.

@@ -36,7 +36,8 @@ pub const RUNS_MAX: usize = 20;
 pub struct Job {
     /// The job's lock.
     pub resource: ResourceName,
-    /// The principal of the newest grant. The job counts against its team's quota.
+    /// The principal that has pinned the job, or else that of the newest grant. The job counts
+    /// against its team's quota.
     pub principal: Principal,
     /// Oldest first. Only the last can be live.
     pub runs: Vec<Run>,

@@ -26,7 +26,7 @@ const SINGLE_KEPT_MS: u64 = 35 * 24 * 3_600_000;
 
 type ByTime = CowMap<(u64, ResourceName), ()>;
 
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Jobs {
     by_name: CowMap<ResourceName, Arc<Job>>,
     /// The names for each [`JobState`]. That of `Overdue` stays empty, because it depends on the
@@ -36,8 +36,8 @@ pub(crate) struct Jobs {
     pub(super) by_overdue_at: ByTime,
     /// The jobs whose last ended run has failed or was lost, by the date of that end.
     pub(super) by_failed_at: ByTime,
-    /// What a sweep must do, by the stamp from which it is due.
-    due: CowMap<(u64, ResourceName), Due>,
+    /// The jobs that a sweep will change, by the stamp from which it does.
+    by_swept_at: ByTime,
     /// The quiet jobs of each principal, in the order in which they are forgotten.
     quiet: BTreeMap<Principal, Quiet>,
     /// Those principals, by their number of quiet jobs.
@@ -45,17 +45,10 @@ pub(crate) struct Jobs {
     pub(crate) totals: Totals,
 }
 
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, PartialEq)]
 struct Quiet {
     singles: ByTime,
     others: ByTime,
-}
-
-/// What a sweep does to a job.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Due {
-    Quiet,
-    Forget,
 }
 
 /// Sums over all jobs.
@@ -86,18 +79,7 @@ impl Jobs {
     }
 
     pub(crate) fn insert(&mut self, job: Arc<Job>) {
-        let at = |ms| (ms, job.resource.clone());
-        self.by_state[job.state_of_runs() as usize].insert(job.resource.clone(), ());
-        if let Some(alert) = job.alert {
-            self.by_overdue_at.insert(at(alert.overdue_at_ms), ());
-        }
-        if let Some(failed_at_ms) = job.failed_at_ms() {
-            self.by_failed_at.insert(at(failed_at_ms), ());
-        }
-        if let Some((from_ms, due)) = job.due() {
-            self.due.insert(at(from_ms), due);
-        }
-        self.change_quiet(&job, |names| names.insert(at(job.quiet_from_ms), ()));
+        self.index(&job, true);
         self.totals.used += job.used();
         self.totals.runs += job.runs.len();
         self.totals.text_bytes += job.text_bytes();
@@ -106,38 +88,35 @@ impl Jobs {
 
     pub(super) fn remove(&mut self, resource: &ResourceName) -> Option<Arc<Job>> {
         let job = self.by_name.remove(resource)?;
-        let at = |ms| (ms, job.resource.clone());
-        self.by_state[job.state_of_runs() as usize].remove(resource);
-        if let Some(alert) = job.alert {
-            self.by_overdue_at.remove(&at(alert.overdue_at_ms));
-        }
-        if let Some(failed_at_ms) = job.failed_at_ms() {
-            self.by_failed_at.remove(&at(failed_at_ms));
-        }
-        if let Some((from_ms, _)) = job.due() {
-            self.due.remove(&at(from_ms));
-        }
-        self.change_quiet(&job, |names| names.remove(&at(job.quiet_from_ms)));
+        self.index(&job, false);
         self.totals.used -= job.used();
         self.totals.runs -= job.runs.len();
         self.totals.text_bytes -= job.text_bytes();
         Some(job)
     }
 
-    /// If the job is quiet, applies `change` to the index that it belongs in.
-    fn change_quiet(&mut self, job: &Job, change: impl FnOnce(&mut ByTime) -> Option<()>) {
-        if !job.may_go() || !job.is_quiet {
-            return;
-        }
-        let quiet = self.quiet.entry(job.principal.clone()).or_default();
-        let before = quiet.len();
-        change(if job.runs.len() == 1 { &mut quiet.singles } else { &mut quiet.others });
-        self.totals.quiet = self.totals.quiet + quiet.len() - before;
-        self.quiet_sizes.remove(&(before, job.principal.clone()));
-        if quiet.len() == 0 {
-            self.quiet.remove(&job.principal);
-        } else {
-            self.quiet_sizes.insert((quiet.len(), job.principal.clone()));
+    /// Adds a job to the indexes that it belongs in, or removes it from them.
+    fn index(&mut self, job: &Job, is_present: bool) {
+        let by_time = |index: &mut ByTime, at_ms: Option<u64>| {
+            if let Some(at_ms) = at_ms {
+                index.mark((at_ms, job.resource.clone()), is_present);
+            }
+        };
+        self.by_state[job.state_of_runs() as usize].mark(job.resource.clone(), is_present);
+        by_time(&mut self.by_overdue_at, job.alert.map(|alert| alert.overdue_at_ms));
+        by_time(&mut self.by_failed_at, job.failed_at_ms());
+        by_time(&mut self.by_swept_at, job.swept_at_ms());
+        if job.may_go() && job.is_quiet {
+            let mut quiet = self.quiet.remove(&job.principal).unwrap_or_default();
+            self.quiet_sizes.remove(&(quiet.len(), job.principal.clone()));
+            self.totals.quiet -= quiet.len();
+            let names = if job.runs.len() == 1 { &mut quiet.singles } else { &mut quiet.others };
+            by_time(names, Some(job.quiet_from_ms));
+            self.totals.quiet += quiet.len();
+            if quiet.len() > 0 {
+                self.quiet_sizes.insert((quiet.len(), job.principal.clone()));
+                self.quiet.insert(job.principal.clone(), quiet);
+            }
         }
     }
 
@@ -147,37 +126,25 @@ impl Jobs {
         singles.first().filter(|_| singles.len() > SINGLES_MAX).map(|((_, name), ())| name.clone())
     }
 
-    /// The next thing for a sweep to do at the stamp `now_ms`, if `quiet_max` quiet jobs are kept.
+    /// The next job for a sweep at the stamp `now_ms`, if `quiet_max` quiet jobs are kept. The sweep
+    /// makes a blocking job quiet, and forgets a quiet one.
     ///
     /// Beyond that number, the principal with the most gives one up, so it cannot push out the jobs of
     /// a smaller one.
-    pub(super) fn next_due(&self, now_ms: u64, quiet_max: u64) -> Option<(ResourceName, Due)> {
+    pub(super) fn next_to_sweep(&self, now_ms: u64, quiet_max: u64) -> Option<ResourceName> {
         let largest = self.quiet_sizes.last().filter(|_| self.totals.quiet as u64 > quiet_max);
-        if let Some((_, principal)) = largest {
-            let quiet = self.quiet.get(principal)?;
-            let ((_, resource), ()) = quiet.singles.first().or(quiet.others.first())?;
-            return Some((resource.clone(), Due::Forget));
-        }
-        let ((from_ms, resource), due) = self.due.first()?;
-        (*from_ms <= now_ms).then(|| (resource.clone(), *due))
+        let next = match largest.and_then(|(_, principal)| self.quiet.get(principal)) {
+            Some(quiet) => quiet.singles.first().or(quiet.others.first()),
+            None => self.by_swept_at.first().filter(|((at_ms, _), ())| *at_ms <= now_ms),
+        };
+        next.map(|((_, resource), ())| resource.clone())
     }
 
     /// Whether the indexes and totals are those that the jobs imply.
     pub(crate) fn is_sound(&self) -> bool {
-        fn same<K: Ord + Clone, V: Clone + PartialEq>(a: &CowMap<K, V>, b: &CowMap<K, V>) -> bool {
-            a.iter().eq(b.iter())
-        }
         let mut anew = Self::default();
         self.iter().for_each(|job| anew.insert(job.clone()));
-        let mut quiet = self.quiet.values().zip(anew.quiet.values());
-        self.totals == anew.totals
-            && self.by_state.iter().zip(&anew.by_state).all(|(a, b)| same(a, b))
-            && same(&self.by_overdue_at, &anew.by_overdue_at)
-            && same(&self.by_failed_at, &anew.by_failed_at)
-            && same(&self.due, &anew.due)
-            && self.quiet.keys().eq(anew.quiet.keys())
-            && self.quiet_sizes == anew.quiet_sizes
-            && quiet.all(|(a, b)| same(&a.singles, &b.singles) && same(&a.others, &b.others))
+        *self == anew
     }
 }
 
@@ -197,15 +164,11 @@ impl Job {
         self.last_failure_at_ms.filter(|_| self.last_ended_run().is_some_and(Run::is_bad))
     }
 
-    fn due(&self) -> Option<(u64, Due)> {
-        if !self.may_go() {
-            return None;
-        }
-        if !self.is_quiet {
-            return Some((self.quiet_from_ms, Due::Quiet));
-        }
-        let is_single = self.runs.len() == 1;
-        is_single.then(|| (self.quiet_from_ms.saturating_add(SINGLE_KEPT_MS), Due::Forget))
+    /// The stamp from which a sweep changes the job, even if there is room for it.
+    fn swept_at_ms(&self) -> Option<u64> {
+        let after_ms = if self.is_quiet { SINGLE_KEPT_MS } else { 0 };
+        let is_swept = self.may_go() && (!self.is_quiet || self.runs.len() == 1);
+        is_swept.then(|| self.quiet_from_ms.saturating_add(after_ms))
     }
 
     /// What the job takes of the service's bounds.

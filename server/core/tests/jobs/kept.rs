@@ -68,6 +68,15 @@ fn after_many_made_up_names_a_daily_job_is_still_refused() {
 }
 
 #[test]
+fn a_pinned_job_does_not_move_into_the_quota_of_another_principal() {
+    let mut table = new_table();
+    assert_eq!(run(&mut table, START_MS, "shared period=monday"), Ok(()));
+    assert_eq!(run(&mut table, START_MS, "shared as=ops period=tuesday"), Ok(()));
+    let jobs_of = |name| table.used_by_principal(&Principal::parse(name).expect("a name")).jobs;
+    assert_eq!(["dev", "ops"].map(jobs_of), [1, 0]);
+}
+
+#[test]
 fn made_up_names_count_as_held_locks_until_a_sweep_finds_their_time_over() {
     let mut table = new_table();
     apply(&mut table, START_MS, &format!("limits grants_max={MADE_UP}"));

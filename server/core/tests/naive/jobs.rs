@@ -77,8 +77,11 @@ impl Past {
         })
     }
 
+    /// That of the last grant which found the job unpinned.
     fn principal(&self) -> &Principal {
-        &self.0.last().expect("a grant creates a job").grant.owner.principal
+        let is_unpinned = |before: &usize| Self(self.0[..*before].to_vec()).kind() != Kind::Pinned;
+        let last = (0..self.0.len()).rfind(is_unpinned).expect("a grant creates a job");
+        &self.0[last].grant.owner.principal
     }
 
     fn quiet_from_ms(&self) -> u64 {
