@@ -13,7 +13,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Protect storage from stale writes", &["fence", "fence-proxy"]),
     ("Monitor", &["health", "stats", "attention", "jobs", "config"]),
     ("Administer", &["cluster", "domains", "policy", "retention", "force-release"]),
-    ("Control access", &["credential", "whoami", "access", "audit"]),
+    ("Control access", &["credential", "whoami", "access", "audit", "feed"]),
     ("Back up and restore", &["backup", "restore", "recover"]),
     ("Set up", &["generate", "completions"]),
 ];

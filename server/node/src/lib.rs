@@ -75,6 +75,7 @@ pub use runtime::record_clock::{ClockJump, JumpEffect};
 pub use stale::{LostLease, StaleObserver, StaleUse};
 pub use status::{NetworkStatus, NodeStatus, RaftState};
 pub use storage::fatal::StorageFault;
+pub use storage::history::FeedCursor;
 pub use storage::journal_file::{
     JournalFault, JournalFile, JournalKey, JournalRows, JournalVisitor,
 };
@@ -87,6 +88,7 @@ pub use verbs::administer::{AuditEntry, ForceReleased, Operator};
 pub use verbs::batch::{Operated, Operation};
 pub use verbs::catalog::{AUTH_REQUIRED_KEY, CREDENTIAL_KEYS, CatalogAudit};
 pub use verbs::change_catalog::{CatalogLock, CatalogWrites};
+pub use verbs::feed::{FeedItem, FeedPage};
 pub use verbs::grants::{GrantSeen, GrantsFilter, NoGrant};
 pub use verbs::lists::{
     ClientStatus, ClientsFilter, LeasesFilter, LockState, LockSummary, LocksFilter,

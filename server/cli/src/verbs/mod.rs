@@ -14,6 +14,7 @@ mod cluster_args;
 mod config;
 mod credential;
 mod domains;
+mod feed;
 mod force_release;
 mod grants;
 mod health;
@@ -65,6 +66,7 @@ pub(crate) enum Verb {
     Attention(attention::Args),
     Config(config::Args),
     Audit(audit::Args),
+    Feed(feed::Args),
     Whoami(whoami::Args),
     #[command(subcommand)]
     Credential(credential::Action),
@@ -95,6 +97,7 @@ impl Verb {
             Self::Attention(_) => attention::run(flags, service).await,
             Self::Config(_) => config::run(service).await,
             Self::Audit(given) => audit::run(given, service).await,
+            Self::Feed(given) => feed::run(given, service).await,
             Self::Whoami(_) => whoami::run(service).await,
             Self::Credential(given) => credential::run(given, service).await,
             Self::Access(_) => access::run(service).await,
@@ -130,9 +133,9 @@ impl Verb {
         }
     }
 
-    /// Whether the command gives up quickly if no server responds. All reads do, except `watch`,
-    /// which runs unattended and should outlast a restart, and `health`, which has its own
-    /// `--wait`.
+    /// Whether the command gives up quickly if no server responds. All reads do, except `watch`
+    /// and `feed`, which run unattended and should outlast a restart, and `health`, which has its
+    /// own `--wait`.
     fn fails_fast(&self) -> bool {
         matches!(
             self,
@@ -160,7 +163,7 @@ impl Verb {
     /// Whether the command may run for long, so that it should report outages as they happen.
     fn is_long(&self) -> bool {
         match self {
-            Self::Watch(_) => true,
+            Self::Watch(_) | Self::Feed(_) => true,
             Self::Acquire(given) => !given.wait.is_zero(),
             Self::Health(given) => !given.wait.is_zero(),
             Self::Cluster(action) => !action.wait().is_zero(),

@@ -18,6 +18,7 @@ pub(crate) mod clients;
 pub(crate) mod cluster;
 pub(crate) mod credentials;
 pub(crate) mod domains;
+pub(crate) mod feed;
 pub(crate) mod fence;
 pub(crate) mod force_release;
 pub(crate) mod grants;

@@ -6,10 +6,10 @@
 //! and obliges the handler to enforce that limit. [`Mark`] explains the other properties.
 
 use super::parameters::{
-    client_filter, cursor, domain, limit, name_part, prefix, query, resource, text, words,
+    client_filter, cursor, domain, limit, name_part, prefix, query, resource, text, time, words,
 };
 use crate::app::Row;
-use crate::handlers::{grants, retention, watch};
+use crate::handlers::{feed, grants, retention, watch};
 use crate::router::{Class, Gives, Mark, Parameter, Route, Where};
 use leasehold_access::Permission;
 use leasehold_wire::api::schema::{self, Schemas};
@@ -17,7 +17,6 @@ use leasehold_wire::api::{self, Code};
 use serde_json::{Value, json};
 
 pub(super) fn rows() -> Vec<Row> {
-    let time = |name, about| query(name, about, json!({ "type": "string", "format": "date-time" }));
     let last_event_id = Parameter::new(
         Where::Header,
         "Last-Event-ID",
@@ -95,6 +94,26 @@ pub(super) fn rows() -> Vec<Row> {
             .gives::<api::Page<'_, api::GrantRecord<'_>>>()
             .fails([(404, Code::NotFound)])
             .to(grants::list),
+        Route::new("GET /v1/feed", "feed", Permission::Operate, Class::Read)
+            .scoped()
+            .mark(Mark::Paged)
+            .about(
+                "Read the feed",
+                "Returns ended grants and audit records, oldest first. The `cursor` of any item \
+                 resumes after it, at any time and on any node. `next_cursor` is absent once the \
+                 page has reached the present. A cursor that is ahead of the cluster is refused \
+                 with the `reason` `cursor_ahead`.",
+            )
+            .with([
+                text("cursor", "The `cursor` of the last item that was stored, if there is one."),
+                Parameter {
+                    description: "The most records to read, including those of other scopes.",
+                    ..limit()
+                },
+            ])
+            .gives::<api::Page<'_, api::FeedItem<'_>>>()
+            .fails([(409, Code::Conflict)])
+            .to(feed::get),
         Route::new("GET /v1/retention", "retention", Permission::Operate, Class::Read)
             .about(
                 "Show the retention",

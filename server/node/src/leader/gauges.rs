@@ -5,6 +5,7 @@ use crate::cluster::replica::Replica;
 use crate::leader::batcher::Batcher;
 use crate::leader::hub::Hub;
 use crate::metrics::Metrics;
+use crate::runtime::{self, dates::date_of};
 use crate::storage::history::History;
 use crate::storage::log::LogStore;
 use crate::storage::reserve::Reserve;
@@ -62,6 +63,8 @@ impl Gauges {
         set(&metrics.snapshot_index, self.machine.snapshot_index().unwrap_or(0));
         set(&metrics.history_max_bytes, self.history.max_bytes().unwrap_or(0));
         set(&metrics.history_reserve_records, self.history.reserved());
+        let since_ms = date_of(self.history.complete_since_ms()).min(runtime::wall_clock_ms());
+        set(&metrics.history_complete_since, since_ms.div_ceil(1_000));
         if let Ok(records) = self.history.len() {
             set(&metrics.history_records, records);
         }

@@ -21,6 +21,9 @@ use std::time::Duration;
 const INTERVAL: std::ops::RangeInclusive<Duration> =
     Duration::from_secs(1)..=Duration::from_secs(10);
 
+/// A command that changes nothing but the state's stamp.
+pub(crate) const STAMP_ONLY: Command = Command::Trim { ended_before_ms: 0, history_before_ms: 0 };
+
 pub(crate) struct Trimmer {
     pub(crate) hub: Arc<Hub>,
     pub(crate) batcher: Arc<Batcher>,
@@ -62,8 +65,7 @@ impl Trimmer {
     pub(super) fn stamp_if_needed(&self) {
         let now_ms = runtime::wall_clock_ms();
         if self.replica.shared.table.read().needs_stamp(now_ms) {
-            let nothing = Command::Trim { ended_before_ms: 0, history_before_ms: 0 };
-            self.batcher.propose(Class::Background, nothing);
+            self.batcher.propose(Class::Background, STAMP_ONLY);
         }
     }
 

@@ -12,6 +12,7 @@ pub(crate) mod batch;
 pub(crate) mod catalog;
 pub(crate) mod change_catalog;
 pub(crate) mod cluster;
+pub(crate) mod feed;
 pub(crate) mod grants;
 mod holders;
 mod holding;

@@ -8,7 +8,7 @@
 //! | [`access`], [`closed`] | credentials, roles, and who was denied |
 //! | [`policy`], [`facts`], [`policy_version`], [`binding`], [`denial`], [`rehearsal`] | what policies see and say, and how they are uploaded, bound and tried |
 //! | [`lock`], [`why`], [`client`], [`page`], [`health`] | what readers get |
-//! | [`event`], [`history`], [`audit`], [`journal`], [`stats`], [`performance`], [`refusals`], [`verdicts`], [`stale`], [`health_report`], [`gate`] | what happened, and how things are |
+//! | [`event`], [`history`], [`audit`], [`feed`], [`journal`], [`stats`], [`performance`], [`refusals`], [`verdicts`], [`stale`], [`health_report`], [`gate`] | what happened, and how things are |
 //! | [`code`], [`problem`] | the one error shape |
 //! | [`parse()`], `loose` | reading a request: first fast, then, only after a failure, lenient and precise |
 //! | [`mode`], [`metadata`], [`semaphore`], [`id`], [`time`], `words` | the pieces that several shapes share |
@@ -40,6 +40,7 @@ pub mod denial;
 pub mod domain;
 pub mod event;
 pub mod facts;
+pub mod feed;
 pub mod fence;
 pub mod force_release;
 pub mod gate;
@@ -100,6 +101,7 @@ pub use denial::DeniedRequest;
 pub use domain::{Domain, DomainReset, SetDomain};
 pub use event::{Event, EventKind, Gap};
 pub use facts::{PolicyFacts, PreviousGrant};
+pub use feed::{FeedItem, FeedKind};
 pub use fence::{FenceCheck, FenceChecked};
 pub use force_release::{ForceRelease, ForceReleased, ForceWhen};
 pub use gate::{Gate, GateDomain, GatePoint, GateState};
@@ -107,7 +109,7 @@ pub use health::Health;
 pub use health_report::{DeniedClient, HealthReport, LongHolder, RefusedLock, ShedDomain};
 pub use history::{EndedBy, EndedHow, GrantMatches, GrantRecord, GrantState};
 pub use id::HexId;
-pub use job::{Job, JobForgotten, JobState, Run, RunRequest};
+pub use job::{Job, JobForgotten, JobState, Run, RunRequest, RunState};
 pub use journal::{Journal, JournalCount, JournalEntry, JournalGap, JournalKind};
 pub use lease::{
     KeepAlive, KeepAliveMany, KeptAlive, KeptAliveMany, Lease, LeaseEnded, LeaseGrant, LeaseOpened,

@@ -16,6 +16,7 @@
 //! | `by_name` | the index for scopes, prefixes and outcomes |
 //! | `names` | the search for a part of a name |
 //! | `revisions`, `idle` | changes and audit records; which watchers a change wakes |
+//! | `feed` | grants and audit records together, oldest first |
 //! | `outgoing`, `intake` | sending and receiving the history that goes with a snapshot |
 //! | `file`, `tables`, `insert` | write transactions; the layout; fast inserts |
 //!
@@ -40,6 +41,7 @@
 
 mod budget;
 mod by_name;
+mod feed;
 mod file;
 mod generation;
 mod idle;
@@ -61,6 +63,8 @@ mod writer;
 #[cfg(test)]
 mod by_name_tests;
 #[cfg(test)]
+mod feed_tests;
+#[cfg(test)]
 mod reserve_tests;
 #[cfg(test)]
 mod revisions_tests;
@@ -68,6 +72,8 @@ mod revisions_tests;
 mod tests;
 
 pub(crate) use budget::BudgetSetup;
+pub use feed::FeedCursor;
+pub(crate) use feed::{Place, Record, Stretch};
 pub(crate) use idle::Idle;
 pub(crate) use intake::{Intake, IntakeError};
 pub(crate) use names::NameSearch;

@@ -35,6 +35,8 @@ const RESERVE_AS_OF_MS: &str = "reserve_as_of_ms";
 /// the index by name change the layout without updating this hash. So a mismatch shows that such a
 /// release has written to the file, and that the index is outdated.
 const NAMES_AS_OF: &str = "names_as_of";
+/// Audit records up to this stamp may have been deleted.
+const AUDIT_DROPPED_MS: &str = "audit_dropped_ms";
 const STAGED: &str = "incoming";
 const STAGED_FROM_MS: &str = "incoming_from_ms";
 const STAGED_DROPPED_MS: &str = "incoming_dropped_ms";
@@ -143,6 +145,7 @@ pub(super) struct View {
     pub(super) changes: Option<ReadOnlyTable<u64, &'static [u8]>>,
     pub(super) audit: Option<ReadOnlyTable<u64, &'static [u8]>>,
     pub(super) dropped_ms: u64,
+    pub(super) audit_dropped_ms: u64,
     pub(super) before_ms: u64,
 }
 
@@ -301,7 +304,8 @@ impl Partition {
 impl View {
     pub(super) fn open(db: &impl ReadableDatabase) -> Result<Self, redb::Error> {
         let txn = db.begin_read()?;
-        let layout = layout(&txn.open_table(META)?)?;
+        let meta = txn.open_table(META)?;
+        let layout = layout(&meta)?;
         let partitions = (layout.first..=layout.current).rev();
         let partitions =
             partitions.map(|n| Partition::open(&txn, Shelf::Kept, n)).filter_map(Result::transpose);
@@ -312,6 +316,7 @@ impl View {
             changes: optional(&txn, CHANGES)?,
             audit: optional(&txn, AUDIT)?,
             dropped_ms: layout.dropped_ms,
+            audit_dropped_ms: meta.get(AUDIT_DROPPED_MS)?.map_or(0, |it| it.value()),
             before_ms: layout.before_ms,
         })
     }
@@ -360,6 +365,11 @@ pub(super) fn write_layout(txn: &WriteTransaction, layout: Layout) -> Result<(),
     meta.insert(STAGED_FROM_MS, layout.staged.from_ms)?;
     meta.insert(STAGED_DROPPED_MS, layout.staged.dropped_ms)?;
     meta.insert(STAGED_BEFORE_MS, layout.staged.before_ms)?;
+    Ok(())
+}
+
+pub(super) fn mark_audits_dropped(txn: &WriteTransaction, at_ms: u64) -> Result<(), redb::Error> {
+    txn.open_table(META)?.insert(AUDIT_DROPPED_MS, at_ms)?;
     Ok(())
 }
 

@@ -9,6 +9,7 @@
 use super::pending::Retention;
 use super::reserve::Rescue;
 use super::tables::{self, Layout, PartitionMut, Shelf};
+use crate::codec;
 use redb::{ReadableTable, ReadableTableMetadata, WriteTransaction};
 
 /// A partition is closed when it holds the record limit divided by this, so that old records are
@@ -115,5 +116,13 @@ pub(super) fn trim_changes(txn: &WriteTransaction, keep: u64) -> Result<(), redb
 pub(super) fn trim_audits(txn: &WriteTransaction, keep: u64) -> Result<(), redb::Error> {
     let mut table = txn.open_table(tables::AUDIT)?;
     while table.len()? > keep.max(1) && table.pop_first()?.is_some() {}
+    // A full log may lack older records even if none was deleted here, because it may have come
+    // from a peer or a backup.
+    if table.len()? >= keep
+        && let Some((_, oldest)) = table.first()?
+    {
+        let (at_ms, _) = codec::decode_audit(oldest.value()).map_err(tables::damaged)?;
+        tables::mark_audits_dropped(txn, at_ms)?;
+    }
     Ok(())
 }

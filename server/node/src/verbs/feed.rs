@@ -1,0 +1,124 @@
+//! Reads a page of the feed, for `GET /v1/feed`. `storage::history::feed` explains its order.
+
+use super::administer::AuditEntry;
+use super::grants::GrantSeen;
+use crate::answer::{AtRevision, Failure};
+use crate::leader::propose::Class;
+use crate::leader::retention::STAMP_ONLY;
+use crate::node::Node;
+use crate::runtime;
+use crate::storage::history::{FeedCursor, Place, Record, Stretch};
+use std::time::Duration;
+
+/// The time after which a log entry gets a new stamp, even while stamps advance at half speed.
+const NEXT_STAMP: Duration = Duration::from_millis(2);
+/// While locks change, a reader of the feed rests this many times as long as its page took to read.
+/// It would otherwise take a whole core from them.
+const REST_TIMES: u32 = 4;
+const REST_MAX: Duration = Duration::from_millis(100);
+
+/// An item of the feed.
+#[derive(Debug, Clone)]
+pub enum FeedItem {
+    /// An ended grant.
+    Grant(GrantSeen),
+    /// An audit record.
+    Audit(AuditEntry),
+    /// Records between these stamps may be missing.
+    Gap {
+        /// The first stamp, or 0 at the feed's start.
+        from_ms: u64,
+        /// The last stamp.
+        to_ms: u64,
+    },
+}
+
+/// A page of the feed.
+#[derive(Debug, Clone)]
+pub struct FeedPage {
+    /// The items, each with the cursor that resumes after it.
+    pub items: Vec<(FeedCursor, FeedItem)>,
+    /// The position up to which the page has read.
+    pub end: FeedCursor,
+    /// No later page has a record with this stamp or an earlier one.
+    pub complete_until_ms: u64,
+    /// Whether the page has reached the present.
+    pub is_last: bool,
+}
+
+impl Node {
+    /// Up to `limit` records after a cursor, with a gap before them if there is one. `None` if the
+    /// cursor is ahead of this cluster.
+    pub async fn feed(
+        &self,
+        after: FeedCursor,
+        limit: usize,
+    ) -> Result<Option<AtRevision<FeedPage>>, Failure> {
+        self.confirm_read(false).await?;
+        if self.is_behind(after) {
+            return Ok(None);
+        }
+        let began = runtime::now();
+        let mut page = self.read_feed(after, limit).await?;
+        if page.value.is_last {
+            // The feed ends before the newest stamp. So write an entry with a later one, or an idle
+            // cluster would hold back its last records. If that fails, the next call gets them.
+            runtime::sleep(NEXT_STAMP).await;
+            let _ = self.batcher().commit(Class::Background, STAMP_ONLY, None).await;
+            page = self.read_feed(after, limit).await?;
+        } else if self.revision() > page.revision {
+            runtime::sleep(REST_MAX.min(runtime::since(began) * REST_TIMES)).await;
+        }
+        Ok(Some(page))
+    }
+
+    fn is_behind(&self, cursor: FeedCursor) -> bool {
+        let table = self.table();
+        cursor.at_ms > table.at_ms()
+            || match cursor.place {
+                Place::Grant(token) => token > table.last_token().0,
+                Place::Audit(revision) | Place::End(revision) => revision > table.revision(),
+            }
+    }
+
+    async fn read_feed(
+        &self,
+        after: FeedCursor,
+        limit: usize,
+    ) -> Result<AtRevision<FeedPage>, Failure> {
+        let (newest_ms, revision) = {
+            let table = self.table();
+            (table.at_ms(), table.revision())
+        };
+        let Stretch { records, is_last, lost_until_ms } =
+            self.read_history(move |history| history.feed(after, newest_ms, limit)).await?;
+        let final_ms = newest_ms.saturating_sub(1);
+
+        let (mut items, mut end) = (Vec::new(), after);
+        let to_ms = lost_until_ms.min(final_ms);
+        if to_ms > after.gap_until_ms && (after.at_ms, after.place) < (to_ms, Place::End(0)) {
+            end.gap_until_ms = to_ms;
+            items
+                .push((end, FeedItem::Gap { from_ms: after.at_ms.max(after.gap_until_ms), to_ms }));
+        }
+        let grants = records.iter().filter_map(|record| match record {
+            Record::Grant(record) => Some(record.clone()),
+            Record::Audit(_) => None,
+        });
+        let mut grants = self.with_orders(grants.collect()).await?.into_iter();
+        for record in records {
+            let (at_ms, place) = record.position();
+            end = end.moved_to(at_ms, place);
+            let item = match record {
+                Record::Grant(_) => grants.next().map(FeedItem::Grant),
+                Record::Audit(audited) => Some(FeedItem::Audit(audited.into())),
+            };
+            items.extend(item.map(|item| (end, item)));
+        }
+        let complete_until_ms = if is_last { final_ms } else { end.at_ms.saturating_sub(1) };
+        if is_last {
+            end = end.max(end.moved_to(final_ms, Place::End(revision)));
+        }
+        Ok(AtRevision { value: FeedPage { items, end, complete_until_ms, is_last }, revision })
+    }
+}
