@@ -3,6 +3,7 @@
 //! When a client hangs up, the future of its request is dropped. The guards count such a request
 //! with the outcome `hung_up`, so no request is missing from the counts.
 
+use leasehold_util::declare_metrics;
 use leasehold_util::metrics::Maker;
 use leasehold_wire::api::{Code, Latency};
 use prometheus::core::Collector as _;
@@ -27,87 +28,48 @@ const BUCKETS: &[f64] = &[
 /// The end of the last bucket.
 const LONGEST: f64 = 60.0;
 
-/// The metrics of one server.
-#[derive(Debug)]
-pub(crate) struct Metrics {
-    requests: IntCounterVec,
-    seconds: HistogramVec,
-    pub(crate) connections: IntGauge,
-    pub(crate) over_bound: IntCounterVec,
-    pub(crate) unread: IntGauge,
-    pub(crate) last_backup: IntGauge,
-    pub(crate) panics: IntCounter,
-    forwarded: IntCounterVec,
-    pub(crate) forwarded_in: IntCounter,
-    pub(crate) streams: IntGauge,
-    pub(crate) events: IntCounter,
-    pub(crate) gaps: IntCounter,
-    pub(crate) refusal_seconds: Histogram,
+declare_metrics! {
+    /// The metrics of one server.
+    #[derive(Debug)]
+    pub(crate) struct Metrics {
+        /// `not_yet` is the outcome of a request that a policy allows only later. "On first use"
+        /// means that a series appears with its first request.
+        requests: IntCounterVec = counters("leasehold_http_requests_total",
+            "Requests of this node's clients, and operations of independent batches. \
+             The outcome is ok, hung_up, not_yet for a pause, delayed for a stall of holders, or \
+             the error code; on first use.", &["route", "outcome"]),
+        seconds: HistogramVec = histograms("leasehold_http_request_seconds",
+            "Request duration, including the wait for a lock; on first use.", &["route"], BUCKETS),
+        pub(crate) connections: IntGauge = gauge("leasehold_http_connections",
+            "Open connections of clients."),
+        pub(crate) over_bound: IntCounterVec = counters("leasehold_http_over_bound_total",
+            "Refused connections and reads.", &["bound"]),
+        pub(crate) unread: IntGauge = gauge("leasehold_http_unread_bytes",
+            "Bytes of large answers that clients have not read to the end."),
+        pub(crate) last_backup: IntGauge = gauge("leasehold_last_backup_timestamp_seconds",
+            "When a saved backup was last reported to this process, in Unix time; else 0."),
+        pub(crate) panics: IntCounter = counter("leasehold_http_panics_total",
+            "Handlers that panicked: each is a bug."),
+        forwarded: IntCounterVec = counters_by("leasehold_http_forwarded_total",
+            "Requests that this node forwarded to the leader.", "outcome", FORWARD_OUTCOMES),
+        pub(crate) forwarded_in: IntCounter = counter("leasehold_http_forwarded_in_total",
+            "Requests that other nodes forwarded to this one."),
+        pub(crate) streams: IntGauge = gauge("leasehold_watch_streams",
+            "Open watch streams on this node."),
+        pub(crate) events: IntCounter = counter("leasehold_watch_events_total",
+            "Events that were sent to watchers."),
+        pub(crate) gaps: IntCounter = counter("leasehold_watch_gaps_total",
+            "Gaps reported to watchers that fell too far behind."),
+        pub(crate) refusal_seconds: Histogram = histogram("leasehold_gate_refusal_seconds",
+            "Time from a request's last byte to the answer that sheds it, unless it was queued first.",
+            &[0.000_01, 0.000_025, 0.000_05, 0.000_1, 0.000_25, 0.001, 0.01]),
+    }
 }
 
 impl Metrics {
     /// Registers all metrics. A series of [`RouteMetrics`] appears only when it is first used.
     pub(crate) fn new(registry: &Registry) -> prometheus::Result<Self> {
-        let make = Maker(registry);
-        Ok(Self {
-            over_bound: make.counters(
-                "leasehold_http_over_bound_total",
-                "Refused connections and reads.",
-                &["bound"],
-            )?,
-            // `not_yet` is the outcome of a request that a policy allows only later. "On first use"
-            // means that a series appears with its first request.
-            requests: make.counters(
-                "leasehold_http_requests_total",
-                "Requests of this node's clients, and operations of independent batches. \
-                 The outcome is ok, hung_up, not_yet for a pause, delayed for a stall of holders, or \
-                 the error code; on first use.",
-                &["route", "outcome"],
-            )?,
-            seconds: make.histograms(
-                "leasehold_http_request_seconds",
-                "Request duration, including the wait for a lock; on first use.",
-                &["route"],
-                BUCKETS,
-            )?,
-            forwarded: make.counters_by(
-                "leasehold_http_forwarded_total",
-                "Requests that this node forwarded to the leader.",
-                "outcome",
-                FORWARD_OUTCOMES,
-            )?,
-            connections: make
-                .gauge("leasehold_http_connections", "Open connections of clients.")?,
-            unread: make.gauge(
-                "leasehold_http_unread_bytes",
-                "Bytes of large answers that clients have not read to the end.",
-            )?,
-            streams: make
-                .gauge("leasehold_watch_streams", "Open watch streams on this node.")?,
-            last_backup: make.gauge(
-                "leasehold_last_backup_timestamp_seconds",
-                "When a saved backup was last reported to this process, in Unix time; else 0.",
-            )?,
-            panics: make.counter(
-                "leasehold_http_panics_total",
-                "Handlers that panicked: each is a bug.",
-            )?,
-            forwarded_in: make.counter(
-                "leasehold_http_forwarded_in_total",
-                "Requests that other nodes forwarded to this one.",
-            )?,
-            events: make
-                .counter("leasehold_watch_events_total", "Events that were sent to watchers.")?,
-            refusal_seconds: make.histogram(
-                "leasehold_gate_refusal_seconds",
-                "Time from a request's last byte to the answer that sheds it, unless it was queued first.",
-                &[0.000_01, 0.000_025, 0.000_05, 0.000_1, 0.000_25, 0.001, 0.01],
-            )?,
-            gaps: make.counter(
-                "leasehold_watch_gaps_total",
-                "Gaps reported to watchers that fell too far behind.",
-            )?,
-        })
+        Self::register(Maker(registry))
     }
 
     pub(crate) fn route(&self, name: &'static str) -> RouteMetrics {

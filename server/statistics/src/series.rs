@@ -8,6 +8,7 @@
 
 use crate::places::{Configured, Places};
 use crate::refusal::Shed;
+use leasehold_util::declare_metrics;
 use leasehold_util::metrics::Maker;
 use leasehold_wire::api::{RefusalKind, Stage};
 use parking_lot::Mutex;
@@ -54,14 +55,25 @@ struct Series {
     hold: Option<Histogram>,
 }
 
-/// The metric families that have the label `domain`.
-struct DomainFamilies {
-    outcomes: IntCounterVec,
-    shed: IntCounterVec,
-    acquire: HistogramVec,
-    hold: HistogramVec,
-    holders: IntGaugeVec,
-    holders_limit: IntGaugeVec,
+declare_metrics! {
+    /// The metric families that have the label `domain`.
+    struct DomainFamilies {
+        outcomes: IntCounterVec = counters("leasehold_domain_operations_total",
+            "Operations by domain.", &["domain", "outcome"]),
+        shed: IntCounterVec = counters("leasehold_domain_shed_total",
+            "Shed operations by domain.", &["domain", "reason"]),
+        acquire: HistogramVec = histograms("leasehold_domain_acquire_seconds",
+            "Latency of a successful acquire by domain, without its wait in the queue.",
+            &["domain"], SECONDS),
+        hold: HistogramVec = histograms("leasehold_domain_hold_seconds",
+            "Hold time of a released grant by domain, without elections.",
+            &["domain"], HOLD_SECONDS),
+        holders: IntGaugeVec = gauges("leasehold_domain_holders",
+            "Live grants by domain, without elections. Followers report 0.", &["domain"]),
+        holders_limit: IntGaugeVec = gauges("leasehold_domain_holders_limit",
+            "How many holders the limited kinds of a domain admit together. Exported only by the \
+             leader, and only while a hold target limits them.", &["domain"]),
+    }
 }
 
 fn outcomes() -> impl Iterator<Item = &'static str> {
@@ -94,7 +106,7 @@ impl Operations {
             &["stage"],
             SECONDS,
         )?;
-        let by_domain = DomainFamilies::new(make)?;
+        let by_domain = DomainFamilies::register(make)?;
         Ok(Self {
             release: seconds.with_label_values(&["release"]),
             renew: seconds.with_label_values(&["renew"]),
@@ -195,44 +207,6 @@ impl Series {
 }
 
 impl DomainFamilies {
-    fn new(make: Maker<'_>) -> prometheus::Result<Self> {
-        Ok(Self {
-            outcomes: make.counters(
-                "leasehold_domain_operations_total",
-                "Operations by domain.",
-                &["domain", "outcome"],
-            )?,
-            shed: make.counters(
-                "leasehold_domain_shed_total",
-                "Shed operations by domain.",
-                &["domain", "reason"],
-            )?,
-            acquire: make.histograms(
-                "leasehold_domain_acquire_seconds",
-                "Latency of a successful acquire by domain, without its wait in the queue.",
-                &["domain"],
-                SECONDS,
-            )?,
-            hold: make.histograms(
-                "leasehold_domain_hold_seconds",
-                "Hold time of a released grant by domain, without elections.",
-                &["domain"],
-                HOLD_SECONDS,
-            )?,
-            holders: make.gauges(
-                "leasehold_domain_holders",
-                "Live grants by domain, without elections. Followers report 0.",
-                &["domain"],
-            )?,
-            holders_limit: make.gauges(
-                "leasehold_domain_holders_limit",
-                "How many holders the limited kinds of a domain admit together. Exported only by the \
-                 leader, and only while a hold target limits them.",
-                &["domain"],
-            )?,
-        })
-    }
-
     fn series(&self, name: &str) -> Series {
         self.holders.with_label_values(&[name]).set(0);
         Series {

@@ -8,6 +8,7 @@
 use leasehold_convert::to_wire;
 use leasehold_core::job::{JobState, JobView};
 use leasehold_node::Usage;
+use leasehold_util::declare_metrics;
 use leasehold_util::metrics::Maker;
 use leasehold_wire::api::{Concern, Severity};
 use parking_lot::Mutex;
@@ -89,15 +90,29 @@ fn series() -> impl Iterator<Item = (&'static str, Severity)> {
     with(CRITICAL, Severity::Critical).chain(with(WARNING, Severity::Warning))
 }
 
-#[derive(Debug)]
-pub(crate) struct AttentionGauges {
-    concerns: IntGaugeVec,
-    used: IntGaugeVec,
-    max: IntGaugeVec,
-    slow_domains: Passing,
-    limited_kinds: Passing,
-    jobs: Passing,
-    troubled_jobs: Passing,
+declare_metrics! {
+    #[derive(Debug)]
+    pub(crate) struct AttentionGauges {
+        concerns: IntGaugeVec = gauges("leasehold_attention",
+            "1 while this node reports the problem. /v1/attention explains it.",
+            &["code", "severity"]),
+        used: IntGaugeVec = gauges("leasehold_bound_used",
+            "The current usage of a limit. Only the leader exports limits on the replicated \
+             state.", &["bound"]),
+        max: IntGaugeVec = gauges("leasehold_bound_max",
+            "The configured value of a limit.", &["bound"]),
+        slow_domains: Passing = part(|make| Passing::new(make, "leasehold_domain_holders_slowdown",
+            "1 for each domain that the concern holders_slow names. Exported only by the leader.",
+            &["domain"])),
+        limited_kinds: Passing = part(|make| Passing::new(make, "leasehold_kind_holders_limit",
+            "How many holders of one kind are admitted. Exported only by the leader, and only \
+             while that kind is limited.", &["domain", "hold_target_ms", "wait"])),
+        jobs: Passing = part(|make| Passing::new(make, "leasehold_jobs",
+            "Scheduled jobs in each state; leader only, while any job exists.", &["state"])),
+        troubled_jobs: Passing = part(|make| Passing::new(make, "leasehold_job_trouble",
+            "1 for each job that is overdue, or whose last run has failed or was lost within a \
+             day. At most 100 jobs, overdue ones first; leader only.", &["resource", "state"])),
+    }
 }
 
 /// A gauge whose series exist only while their cause lasts.
@@ -109,8 +124,8 @@ struct Passing {
 }
 
 impl Passing {
-    fn new(gauge: IntGaugeVec) -> Self {
-        Self { gauge, series: Mutex::default() }
+    fn new(make: Maker<'_>, name: &str, help: &str, labels: &[&str]) -> prometheus::Result<Self> {
+        Ok(Self { gauge: make.gauges(name, help, labels)?, series: Mutex::default() })
     }
 
     /// Exports `now` and nothing else. A reset of the gauge would do that too, but a scrape could
@@ -130,46 +145,7 @@ impl Passing {
 
 impl AttentionGauges {
     pub(crate) fn new(make: Maker<'_>) -> prometheus::Result<Self> {
-        let gauges = Self {
-            concerns: make.gauges(
-                "leasehold_attention",
-                "1 while this node reports the problem. /v1/attention explains it.",
-                &["code", "severity"],
-            )?,
-            used: make.gauges(
-                "leasehold_bound_used",
-                "The current usage of a limit. Only the leader exports limits on the replicated \
-                 state.",
-                &["bound"],
-            )?,
-            max: make.gauges(
-                "leasehold_bound_max",
-                "The configured value of a limit.",
-                &["bound"],
-            )?,
-            slow_domains: Passing::new(make.gauges(
-                "leasehold_domain_holders_slowdown",
-                "1 for each domain that the concern holders_slow names. Exported only by the leader.",
-                &["domain"],
-            )?),
-            limited_kinds: Passing::new(make.gauges(
-                "leasehold_kind_holders_limit",
-                "How many holders of one kind are admitted. Exported only by the leader, and only \
-                 while that kind is limited.",
-                &["domain", "hold_target_ms", "wait"],
-            )?),
-            jobs: Passing::new(make.gauges(
-                "leasehold_jobs",
-                "Scheduled jobs in each state; leader only, while any job exists.",
-                &["state"],
-            )?),
-            troubled_jobs: Passing::new(make.gauges(
-                "leasehold_job_trouble",
-                "1 for each job that is overdue, or whose last run has failed or was lost within a \
-                 day. At most 100 jobs, overdue ones first; leader only.",
-                &["resource", "state"],
-            )?),
-        };
+        let gauges = Self::register(make)?;
         gauges.set_concerns(&[]);
         Ok(gauges)
     }
