@@ -11,8 +11,10 @@ use serde::{Deserialize, Serialize};
 
 words! {
     /// The permission level of a caller. Each role includes the ones before it.
+    #[derive(Default)]
     Role {
         /// A role that reads locks and their history.
+        #[default]
         Viewer = "viewer",
         /// A role that acquires, renews and releases locks.
         Client = "client",
@@ -40,8 +42,10 @@ words! {
 
 words! {
     /// The authentication method of a credential.
+    #[derive(Default)]
     CredentialKind {
         /// A secret, sent as a bearer token.
+        #[default]
         Secret = "secret",
         /// A JWT from a configured issuer that matches the credential's `subject` or `claims`.
         Jwt = "jwt",
@@ -53,7 +57,7 @@ words! {
 
 /// A request to create or replace a credential. The response has a new secret unless `jwt_subject`,
 /// `claims`, `certificate_name`, `sha256` or `replace` is given.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct CreateCredential {
@@ -115,21 +119,7 @@ impl CreateCredential {
     /// Asks for a new secret with this role, for all resources.
     #[must_use]
     pub fn new(role: Role) -> Self {
-        Self {
-            role,
-            scopes: Vec::new(),
-            read_scopes: Vec::new(),
-            principal: None,
-            expires_in_ms: None,
-            jwt_subject: None,
-            certificate_name: None,
-            sha256: None,
-            reason: None,
-            issuer: None,
-            claims: Vec::new(),
-            replace: None,
-            unscoped: false,
-        }
+        Self { role, ..Self::default() }
     }
 }
 
@@ -153,7 +143,7 @@ impl Shape<'_> for CreateCredential {
 }
 
 /// A stored credential, without its secret.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct Credential {
     /// The id of the credential, used in the audit log and to revoke it. It is not a secret.
@@ -199,20 +189,7 @@ impl Credential {
         created_at: Time,
         created_by: String,
     ) -> Self {
-        Self {
-            id,
-            principal,
-            role,
-            scopes: Vec::new(),
-            read_scopes: Vec::new(),
-            kind,
-            subject: None,
-            created_at,
-            created_by,
-            expires_at: None,
-            issuer: None,
-            claims: Vec::new(),
-        }
+        Self { id, principal, role, kind, created_at, created_by, ..Self::default() }
     }
 
     /// The claims that a JWT must match, joined by "and" for display; `None` if there are none.
@@ -253,7 +230,7 @@ pub struct CredentialRevoked {
 }
 
 /// The identity and permissions of the caller.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct Caller {
     /// The caller's authenticated identity, or `anonymous` without a credential.
@@ -290,19 +267,7 @@ impl Caller {
     /// A caller without a credential or a scope.
     #[must_use]
     pub fn new(principal: String, role: Role, auth: AuthMode) -> Self {
-        Self {
-            principal,
-            role,
-            scopes: Vec::new(),
-            read_scopes: Vec::new(),
-            credential: None,
-            expires_at: None,
-            auth,
-            open: false,
-            cluster_name: None,
-            issuer: None,
-            claims: Vec::new(),
-        }
+        Self { principal, role, auth, ..Self::default() }
     }
 
     /// The claims that a JWT must match, joined by "and" for display; `None` if there are none.

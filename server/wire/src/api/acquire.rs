@@ -142,7 +142,7 @@ pub struct Holding<'a> {
 }
 
 /// One client's hold on a lock, with its fencing token.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct Grant<'a> {
     /// The name of the lock.
@@ -201,15 +201,8 @@ impl<'a> Grant<'a> {
             lease_id,
             client_id: client_id.into(),
             mode,
-            ttl_ms: 0,
-            expires_in_ms: 0,
-            valid_for_ms: 0,
-            remaining_ms: None,
             granted_at,
-            waited_ms: 0,
-            policies: Vec::new(),
-            slot: None,
-            permits: None,
+            ..Self::default()
         }
     }
 }

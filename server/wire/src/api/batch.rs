@@ -61,7 +61,7 @@ impl<'a> Shape<'a> for Batch<'a> {
 ///
 /// This is one flat struct rather than a tagged enum. Serde reads a tagged enum through a buffer,
 /// and would then report neither the position of an error nor a repeated field.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct RawOperation<'a> {
@@ -130,21 +130,23 @@ pub struct RawOperation<'a> {
     pub timeout_ms: Option<u64>,
 }
 
-/// The verbs of a batch.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Verb {
-    /// Ask for a lock.
-    Acquire,
-    /// Keep a grant.
-    Renew,
-    /// Give a grant back.
-    Release,
+words! {
+    /// The verbs of a batch.
+    #[derive(Default)]
+    Verb {
+        /// Ask for a lock.
+        #[default]
+        Acquire = "acquire",
+        /// Keep a grant.
+        Renew = "renew",
+        /// Give a grant back.
+        Release = "release",
+    }
 }
 
 impl<'a> Shape<'a> for RawOperation<'a> {
     const FIELDS: &'static [Field] = &[
-        Field::required("op", Kind::Choice(&["acquire", "renew", "release"])),
+        Field::required("op", Kind::Choice(Verb::WORDS)),
         Field::required("resource", Kind::Text),
         Field::optional("client_id", Kind::Text),
         Field::optional("token", Kind::Count),
@@ -180,33 +182,28 @@ impl RawOperation<'_> {
         .find_map(|(name, there)| there.then_some(name))
     }
 
-    /// The first field that is set and that only an acquire takes.
-    fn only_of_acquire(&self) -> Option<&'static str> {
+    /// The first field that is set, although the operation's verb does not take it.
+    fn stray_field(&self) -> Option<&'static str> {
+        let (is_acquire, is_release) = (self.op == Verb::Acquire, self.op == Verb::Release);
         [
-            ("lease_id", self.lease_id.is_some()),
-            ("mode", self.mode.is_some()),
-            ("request_id", self.request_id.is_some()),
-            ("claim_ms", self.claim_ms.is_some()),
-            ("holding", self.holding.is_some()),
-            ("metadata", self.metadata.is_some()),
-            ("permits", self.permits.is_some()),
-            ("hold_target_ms", self.hold_target_ms.is_some()),
-            ("job", self.job.is_some()),
+            ("lease_id", self.lease_id.is_some(), is_acquire),
+            ("mode", self.mode.is_some(), is_acquire),
+            ("request_id", self.request_id.is_some(), is_acquire),
+            ("claim_ms", self.claim_ms.is_some(), is_acquire),
+            ("holding", self.holding.is_some(), is_acquire),
+            ("metadata", self.metadata.is_some(), is_acquire),
+            ("permits", self.permits.is_some(), is_acquire),
+            ("hold_target_ms", self.hold_target_ms.is_some(), is_acquire),
+            ("job", self.job.is_some(), is_acquire),
+            ("ttl_ms", self.ttl_ms.is_some(), !is_release),
+            ("token", self.token.is_some(), !is_acquire),
+            ("outcome", self.outcome.is_some(), is_release),
+            ("exit_code", self.exit_code.is_some(), is_release),
+            ("at_least_ms", self.at_least_ms.is_some(), is_release),
         ]
         .into_iter()
-        .find_map(|(name, there)| there.then_some(name))
-        .or(self.of_wait())
-    }
-
-    /// The first field that is set and that only a release takes.
-    fn only_of_release(&self) -> Option<&'static str> {
-        [
-            ("outcome", self.outcome.is_some()),
-            ("exit_code", self.exit_code.is_some()),
-            ("at_least_ms", self.at_least_ms.is_some()),
-        ]
-        .into_iter()
-        .find_map(|(name, there)| there.then_some(name))
+        .find_map(|(name, is_set, is_taken)| (is_set && !is_taken).then_some(name))
+        .or(self.of_wait().filter(|_| !is_acquire))
     }
 }
 
@@ -226,6 +223,10 @@ impl<'a> RawOperation<'a> {
     /// Converts the operation to the request type of its verb. The error names a field that is
     /// missing, or that the verb does not take.
     pub fn shaped(self) -> Result<Operation<'a>, Invalid> {
+        if let Some(name) = self.stray_field() {
+            let problem = format!("is not a field of the operation {}", self.op);
+            return Err(Invalid::field(name, problem, "nothing"));
+        }
         match self.op {
             Verb::Acquire => self.into_acquire().map(Operation::Acquire),
             Verb::Renew => self.into_renew().map(Operation::Renew),
@@ -243,9 +244,6 @@ impl<'a> RawOperation<'a> {
     }
 
     fn into_acquire(self) -> Result<Acquire<'a>, Invalid> {
-        if let Some(name) = self.token.map(|_| "token").or(self.only_of_release()) {
-            return Err(not_taken(name, "acquire"));
-        }
         Ok(Acquire {
             resource: self.resource,
             client_id: self.client_id.ok_or_else(|| missing("client_id", Kind::Text))?,
@@ -266,18 +264,11 @@ impl<'a> RawOperation<'a> {
     }
 
     fn into_renew(self) -> Result<Renew<'a>, Invalid> {
-        if let Some(name) = self.only_of_acquire().or(self.only_of_release()) {
-            return Err(not_taken(name, "renew"));
-        }
         let token = self.token.ok_or_else(|| missing("token", Kind::Count))?;
         Ok(Renew { resource: self.resource, token, client_id: self.client_id, ttl_ms: self.ttl_ms })
     }
 
     fn into_release(self) -> Result<Release<'a>, Invalid> {
-        let extra = self.only_of_acquire().or(self.ttl_ms.map(|_| "ttl_ms"));
-        if let Some(name) = extra {
-            return Err(not_taken(name, "release"));
-        }
         let token = self.token.ok_or_else(|| missing("token", Kind::Count))?;
         let Self { resource, client_id, outcome, exit_code, at_least_ms, .. } = self;
         Ok(Release { resource, token, client_id, outcome, exit_code, at_least_ms })
@@ -288,29 +279,7 @@ impl<'a> RawOperation<'a> {
 /// `wait_ms`, `keep_place` and `shed_early`.
 impl<'a> From<Operation<'a>> for RawOperation<'a> {
     fn from(operation: Operation<'a>) -> Self {
-        let bare = |op, resource| Self {
-            op,
-            resource,
-            client_id: None,
-            token: None,
-            ttl_ms: None,
-            lease_id: None,
-            mode: None,
-            request_id: None,
-            claim_ms: None,
-            holding: None,
-            metadata: None,
-            permits: None,
-            hold_target_ms: None,
-            job: None,
-            outcome: None,
-            exit_code: None,
-            at_least_ms: None,
-            wait_ms: None,
-            keep_place: None,
-            shed_early: None,
-            timeout_ms: None,
-        };
+        let bare = |op, resource| Self { op, resource, ..Self::default() };
         match operation {
             Operation::Acquire(request) => Self {
                 client_id: Some(request.client_id),
@@ -402,10 +371,6 @@ operation_schemas! {
 
 fn missing(name: &'static str, kind: Kind) -> Invalid {
     Invalid::field(name, "is missing", kind.to_string())
-}
-
-fn not_taken(name: &'static str, verb: &str) -> Invalid {
-    Invalid::field(name, format!("is not a field of the operation {verb}"), "nothing")
 }
 
 /// One result per operation, in order.

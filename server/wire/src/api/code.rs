@@ -13,12 +13,12 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 
 macro_rules! codes {
-    ($(#[doc = $doc:literal] $variant:ident = $code:literal, $title:literal;)+) => {
+    ($(#[doc = $doc:literal] $(#[$attribute:meta])? $variant:ident = $code:literal, $title:literal;)+) => {
         /// The machine-readable error code.
-        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize, JsonSchema)]
         #[non_exhaustive]
         pub enum Code {
-            $(#[doc = $doc] #[serde(rename = $code)] $variant,)+
+            $(#[doc = $doc] $(#[$attribute])? #[serde(rename = $code)] $variant,)+
         }
 
         impl Code {
@@ -100,6 +100,7 @@ codes! {
     /// A budget of a domain, resource or client is used up.
     Shed = "shed", "Refused because of load, a quota or a policy";
     /// A fault of the service itself.
+    #[default]
     Internal = "internal", "Internal error";
     /// The whole node is overloaded.
     Overloaded = "overloaded", "Overloaded";

@@ -9,7 +9,7 @@ use std::borrow::Cow;
 use std::fmt;
 
 /// An opaque id of 128 bits, written as 32 hexadecimal digits.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
 pub struct HexId(pub u128);
 
 impl fmt::Display for HexId {

@@ -101,7 +101,7 @@ impl<'a> Shape<'a> for KeepAliveMany<'a> {
 }
 
 /// The result of renewing one lease: its new validity, or an error code.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct KeptAlive<'a> {
     /// The lease's id.
@@ -140,16 +140,7 @@ impl KeptAlive<'_> {
     /// A result with only the lease's id. The caller sets either the validity or `code`.
     #[must_use]
     pub fn new(lease_id: HexId) -> Self {
-        Self {
-            lease_id,
-            expires_in_ms: None,
-            valid_for_ms: None,
-            code: None,
-            ended_grants: Vec::new(),
-            draining_grants: Vec::new(),
-            remaining_ms: None,
-            tokens: None,
-        }
+        Self { lease_id, ..Self::default() }
     }
 }
 
@@ -168,7 +159,7 @@ pub struct LeaseEnded {
 }
 
 /// A live lease, with the grants and queued requests that share its TTL.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct Lease<'a> {
     /// The id of the lease.
@@ -222,23 +213,7 @@ impl<'a> Lease<'a> {
         ttl_ms: u64,
         opened_at: Time,
     ) -> Self {
-        Self {
-            lease_id,
-            client_id: client_id.into(),
-            ttl_ms,
-            opened_at,
-            single: false,
-            earliest_end_in_ms: 0,
-            latest_end_in_ms: 0,
-            grants_total: 0,
-            waiting_total: 0,
-            grants: None,
-            waiting_for: None,
-            address: None,
-            renewed_at: None,
-            metadata: None,
-            principal: None,
-        }
+        Self { lease_id, client_id: client_id.into(), ttl_ms, opened_at, ..Self::default() }
     }
 }
 

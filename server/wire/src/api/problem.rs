@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 
 /// An error response. The `code` determines which optional fields are present.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct Problem<'a> {
     /// The URI of the error type: `urn:leasehold:problem:` followed by the code.
@@ -156,31 +156,7 @@ impl<'a> Problem<'a> {
             status,
             code,
             detail: detail.into(),
-            trace_id: None,
-            field: None,
-            allowed: None,
-            min: None,
-            max: None,
-            expected: None,
-            policy: None,
-            version: None,
-            reason_code: None,
-            reason: None,
-            domain: None,
-            holders: None,
-            holders_total: None,
-            queue_length: None,
-            waited_ms: None,
-            position: None,
-            cycle: None,
-            how: None,
-            ended_at: None,
-            token: None,
-            current: None,
-            request_id: None,
-            retry_after_ms: None,
-            binding: None,
-            run: None,
+            ..Self::default()
         }
     }
 
